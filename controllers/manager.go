@@ -34,7 +34,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/backup"
 	"raftsman.dev/controllers/cluster"
 	"raftsman.dev/controllers/cluster/act"

@@ -1,5 +1,5 @@
 # A cluster of three members to try out: kubectl apply -f config/samples/demo.yaml
-apiVersion: raftsman.dev/v1alpha1
+apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
   name: demo

@@ -1,6 +1,6 @@
 # A cluster that only chosen Pods can connect to. The operator creates the NetworkPolicy private-member for it, which also admits
 # the other members and the operator. It has an effect only if the network plugin enforces policies.
-apiVersion: raftsman.dev/v1alpha1
+apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
   name: private

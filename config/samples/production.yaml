@@ -1,5 +1,5 @@
 # A cluster for production. Every field has a default; `kubectl explain raftcluster.spec` describes all fields.
-apiVersion: raftsman.dev/v1alpha1
+apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
   name: production

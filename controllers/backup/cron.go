@@ -8,7 +8,7 @@ import (
 
 	cron "github.com/netresearch/go-cron"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // runs returns the latest run after last that is due, or the zero time, and the first run after now.

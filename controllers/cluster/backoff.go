@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
 	"raftsman.dev/controllers/cluster/plan"
 )

@@ -13,7 +13,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // SetAccess sets the group's users. Like a real member, it accepts the request whenever the group has a leader.

@@ -45,18 +45,18 @@ func (s *suite) checkCoverage(ctx context.Context) error {
 	if len(unseen)+len(unused) > 0 {
 		slices.Sort(unseen)
 		return fmt.Errorf(
-			"seed=%d: constants of api/v1alpha1 that no test covers: %v; permissions that no operator has used: %v",
+			"seed=%d: constants of api/v1beta1 that no test covers: %v; permissions that no operator has used: %v",
 			s.seed, unseen, unused)
 	}
 	return nil
 }
 
-// vocabulary returns the condition types, reasons, events and operation types that api/v1alpha1 declares, by the name
+// vocabulary returns the condition types, reasons, events and operation types that api/v1beta1 declares, by the name
 // of the constant.
 func vocabulary() (map[string]string, error) {
 	words := map[string]string{}
 	for _, file := range []string{"vocabulary.go", "types.go"} {
-		parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1alpha1/"+file, nil, 0)
+		parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1beta1/"+file, nil, 0)
 		if err != nil {
 			return nil, err
 		}

@@ -13,7 +13,7 @@ import (
 
 	"raftsman.dev/controllers"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // crashes are the requests at which operators have crashed: just before the request, or just after it, with the

@@ -8,7 +8,7 @@ import (
 
 	"raftsman.dev/controllers/cluster/observe"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestQuantitiesThatCannotBeDecoded checks that the API server rejects quantities that Go cannot decode.

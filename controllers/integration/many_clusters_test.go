@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // The flags that `make scale-test` sets. The defaults are for `make test`: few clusters and a short idle phase.

@@ -13,7 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers"
 )
 

@@ -34,7 +34,7 @@ import (
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/signer"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/programs"
 )
 

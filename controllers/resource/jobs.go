@@ -10,7 +10,7 @@ import (
 	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // JobContainer is the name of the container of every Job. Its termination message is an admin.JobResult.

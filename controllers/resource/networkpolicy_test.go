@@ -6,7 +6,7 @@ import (
 
 	networkingv1 "k8s.io/api/networking/v1"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestNetworkPolicyOpensOnlyAuthenticatedPorts checks when a policy exists, and which ports it opens to all sources.

@@ -3,7 +3,7 @@ package resource
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // tlsVolume is the name of the volume with the members' Secret, and tlsDir its mount path.

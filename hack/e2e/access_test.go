@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/e2e/internal/load"
 )

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // adminTLS returns the configuration for a member's admin port.

@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/history"
 	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/node/backup"
@@ -172,7 +172,7 @@ func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 func (c cluster) beginBackup(t *testing.T, name, fields string) {
 	t.Helper()
 	c.apply(
-		t, fmt.Sprintf("{apiVersion: raftsman.dev/v1alpha1, kind: RaftBackup, metadata: {namespace: %s, name: "+
+		t, fmt.Sprintf("{apiVersion: raftsman.dev/v1beta1, kind: RaftBackup, metadata: {namespace: %s, name: "+
 			"%s}, spec: {cluster: %s, %s}}", c.namespace, name, c.name, fields))
 }
 

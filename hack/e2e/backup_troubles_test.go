@@ -17,7 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // rolledBack restores the volumes of all members from copies while the cluster archives. Both histories then have the
@@ -121,7 +121,7 @@ func (c cluster) awaitEvent(t *testing.T, first int, reason, text string) {
 
 // frequentSchedule backs up to the volume of backupClaim. Its parameters are the namespace and the resources of its
 // Jobs.
-const frequentSchedule = `apiVersion: raftsman.dev/v1alpha1
+const frequentSchedule = `apiVersion: raftsman.dev/v1beta1
 kind: RaftBackupSchedule
 metadata: {namespace: %s, name: frequent}
 spec:

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // userIDs are policies like those of OpenShift: they assign user IDs to the Pods of a namespace, and reject Pods with

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // storeService is the address of the load, whatever serves it. Its parameters are the namespace and the selector.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // scenario is one part of the suite. Its name is a short name, a colon, and what the scenario checks.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/e2e/internal/load"
 )
@@ -225,7 +225,7 @@ metadata:
   name: manifest
   labels: {pod-security.kubernetes.io/enforce: restricted}
 ---
-apiVersion: raftsman.dev/v1alpha1
+apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata: {name: second, namespace: manifest}
 spec: {replicas: 3}

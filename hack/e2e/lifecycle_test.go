@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/load"
 )
 

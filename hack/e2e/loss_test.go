@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 func splitWords(text string) []string { return strings.Fields(text) }

@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // requestsPolicy sets CPU requests and spreads Pods in every StatefulSet of a namespace, as GKE Autopilot and cluster

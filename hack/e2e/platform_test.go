@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // sidecarPolicy puts a container before that of the member in every Pod of a namespace, as Istio does.

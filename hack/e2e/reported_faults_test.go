@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member,

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 

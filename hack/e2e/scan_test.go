@@ -18,7 +18,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/hack/e2e/internal/scan"

@@ -15,7 +15,7 @@ metadata:
   name: %[1]s
   labels: {pod-security.kubernetes.io/enforce: restricted}
 ---
-apiVersion: raftsman.dev/v1alpha1
+apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata: {name: %[2]s, namespace: %[1]s}
 spec: %[3]s

@@ -20,7 +20,7 @@ import (
 	kubeversion "k8s.io/apimachinery/pkg/util/version"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 

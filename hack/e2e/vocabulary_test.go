@@ -15,11 +15,11 @@ import (
 	"raftsman.dev/hack/e2e/internal/kube"
 )
 
-// constants returns the conditions, reasons and events that api/v1alpha1 declares, and the columns of RaftCluster, by
+// constants returns the conditions, reasons and events that api/v1beta1 declares, and the columns of RaftCluster, by
 // name. The values have the form in which kube.Recorder records them.
 func constants(t *testing.T) map[string]string {
 	t.Helper()
-	parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1alpha1/vocabulary.go", nil, 0)
+	parsed, err := parser.ParseFile(token.NewFileSet(), "../../api/v1beta1/vocabulary.go", nil, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func constants(t *testing.T) map[string]string {
 // columnNames returns the columns in the markers on RaftCluster, in upper case as kubectl prints them.
 func columnNames(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile("../../api/v1alpha1/types.go")
+	text, err := os.ReadFile("../../api/v1beta1/types.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -109,7 +109,7 @@ func (s *suite) vocabulary(t *testing.T, scenarios int) {
 	words := append(slices.Collect(maps.Values(known)), kube.WordColumn+"NAME") // kubectl adds this column
 	for _, word := range seen {
 		if !slices.Contains(words, word) {
-			t.Errorf("the operator used %q, which api/v1alpha1 does not declare", word)
+			t.Errorf("the operator used %q, which api/v1beta1 does not declare", word)
 		}
 	}
 }

@@ -57,8 +57,8 @@ var confined = map[string][]string{
 	"github.com/prometheus":           {"node/metrics", "controllers"},
 	"go.etcd.io/bbolt":                {"node/backup/etcdfile"},
 	"google.golang.org/grpc":          {"node/server", "node/backup", "node/nodetest", "cmd"},
-	"k8s.io":                          {"api/v1alpha1", "controllers", "cmd"},
-	"sigs.k8s.io":                     {"api/v1alpha1", "controllers", "cmd"},
+	"k8s.io":                          {"api/v1beta1", "controllers", "cmd"},
+	"sigs.k8s.io":                     {"api/v1beta1", "controllers", "cmd"},
 }
 
 // forbidden returns the rule that forbids the package in a folder to import a path, or "" if none does.

@@ -22,7 +22,7 @@ func TestTidy(t *testing.T) {
 		if slices.Contains(vague, path.Base(file.folder())) {
 			t.Errorf("%s: choose a name for the package that says what it does", file.path)
 		}
-		if !file.isTest() && !within(file.path, "hack", "api/v1alpha1") {
+		if !file.isTest() && !within(file.path, "hack", "api/v1beta1") {
 			checkGlobals(t, file)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 )
 
-const vocabularyFile = "api/v1alpha1/vocabulary.go"
+const vocabularyFile = "api/v1beta1/vocabulary.go"
 
 // word is a constant of the API with its comment.
 type word struct{ name, value, meaning string }

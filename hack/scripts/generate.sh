@@ -14,11 +14,11 @@ esac
 
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
-mkdir -p "$out"/{api/v1alpha1,config/crd/bases,config/rbac,charts/raftsman/{templates,monitoring},docs}
+mkdir -p "$out"/{api/v1beta1,config/crd/bases,config/rbac,charts/raftsman/{templates,monitoring},docs}
 
 gen() { go tool -modfile=hack/tools/go.mod controller-gen "$@"; }
 
-gen object paths=./api/... output:object:dir="$out/api/v1alpha1"
+gen object paths=./api/... output:object:dir="$out/api/v1beta1"
 gen crd paths=./api/... output:crd:dir="$out/config/crd/bases"
 # controller-gen's pattern for a quantity allows exponents that Go cannot parse (1e1.5), or only after hours
 # (1e-2000000000).

@@ -59,7 +59,7 @@ spec:
       name: Updated
       priority: 1
       type: integer
-    name: v1alpha1
+    name: v1beta1
     schema:
       openAPIV3Schema:
         description: |-
@@ -2849,7 +2849,7 @@ spec:
                   changes it.
                 type: string
               conditions:
-                description: Conditions of the cluster. Package v1alpha1 defines all
+                description: Conditions of the cluster. Package v1beta1 defines all
                   types and reasons.
                 items:
                   description: Condition contains details for one aspect of the current

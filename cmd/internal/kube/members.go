@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	corev1 "k8s.io/api/core/v1"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/node/backup/etcdclient"

@@ -22,7 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/status"
 )
 

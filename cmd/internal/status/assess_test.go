@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // healthy returns a cluster of the voters a, b and c, and the report of its leader a.

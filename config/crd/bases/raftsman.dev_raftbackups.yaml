@@ -37,7 +37,7 @@ spec:
       name: Location
       priority: 1
       type: string
-    name: v1alpha1
+    name: v1beta1
     schema:
       openAPIV3Schema:
         description: RaftBackup takes one backup of a RaftCluster. Deleting it does

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person

@@ -12,7 +12,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 func TestEntriesAddUp(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // awaitGarbageCollection waits until Kubernetes has deleted the objects of a deleted RaftCluster of the same name.

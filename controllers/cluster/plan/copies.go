@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // onlyCopies applies if all data is on copies of another cluster's volumes, as after the restore of a namespace under

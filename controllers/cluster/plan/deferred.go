@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // DeferredStep is a housekeeping step that was performed recently and is needed again. It is retried later.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // rejectedAttempt is a rejected attempt at a housekeeping step.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Values of status.members[].disk.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // addLearners adds all desired members that have an empty volume and are not in the membership yet, in one change, as

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Job is the Job of a restore, a recovery or a backup.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // awaitMembershipChange waits for a membership change in progress. The leader, even a new one, completes a joint

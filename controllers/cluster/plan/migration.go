@@ -2,7 +2,7 @@ package plan
 
 import (
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Migration is spec.migrateFrom of a cluster that is not initialized.

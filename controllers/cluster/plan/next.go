@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // DefaultDeadline is how long an operation may go without progress before the cluster is reported as stalled, if the

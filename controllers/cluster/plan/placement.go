@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // describeLostNodes names the members whose nodes are not ready; empty if there are none.

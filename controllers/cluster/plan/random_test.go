@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 var (

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // recoveryCase is the input of the planner for a cluster of five that has lost its quorum.

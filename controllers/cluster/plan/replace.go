@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // replaceMember removes the member that a person wants to replace, while all others are healthy. If it is the leader,

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Restore is spec.restore of a cluster that is not initialized.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestRestoreJobs checks what a running restore does with a Job. The key of the current spec is c-new.

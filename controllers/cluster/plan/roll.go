@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // rollingUpdate replaces Pods with an outdated revision one by one: unready Pods first, then followers from the

@@ -13,7 +13,7 @@ import (
 	quantity "k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update

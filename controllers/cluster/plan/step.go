@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // Step is the next action of the operator, with its reason.
 type Step struct {
 	Action Action
-	// Reason is one of the reasons of package v1alpha1. Message is the text for the log, the event and the condition.
+	// Reason is one of the reasons of package v1beta1. Message is the text for the log, the event and the condition.
 	Reason, Message string
 	// Stalled is the reason of the Stalled condition if a person must act; empty otherwise.
 	Stalled string

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TLS is the state of encryption. Package authority computes it, and takes its own steps beside those of this package,

@@ -6,7 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // claimsInUse returns the volume claims of existing Pods and of Pods that hibernation or a Job has stopped. Claims of

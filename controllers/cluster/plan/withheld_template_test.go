@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestNotReadyWhileTemplateIsWithheld checks a template whose version is refused because admission has changed its

@@ -2,7 +2,7 @@ package plan
 
 import (
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // snapshot is an observation of the world at one moment. It is a copy, because a suspended operator may use it after

@@ -6,7 +6,7 @@ import (
 	"strconv"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // operate runs one reconcile of the operator. With half it crashes after it has announced the operation.

@@ -4,7 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   annotations:
-    raftsman.dev/applied: f0d9d8b5c45502f3
+    raftsman.dev/applied: af7aef093f2c36d8
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -15,7 +15,7 @@ metadata:
   name: archive-member
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -26,7 +26,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    raftsman.dev/applied: 7174f97e0fecc57b
+    raftsman.dev/applied: a035c91a44be202c
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -37,7 +37,7 @@ metadata:
   name: archive-peer
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -73,7 +73,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    raftsman.dev/applied: eeab82221bccecde
+    raftsman.dev/applied: 8d4fb89f68044e56
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -84,7 +84,7 @@ metadata:
   name: archive
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -107,7 +107,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   annotations:
-    raftsman.dev/applied: a54b4c5fcaf32146
+    raftsman.dev/applied: 14ec0be9a174d78c
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -118,7 +118,7 @@ metadata:
   name: archive
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 473d874605c5edc2
+    raftsman.dev/applied: ea5af48e92e9039c
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -150,7 +150,7 @@ metadata:
   name: archive
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -351,7 +351,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: ef730553354684c5
+    raftsman.dev/applied: 7fc5dcecd8d27934
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -362,7 +362,7 @@ metadata:
   name: archive-member
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster

@@ -4,7 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   annotations:
-    raftsman.dev/applied: d14a8bd77fd7e865
+    raftsman.dev/applied: f1728734b961a84b
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -15,7 +15,7 @@ metadata:
   name: demo-member
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -26,7 +26,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    raftsman.dev/applied: f82fe6324d000c04
+    raftsman.dev/applied: 0325cd4ed79efd36
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -37,7 +37,7 @@ metadata:
   name: demo-peer
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -73,7 +73,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    raftsman.dev/applied: f02677a2fdf4c503
+    raftsman.dev/applied: 69c9419292fa2f8f
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -84,7 +84,7 @@ metadata:
   name: demo
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -107,7 +107,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   annotations:
-    raftsman.dev/applied: 437ecde5c8a7323c
+    raftsman.dev/applied: e257ebb93ad8125e
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -118,7 +118,7 @@ metadata:
   name: demo
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 25d337a1f24f88eb
+    raftsman.dev/applied: 794a427ee9b23314
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -150,7 +150,7 @@ metadata:
   name: demo
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster

@@ -4,7 +4,7 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   annotations:
-    raftsman.dev/applied: 7854eca9578d4c5b
+    raftsman.dev/applied: 7115936a3cdaeb48
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -15,7 +15,7 @@ metadata:
   name: full-member
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -26,7 +26,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
-    raftsman.dev/applied: eb98237ed4e7054a
+    raftsman.dev/applied: 2b4ae478fb3061a0
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -37,7 +37,7 @@ metadata:
   name: full-peer
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -74,7 +74,7 @@ kind: Service
 metadata:
   annotations:
     cloud.example/internal: "true"
-    raftsman.dev/applied: 2ca09a47d9966c89
+    raftsman.dev/applied: 6eb27ed95f193fad
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -85,7 +85,7 @@ metadata:
   name: full
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -110,7 +110,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   annotations:
-    raftsman.dev/applied: d514e5fddc17c7ae
+    raftsman.dev/applied: ac2d8ff366027a42
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -121,7 +121,7 @@ metadata:
   name: full
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 9a958d9b144a7f77
+    raftsman.dev/applied: 41d6d69ac878a2c6
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -150,7 +150,7 @@ metadata:
   name: full
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -326,7 +326,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: caf85d26abe25cbe
+    raftsman.dev/applied: a059be49660b7255
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -337,7 +337,7 @@ metadata:
   name: full-member
   namespace: prod
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster

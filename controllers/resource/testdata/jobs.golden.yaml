@@ -10,7 +10,7 @@ metadata:
   name: archive-restore
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -139,7 +139,7 @@ metadata:
   name: archive-recovery
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     blockOwnerDeletion: true
     controller: true
     kind: RaftCluster
@@ -225,7 +225,7 @@ metadata:
   name: daily-20261224030000-backup
   namespace: default
   ownerReferences:
-  - apiVersion: raftsman.dev/v1alpha1
+  - apiVersion: raftsman.dev/v1beta1
     controller: true
     kind: RaftBackup
     name: daily-20261224030000

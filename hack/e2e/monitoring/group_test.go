@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	api "raftsman.dev/api/v1alpha1"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/hack/e2e/internal/kube"

@@ -1,4 +1,4 @@
-package v1alpha1
+package v1beta1
 
 import (
 	corev1 "k8s.io/api/core/v1"
@@ -427,7 +427,7 @@ type RaftClusterStatus struct {
 	// +optional
 	// +listType=atomic
 	Details []string `json:"details,omitempty"`
-	// Conditions of the cluster. Package v1alpha1 defines all types and reasons.
+	// Conditions of the cluster. Package v1beta1 defines all types and reasons.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

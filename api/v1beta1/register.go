@@ -1,4 +1,4 @@
-package v1alpha1
+package v1beta1
 
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -9,7 +9,7 @@ import (
 // Group and Version name this API.
 const (
 	Group   = "raftsman.dev"
-	Version = "v1alpha1"
+	Version = "v1beta1"
 	// The kinds of the group.
 	Kind               = "RaftCluster"
 	KindBackup         = "RaftBackup"

@@ -1,4 +1,4 @@
-package v1alpha1
+package v1beta1
 
 // Condition types. Reconciling and Stalled are present only when they are True.
 const (
