@@ -116,10 +116,10 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 // archiveRPO returns the age of the newest archived state in seconds. Without one it is infinite, so that an alert on
 // the age fires.
 func archiveRPO(a *api.ArchiveStatus) float64 {
-	if a == nil || a.RPOSeconds == nil {
+	if a == nil || a.Until == nil {
 		return math.Inf(1)
 	}
-	return float64(*a.RPOSeconds)
+	return max(time.Since(a.Until.Time).Seconds(), 0)
 }
 
 func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {

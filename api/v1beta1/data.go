@@ -58,12 +58,10 @@ type ArchiveStatus struct {
 	// Revision is the newest archived revision.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Until is the time of the newest state that can be restored. It is absent while the leader knows of none.
+	// Until is the time of the newest state that can be restored. Its age is the recovery point. It is absent
+	// while the leader knows of no such state.
 	// +optional
 	Until *metav1.Time `json:"until,omitempty"`
-	// RPOSeconds is the recovery point objective: the age of Until at the last observation.
-	// +optional
-	RPOSeconds *int64 `json:"rpoSeconds,omitempty"`
 }
 
 // RestoreSpec selects the state with which a new cluster begins. By default that is the newest one at the location.
@@ -134,6 +132,7 @@ type Phase string
 
 const (
 	PhasePlanned  Phase = "Planned"  // a recovery waits for its confirmation
+	PhaseStopping Phase = "Stopping" // a confirmed recovery stops the Pods, and can still be canceled
 	PhaseRunning  Phase = "Running"  // the Pods are stopped, and the Job runs
 	PhaseStarting Phase = "Starting" // the Job has succeeded, and the Pods are started
 	PhaseComplete Phase = "Complete"
@@ -243,7 +242,8 @@ type RecoverySpec struct {
 
 // RecoveryStatus is the plan of a recovery, and its progress. The operator relies on it.
 type RecoveryStatus struct {
-	// Phase is Planned, Running, Starting or Complete.
+	// Phase is Planned, Stopping, Running, Starting or Complete. From Running on the survivor's volume may have been
+	// changed, and the recovery can no longer be canceled.
 	Phase Phase `json:"phase"`
 	// Plan is the hash to quote in spec.recovery.confirm. It changes with the facts on which the plan is based.
 	Plan string `json:"plan"`
@@ -264,14 +264,11 @@ type RecoveryStatus struct {
 	// NewClusterID is the ID of the recovered cluster. It is set when the recovery begins.
 	// +optional
 	NewClusterID string `json:"newClusterID,omitempty"`
-	// JobCreated is true once the survivor's volume may have been changed. The recovery can then no longer be canceled.
-	// +optional
-	JobCreated bool `json:"jobCreated,omitempty"`
 }
 
 // InProgress reports whether the Pods are stopped for the recovery.
 func (s *RecoveryStatus) InProgress() bool {
-	return s != nil && (s.Phase == PhaseRunning || s.Phase == PhaseStarting)
+	return s != nil && (s.Phase == PhaseStopping || s.Phase == PhaseRunning || s.Phase == PhaseStarting)
 }
 
 // InProgress reports whether the Pods are stopped for the restore.

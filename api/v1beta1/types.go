@@ -344,9 +344,9 @@ type RetentionSpec struct {
 	WhenScaled RetentionPolicy `json:"whenScaled,omitempty"`
 }
 
-// RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-// HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted
-// state. It computes all other fields from scratch.
+// RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
+// operation, restore, recovery, abandonedClusterIDs and the condition Initialized as persisted state. It computes all
+// other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to.
 	// +optional
@@ -373,9 +373,13 @@ type RaftClusterStatus struct {
 	// changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
-	// BootstrapMember is the ID of the member on which the cluster was bootstrapped.
+	// Endpoint is the URL of the cluster for clients inside Kubernetes.
 	// +optional
-	BootstrapMember string `json:"bootstrapMember,omitempty"`
+	Endpoint string `json:"endpoint,omitempty"`
+	// ClientSecretName names the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full access. It
+	// is empty while the members accept no TLS from clients.
+	// +optional
+	ClientSecretName string `json:"clientSecretName,omitempty"`
 	// HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
 	// hibernated.
 	// +optional
@@ -519,10 +523,8 @@ type Operation struct {
 	Step string `json:"step,omitempty"`
 	// StartedAt is when the operation began.
 	StartedAt metav1.Time `json:"startedAt"`
-	// Progress is a number that changes whenever the operation makes progress.
-	// +optional
-	Progress int64 `json:"progress,omitempty"`
-	// ProgressedAt is when Progress last changed. spec.progressDeadlineSeconds counts from this time.
+	// ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
+	// spec.progressDeadlineSeconds counts from this time.
 	// +optional
 	ProgressedAt metav1.Time `json:"progressedAt,omitempty"`
 }

@@ -342,7 +342,8 @@ func TestArchive(t *testing.T) {
 
 	r := report(&admin.Archive{Revision: 7, Until: time.Now().Add(-time.Minute)}, api.ReasonChangesArchived, "")
 	a := r.Status.Archive
-	if a.Revision != 7 || *a.RPOSeconds < 60 || !slices.Contains(conditions(r), api.ConditionArchiving) {
+	if a.Revision != 7 || time.Since(a.Until.Time) < time.Minute ||
+		!slices.Contains(conditions(r), api.ConditionArchiving) {
 		t.Errorf("with a complete archive: %s", describe(r))
 	}
 

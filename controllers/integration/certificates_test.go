@@ -72,9 +72,17 @@ func TestClientModes(t *testing.T) {
 	}
 
 	generation, pods := c.statefulSet(t).Generation, c.podUIDs(t)
+	endpoints := map[api.TLSMode]string{
+		api.TLSRequire: "https://demo." + c.namespace + ".svc:2379 demo-client",
+		api.TLSDisable: "http://demo." + c.namespace + ".svc:2379 ",
+	}
 	for _, mode := range []api.TLSMode{api.TLSRequire, api.TLSDisable} {
 		c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: %s}}", mode))
 		r := c.waitReady(t)
+		if got := r.Status.Endpoint + " " + r.Status.ClientSecretName; got != endpoints[mode] {
+			t.Errorf("with %s, endpoint and Secret are %q, want %q", mode, got, endpoints[mode])
+		}
+
 		encrypted := slices.Contains(conditions(r), api.ConditionEncrypted)
 		if r.Status.TLS.Clients != mode || encrypted != (mode == api.TLSRequire) {
 			t.Errorf("with %s: %s", mode, describe(r))

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/plan"
 )
 
 // waitReplaced waits until a Pod's member has another ID than before and the cluster is Ready.
@@ -60,7 +61,7 @@ func TestLostDisks(t *testing.T) {
 	}
 
 	r := c.get(t)
-	if r.Status.BootstrapMember != "" && r.Status.BootstrapMember == c.suite.world.ids(c.namespace)["demo-0"] {
+	if plan.ClusterIDFor(string(r.UID), c.suite.world.ids(c.namespace)["demo-0"]) == id {
 		t.Errorf("the new Pod 0 has the ID of the first member: %s", describe(r))
 	}
 

@@ -51,7 +51,7 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 	}
 
 	first := c.get(t).Status
-	if first.ClusterID == "" || first.BootstrapMember == "" {
+	if first.ClusterID == "" {
 		t.Fatalf("bootstrapped without a persisted ID: %+v", first)
 	}
 	if err := c.suite.world.loseDisks(t.Context(), c.namespace, "demo-0"); err != nil {
@@ -60,9 +60,8 @@ func TestFirstMemberLostBeforeServing(t *testing.T) {
 
 	close(on)
 	second := c.waitReady(t).Status
-	if second.ClusterID == first.ClusterID || second.BootstrapMember == first.BootstrapMember {
-		t.Errorf("the new cluster is %s, bootstrapped on %s, like the old one",
-			second.ClusterID, second.BootstrapMember)
+	if second.ClusterID == first.ClusterID {
+		t.Errorf("the new cluster is %s, like the old one", second.ClusterID)
 	}
 
 	c.checkMembers(t, 3)

@@ -202,7 +202,7 @@ func addClient(pod *corev1.PodSpec, c *api.RaftCluster) {
 	}
 	endpoints := strings.Join(urls, ",")
 	if mode := c.Status.TLS.Clients; mode == api.TLSRequire || mode == api.TLSAllow {
-		dir := mountSecret(pod, "client-secret", api.ObjectName(c.Name+"-client"))
+		dir := mountSecret(pod, "client-secret", api.ObjectName(ClientSecretName(c.Name)))
 		addArgs(pod, "--cacert="+dir+"/ca.crt", "--cert="+dir+"/tls.crt", "--key="+dir+"/tls.key")
 		endpoints = strings.ReplaceAll(endpoints, "http://", "https://")
 	}

@@ -3,6 +3,7 @@
 package resource
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -91,6 +92,16 @@ func PeerAddress(c *api.RaftCluster, pod string) string {
 // ClientURL returns the URL of one member for clients inside Kubernetes.
 func ClientURL(c *api.RaftCluster, pod string) string {
 	return fmt.Sprintf("http://%s.%s.%s.svc:%d", pod, PeerServiceName(c), c.Namespace, ClientPort)
+}
+
+// Endpoint returns the URL of the Service for clients, and the name of the Secret with which they connect. The name is
+// empty if the members accept only plain text.
+func Endpoint(c *api.RaftCluster) (url, secret string) {
+	address := fmt.Sprintf("%s.%s.svc:%d", c.Name, c.Namespace, ClientPort)
+	if cmp.Or(c.Status.TLS.Clients, c.Spec.TLS.Clients) == api.TLSDisable {
+		return "http://" + address, ""
+	}
+	return "https://" + address, ClientSecretName(c.Name)
 }
 
 // ClusterLabel returns the label that identifies all objects of a RaftCluster. Services and the disruption budget

@@ -12,6 +12,9 @@ const tlsVolume, tlsDir = "raftsman-tls", "/etc/raftsman/tls"
 // MemberSecretName returns the name of the Secret that is the members' TLS directory.
 func MemberSecretName(cluster string) string { return cluster + "-member" }
 
+// ClientSecretName returns the name of the Secret with the client certificate of root.
+func ClientSecretName(cluster string) string { return cluster + "-client" }
+
 // Secret returns a Secret of the RaftCluster.
 func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Secret {
 	s := &corev1.Secret{ObjectMeta: meta(c, name), Data: data}

@@ -161,7 +161,7 @@ func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 	t.Helper()
 	c.reaches(t, "the archive is up to date", func(live *api.RaftCluster) error {
 		is, a := condition(live, api.ConditionArchiving), live.Status.Archive
-		if is.Status != "True" || a == nil || !a.Until.After(at) || a.RPOSeconds == nil {
+		if is.Status != "True" || a == nil || !a.Until.After(at) {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
 		}
 		return nil

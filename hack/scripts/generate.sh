@@ -19,6 +19,8 @@ mkdir -p "$out"/{api/v1beta1,config/crd/bases,config/rbac,charts/raftsman/{templ
 gen() { go tool -modfile=hack/tools/go.mod controller-gen "$@"; }
 
 gen object paths=./api/... output:object:dir="$out/api/v1beta1"
+# The programs below import the API, which does not compile with the deepcopy code of a removed field.
+$check || cp "$out"/api/v1beta1/* api/v1beta1/
 gen crd paths=./api/... output:crd:dir="$out/config/crd/bases"
 # controller-gen's pattern for a quantity allows exponents that Go cannot parse (1e1.5), or only after hours
 # (1e-2000000000).

@@ -2800,9 +2800,9 @@ spec:
                 || has(self.migrateFrom))
           status:
             description: |-
-              RaftClusterStatus is the observed state of the cluster. The operator also relies on ClusterID, BootstrapMember,
-              HibernatedReplicas, Operation, Restore, Recovery, AbandonedClusterIDs and the Initialized condition as persisted
-              state. It computes all other fields from scratch.
+              RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
+              operation, restore, recovery, abandonedClusterIDs and the condition Initialized as persisted state. It computes all
+              other fields from scratch.
             properties:
               abandonedClusterIDs:
                 description: |-
@@ -2828,20 +2828,17 @@ spec:
                     description: Revision is the newest archived revision.
                     format: int64
                     type: integer
-                  rpoSeconds:
-                    description: 'RPOSeconds is the recovery point objective: the
-                      age of Until at the last observation.'
-                    format: int64
-                    type: integer
                   until:
-                    description: Until is the time of the newest state that can be
-                      restored. It is absent while the leader knows of none.
+                    description: |-
+                      Until is the time of the newest state that can be restored. Its age is the recovery point. It is absent
+                      while the leader knows of no such state.
                     format: date-time
                     type: string
                 type: object
-              bootstrapMember:
-                description: BootstrapMember is the ID of the member on which the
-                  cluster was bootstrapped.
+              clientSecretName:
+                description: |-
+                  ClientSecretName names the Secret (tls.crt, tls.key, ca.crt) with a client certificate that has full access. It
+                  is empty while the members accept no TLS from clients.
                 type: string
               clusterID:
                 description: |-
@@ -2916,6 +2913,10 @@ spec:
                   type: string
                 type: array
                 x-kubernetes-list-type: atomic
+              endpoint:
+                description: Endpoint is the URL of the cluster for clients inside
+                  Kubernetes.
+                type: string
               hibernatedReplicas:
                 description: |-
                   HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not
@@ -3067,14 +3068,10 @@ spec:
                   member:
                     description: Member that the current step concerns, if any.
                     type: string
-                  progress:
-                    description: Progress is a number that changes whenever the operation
-                      makes progress.
-                    format: int64
-                    type: integer
                   progressedAt:
-                    description: ProgressedAt is when Progress last changed. spec.progressDeadlineSeconds
-                      counts from this time.
+                    description: |-
+                      ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
+                      spec.progressDeadlineSeconds counts from this time.
                     format: date-time
                     type: string
                   startedAt:
@@ -3110,10 +3107,6 @@ spec:
                       type: string
                     type: array
                     x-kubernetes-list-type: atomic
-                  jobCreated:
-                    description: JobCreated is true once the survivor's volume may
-                      have been changed. The recovery can then no longer be canceled.
-                    type: boolean
                   mayBeLost:
                     description: MayBeLost says which writes the recovered cluster
                       may lack.
@@ -3123,7 +3116,9 @@ spec:
                       It is set when the recovery begins.
                     type: string
                   phase:
-                    description: Phase is Planned, Running, Starting or Complete.
+                    description: |-
+                      Phase is Planned, Stopping, Running, Starting or Complete. From Running on the survivor's volume may have been
+                      changed, and the recovery can no longer be canceled.
                     type: string
                   plan:
                     description: Plan is the hash to quote in spec.recovery.confirm.

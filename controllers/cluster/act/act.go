@@ -127,7 +127,10 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		if s.ClusterID != "" || meta.IsStatusConditionTrue(s.Conditions, api.ConditionInitialized) {
 			return fmt.Errorf("%w: the cluster has already been bootstrapped", ErrChanged)
 		}
-		s.ClusterID, s.BootstrapMember = a.NewClusterID(), p.BootstrapMember
+		s.ClusterID = plan.ClusterIDFor(string(c.UID), p.BootstrapMember)
+		if p.NewCluster {
+			s.ClusterID = a.NewClusterID()
+		}
 	case p.AdoptCluster != "":
 		s.ClusterID = p.AdoptCluster
 		if c.Spec.Restore != nil {
@@ -138,7 +141,6 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		}
 	case p.AbandonCluster:
 		s.ClusterID = ""
-		s.BootstrapMember = ""
 		s.Restore = nil
 		s.Migration = nil
 	}
@@ -188,7 +190,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		to = s.Pod
 		err = members.Bootstrap(ctx, observe.AdminURL(to), admin.BootstrapRequest{
 			ClusterID: id,
-			MemberID:  c.Status.BootstrapMember,
+			MemberID:  s.Pod.Report.MemberID,
 		})
 	case plan.ChangeMembership:
 		to = s.Leader
@@ -215,7 +217,7 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		to = s.Pod
 		err = members.Migrate(ctx, observe.AdminURL(to), admin.MigrateRequest{
 			ClusterID: id,
-			MemberID:  c.Status.BootstrapMember,
+			MemberID:  s.Pod.Report.MemberID,
 			Source:    s.Source,
 			CutOver:   s.CutOver,
 		})

@@ -241,7 +241,7 @@ func TestClusterIsBootstrappedOnlyOnce(t *testing.T) {
 	f.must(f.perform(bootstrap))
 	live := &api.RaftCluster{}
 	f.get("demo", live)
-	if live.Status.ClusterID != newClusterID || live.Status.BootstrapMember != "member-0" {
+	if live.Status.ClusterID != plan.ClusterIDFor(string(live.UID), "member-0") {
 		t.Errorf("the status is %+v", live.Status)
 	}
 }
@@ -256,7 +256,7 @@ func TestRecoveryReplacesTheClusterID(t *testing.T) {
 	}
 	f.setStatus(api.RaftClusterStatus{ClusterID: clusterID, AbandonedClusterIDs: slices.Clone(earlier)})
 
-	f.must(f.perform(plan.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseRunning}}))
+	f.must(f.perform(plan.PatchStatus{Recovery: &api.RecoveryStatus{Phase: api.PhaseStopping}}))
 	if s := f.cluster.Status; s.ClusterID != clusterID || s.Recovery.NewClusterID != newClusterID {
 		t.Fatalf("while the Job runs, the cluster is %s and the recovery %+v", s.ClusterID, s.Recovery)
 	}

@@ -1,7 +1,6 @@
 package act
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -82,13 +81,12 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	switch s.Recovery.Phase {
 	case "":
 		s.Recovery = nil
-	case api.PhaseRunning:
-		s.Recovery.NewClusterID = cmp.Or(s.Recovery.NewClusterID, a.NewClusterID())
+	case api.PhaseStopping:
+		s.Recovery.NewClusterID = a.NewClusterID()
 	case api.PhaseStarting:
 		all := append(s.AbandonedClusterIDs, s.ClusterID)
 		s.AbandonedClusterIDs = all[max(len(all)-maxAbandoned, 0):]
 		s.ClusterID = s.Recovery.NewClusterID
-		s.BootstrapMember = ""
 		s.Members = nil
 		s.Archive = nil
 	}

@@ -106,6 +106,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 			return nil, err
 		}
 	}
+	s.Seen.Persisted.BootstrapMember = bootstrapMember(c, s.Seen.Pods)
 	o.placement(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
@@ -135,14 +136,28 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 func persisted(c *api.RaftCluster) plan.PersistedState {
 	return plan.PersistedState{
 		ClusterID:          c.Status.ClusterID,
-		BootstrapMember:    c.Status.BootstrapMember,
 		Initialized:        meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized),
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,
 		Restore:            c.Status.Restore,
 		Recovery:           c.Status.Recovery,
 		AbandonedClusters:  c.Status.AbandonedClusterIDs,
+		Counts: plan.Counts{
+			UpdatedPods: c.Status.UpdatedReplicas,
+			Voters:      c.Status.VotingMembers,
+			Learners:    c.Status.Learners,
+		},
 	}
+}
+
+// bootstrapMember returns the ID of the member to which the cluster ID in status is bound; empty if it does not answer.
+func bootstrapMember(c *api.RaftCluster, pods []plan.Pod) string {
+	for _, p := range pods {
+		if p.Report != nil && plan.ClusterIDFor(string(c.UID), p.Report.MemberID) == c.Status.ClusterID {
+			return p.Report.MemberID
+		}
+	}
+	return ""
 }
 
 // statefulSet reads the StatefulSet. The cache holds only objects with the operator's label. A StatefulSet of this

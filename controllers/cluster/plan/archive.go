@@ -10,8 +10,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// describeArchive sets status.archive and the condition Archiving. Without a report the archive keeps its last state,
-// and ages.
+// describeArchive sets status.archive and the condition Archiving. Without a report the archive keeps its last state.
 func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec, seen Observation, now time.Time) {
 	if !want.Archive {
 		status.Archive = nil
@@ -26,9 +25,6 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 			status.Archive.Revision = reported.Revision
 			status.Archive.Until = new(statusTime(reported.Until))
 		}
-	}
-	if a := status.Archive; a != nil && a.Until != nil {
-		a.RPOSeconds = new(max(int64(now.Sub(a.Until.Time).Seconds()), 0))
 	}
 
 	c := metav1.Condition{

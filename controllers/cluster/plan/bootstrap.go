@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"strings"
 
@@ -207,8 +208,15 @@ func haveQuorumOfData(seen Observation, voters []string) bool {
 	return n >= quorum(len(voters))
 }
 
-// bootstrap waits until every desired Pod reports an empty volume. It then persists the ID of a new cluster and the
-// member on which it is bootstrapped.
+// ClusterIDFor returns the ID of the cluster that a member bootstraps for the RaftCluster with a UID. Both inputs are
+// random, and a member ID is never reused. The ID in status therefore names the only disk that may bootstrap it: if
+// that disk is lost, its successor cannot create a second cluster with the same ID.
+func ClusterIDFor(uid, member string) string {
+	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(uid+"/"+member)))
+}
+
+// bootstrap waits until every desired Pod reports an empty volume. It then persists the ID of a new cluster, which is
+// bound to the first member.
 func bootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.ClusterID != "" {
 		return Step{}, false
@@ -260,8 +268,8 @@ func withReason(reason string) string {
 	return ": " + reason
 }
 
-// requestBootstrap requests the member in status to bootstrap the cluster, or begins a restore or a migration on it.
-// It never does so after the cluster has been initialized.
+// requestBootstrap requests the member to which the cluster ID is bound to bootstrap the cluster, or begins a restore
+// or a migration on it. It never does so after the cluster has been initialized.
 func requestBootstrap(want Spec, seen Observation) (Step, bool) {
 	if seen.Persisted.Initialized || seen.Persisted.BootstrapMember == "" {
 		return Step{}, false

@@ -202,7 +202,7 @@ func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
 	if !continues || step.Stalled != "" || now.Sub(last.ProgressedAt.Time) <= limit {
 		return step
 	}
-	if n := seen.progress(); n > 0 && n != last.Progress {
+	if seen.hasProgressed() {
 		return step // there is progress, and the status of this step records it
 	}
 

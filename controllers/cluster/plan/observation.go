@@ -115,14 +115,18 @@ type BlockedPod struct{ Name, Reason string }
 
 // PersistedState is the state that is persisted in status from one reconcile to the next.
 type PersistedState struct {
-	ClusterID       string
+	ClusterID string
+	// BootstrapMember is the ID of the member to which ClusterID is bound, see ClusterIDFor. It may be empty while that
+	// member does not answer.
 	BootstrapMember string
 	Initialized     bool
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation
-	Restore            *api.RestoreStatus
-	Recovery           *api.RecoveryStatus
+	// Counts are those of the status that has Operation.
+	Counts   Counts
+	Restore  *api.RestoreStatus
+	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs of the clusters that recoveries have replaced.
 	AbandonedClusters []string
 }
@@ -336,14 +340,26 @@ func (o Observation) Available() bool {
 	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return o.isMember(p) && p.Report.Quorate })
 }
 
-// progress returns a number that changes whenever an operation makes progress: with every updated Pod and every
-// membership change. It is 0 if the progress is unknown.
-func (o Observation) progress() int64 {
-	m := o.Membership()
-	if m == nil || o.StatefulSet == nil || o.StatefulSet.Revision == "" {
-		return 0
+// Counts are the numbers in the status that change when an operation makes progress.
+type Counts struct{ UpdatedPods, Voters, Learners int32 }
+
+// counts returns the current Counts. Voters is 0 if no member reports a membership.
+func (o Observation) counts() Counts {
+	c := Counts{UpdatedPods: o.updatedPods()}
+	if m := o.Membership(); m != nil {
+		c.Voters = int32(len(m.Voters()))
+		c.Learners = int32(len(m.Learners()))
 	}
-	return int64(m.Index) + int64(o.updatedPods())
+	return c
+}
+
+// hasProgressed reports whether a Pod was updated or the membership has changed since the status was written. It is
+// no progress that the members of an initialized cluster stop answering, or answer again.
+func (o Observation) hasProgressed() bool {
+	before, now := o.Persisted.Counts, o.counts()
+	wasKnown := before.Voters > 0 || !o.Persisted.Initialized
+	isKnown := now.Voters > 0 && o.StatefulSet != nil && o.StatefulSet.Revision != ""
+	return wasKnown && isKnown && now != before
 }
 
 // updatedPods returns the number of Pods with the newest revision.

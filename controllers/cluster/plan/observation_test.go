@@ -55,3 +55,31 @@ func TestMembershipIsTheLeaders(t *testing.T) {
 		t.Errorf("without a report the membership is %+v, want none", m)
 	}
 }
+
+// TestProgress checks which changes since the last status count as progress. The cluster has one updated voter now.
+func TestProgress(t *testing.T) {
+	membership := &admin.Membership{Members: []admin.Member{{ID: "m", Suffrage: admin.SuffrageVoter}}}
+	report := &admin.Status{State: admin.StateJoined, ClusterID: "c", Membership: membership}
+
+	for _, r := range []struct {
+		name   string
+		before Counts
+		report *admin.Status
+		want   bool
+	}{
+		{"nothing has changed", Counts{UpdatedPods: 1, Voters: 1}, report, false},
+		{"a Pod was updated", Counts{Voters: 1}, report, true},
+		{"a learner was removed", Counts{UpdatedPods: 1, Voters: 1, Learners: 1}, report, true},
+		{"the member stops answering", Counts{UpdatedPods: 1, Voters: 1}, nil, false},
+		{"the member answers again", Counts{UpdatedPods: 1}, report, false},
+	} {
+		seen := Observation{
+			Persisted:   PersistedState{ClusterID: "c", Initialized: true, Counts: r.before},
+			StatefulSet: &StatefulSet{Revision: "r"},
+			Pods:        []Pod{{Revision: "r", Report: r.report}},
+		}
+		if got := seen.hasProgressed(); got != r.want {
+			t.Errorf("%s: progress is %v, want %v", r.name, got, r.want)
+		}
+	}
+}

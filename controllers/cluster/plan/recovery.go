@@ -74,10 +74,10 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 		return s
 	}
 
-	running := status.DeepCopy()
-	running.Phase = api.PhaseRunning
+	stopping := status.DeepCopy()
+	stopping.Phase = api.PhaseStopping
 	return Step{
-		Action:    PatchStatus{Recovery: running},
+		Action:    PatchStatus{Recovery: stopping},
 		Reason:    api.ReasonRecovering,
 		Operation: api.OperationRecover,
 		Message:   "beginning the confirmed recovery " + p.Plan,
@@ -259,7 +259,7 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		Message:   "recovering from the volume of " + status.Survivor,
 	}
 	switch status.Phase {
-	case api.PhaseRunning:
+	case api.PhaseStopping, api.PhaseRunning:
 		return runRecovery(want, seen, s), true
 	case api.PhaseStarting:
 		return finishRecovery(want, seen, s), true
@@ -279,7 +279,8 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 	claim, exists := seen.claim(status.Survivor)
 	volumeGone := !exists || claim.Terminating
 	hasJob := j != nil && !j.Foreign
-	canceled := volumeGone || (withdrawn && !status.JobCreated)
+	stopping := status.Phase == api.PhaseStopping
+	canceled := volumeGone || (withdrawn && stopping)
 
 	switch {
 	case !hasJob && canceled:
@@ -289,10 +290,10 @@ func runRecovery(want Spec, seen Observation, s Step) Step {
 		return s
 	case j != nil && j.Failed && volumeGone:
 		return deleteJob(j, s)
-	case hasJob && j.Key == status.NewClusterID && !status.JobCreated:
-		created := status.DeepCopy()
-		created.JobCreated = true
-		s.Action = PatchStatus{Recovery: created}
+	case hasJob && j.Key == status.NewClusterID && stopping:
+		running := status.DeepCopy()
+		running.Phase = api.PhaseRunning
+		s.Action = PatchStatus{Recovery: running}
 		return s
 	}
 

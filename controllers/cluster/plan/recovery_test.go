@@ -92,8 +92,8 @@ func recoveryIn(t *testing.T, phase api.Phase) *recoveryCase {
 		return c
 	}
 
-	c.persist(t, api.PhaseRunning).NewClusterID = "new"
-	if phase == api.PhaseRunning {
+	c.persist(t, api.PhaseStopping).NewClusterID = "new"
+	if phase == api.PhaseStopping {
 		return c
 	}
 
@@ -110,7 +110,11 @@ func (c *recoveryCase) stop(j *Job) {
 	c.seen.StatefulSet.Replicas = 0
 	c.seen.Pods = nil
 	c.seen.Job = j
-	c.seen.Persisted.Recovery.JobCreated = j != nil && !j.Foreign && j.Key == "new"
+
+	r := c.seen.Persisted.Recovery
+	if j != nil && !j.Foreign && j.Key == "new" && r.Phase == api.PhaseStopping {
+		r.Phase = api.PhaseRunning
+	}
 }
 
 func TestRecoveryRefusals(t *testing.T) {
@@ -190,7 +194,7 @@ func TestRecoveryHash(t *testing.T) {
 			c := recoveryIn(t, api.PhasePlanned)
 			r.change(c)
 			if !r.changes {
-				c.persist(t, api.PhaseRunning)
+				c.persist(t, api.PhaseStopping)
 				return
 			}
 			c.persist(t, api.PhasePlanned)
@@ -218,7 +222,7 @@ func TestRecoveryNamesLostEntries(t *testing.T) {
 func TestRecoverySteps(t *testing.T) {
 	const (
 		planned  = api.PhasePlanned
-		running  = api.PhaseRunning
+		stopping = api.PhaseStopping
 		starting = api.PhaseStarting
 	)
 
@@ -229,7 +233,7 @@ func TestRecoverySteps(t *testing.T) {
 		name, want string
 		change     func(*recoveryCase)
 	}{
-		{planned, "confirmed", "PatchStatus recovery=Running", func(*recoveryCase) {}},
+		{planned, "confirmed", "PatchStatus recovery=Stopping", func(*recoveryCase) {}},
 		{planned, "not confirmed", "None", func(c *recoveryCase) { c.want.Recovery.Confirm = "" }},
 		{planned, "mistyped", "None", func(c *recoveryCase) { c.want.Recovery.Confirm += "0" }},
 		{planned, "too soon", "Wait", func(c *recoveryCase) { c.now = c.now.Add(-time.Millisecond) }},
@@ -243,82 +247,82 @@ func TestRecoverySteps(t *testing.T) {
 		{planned, "withdrawn", dropped, withdraw},
 		{planned, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
 
-		{running, "Pods run", "ScaleStatefulSet replicas=0", func(*recoveryCase) {}},
-		{running, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
-		{running, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) {
+		{stopping, "Pods run", "ScaleStatefulSet replicas=0", func(*recoveryCase) {}},
+		{stopping, "a quorum answers", dropped, func(c *recoveryCase) { c.report(0).Quorate = true }},
+		{stopping, "a quorum answers beside a foreign Job", dropped, func(c *recoveryCase) {
 			c.report(0).Quorate = true
 			c.seen.Job = &Job{Foreign: true}
 		}},
-		{running, "withdrawn", dropped, withdraw},
+		{stopping, "withdrawn", dropped, withdraw},
 		{
-			running,
+			stopping,
 			"withdrawn beside a foreign Job",
 			dropped,
 			func(c *recoveryCase) { c.stop(&Job{Foreign: true}); withdraw(c) },
 		},
 		{
-			running,
+			stopping,
 			"the survivor's claim is terminating",
 			dropped,
 			func(c *recoveryCase) { c.seen.Claims[1].Terminating = true },
 		},
-		{running, "the survivor's claim is gone", dropped, func(c *recoveryCase) { c.stop(nil); c.seen.Claims = nil }},
+		{stopping, "the survivor's claim is gone", dropped, func(c *recoveryCase) { c.stop(nil); c.seen.Claims = nil }},
 		{
-			running,
+			stopping,
 			"another Pod is left",
 			"Wait",
 			func(c *recoveryCase) { c.stop(nil); c.seen.Pods = []Pod{{Name: "db-4", Terminating: true}} },
 		},
-		{running, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
-		{running, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
+		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
+		{stopping, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
 			c.stop(&Job{Key: "new"})
 			c.seen.StatefulSet, c.seen.Outdated = nil, []string{"StatefulSet"}
 		}},
-		{running, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
+		{stopping, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
 		{
-			running,
+			stopping,
 			"the Job of another recovery",
 			"DeleteJob",
 			func(c *recoveryCase) { c.stop(&Job{Key: "other", Succeeded: true}) },
 		},
 		{
-			running,
+			stopping,
 			"withdrawn while the Job runs",
 			"Wait",
 			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); withdraw(c) },
 		},
 		{
-			running,
+			stopping,
 			"withdrawn after success",
 			"PatchStatus recovery=Starting",
 			func(c *recoveryCase) { c.stop(&Job{Key: "new", Succeeded: true}); withdraw(c) },
 		},
-		{running, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
+		{stopping, "scaled up after success", "ScaleStatefulSet replicas=0", func(c *recoveryCase) {
 			c.seen.Job = &Job{Key: "new", Succeeded: true}
 			c.report(1).ClusterID = "new"
-			c.seen.Persisted.Recovery.JobCreated = true
+			c.seen.Persisted.Recovery.Phase = api.PhaseRunning
 		}},
-		{running, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
+		{stopping, "failed", "None", func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}) }},
 		{
-			running,
+			stopping,
 			"withdrawn after a failure",
 			"None",
 			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); withdraw(c) },
 		},
 		{
-			running,
+			stopping,
 			"withdrawn, and the failed Job deleted",
 			"RunJob",
 			func(c *recoveryCase) { c.stop(&Job{Key: "new"}); c.seen.Job = nil; withdraw(c) },
 		},
 		{
-			running,
+			stopping,
 			"the survivor given up after a failure",
 			"DeleteJob",
 			func(c *recoveryCase) { c.stop(&Job{Key: "new", Failed: true}); c.seen.Claims[1].Terminating = true },
 		},
 		{
-			running,
+			stopping,
 			"the Job has appeared",
 			"PatchStatus recovery=Running",
 			func(c *recoveryCase) { c.stop(nil); c.seen.Job = &Job{Key: "new"} },

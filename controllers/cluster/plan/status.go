@@ -55,7 +55,6 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 // countMembers sets the numbers of Pods and members.
 func countMembers(status *api.RaftClusterStatus, seen Observation) {
 	status.Replicas = int32(len(seen.Pods))
-	status.UpdatedReplicas = seen.updatedPods()
 	status.ReadyReplicas = 0
 	for _, p := range seen.Pods {
 		if p.Ready && !p.Terminating {
@@ -63,10 +62,10 @@ func countMembers(status *api.RaftClusterStatus, seen Observation) {
 		}
 	}
 
-	status.VotingMembers, status.Learners = 0, 0
-	if m := seen.Membership(); m != nil {
-		status.VotingMembers, status.Learners = int32(len(m.Voters())), int32(len(m.Learners()))
-	}
+	counts := seen.counts()
+	status.UpdatedReplicas = counts.UpdatedPods
+	status.VotingMembers = counts.Voters
+	status.Learners = counts.Learners
 }
 
 // statusTime returns a time as the API server stores it, so that an unchanged status compares equal.
@@ -114,7 +113,6 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 		Member:       step.Member(),
 		StartedAt:    at,
 		ProgressedAt: at,
-		Progress:     seen.progress(),
 	}
 
 	last := seen.Persisted.Operation
@@ -123,8 +121,8 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 	}
 
 	op.StartedAt = last.StartedAt
-	if op.Progress == last.Progress || op.Progress == 0 {
-		op.Progress, op.ProgressedAt = last.Progress, last.ProgressedAt
+	if !seen.hasProgressed() {
+		op.ProgressedAt = last.ProgressedAt
 	}
 	return op
 }

@@ -57,7 +57,8 @@ type SetMinAvailable struct{ MinAvailable int32 }
 
 // PatchStatus changes only the state that is persisted in status. Zero fields stay as they are.
 type PatchStatus struct {
-	// BootstrapMember is the ID of the member on which a cluster with a new random ID will be bootstrapped.
+	// BootstrapMember is the ID of the member on which a new cluster will be bootstrapped. The ID of that cluster
+	// follows from it, see ClusterIDFor.
 	BootstrapMember string
 	// NewCluster draws the ID of a cluster that a restore creates before any member has started.
 	NewCluster bool
@@ -71,7 +72,7 @@ type PatchStatus struct {
 	// Hibernated is the number of Pods before hibernation; 0 ends the hibernation.
 	Hibernated *int32
 	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that
-	// enters the phase Running gets a new random cluster ID, which replaces the old one when it enters Starting.
+	// enters the phase Stopping gets a new random cluster ID, which replaces the old one when it enters Starting.
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs that a lost status had.

@@ -25,6 +25,7 @@ func (w *world) operate(half bool) Step {
 	}
 
 	w.persistOperation(operation(s.seen, step, w.now))
+	w.persisted.Counts = s.seen.counts()
 	if w.rng.IntN(16) == 0 {
 		w.checkStatus(s, step)
 	}

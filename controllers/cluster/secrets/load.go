@@ -74,8 +74,8 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 
 	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
 	set.clients = map[string]pki.Leaf{
-		c.Name + "-client":  {CommonName: "root", Client: true},
-		c.Name + "-metrics": {CommonName: "raftsman-metrics", Client: true},
+		resource.ClientSecretName(c.Name): {CommonName: "root", Client: true},
+		c.Name + "-metrics":               {CommonName: "raftsman-metrics", Client: true},
 	}
 	set.addAccessClients()
 
