@@ -107,7 +107,7 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	for _, r := range c.source.clusters(ctx) {
 		c.collectCluster(&r, metrics)
 		c.collectTLS(&r, metrics)
-		if r.Spec.Archive != nil {
+		if r.Archives() {
 			metrics <- gauge(c.rpo, archiveRPO(r.Status.Archive), r.Namespace, r.Name)
 		}
 	}

@@ -42,7 +42,7 @@ func TestCensus(t *testing.T) {
 		RootsExpireAt:        new(metav1.Unix(900, 0)),
 	}
 
-	r.Spec.Archive = &api.ArchiveSpec{} // without a state that can be restored
+	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored
 
 	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
 	c := newClusterCollector(objects, elected)

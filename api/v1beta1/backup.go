@@ -1,7 +1,10 @@
 package v1beta1
 
 import (
+	"path"
+
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -18,8 +21,8 @@ const (
 	ScheduleReasonScheduled = "Scheduled"
 	ScheduleReasonSuspended = "Suspended"
 	ScheduleReasonInvalid   = "InvalidSchedule"
-	// ScheduleReasonClusterUnavailable means that the cluster is missing, hibernated or not available, or that it has
-	// no signing key.
+	// ScheduleReasonClusterUnavailable means that the cluster is missing, hibernated or not available, or that it lacks
+	// a signing key, or a setting of spec.backup that the schedule needs.
 	ScheduleReasonClusterUnavailable = "ClusterUnavailable"
 	// ScheduleReasonBlocked means that the newest RaftBackup cannot be created, or is Pending.
 	ScheduleReasonBlocked = "BackupBlocked"
@@ -49,7 +52,7 @@ const (
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
-// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.cluster`
+// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.clusterName`
 // +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Complete")].reason`
 // +kubebuilder:printcolumn:name=Revision,type=integer,JSONPath=`.status.revision`
 // +kubebuilder:printcolumn:name=Bytes,type=integer,JSONPath=`.status.bytes`
@@ -79,36 +82,32 @@ type RaftBackupList struct {
 
 // RaftBackupSpec describes a backup.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.verify) || !self.verify || !has(self.recipients) || self.recipients.size() == 0 || has(self.identitySecret)",message="verify needs the private key of an encrypted backup: set identitySecret"
+// +kubebuilder:validation:XValidation:rule="!has(self.verify) || !self.verify || !has(self.encryption) || has(self.encryption.identitySecretName)",message="verify needs the private key of an encrypted backup: set encryption.identitySecretName"
 type RaftBackupSpec struct {
-	// Cluster is the name of a RaftCluster in this namespace.
+	// ClusterName names a RaftCluster in this namespace.
 	// +kubebuilder:validation:MaxLength=45
 	// +kubebuilder:validation:Pattern=`^[a-z]([-a-z0-9]*[a-z0-9])?$`
-	Cluster string `json:"cluster"`
-	// Target is where the backup is stored.
-	Target Location `json:"target"`
-	// Recipients are public keys of age to which the backup is encrypted. Each of their private keys can decrypt it.
+	ClusterName string `json:"clusterName"`
+	// Target stores the backup, in its directory NAMESPACE/CLUSTERNAME. Empty means the cluster's spec.backup.target.
 	// +optional
-	Recipients Recipients `json:"recipients,omitempty"`
+	Target *Location `json:"target,omitempty"`
+	// Encryption encrypts the backup. Empty means the cluster's spec.backup.encryption, also with another target.
+	// +optional
+	Encryption *EncryptionSpec `json:"encryption,omitempty"`
 	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
 	// the member's. The backup exists only if they are equal. It needs about twice the size of the data on the node's
 	// disk.
 	// +optional
 	Verify bool `json:"verify,omitempty"`
-	// IdentitySecret names a Secret whose key "identity" holds a private key of age. Only verify needs it.
+	// BytesPerSecond limits the rate before compression, so that clients are not slowed down. Empty means no limit.
 	// +optional
-	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
-	// MiBPerSecond limits the rate before compression, so that clients are not slowed down. Empty or 0 is no limit.
+	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('64Ki')) && !quantity(string(self)).isGreaterThan(quantity('1Ti'))",message="bytesPerSecond must be between 64Ki and 1Ti, for example 20Mi; omit it for no limit"
+	BytesPerSecond *resource.Quantity `json:"bytesPerSecond,omitempty"`
+	// Timeout is how long the backup may take, from the creation of the RaftBackup, before it fails.
 	// +optional
-	// +kubebuilder:validation:Minimum=0
-	// +kubebuilder:validation:Maximum=100000
-	MiBPerSecond int32 `json:"mibPerSecond,omitempty"`
-	// DeadlineSeconds is how long the backup may take, from the creation of the RaftBackup, before it fails.
-	// +optional
-	// +kubebuilder:default=43200
-	// +kubebuilder:validation:Minimum=10
-	// +kubebuilder:validation:Maximum=2592000
-	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
+	// +kubebuilder:default="12h"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10s') && duration(self) <= duration('720h')",message="timeout must be a duration between 10s and 720h"
+	Timeout Duration `json:"timeout,omitempty"`
 	// Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
 	// so that a ResourceQuota admits the Pod.
 	// +optional
@@ -127,15 +126,7 @@ type ObjectName string
 // +kubebuilder:validation:Pattern=`^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$`
 type RelativePath string
 
-// Recipients are public keys of age, as age-keygen prints them.
-//
-// +kubebuilder:validation:MaxItems=16
-// +kubebuilder:validation:items:MaxLength=4096
-// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
-// +listType=atomic
-type Recipients []string
-
-// Location is a place for backups. Several clusters and schedules can share one.
+// Location is a place for backups.
 //
 // +kubebuilder:validation:XValidation:rule="has(self.s3) != has(self.volume)",message="set either s3 or volume"
 type Location struct {
@@ -145,6 +136,19 @@ type Location struct {
 	// Volume is a directory on a volume.
 	// +optional
 	Volume *VolumeLocation `json:"volume,omitempty"`
+}
+
+// DirectoryOf returns the directory of a RaftCluster in a target. It depends only on the name, so a RaftCluster that is
+// created again finds the backups of its predecessors, and never those of others.
+func (l *Location) DirectoryOf(namespace, name string) *Location {
+	dir := l.DeepCopy()
+	if dir.S3 != nil {
+		dir.S3.Prefix = RelativePath(path.Join(string(dir.S3.Prefix), namespace, name))
+	}
+	if dir.Volume != nil {
+		dir.Volume.Path = RelativePath(path.Join(string(dir.Volume.Path), namespace, name))
+	}
+	return dir
 }
 
 // S3Location is a prefix in a bucket.
@@ -168,13 +172,13 @@ type S3Location struct {
 	// PathStyle puts the bucket into the path of requests instead of the host name.
 	// +optional
 	PathStyle bool `json:"pathStyle,omitempty"`
-	// CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
-	// own identity: that of the ServiceAccount NAME-member, or of the node.
+	// CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+	// Pod's own identity: that of the members' ServiceAccount, or of the node.
 	// +optional
-	CredentialsSecret ObjectName `json:"credentialsSecret,omitempty"`
-	// CASecret names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.
+	CredentialsSecretName ObjectName `json:"credentialsSecretName,omitempty"`
+	// CASecretName names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.
 	// +optional
-	CASecret ObjectName `json:"caSecret,omitempty"`
+	CASecretName ObjectName `json:"caSecretName,omitempty"`
 	// ObjectLock protects new objects from deletion. The bucket must have Object Lock enabled.
 	// +optional
 	ObjectLock *ObjectLock `json:"objectLock,omitempty"`
@@ -185,10 +189,9 @@ type ObjectLock struct {
 	// Mode is Governance, which privileged users can override, or Compliance.
 	// +kubebuilder:validation:Enum=Governance;Compliance
 	Mode string `json:"mode"`
-	// Days for which an object is protected.
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=36500
-	Days int32 `json:"days"`
+	// Retention is how long an object is protected, in whole days, such as 720h.
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('24h') && duration(self) <= duration('876000h') && duration(self).getSeconds() % 86400 == 0",message="objectLock.retention must be a multiple of 24h, such as 720h, and at most 876000h"
+	Retention Duration `json:"retention"`
 }
 
 // VolumeLocation is a directory on a volume.
@@ -207,6 +210,9 @@ type RaftBackupStatus struct {
 	// +listType=map
 	// +listMapKey=type
 	Conditions []metav1.Condition `json:"conditions,omitempty"`
+	// Target is the target that the backup uses: its own, or that which its cluster had when it began.
+	// +optional
+	Target *Location `json:"target,omitempty"`
 	// ClusterID is the ID of the cluster that was backed up.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
@@ -254,7 +260,7 @@ type RaftBackupStatus struct {
 //
 // +kubebuilder:object:root=true
 // +kubebuilder:subresource:status
-// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.backup.cluster`
+// +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.backup.clusterName`
 // +kubebuilder:printcolumn:name=Schedule,type=string,JSONPath=`.spec.schedule`
 // +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
 // +kubebuilder:printcolumn:name=Last Success,type=date,JSONPath=`.status.lastSuccessfulTime`
@@ -309,11 +315,10 @@ type KeepSpec struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=100000
 	Count int32 `json:"count,omitempty"`
-	// Days is the greatest age of a backup, counted from the newest one.
+	// MaxAge is the greatest age of a backup, counted from the newest one.
 	// +optional
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=36500
-	Days int32 `json:"days,omitempty"`
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1h') && duration(self) <= duration('876000h')",message="keep.maxAge must be a duration between 1h and 876000h"
+	MaxAge Duration `json:"maxAge,omitempty"`
 }
 
 // RaftBackupScheduleStatus is the state of a schedule.

@@ -20,9 +20,9 @@ func (k PublicKey) PEM() string {
 	return "-----BEGIN PUBLIC KEY-----\n" + string(k) + "\n-----END PUBLIC KEY-----\n"
 }
 
-// SigningStatus describes the key in the Secret NAME-backup-signing, which signs backups and the archive.
+// SigningStatus describes the key that signs backups and the archive.
 type SigningStatus struct {
-	// PublicKey verifies them. Keep it outside Kubernetes, for spec.restore.publicKeys.
+	// PublicKey verifies them. Keep it outside Kubernetes, for spec.bootstrap.restore.publicKeys.
 	// +optional
 	PublicKey PublicKey `json:"publicKey,omitempty"`
 	// Problem says why the key cannot be created, read or used.
@@ -30,20 +30,75 @@ type SigningStatus struct {
 	Problem string `json:"problem,omitempty"`
 }
 
+// BackupSpec says where and how a cluster's data is backed up.
+type BackupSpec struct {
+	// Target stores the backups and the archive, in its directory NAMESPACE/NAME. RaftClusters can share a target,
+	// except those with the same namespace and name in several Kubernetes clusters.
+	Target Location `json:"target"`
+	// Archive copies all changes to the target every few seconds, so that the cluster can be restored to any second or
+	// revision.
+	// +optional
+	// +kubebuilder:default={}
+	Archive ArchiveSpec `json:"archive,omitzero"`
+	// Encryption encrypts backups and the archive. Without it, everyone who can read the target can read all data.
+	// +optional
+	Encryption *EncryptionSpec `json:"encryption,omitempty"`
+	// Signing names your own key that signs backups and the archive. Empty means a key that the operator creates in the
+	// Secret NAME-backup-signing, which is lost with the namespace.
+	// +optional
+	Signing *SigningSpec `json:"signing,omitempty"`
+}
+
 // ArchiveSpec configures the archive of changes.
 type ArchiveSpec struct {
-	// Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of
-	// them.
-	Target Location `json:"target"`
-	// Recipients are public keys of age to which the archive is encrypted.
+	// Enabled false leaves only the backups that RaftBackups take. Set it for a volume that is not ReadWriteMany.
 	// +optional
-	Recipients Recipients `json:"recipients,omitempty"`
-	// IntervalSeconds is the time between two uploads, and about how much is lost with the whole cluster.
+	// +kubebuilder:default=true
+	Enabled *bool `json:"enabled,omitempty"`
+	// Interval is the time between two uploads, and about how much is lost with the whole cluster.
 	// +optional
-	// +kubebuilder:default=5
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=3600
-	IntervalSeconds int32 `json:"intervalSeconds,omitempty"`
+	// +kubebuilder:default="5s"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="backup.archive.interval must be a duration between 1s and 1h"
+	Interval Duration `json:"interval,omitempty"`
+}
+
+// Archives reports whether the members archive their changes.
+func (c *RaftCluster) Archives() bool {
+	return c.Spec.Backup != nil && IsEnabled(c.Spec.Backup.Archive.Enabled)
+}
+
+// EncryptionSpec configures encryption with age.
+type EncryptionSpec struct {
+	// Recipients are public keys of age, as age-keygen prints them. Each of their private keys can decrypt.
+	// +kubebuilder:validation:MinItems=1
+	// +kubebuilder:validation:MaxItems=16
+	// +kubebuilder:validation:items:MaxLength=4096
+	// +kubebuilder:validation:items:Pattern=`^age1[a-z0-9]{58,}$`
+	// +listType=atomic
+	Recipients []string `json:"recipients"`
+	// IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
+	// verification of backups read it.
+	// +optional
+	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
+}
+
+// Identity returns the name of the Secret with the private keys; empty if there is none, or no encryption.
+func (e *EncryptionSpec) Identity() ObjectName {
+	if e == nil {
+		return ""
+	}
+	return e.IdentitySecretName
+}
+
+// SigningSpec names the keys that sign and verify. A restore from the cluster's own target uses only what they verify.
+type SigningSpec struct {
+	// SecretName names a Secret whose key "signing.key" holds a private key of Ed25519 in PEM.
+	SecretName ObjectName `json:"secretName"`
+	// PreviousPublicKeys are earlier values of status.signing.publicKey, which have signed older backups.
+	// +optional
+	// +kubebuilder:validation:MaxItems=16
+	// +listType=atomic
+	PreviousPublicKeys []PublicKey `json:"previousPublicKeys,omitempty"`
 }
 
 // ArchiveStatus is the state of the archive.
@@ -64,20 +119,39 @@ type ArchiveStatus struct {
 	Until *metav1.Time `json:"until,omitempty"`
 }
 
+// BootstrapSpec selects the data with which a new cluster begins. At most one field is set.
+//
+// +kubebuilder:validation:XValidation:rule="[has(self.empty), has(self.restore), has(self.migration)].filter(isSet, isSet).size() <= 1",message="bootstrap.empty, bootstrap.restore and bootstrap.migration exclude each other: keep one"
+type BootstrapSpec struct {
+	// Empty begins without data. Write it as {}.
+	// +optional
+	Empty *EmptyBootstrap `json:"empty,omitempty"`
+	// Restore begins with the data of a backup, and fails if there is none.
+	// +optional
+	Restore *RestoreSpec `json:"restore,omitempty"`
+	// Migration copies a running etcd, and takes over from it.
+	// +optional
+	Migration *MigrationSpec `json:"migration,omitempty"`
+}
+
+// EmptyBootstrap begins a cluster without data. It has no fields.
+type EmptyBootstrap struct{}
+
 // RestoreSpec selects the state with which a new cluster begins. By default that is the newest one at the location.
 //
-// +kubebuilder:validation:XValidation:rule="has(self.from) || has(self.backup)",message="restore needs from, or backup with the name of a RaftBackup in this namespace"
 // +kubebuilder:validation:XValidation:rule="!(has(self.time) && has(self.revision))",message="restore.time and restore.revision exclude each other: remove one"
-// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backup) || has(self.time) || has(self.revision) || has(self.clusterID) || has(self.branch))",message="restore.file has only one state: remove backup, time, revision, clusterID and branch"
+// +kubebuilder:validation:XValidation:rule="!has(self.file) || !(has(self.backupName) || has(self.time) || has(self.revision) || has(self.clusterID) || has(self.branch))",message="restore.file has only one state: remove backupName, time, revision, clusterID and branch"
 // +kubebuilder:validation:XValidation:rule="!(has(self.file) && has(self.publicKeys))",message="restore.file has no signature that could be verified: remove publicKeys"
+// +kubebuilder:validation:XValidation:rule="!has(self.file) || has(self.from)",message="restore.file needs a location: set restore.from"
 // +kubebuilder:validation:XValidation:rule="has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck",message="restore.skipHashCheck applies only to restore.file: remove it"
 type RestoreSpec struct {
-	// From is the location of the backups. Empty means the target of the RaftBackup that backup names.
+	// From is the directory with the backups. That of a RaftCluster is its target with NAMESPACE/NAME appended to the
+	// prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's own.
 	// +optional
 	From *Location `json:"from,omitempty"`
-	// Backup is the name of a backup. With time or revision, the archive is replayed on it.
+	// BackupName names a backup. With time or revision, the archive is replayed on it.
 	// +optional
-	Backup RelativePath `json:"backup,omitempty"`
+	BackupName RelativePath `json:"backupName,omitempty"`
 	// ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
 	// needed only if the location also has other clusters.
 	// +optional
@@ -88,8 +162,8 @@ type RestoreSpec struct {
 	// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$`
 	Branch string `json:"branch,omitempty"`
 	// PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-	// this cluster's own key verifies. The key of a RaftBackup that is named without from is added. Without any key,
-	// signatures are not verified.
+	// this cluster's own key verifies. Without from, the key of the RaftBackup or the keys of spec.backup.signing are
+	// added. Without any key, signatures are not verified.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic
@@ -110,20 +184,20 @@ type RestoreSpec struct {
 	// SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. It may lack the last writes.
 	// +optional
 	SkipHashCheck bool `json:"skipHashCheck,omitempty"`
-	// IdentitySecret names a Secret whose key "identity" holds private keys of age, for encrypted backups.
+	// IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
+	// means the one in the spec of the RaftBackup, or else that of spec.backup.encryption.
 	// +optional
-	IdentitySecret ObjectName `json:"identitySecret,omitempty"`
+	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
 	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
 	// compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
 	// state.
 	// +optional
 	KeepRevision bool `json:"keepRevision,omitempty"`
-	// DeadlineSeconds is how long the Job of the restore may take, from its creation, before it fails.
+	// Timeout is how long the Job of the restore may take, from its creation, before it fails.
 	// +optional
-	// +kubebuilder:default=43200
-	// +kubebuilder:validation:Minimum=1
-	// +kubebuilder:validation:Maximum=2592000
-	DeadlineSeconds int32 `json:"deadlineSeconds,omitempty"`
+	// +kubebuilder:default="12h"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('720h')",message="restore.timeout must be a duration between 1s and 720h"
+	Timeout Duration `json:"timeout,omitempty"`
 }
 
 // Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume,

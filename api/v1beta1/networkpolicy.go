@@ -5,9 +5,10 @@ import networkingv1 "k8s.io/api/networking/v1"
 // NetworkPolicySpec configures the NetworkPolicy NAME-member. It admits only members to the peer port, and only the
 // operator to the admin port. Other NetworkPolicies cannot restrict what it admits.
 type NetworkPolicySpec struct {
-	// Disabled removes the NetworkPolicy. Set it if you write your own.
+	// Enabled false removes the NetworkPolicy. Set it if you write your own.
 	// +optional
-	Disabled bool `json:"disabled,omitempty"`
+	// +kubebuilder:default=true
+	Enabled *bool `json:"enabled,omitempty"`
 	// Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients
 	// is Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not
 	// empty.

@@ -28,24 +28,18 @@ type TLSSpec struct {
 	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
 	// 2160h (90 days).
 	// +optional
-	// +kubebuilder:validation:Type=string
-	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('21900h')",message="tls.certificateLifetime must be between 1m and 21900h"
-	CertificateLifetime *metav1.Duration `json:"certificateLifetime,omitempty"`
+	CertificateLifetime Duration `json:"certificateLifetime,omitempty"`
 	// RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
 	// 87600h (ten years). A change replaces the roots.
 	// +optional
-	// +kubebuilder:validation:Type=string
-	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
-	RootLifetime *metav1.Duration `json:"rootLifetime,omitempty"`
+	RootLifetime Duration `json:"rootLifetime,omitempty"`
 	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
 	// Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
 	// +optional
-	// +kubebuilder:validation:Type=string
-	// +kubebuilder:validation:MaxLength=32
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
-	TrustDelay *metav1.Duration `json:"trustDelay,omitempty"`
+	TrustDelay Duration `json:"trustDelay,omitempty"`
 	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load
 	// balancer.
 	// +optional

@@ -1,6 +1,8 @@
 package v1beta1
 
 import (
+	"time"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -26,9 +28,10 @@ import (
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, Services and Pods are named after it"
 // +kubebuilder:validation:XValidation:rule="quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize))) >= 0)",message="storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster and copy the data"
-// +kubebuilder:validation:XValidation:rule="has(self.spec.restore) || !has(oldSelf.spec.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="!has(self.spec.restore) || !has(oldSelf.spec.restore) || self.spec.restore == oldSelf.spec.restore || !(has(self.spec.restore.time) || has(self.spec.restore.revision) || has(self.spec.restore.backup) || has(self.spec.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove restore"
-// +kubebuilder:validation:XValidation:rule="has(self.spec.migrateFrom) || !has(oldSelf.spec.migrateFrom) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="migrateFrom cannot be removed before the migration is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove bootstrap.restore"
+// +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
 type RaftCluster struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -54,8 +57,7 @@ type RaftClusterList struct {
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.replicas) || self.replicas % 2 == 1 || self.replicas == 0 || (has(self.allowEvenReplicas) && self.allowEvenReplicas)",message="replicas must be odd (or 0 to hibernate): an even number of members tolerates no more failures than one member fewer; choose an odd number or set allowEvenReplicas: true"
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
-// +kubebuilder:validation:XValidation:rule="!(has(self.restore) && has(self.migrateFrom))",message="restore and migrateFrom exclude each other: remove one"
-// +kubebuilder:validation:XValidation:rule="has(oldSelf.restore) || has(oldSelf.migrateFrom) || !(has(self.restore) || has(self.migrateFrom))",message="restore and migrateFrom cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
+// +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName, or spec.backup"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
 	// kept.
@@ -95,7 +97,8 @@ type RaftClusterSpec struct {
 	// +kubebuilder:default={}
 	Storage StorageSpec `json:"storage,omitempty"`
 
-	// Resources of each member's container.
+	// Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
+	// and 256Mi. A member sizes its caches and queues from its memory limit.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitempty"`
 
@@ -114,33 +117,32 @@ type RaftClusterSpec struct {
 	// AutoCompaction limits the history of old revisions that the members keep. By default they keep one hour. Older
 	// revisions can no longer be read, and watches cannot start at them. Current values are never removed.
 	// +optional
-	AutoCompaction *AutoCompactionSpec `json:"autoCompaction,omitempty"`
+	AutoCompaction AutoCompactionSpec `json:"autoCompaction,omitzero"`
 
 	// WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
 	// Empty means the members' default of 10m. kube-apiserver works best with 5s.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="watchProgressNotifyInterval must be between 1s and 60m"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('1h')",message="watchProgressNotifyInterval must be between 1s and 1h"
 	WatchProgressNotifyInterval Duration `json:"watchProgressNotifyInterval,omitempty"`
+
+	// RequestLimits bound the requests of clients.
+	// +optional
+	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
 	// Service configures the Service for clients.
 	// +optional
 	Service ServiceSpec `json:"service,omitempty"`
 
-	// DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget
-	// keeps a majority of the members running. A cluster of one or two members tolerates no disruption, so one of them
-	// may always be evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes
-	// does not evict a Pod that two budgets select.
+	// DisruptionBudget protects the members when nodes are drained.
 	// +optional
-	// +kubebuilder:default=Quorum
-	DisruptionBudget DisruptionBudgetPolicy `json:"disruptionBudget,omitempty"`
+	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`
 
-	// ProgressDeadlineSeconds is how long an operation (scaling, rolling update, replacement and so on) may go without
+	// ProgressDeadline is how long an operation (scaling, rolling update, replacement and so on) may go without
 	// progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator continues to try.
 	// +optional
-	// +kubebuilder:default=600
-	// +kubebuilder:validation:Minimum=30
-	// +kubebuilder:validation:Maximum=86400
-	ProgressDeadlineSeconds *int32 `json:"progressDeadlineSeconds,omitempty"`
+	// +kubebuilder:default="10m"
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('24h')",message="progressDeadline must be a duration between 30s and 24h"
+	ProgressDeadline Duration `json:"progressDeadline,omitempty"`
 
 	// Paused stops all changes by the operator. It still updates the status, and renews certificates and roots.
 	// +optional
@@ -203,42 +205,62 @@ type RaftClusterSpec struct {
 	// +optional
 	NetworkPolicy NetworkPolicySpec `json:"networkPolicy,omitzero"`
 
-	// Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any
-	// second or revision. A change replaces the Pods one by one.
+	// Backup says where and how the cluster's data is backed up. The members archive their changes there, and
+	// RaftBackups and schedules use it unless they name their own target. A change replaces the Pods one by one.
 	// +optional
-	Archive *ArchiveSpec `json:"archive,omitempty"`
-	// Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or
+	Backup *BackupSpec `json:"backup,omitempty"`
+	// Bootstrap selects the data with which a new cluster begins. It has no effect once the cluster is initialized, or
 	// if its volumes already hold data.
 	// +optional
-	Restore *RestoreSpec `json:"restore,omitempty"`
-	// MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is
-	// initialized, or if its volumes already hold data.
-	// +optional
-	MigrateFrom *MigrationSpec `json:"migrateFrom,omitempty"`
+	// +kubebuilder:default={}
+	Bootstrap BootstrapSpec `json:"bootstrap,omitzero"`
 	// Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
 	// Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
 	// +optional
 	Recovery *RecoverySpec `json:"recovery,omitempty"`
 }
 
-// Duration is a length of time in Go's notation, for example 100ms or 1.5s.
+// Duration is a length of time with the units ms, s, m and h, for example 100ms, 1h30m or 720h.
 //
 // +kubebuilder:validation:Type=string
 // +kubebuilder:validation:MaxLength=32
-// +kubebuilder:validation:Pattern=`^([0-9]+(\.[0-9]+)?(ms|s|m))+$`
+// +kubebuilder:validation:Pattern=`^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`
 type Duration string
 
-// DisruptionBudgetPolicy selects how members are protected from voluntary disruptions.
-//
-// +kubebuilder:validation:Enum=Quorum;None
-type DisruptionBudgetPolicy string
+// Or returns the length of time, or fallback if it is not set. The API server rejects values that cannot be parsed.
+func (d Duration) Or(fallback time.Duration) time.Duration {
+	parsed, err := time.ParseDuration(string(d))
+	if err != nil {
+		return fallback
+	}
+	return parsed
+}
 
-const (
-	// BudgetQuorum keeps a majority of the members running.
-	BudgetQuorum DisruptionBudgetPolicy = "Quorum"
-	// BudgetNone protects no member.
-	BudgetNone DisruptionBudgetPolicy = "None"
-)
+// IsEnabled returns the value of a field named enabled, which is true by default.
+func IsEnabled(enabled *bool) bool { return ptr.Deref(enabled, true) }
+
+// DisruptionBudgetSpec configures the PodDisruptionBudget, which keeps a majority of the members running. A cluster of
+// one or two members tolerates no disruption, so one of them may always be evicted.
+type DisruptionBudgetSpec struct {
+	// Enabled false makes the operator's PodDisruptionBudget select no Pod. Set it if you create your own: Kubernetes
+	// does not evict a Pod that two budgets select.
+	// +optional
+	// +kubebuilder:default=true
+	Enabled *bool `json:"enabled,omitempty"`
+}
+
+// RequestLimits bound the requests of clients. The defaults are those of etcd.
+type RequestLimits struct {
+	// MaxSize is the largest size of a write request. Empty means 1536Ki.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Ki')) && !quantity(string(self)).isGreaterThan(quantity('15Mi'))",message="requestLimits.maxSize must be a size between 1Ki and 15Mi"
+	MaxSize *resource.Quantity `json:"maxSize,omitempty"`
+	// MaxTxnOperations is the largest number of operations in a transaction. Empty means 128.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=65536
+	MaxTxnOperations int32 `json:"maxTxnOperations,omitempty"`
+}
 
 // ServiceSpec configures the Service for clients, which has the name of the RaftCluster.
 //
@@ -267,47 +289,39 @@ type ServiceSpec struct {
 	IPFamilyPolicy *corev1.IPFamilyPolicy `json:"ipFamilyPolicy,omitempty"`
 }
 
-// CompactionMode selects the unit of the retention.
+// AutoCompactionSpec limits the history of old revisions, by their age or by their number.
 //
-// +kubebuilder:validation:Enum=Periodic;Revision
-type CompactionMode string
-
-const (
-	// CompactPeriodic keeps the history of a period of time.
-	CompactPeriodic CompactionMode = "Periodic"
-	// CompactRevision keeps a number of revisions.
-	CompactRevision CompactionMode = "Revision"
-)
-
-// AutoCompactionSpec limits the history of old revisions.
-//
-// +kubebuilder:validation:XValidation:rule="self.retention == '0' || (self.mode == 'Revision' ? self.retention.matches('^[0-9]+$') : self.retention.matches('^([0-9]+(s|m|h))+$') && duration(self.retention) >= duration('1s'))",message="autoCompaction.retention must be a length of time such as 5m or 24h with mode Periodic, a number of revisions such as 10000 with mode Revision, or 0 to keep all history"
+// +kubebuilder:validation:XValidation:rule="!(has(self.retention) && has(self.revisions))",message="autoCompaction.retention and autoCompaction.revisions exclude each other: remove one"
+// +kubebuilder:validation:XValidation:rule="self.enabled || !(has(self.retention) || has(self.revisions))",message="autoCompaction is not enabled: remove its retention and revisions, or enable it"
 type AutoCompactionSpec struct {
-	// Mode selects the unit of retention: time (Periodic) or revisions (Revision).
+	// Enabled false keeps all history until a client compacts.
 	// +optional
-	// +kubebuilder:default=Periodic
-	Mode CompactionMode `json:"mode,omitempty"`
-	// Retention is how much history is kept, for example 24h, or 10000 revisions. 0 keeps all history until a client
-	// compacts.
-	// +kubebuilder:validation:MinLength=1
-	// +kubebuilder:validation:MaxLength=18
-	Retention string `json:"retention"`
+	// +kubebuilder:default=true
+	Enabled *bool `json:"enabled,omitempty"`
+	// Retention is how long history is kept. Empty means 1h, unless revisions is set.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1s') && duration(self) <= duration('87600h')",message="autoCompaction.retention must be a duration between 1s and 87600h"
+	Retention Duration `json:"retention,omitempty"`
+	// Revisions is how many revisions are kept.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	Revisions int64 `json:"revisions,omitempty"`
 }
 
 // StorageSpec configures the volume of each member.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode == oldSelf.accessMode",message="storage.accessMode is immutable: keep it, or create a new cluster and copy the data"
-// +kubebuilder:validation:XValidation:rule="has(self.className) == has(oldSelf.className) && (!has(self.className) || self.className == oldSelf.className)",message="storage.className is immutable: keep it, or create a new cluster and copy the data"
+// +kubebuilder:validation:XValidation:rule="has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)",message="storage.storageClassName is immutable: keep it, or create a new cluster and copy the data"
 type StorageSpec struct {
 	// Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
 	// The size can be lowered again as long as no volume claim requests it.
 	// +optional
 	// +kubebuilder:default="1Gi"
 	Size resource.Quantity `json:"size,omitempty"`
-	// ClassName is the StorageClass. Empty means the default StorageClass.
+	// StorageClassName names the StorageClass. Empty means the default StorageClass.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
-	ClassName *string `json:"className,omitempty"`
+	StorageClassName *string `json:"storageClassName,omitempty"`
 	// AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using
 	// the volume.
 	// +optional
@@ -406,13 +420,13 @@ type RaftClusterStatus struct {
 	// Signing describes the key that signs backups and the archive.
 	// +optional
 	Signing SigningStatus `json:"signing,omitzero"`
-	// Archive is the state of spec.archive.
+	// Archive is the state of the archive of changes.
 	// +optional
 	Archive *ArchiveStatus `json:"archive,omitempty"`
-	// Restore is the state of spec.restore.
+	// Restore is the state of the restore with which the cluster begins.
 	// +optional
 	Restore *RestoreStatus `json:"restore,omitempty"`
-	// Migration is the state of spec.migrateFrom.
+	// Migration is the state of spec.bootstrap.migration.
 	// +optional
 	Migration *MigrationStatus `json:"migration,omitempty"`
 	// Recovery is the plan for spec.recovery, and its progress.
@@ -524,7 +538,7 @@ type Operation struct {
 	// StartedAt is when the operation began.
 	StartedAt metav1.Time `json:"startedAt"`
 	// ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
-	// spec.progressDeadlineSeconds counts from this time.
+	// spec.progressDeadline counts from this time.
 	// +optional
 	ProgressedAt metav1.Time `json:"progressedAt,omitempty"`
 }

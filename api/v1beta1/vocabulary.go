@@ -48,7 +48,7 @@ const (
 	ReasonAllMembersLost = "AllMembersLost"
 	// ReasonClusterIDMismatch means that a volume belongs to another cluster.
 	ReasonClusterIDMismatch = "ClusterIDMismatch"
-	// ReasonDeadlineExceeded means that an operation has made no progress for spec.progressDeadlineSeconds.
+	// ReasonDeadlineExceeded means that an operation has made no progress for spec.progressDeadline.
 	ReasonDeadlineExceeded = "DeadlineExceeded"
 	// ReasonInvalidSpec means that the operator cannot use the spec.
 	ReasonInvalidSpec = "InvalidSpec"
@@ -126,7 +126,8 @@ const (
 	ReasonVolumesCopied = "VolumesCopied"
 )
 
-// ConditionArchiving is True while the cluster could be restored to a moment ago. It is present only with spec.archive.
+// ConditionArchiving is True while the cluster could be restored to a moment ago. It is present only while
+// spec.backup enables the archive.
 const ConditionArchiving = "Archiving"
 
 // Reasons of ConditionArchiving.

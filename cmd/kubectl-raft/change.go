@@ -149,7 +149,7 @@ func (p plugin) newBackupCommand() *cobra.Command {
 		Use:   "backup NAME",
 		Short: "Take a backup now",
 		Long: `Create a RaftBackup, and wait until it is complete. It has the settings of the cluster's
-RaftBackupSchedule, or else the target of its archive. No schedule deletes this backup.`,
+RaftBackupSchedule, or else those of its spec.backup. No schedule deletes this backup.`,
 		Example: `  kubectl raft backup demo
   kubectl raft backup demo --claim backups --name before-upgrade`,
 		Args: takes(1, 1),
@@ -158,7 +158,7 @@ RaftBackupSchedule, or else the target of its archive. No schedule deletes this 
 	f := cmd.Flags()
 	f.StringVar(&o.Name, "name", "", "name of the RaftBackup (default: NAME-TIME)")
 	f.StringVar(&o.Schedule, "schedule", "", "RaftBackupSchedule whose settings are used, if there are several")
-	f.StringVar(&o.Claim, "claim", "", "PersistentVolumeClaim to write to, without encryption")
+	f.StringVar(&o.Claim, "claim", "", "PersistentVolumeClaim to write to, instead of the cluster's target")
 	f.BoolVar(&o.Verify, "verify", false, "restore the backup into temporary storage, and compare it")
 	f.BoolVar(&o.wait, "wait", true, "wait until the backup is complete")
 	cmd.MarkFlagsMutuallyExclusive("schedule", "claim")

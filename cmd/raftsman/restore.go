@@ -78,7 +78,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 	o.request.Target = o.target.Target
 	o.request.Target.Cluster = o.cluster.id
-	if o.target.Closed { // the operator runs the command again if spec.restore has changed
+	if o.target.Closed { // the operator runs the command again if spec.bootstrap.restore has changed
 		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
 		}

@@ -3,4 +3,5 @@ kind: Kustomization
 resources:
   - demo.yaml
   - production.yaml
+  - backup.yaml
   - networkpolicy.yaml

@@ -16,20 +16,7 @@ spec:
     limits: {memory: 1Gi}
   # How long old revisions of changed and deleted keys are kept; one hour by default.
   autoCompaction:
-    mode: Periodic
     retention: 24h
-  # Uploads all changes every few seconds. Use the target of your RaftBackupSchedule; see docs/backup.md.
-  # archive:
-  #   target:
-  #     s3: {bucket: backups, prefix: production, credentialsSecret: s3}
   # For a kube-apiserver that uses this cluster as its store.
   watchProgressNotifyInterval: 5s
-  service:
-    type: ClusterIP
-    ipFamilyPolicy: PreferDualStack
-  # Set None if you create your own PodDisruptionBudget.
-  disruptionBudget: Quorum
-  # For platforms that assign user IDs by namespace. On OpenShift this is the default.
-  # podSecurityContext:
-  #   runAsNonRoot: true
-  #   seccompProfile: {type: RuntimeDefault}
+  # backup.yaml shows how to add backups.

@@ -99,7 +99,7 @@ func (c *Controller) recordEnd(b *api.RaftBackup) {
 // advance sets the status of an unfinished backup, and creates its Job if there is none. readErr is the error of
 // reading the Job.
 func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.Job, readErr error) {
-	deadline := time.Duration(b.Spec.DeadlineSeconds) * time.Second
+	deadline := b.Spec.Timeout.Or(0)
 	switch {
 	case job != nil && job.Succeeded:
 		setResult(b, job.Result)
@@ -110,7 +110,7 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 		setState(b, api.BackupReasonPending, "cannot read its Job: "+readErr.Error())
 	case time.Since(b.CreationTimestamp.Time) > deadline:
 		setState(b, api.BackupReasonFailed,
-			fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, message(b)))
+			fmt.Sprintf("not complete after %s (timeout): %s", deadline, message(b)))
 	case job == nil:
 		if err := c.createJob(ctx, b); err != nil {
 			setState(b, api.BackupReasonPending, observe.Truncate(err.Error(), maxMessage))
@@ -129,9 +129,17 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 
 // createJob creates the Job of a backup once its cluster is available. Its error is the message for the status.
 func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
-	cluster, err := c.usableCluster(ctx, b.Namespace, b.Spec.Cluster)
+	cluster, err := c.usableCluster(ctx, b.Namespace, b.Spec)
 	if err != nil {
 		return fmt.Errorf("waiting for its cluster: %w", err)
+	}
+
+	completed := b.DeepCopy()
+	completed.Spec = withDefaultsOf(cluster, b.Spec)
+	if !equality.Semantic.DeepEqual(b.Status.Target, completed.Spec.Target) {
+		// A restore finds the backup by this field, so it must be stored before the next reconcile creates the Job.
+		b.Status.Target = completed.Spec.Target
+		return nil
 	}
 
 	schedule := &api.RaftBackupSchedule{}
@@ -142,7 +150,7 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 		}
 	}
 
-	job := resource.BackupJob(b, schedule.Spec.Keep, cluster, c.Defaults)
+	job := resource.BackupJob(completed, schedule.Spec.Keep, cluster, c.Defaults)
 	if err := c.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return fmt.Errorf("cannot create Job %s: %w", job.Name, err)
 	}

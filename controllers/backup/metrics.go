@@ -63,7 +63,7 @@ func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
 
 		bySeries := map[series][]api.RaftBackup{}
 		for _, b := range backups.Items {
-			of := series{b.Namespace, b.Spec.Cluster, b.Labels[api.LabelSchedule]}
+			of := series{b.Namespace, b.Spec.ClusterName, b.Labels[api.LabelSchedule]}
 			bySeries[of] = append(bySeries[of], b)
 		}
 		for of, backups := range bySeries {
@@ -87,7 +87,7 @@ func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- pr
 		ready = 1
 	}
 
-	of := series{s.Namespace, s.Spec.Backup.Cluster, s.Name}
+	of := series{s.Namespace, s.Spec.Backup.ClusterName, s.Name}
 	metrics <- of.metric(c.ready, prometheus.GaugeValue, ready)
 	metrics <- of.metric(c.failures, prometheus.CounterValue, float64(s.Status.FailedBackups))
 }

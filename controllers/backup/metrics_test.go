@@ -24,7 +24,7 @@ func TestMetrics(t *testing.T) {
 	backup := func(name, schedule, reason string, started int64) *api.RaftBackup {
 		b := &api.RaftBackup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name},
-			Spec:       api.RaftBackupSpec{Cluster: "demo"},
+			Spec:       api.RaftBackupSpec{ClusterName: "demo"},
 		}
 		b.Labels = map[string]string{api.LabelSchedule: schedule}
 		setState(b, reason, "")
@@ -37,7 +37,7 @@ func TestMetrics(t *testing.T) {
 	}
 
 	schedule := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "daily"}}
-	schedule.Spec.Backup.Cluster = "demo"
+	schedule.Spec.Backup.ClusterName = "demo"
 	schedule.Status.Conditions = []metav1.Condition{notReady(api.ScheduleReasonBlocked, "")}
 	schedule.Status.FailedBackups = 5
 

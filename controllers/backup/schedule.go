@@ -103,7 +103,7 @@ func (c *Controller) run(
 		return notReady(api.ScheduleReasonBlocked, err.Error())
 	}
 
-	if _, err := c.usableCluster(ctx, s.Namespace, s.Spec.Backup.Cluster); err != nil {
+	if _, err := c.usableCluster(ctx, s.Namespace, s.Spec.Backup); err != nil {
 		return notReady(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
 	}
 	return readiness(newestFirst)

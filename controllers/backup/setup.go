@@ -75,7 +75,7 @@ func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (re
 	}
 
 	for _, s := range list.Items {
-		if s.Spec.Backup.Cluster == cluster.GetName() {
+		if s.Spec.Backup.ClusterName == cluster.GetName() {
 			requests = append(requests, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(&s)})
 		}
 	}
@@ -92,7 +92,8 @@ func backupProblemChanged(e event.UpdateEvent) bool {
 		}
 		return fmt.Sprint(err)
 	}
-	return problem(e.ObjectOld) != problem(e.ObjectNew)
+	specChanged := e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration()
+	return specChanged || problem(e.ObjectOld) != problem(e.ObjectNew)
 }
 
 // quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the
@@ -110,10 +111,12 @@ func quiet(f func(context.Context, client.ObjectKey) (time.Duration, error)) rec
 	}
 }
 
-// usableCluster reads a RaftCluster from the cache. It returns an error for the status if the cluster cannot be backed
-// up now.
-func (c *Controller) usableCluster(ctx context.Context, namespace, name string) (*api.RaftCluster, error) {
-	raw := observe.Raw()
+// usableCluster reads the RaftCluster of a backup from the cache. It returns an error for the status if that backup
+// cannot be taken now.
+func (c *Controller) usableCluster(
+	ctx context.Context, namespace string, b api.RaftBackupSpec,
+) (*api.RaftCluster, error) {
+	raw, name := observe.Raw(), b.ClusterName
 	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, raw)
 	if apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("RaftCluster %s does not exist", name)
@@ -126,7 +129,28 @@ func (c *Controller) usableCluster(ctx context.Context, namespace, name string) 
 	if err != nil {
 		return nil, err
 	}
-	return cluster, checkCluster(cluster)
+	return cluster, cmp.Or(checkSettings(withDefaultsOf(cluster, b)), checkCluster(cluster))
+}
+
+// withDefaultsOf returns the spec of a backup with the target and the encryption of its cluster, where it has none.
+func withDefaultsOf(c *api.RaftCluster, b api.RaftBackupSpec) api.RaftBackupSpec {
+	if own := c.Spec.Backup; own != nil {
+		b.Target = cmp.Or(b.Target, &own.Target)
+		b.Encryption = cmp.Or(b.Encryption, own.Encryption)
+	}
+	return b
+}
+
+// checkSettings returns what a backup lacks although it has the defaults of its cluster.
+func checkSettings(b api.RaftBackupSpec) error {
+	switch {
+	case b.Target == nil:
+		return fmt.Errorf("RaftCluster %s has no spec.backup: set it, or give the backup a target", b.ClusterName)
+	case b.Verify && b.Encryption != nil && b.Encryption.IdentitySecretName == "":
+		return fmt.Errorf("verify needs a private key: set spec.backup.encryption.identitySecretName of RaftCluster %s",
+			b.ClusterName)
+	}
+	return nil
 }
 
 // checkCluster returns why a cluster cannot be backed up now.

@@ -89,7 +89,7 @@ func (r *Reconciler) recordBackupChanges(c *api.RaftCluster, before *api.RaftClu
 	if old := before.Signing.PublicKey; old != "" && old != c.Status.Signing.PublicKey {
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventSigningKeyChanged, syncAction,
 			"Secret %s no longer has the key that signed the earlier backups: to restore them, keep its public key %s",
-			resource.SigningSecretName(c.Name), old)
+			resource.SigningSecretName(c), old)
 	}
 }
 

@@ -2,6 +2,7 @@ package integration
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -20,7 +21,15 @@ import (
 )
 
 // backupSpec are the required fields of a RaftBackup's spec.
-const backupSpec = "cluster: demo, target: " + bucketOne
+const backupSpec = "clusterName: demo, target: " + bucketOne
+
+// recipients is the field with a public key of age.
+const recipients = "recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]"
+
+// directory returns the directory of the cluster in a bucket, as a Job's flag names it.
+func (c *cluster) directory(bucket string) string {
+	return "s3://" + path.Join(bucket, c.namespace, c.name)
+}
 
 func (c *cluster) setKind(t *testing.T, kind, name, spec string) {
 	t.Helper()
@@ -83,14 +92,14 @@ func TestBackup(t *testing.T) {
 	c.runOperator(t)
 	clone := *c
 	clone.name = "clone"
-	clone.setSpec(t, "{replicas: 1, restore: {backup: first}}")
+	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
 	clone.waitReason(t, api.ReasonRestoreFailed, "cannot read RaftBackup first")
-	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", identitySecret: keys}")
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+", encryption: {"+recipients+", identitySecretName: keys}}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo does not exist")
 	clone.waitReason(t, api.ReasonRestoreFailed, "RaftBackup first is not complete")
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
-	checkArguments(t, p, "--name=first", "--to=s3://one/", "--bytes-per-second=0",
+	checkArguments(t, p, "--name=first", "--to="+c.directory("one"),
 		"--cert=/mnt/client-secret/tls.crt", "--signing-key=/mnt/signing-secret/signing.key")
 	id, began := c.get(t).Status.ClusterID, time.Now()
 
@@ -114,7 +123,7 @@ func TestBackup(t *testing.T) {
 
 	c.waitGone(t, "first-backup", &batchv1.Job{})
 	p = clone.waitJob(t, "clone-restore")
-	checkArguments(t, p, "--from=s3://one/", "--backup=first", "--from-cluster="+id,
+	checkArguments(t, p, "--from="+c.directory("one"), "--backup=first", "--from-cluster="+id,
 		"--identity=/mnt/identity-secret/identity", "--branch="+id+"-2")
 	checkTrustedKeys(t, p, c.get(t).Status.Signing.PublicKey)
 	clone.endJob(t, p, restored(7))
@@ -124,12 +133,45 @@ func TestBackup(t *testing.T) {
 	}
 }
 
+// TestBackupUsesClusterSettings checks that a backup waits for the settings that it takes from its cluster, and that
+// it can be restored by its name after the cluster has got another target.
+func TestBackupUsesClusterSettings(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	setBackup := func(bucket, identity string) {
+		c.setSpec(t, fmt.Sprintf("{replicas: 1, backup: {target: {s3: {bucket: %s}}, archive: {enabled: false}, "+
+			"encryption: {%s%s}}}", bucket, recipients, identity))
+	}
+	c.waitReady(t)
+
+	c.setKind(t, api.KindBackup, "first", "{clusterName: demo, verify: true, bytesPerSecond: 1Mi}")
+	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo has no spec.backup")
+	setBackup("one", "")
+	c.waitBackup(t, "first", api.BackupReasonPending, "set spec.backup.encryption.identitySecretName")
+	setBackup("one", ", identitySecretName: keys")
+	p := c.waitJob(t, "first-backup")
+	checkArguments(t, p, "--to="+c.directory("one"), "--recipient=age1"+strings.Repeat("q", 58),
+		"--identity=/mnt/identity-secret/identity", "--bytes-per-second=1048576")
+
+	setBackup("two", "")
+	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})
+	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
+	if r := c.waitReady(t); condition(r, api.ConditionArchiving).Type != "" {
+		t.Errorf("the archive is not enabled: %s", describe(r))
+	}
+
+	clone := *c
+	clone.name = "clone"
+	clone.setSpec(t, "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
+	checkArguments(t, clone.waitJob(t, "clone-restore"), "--from="+c.directory("one"))
+}
+
 // TestBackupFails checks that a failed Job stays for its log, and that a Job is stopped at the deadline.
 func TestBackupFails(t *testing.T) {
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
-	c.setKind(t, api.KindBackup, "slow", "{"+backupSpec+", deadlineSeconds: 10}")
+	c.setKind(t, api.KindBackup, "slow", "{"+backupSpec+", timeout: 10s}")
 	c.setKind(t, api.KindBackup, "denied", "{"+backupSpec+"}")
 	c.endJob(t, c.waitJob(t, "denied-backup"), admin.JobResult{Error: "access denied"})
 
@@ -151,10 +193,10 @@ func TestBackupFails(t *testing.T) {
 func TestBackupRefusals(t *testing.T) {
 	c := newCluster(t, "")
 	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
-	encrypted := "{" + backupSpec + ", verify: true, recipients: [age1" + strings.Repeat("q", 58) + "]}"
+	encrypted := "{" + backupSpec + ", verify: true, encryption: {" + recipients + "}}"
 	for _, r := range []struct{ kind, name, spec, message string }{
 		{api.KindBackup, "first", "{" + backupSpec + ", verify: true}", "the spec of a RaftBackup is immutable"},
-		{api.KindBackup, "encrypted", encrypted, "set identitySecret"},
+		{api.KindBackup, "encrypted", encrypted, "set encryption.identity"},
 		{api.KindBackup, strings.Repeat("a", 57), "{" + backupSpec + "}", "at most 56 characters"},
 		{
 			api.KindBackupSchedule,
@@ -162,7 +204,12 @@ func TestBackupRefusals(t *testing.T) {
 			"{schedule: '@daily', backup: {" + backupSpec + "}}",
 			"at most 41 characters",
 		},
-		{api.KindBackupSchedule, "encrypted", "{schedule: '@daily', backup: " + encrypted + "}", "set identitySecret"},
+		{
+			api.KindBackupSchedule,
+			"encrypted",
+			"{schedule: '@daily', backup: " + encrypted + "}",
+			"set encryption.identity",
+		},
 		{
 			api.KindBackupSchedule,
 			"none",
@@ -320,7 +367,7 @@ func (c *cluster) setQuota(t *testing.T, name corev1.ResourceName, limit string)
 
 // TestArchive checks the condition Archiving, status.archive, and the event for the leader's notice.
 func TestArchive(t *testing.T) {
-	c := newCluster(t, "{replicas: 1, archive: {target: "+bucketOne+"}}")
+	c := newCluster(t, "{replicas: 1, backup: {target: "+bucketOne+"}}")
 	c.runOperator(t)
 	c.waitReady(t)
 

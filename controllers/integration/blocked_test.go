@@ -115,7 +115,7 @@ func TestSecondBudget(t *testing.T) {
 
 	r := c.waitReason(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
 	m := condition(r, api.ConditionReady).Message
-	if !strings.Contains(m, "delete everything, change its selector, or set spec.disruptionBudget to None") {
+	if !strings.Contains(m, "delete everything, change its selector, or set spec.disruptionBudget.enabled to false") {
 		t.Errorf("the message names no remedy: %s", m)
 	}
 

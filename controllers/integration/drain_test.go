@@ -59,7 +59,7 @@ func TestDrainBeforeTheClusterForms(t *testing.T) {
 // TestOwnDisruptionBudget checks that with disruptionBudget None another budget may select the members, and that
 // rolling updates still work.
 func TestOwnDisruptionBudget(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, disruptionBudget: None}")
+	c := newCluster(t, "{replicas: 3, disruptionBudget: {enabled: false}}")
 	c.create(t, c.budget("everything"))
 	c.runOperator(t)
 	c.waitReady(t)
@@ -78,10 +78,11 @@ func TestOwnDisruptionBudget(t *testing.T) {
 	}
 
 	for i, spec := range []string{
-		"{replicas: 3, disruptionBudget: None, annotations: {note: rolled}}",
-		"{replicas: 3, disruptionBudget: None, service: {type: NodePort, annotations: {a: b}, ipFamilyPolicy: " +
+		"{replicas: 3, disruptionBudget: {enabled: false}, annotations: {note: rolled}}",
+		"{replicas: 3, disruptionBudget: {enabled: false}, " +
+			"service: {type: NodePort, annotations: {a: b}, ipFamilyPolicy: " +
 			"PreferDualStack}}",
-		"{replicas: 3, disruptionBudget: None}",
+		"{replicas: 3, disruptionBudget: {enabled: false}}",
 	} {
 		if err := c.apply(t.Context(), spec); err != nil {
 			t.Fatal(err)

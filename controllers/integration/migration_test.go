@@ -20,7 +20,7 @@ func (c *cluster) withFirstMember(f func(*member)) {
 // have joined.
 func TestMigration(t *testing.T) {
 	const source = "endpoints: ['https://etcd:2379'], secretName: etcd, acceptAuthBypass: true"
-	c := newCluster(t, "{replicas: 3, migrateFrom: {"+source+"}}")
+	c := newCluster(t, "{replicas: 3, bootstrap: {migration: {"+source+"}}}")
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonMigrationFailing, "cannot read Secret etcd")
 	c.create(t, &corev1.Secret{
@@ -43,14 +43,14 @@ func TestMigration(t *testing.T) {
 		m.migration.Revision = 40
 		m.migration.SourceRevision = 42
 	})
-	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.migrateFrom.cutOver")
+	r := c.waitReason(t, api.ReasonReadyForCutOver, "set spec.bootstrap.migration.cutOver")
 	s := r.Status.Migration
 	if s.Phase != "Following" || s.Revision != 40 || s.Lag != 2 ||
 		condition(r, api.ConditionInitialized).Status == metav1.ConditionTrue {
 		t.Errorf("before the cut-over: %s", describe(r))
 	}
 
-	c.setSpec(t, "{replicas: 3, migrateFrom: {"+source+", cutOver: true}}")
+	c.setSpec(t, "{replicas: 3, bootstrap: {migration: {"+source+", cutOver: true}}}")
 	c.waitFor(t, "the cut-over is requested", func(*api.RaftCluster) (requested bool) {
 		c.withFirstMember(func(m *member) {
 			if requested = m.migration.CutOver && m.migration.Phase == admin.MigrationFollowing; requested {

@@ -39,7 +39,7 @@ func TestNetworkPolicy(t *testing.T) {
 	c.waitSources(t, 1, 1, 1, 1, 1)
 	c.kubectl(t, "patch", "networkpolicy", "demo-member", "--type=merge", "-p", `{"spec":{"ingress":[{}]}}`)
 	c.waitSources(t, 1, 1, 1, 1, 1)
-	change("{replicas: 1, networkPolicy: {disabled: true}}")
+	change("{replicas: 1, networkPolicy: {enabled: false}}")
 	c.waitSources(t)
 	change(named)
 	c.waitSources(t, 1, 1, 1, 1, 1)

@@ -25,7 +25,7 @@ func restored(revision int64) admin.JobResult {
 // TestRestore restores a cluster after a failed attempt and a larger volume. Its RaftCluster is then deleted and
 // applied again, and keeps the data of its volumes.
 func TestRestore(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, restore: {from: "+bucketOne+", revision: 7}}")
+	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
 	p := c.waitJob(t, "demo-restore")
 	id := c.get(t).Status.ClusterID
@@ -37,7 +37,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("after a failed restore: %s", describe(r))
 	}
 
-	const larger = "{replicas: 3, storage: {size: 2Gi}, restore: {from: " + bucketOne + ", revision: 7}}"
+	const larger = "{replicas: 3, storage: {size: 2Gi}, bootstrap: {restore: {from: " + bucketOne + ", revision: 7}}}"
 	c.setSpec(t, larger)
 	p = c.waitJob(t, "demo-restore")
 	claim := (&corev1.PersistentVolumeClaim{})
@@ -87,31 +87,31 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// TestRestoreChanged checks that a running Job is replaced when spec.restore changes. Once it is complete, it can be
+// TestRestoreChanged checks that a running Job is replaced when the restore changes. Once it is complete, it can be
 // removed, but cannot select another state.
 func TestRestoreChanged(t *testing.T) {
-	c := newCluster(t, "{replicas: 1, restore: {from: "+bucketOne+", revision: 7}}")
+	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
 	first := c.waitJob(t, "demo-restore")
-	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+", revision: 8}}")
+	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 8}}}")
 	c.waitGone(t, first.Name, &corev1.Pod{})
 	second := c.waitJob(t, "demo-restore")
 	checkArguments(t, second, "--revision=8")
 	c.endJob(t, second, restored(8))
 	c.waitReady(t)
-	err := c.apply(t.Context(), "{replicas: 1, restore: {from: "+bucketOne+", revision: 9}}")
+	err := c.apply(t.Context(), "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 9}}}")
 	if err == nil || !strings.Contains(err.Error(), "cannot select another state") {
 		t.Errorf("another revision after the restore: %v", err)
 	}
 
-	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+"}}")
+	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+"}}}")
 	c.setSpec(t, "{replicas: 1}")
 }
 
 // TestRestoredMemberLost loses the restored disk before the cluster is initialized. The operator restores again, into a
 // cluster with another ID, and the status does not report the lost restore meanwhile.
 func TestRestoredMemberLost(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, restore: {from: "+bucketOne+"}}")
+	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+bucketOne+"}}}")
 	c.runOperator(t)
 	p, w := c.waitJob(t, "demo-restore"), c.suite.world
 	first := argument(p, "--cluster-id")
@@ -151,7 +151,7 @@ func (c *cluster) createBackupVolume(t *testing.T) {
 
 // TestRestoreFromLocalVolume checks that the Job, not a member, decides on which node the first member's volume is.
 func TestRestoreFromLocalVolume(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, restore: {from: "+backupVolume+", file: db, skipHashCheck: true}}")
+	c := newCluster(t, "{replicas: 3, bootstrap: {restore: {from: "+backupVolume+", file: db, skipHashCheck: true}}}")
 	c.createBackupVolume(t)
 	c.runOperator(t)
 
@@ -167,12 +167,12 @@ func TestRestoreFromLocalVolume(t *testing.T) {
 // TestRestoreUnschedulable changes the source to a volume after the members have bound theirs. The status quotes the
 // scheduler, and its remedy works.
 func TestRestoreUnschedulable(t *testing.T) {
-	c := newCluster(t, "{replicas: 1, restore: {from: "+bucketOne+", deadlineSeconds: 2}}")
+	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", timeout: 2s}}}")
 	c.createBackupVolume(t)
 	c.runOperator(t)
-	c.waitReason(t, api.ReasonRestoreFailed, "not complete after 2s (deadlineSeconds)")
+	c.waitReason(t, api.ReasonRestoreFailed, "not complete after 2s (timeout)")
 
-	c.setSpec(t, "{replicas: 1, restore: {from: "+backupVolume+"}}")
+	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+backupVolume+"}}}")
 	r := c.waitReason(t, api.ReasonPodBlocked, "Job demo-restore cannot run: Unschedulable")
 	if !strings.Contains(r.Status.Restore.Message, "delete the claim data-demo-0") {
 		t.Errorf("the status has no remedy: %s", describe(r))

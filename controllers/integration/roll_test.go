@@ -137,7 +137,7 @@ func TestDeadline(t *testing.T) {
 		c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.slow = is })
 	}
 	slow(true)
-	if err := c.apply(t.Context(), "{replicas: 5, progressDeadlineSeconds: 1800}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 5, progressDeadline: 1800s}"); err != nil {
 		t.Fatal(err)
 	}
 

@@ -40,7 +40,7 @@ func TestSigningKeyOutlivesCluster(t *testing.T) {
 	c.delete(t)
 	c.waitGone(t, "demo-member", &corev1.Secret{})
 	c.waitGone(t, "data-demo-0", &corev1.PersistentVolumeClaim{})
-	c.setSpec(t, "{replicas: 1, restore: {from: "+bucketOne+", publicKeys: ["+older+"]}}")
+	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", publicKeys: ["+older+"]}}}")
 	checkTrustedKeys(t, c.waitJob(t, "demo-restore"), older, key)
 
 	c.kubectl(t, "delete", "secret", signingSecret)
@@ -76,4 +76,27 @@ func TestOwnSigningKey(t *testing.T) {
 	if b := c.waitBackup(t, "first", api.BackupReasonSucceeded, ""); b.Status.PublicKey.PEM() != string(public) {
 		t.Errorf("the backup has the key %q, want %s", b.Status.PublicKey, public)
 	}
+}
+
+// TestRestoreWaitsForSigningKey checks that a restore from the cluster's own target never runs without the key that
+// the spec names, and that the operator does not create that Secret.
+func TestRestoreWaitsForSigningKey(t *testing.T) {
+	const previous = "MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
+	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {}}, backup: {target: "+bucketOne+", "+
+		"signing: {secretName: own, previousPublicKeys: ["+previous+"]}}}")
+	c.runOperator(t)
+	c.waitReason(t, api.ReasonRestoreFailed, "the Secret own does not exist")
+
+	private, _, err := pki.NewSigningKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.create(t, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "own"},
+		Data:       map[string][]byte{"signing.key": private},
+	})
+
+	p := c.waitJob(t, "demo-restore")
+	checkArguments(t, p, "--from="+c.directory("one"))
+	checkTrustedKeys(t, p, previous, c.get(t).Status.Signing.PublicKey)
 }

@@ -166,7 +166,7 @@ func TestVolumeExpansion(t *testing.T) {
 // takes effect, and the edit can be reverted.
 func TestVolumeExpansionRefused(t *testing.T) {
 	spec := func(replicas int, size string) string {
-		return fmt.Sprintf("{replicas: %d, storage: {className: fixed-size, size: %s}}", replicas, size)
+		return fmt.Sprintf("{replicas: %d, storage: {storageClassName: fixed-size, size: %s}}", replicas, size)
 	}
 	c := newCluster(t, spec(3, "1Gi"))
 	c.runOperator(t)

@@ -18,7 +18,7 @@ func DisruptionBudget(c *api.RaftCluster, minAvailable int32) *policyv1.PodDisru
 	selector := &metav1.LabelSelector{MatchLabels: ClusterLabel(c)}
 	spec := policyv1.PodDisruptionBudgetSpec{MinAvailable: &number, Selector: selector}
 	switch {
-	case c.Spec.DisruptionBudget == api.BudgetNone:
+	case !api.IsEnabled(c.Spec.DisruptionBudget.Enabled):
 		spec = policyv1.PodDisruptionBudgetSpec{MaxUnavailable: &number}
 	case minAvailable == 0:
 		spec.Selector = nil

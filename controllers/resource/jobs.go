@@ -51,7 +51,7 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 		Image:                    Image(c, d),
 		ImagePullPolicy:          c.Spec.ImagePullPolicy,
 		SecurityContext:          security(c),
-		Resources:                c.Spec.Resources,
+		Resources:                resources(c),
 		Args:                     append(args, "--result-file="+corev1.TerminationMessagePathDefault),
 		TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
 	}}
@@ -88,13 +88,13 @@ func memberJob(c *api.RaftCluster, d Defaults, name, command, member, clusterID 
 	return j
 }
 
-// RestoreJob restores spec.restore, whose field From must be set, onto the volume of a member.
+// RestoreJob restores spec.bootstrap.restore, whose field From must be set, onto the volume of a member.
 func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 	j := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID)
-	pod, r := &j.Spec.Template.Spec, c.Spec.Restore
-	from := mountLocation(pod, *r.From, true)
-	if r.DeadlineSeconds > 0 {
-		j.Spec.ActiveDeadlineSeconds = new(int64(r.DeadlineSeconds))
+	pod, r := &j.Spec.Template.Spec, c.Spec.Bootstrap.Restore
+	from := mountLocation(pod, r.From, true)
+	if timeout := r.Timeout.Or(0); timeout > 0 {
+		j.Spec.ActiveDeadlineSeconds = new(int64(timeout.Seconds()))
 	}
 	if a := c.Spec.Affinity; a != nil { // a new volume is bound where this Pod runs, and the member must run there too
 		pod.Affinity.PodAntiAffinity = a.PodAntiAffinity
@@ -107,7 +107,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 		"--from="+from,
 		"--from-cluster="+string(r.ClusterID),
 		"--branch="+r.Branch,
-		"--backup="+string(r.Backup),
+		"--backup="+string(r.BackupName),
 		"--file="+string(r.File),
 		"--time="+r.Time,
 		fmt.Sprint("--revision=", r.Revision),
@@ -115,7 +115,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 		fmt.Sprint("--skip-hash-check=", r.SkipHashCheck),
 	)
 
-	addIdentity(pod, r.IdentitySecret)
+	addIdentity(pod, r.IdentitySecretName)
 	addPublicKeys(&j.Spec.Template, r.PublicKeys)
 	return j
 }
@@ -128,7 +128,7 @@ func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	return j
 }
 
-// BackupJob takes a backup, and then prunes those of its schedule.
+// BackupJob takes a backup, whose field Target must be set, and then prunes those of its schedule.
 func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
 	j := job(c, d, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
@@ -137,22 +137,22 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	pod.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
 	pod.PriorityClassName = ""
 
-	to := mountLocation(pod, b.Spec.Target, false)
-	bytesPerSecond := int64(b.Spec.MiBPerSecond) << 20
-	addArgs(pod, "--to="+to, fmt.Sprint("--bytes-per-second=", bytesPerSecond))
+	to := mountLocation(pod, b.Spec.Target.DirectoryOf(c.Namespace, c.Name), false)
+	addArgs(pod, "--to="+to)
 	addArgs(pod, "--signing-key="+mountSigningKey(pod, c))
 	addClient(pod, c)
+	addRecipients(pod, "--recipient=", b.Spec.Encryption)
 
-	for _, key := range b.Spec.Recipients {
-		addArgs(pod, "--recipient="+key)
+	if rate := b.Spec.BytesPerSecond; rate != nil {
+		addArgs(pod, fmt.Sprint("--bytes-per-second=", rate.Value()))
 	}
 	if b.Spec.Verify {
 		addArgs(pod, "--verify")
-		addIdentity(pod, b.Spec.IdentitySecret)
+		addIdentity(pod, b.Spec.Encryption.Identity())
 	}
 	if schedule := b.Labels[api.LabelSchedule]; schedule != "" {
-		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count),
-			fmt.Sprintf("--keep-for=%dh", 24*keep.Days))
+		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count))
+		addArgs(pod, fmt.Sprint("--keep-for=", keep.MaxAge.Or(0)))
 	}
 	return j
 }

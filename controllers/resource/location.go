@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"path"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -36,7 +37,7 @@ func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) str
 }
 
 // mountLocation mounts what a location needs, and returns it in the form of package objectstore.
-func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
+func mountLocation(pod *corev1.PodSpec, l *api.Location, readOnly bool) string {
 	if v := l.Volume; v != nil {
 		claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: string(v.ClaimName)}
 		return path.Join(mount(pod, "backups", corev1.VolumeSource{PersistentVolumeClaim: claim}, readOnly),
@@ -54,15 +55,15 @@ func mountLocation(pod *corev1.PodSpec, l api.Location, readOnly bool) string {
 		query.Set("pathStyle", "true")
 	}
 
-	if s3.CredentialsSecret != "" {
-		query.Set("credentials", mountSecret(pod, "credentials-secret", s3.CredentialsSecret))
+	if s3.CredentialsSecretName != "" {
+		query.Set("credentials", mountSecret(pod, "credentials-secret", s3.CredentialsSecretName))
 	}
-	if s3.CASecret != "" {
-		query.Set("ca", mountSecret(pod, "ca-secret", s3.CASecret)+"/ca.crt")
+	if s3.CASecretName != "" {
+		query.Set("ca", mountSecret(pod, "ca-secret", s3.CASecretName)+"/ca.crt")
 	}
 	if lock := s3.ObjectLock; lock != nil {
 		query.Set("lockMode", strings.ToLower(lock.Mode))
-		query.Set("lockDays", fmt.Sprint(lock.Days))
+		query.Set("lockDays", fmt.Sprint(int64(lock.Retention.Or(0)/(24*time.Hour))))
 	}
 
 	return (&url.URL{Scheme: "s3", Host: s3.Bucket, Path: "/" + string(s3.Prefix), RawQuery: query.Encode()}).String()
@@ -82,7 +83,7 @@ func addIdentity(pod *corev1.PodSpec, secret api.ObjectName) {
 
 // mountSigningKey mounts the key that signs backups and the archive, and returns the path of its file.
 func mountSigningKey(pod *corev1.PodSpec, c *api.RaftCluster) string {
-	return path.Join(mountSecret(pod, "signing-secret", api.ObjectName(SigningSecretName(c.Name))), SigningKeyFile)
+	return path.Join(mountSecret(pod, "signing-secret", api.ObjectName(SigningSecretName(c))), SigningKeyFile)
 }
 
 // addPublicKeys gives a command a file with public keys, if there are any. The file is an annotation of the Pod, so
@@ -109,12 +110,20 @@ func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
 
 // addArchive makes the members archive their changes.
 func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
-	a := c.Spec.Archive
-	addArgs(pod, "--archive="+mountLocation(pod, a.Target, false),
-		fmt.Sprintf("--archive-interval=%ds", a.IntervalSeconds))
+	b := c.Spec.Backup
+	addArgs(pod, "--archive="+mountLocation(pod, b.Target.DirectoryOf(c.Namespace, c.Name), false))
+	addArgs(pod, "--archive-interval="+string(b.Archive.Interval))
 	addArgs(pod, "--archive-signing-key="+mountSigningKey(pod, c))
-	for _, key := range a.Recipients {
-		addArgs(pod, "--archive-recipient="+key)
+	addRecipients(pod, "--archive-recipient=", b.Encryption)
+}
+
+// addRecipients adds a flag for each public key to which a command encrypts.
+func addRecipients(pod *corev1.PodSpec, flag string, e *api.EncryptionSpec) {
+	if e == nil {
+		return
+	}
+	for _, key := range e.Recipients {
+		addArgs(pod, flag+key)
 	}
 }
 

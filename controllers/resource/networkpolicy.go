@@ -25,7 +25,7 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)
 	opensUnprotectedPort := len(spec.Clients) == 0 && !authenticated
-	if !d.NetworkPolicies || spec.Disabled || opensUnprotectedPort {
+	if !d.NetworkPolicies || !api.IsEnabled(spec.Enabled) || opensUnprotectedPort {
 		return nil
 	}
 

@@ -34,7 +34,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 		},
 		"disabled": {
 			inUse: api.TLSRequire,
-			spec:  api.NetworkPolicySpec{Clients: some, Disabled: true},
+			spec:  api.NetworkPolicySpec{Clients: some, Enabled: new(false)},
 		},
 		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
 		"unknown mode":              {},

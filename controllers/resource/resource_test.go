@@ -11,6 +11,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	"k8s.io/apimachinery/pkg/api/equality"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
@@ -44,18 +46,17 @@ func TestGolden(t *testing.T) {
 func TestGoldenJobs(t *testing.T) {
 	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{Image: "raftsman.dev/raftsman:0.2.0"}
 	b := &api.RaftBackup{Spec: api.RaftBackupSpec{
-		Target:         c.Spec.Archive.Target,
-		Recipients:     c.Spec.Archive.Recipients,
+		Target:         &c.Spec.Backup.Target,
+		Encryption:     c.Spec.Backup.Encryption,
 		Verify:         true,
-		IdentitySecret: "keys",
-		MiBPerSecond:   4096,
+		BytesPerSecond: new(quantity.MustParse("4Gi")),
 	}}
 
 	b.Name = "daily-20261224030000"
 	b.UID = "00000000-0000-0000-0000-000000000004"
 	b.Labels = map[string]string{api.LabelSchedule: "daily"}
 	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0"), RecoveryJob(c, d),
-		BackupJob(b, api.KeepSpec{Count: 7, Days: 30}, c, d))
+		BackupJob(b, api.KeepSpec{Count: 7, MaxAge: "720h"}, c, d))
 }
 
 // checkGolden compares objects with a golden file.
@@ -163,13 +164,13 @@ func TestStatefulSetOwnsNoClaim(t *testing.T) {
 // numbers. It still stores minAvailable.
 func TestUnwantedBudget(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
-	c.Spec.DisruptionBudget = api.BudgetNone
+	c.Spec.DisruptionBudget.Enabled = new(false)
 	b := DisruptionBudget(c, 2)
 	if b.Spec.Selector != nil || b.Spec.MinAvailable != nil {
 		t.Errorf("the budget that is not wanted is %+v", b.Spec)
 	}
 
-	c.Spec.DisruptionBudget = ""
+	c.Spec.DisruptionBudget.Enabled = nil
 	for _, b := range []*policyv1.PodDisruptionBudget{b, DisruptionBudget(c, 2)} {
 		if g := MinAvailable(b); g == nil || *g != 2 {
 			t.Errorf("the guard is %v of %+v", g, b.Spec)
@@ -270,6 +271,21 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 3}).Spec.Template.Spec.TopologySpreadConstraints
 	if len(got) != 1 || got[0].TopologyKey != "rack" || got[0].LabelSelector.MatchLabels[api.LabelCluster] != "demo" {
 		t.Errorf("spread: %+v", got)
+	}
+}
+
+// TestDefaultRequests checks that a default request never replaces what the spec says, nor exceeds its limit.
+func TestDefaultRequests(t *testing.T) {
+	for spec, want := range map[string]string{
+		"{}":                        "{requests: {cpu: 100m, memory: 256Mi}}",
+		"{requests: {cpu: 2}}":      "{requests: {cpu: 2, memory: 256Mi}}",
+		"{limits: {memory: 128Mi}}": "{requests: {cpu: 100m}, limits: {memory: 128Mi}}",
+	} {
+		c := &api.RaftCluster{}
+		c.Spec.Resources = decode[corev1.ResourceRequirements](t, spec)
+		if got := resources(c); !equality.Semantic.DeepEqual(got, decode[corev1.ResourceRequirements](t, want)) {
+			t.Errorf("%s: got %s, want %s", spec, &got, want)
+		}
 	}
 }
 

@@ -31,12 +31,22 @@ const (
 )
 
 // SigningSecretName returns the name of the Secret with the key that signs a cluster's backups and archive.
-func SigningSecretName(cluster string) string { return cluster + "-backup-signing" }
+func SigningSecretName(c *api.RaftCluster) string {
+	if HasOwnSigningKey(c) {
+		return string(c.Spec.Backup.Signing.SecretName)
+	}
+	return c.Name + "-backup-signing"
+}
+
+// HasOwnSigningKey reports whether the user provides the signing key. Otherwise the operator creates it.
+func HasOwnSigningKey(c *api.RaftCluster) bool {
+	return c.Spec.Backup != nil && c.Spec.Backup.Signing != nil
+}
 
 // SigningSecret returns the Secret with the signing key. It must outlive the RaftCluster, as the backups do. Like a
 // volume claim that is kept, it therefore has neither an owner nor the instance label, see WithRetention.
 func SigningSecret(c *api.RaftCluster, privatePEM, publicPEM []byte) *corev1.Secret {
-	s := Secret(c, SigningSecretName(c.Name), map[string][]byte{SigningKeyFile: privatePEM, PublicKeyFile: publicPEM})
+	s := Secret(c, SigningSecretName(c), map[string][]byte{SigningKeyFile: privatePEM, PublicKeyFile: publicPEM})
 	s.OwnerReferences = nil
 	delete(s.Labels, api.LabelInstance)
 	return s

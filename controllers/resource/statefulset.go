@@ -29,7 +29,7 @@ const DataDir = "/var/lib/raftsman"
 func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
 	spec := pod(c, d)
 	addTLS(c, &spec)
-	if c.Spec.Archive != nil {
+	if c.Archives() {
 		addArchive(&spec, c)
 	}
 	if ids := c.Status.AbandonedClusterIDs; len(ids) > 0 {
@@ -74,7 +74,7 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 			AccessModes: []corev1.PersistentVolumeAccessMode{
 				cmp.Or(c.Spec.Storage.AccessMode, corev1.ReadWriteOnce),
 			},
-			StorageClassName: c.Spec.Storage.ClassName,
+			StorageClassName: c.Spec.Storage.StorageClassName,
 			Resources: corev1.VolumeResourceRequirements{
 				Requests: corev1.ResourceList{corev1.ResourceStorage: size},
 			},
@@ -149,7 +149,7 @@ func container(c *api.RaftCluster, d Defaults) corev1.Container {
 			{Name: "metrics", ContainerPort: MetricsPort, Protocol: corev1.ProtocolTCP},
 			{Name: "admin", ContainerPort: AdminPort, Protocol: corev1.ProtocolTCP},
 		},
-		Resources:       c.Spec.Resources,
+		Resources:       resources(c),
 		VolumeMounts:    []corev1.VolumeMount{{Name: volume, MountPath: DataDir}},
 		SecurityContext: security(c),
 		// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
@@ -157,6 +157,25 @@ func container(c *api.RaftCluster, d Defaults) corev1.Container {
 		LivenessProbe:  probe("/livez", 10, 3),
 		ReadinessProbe: probe("/readyz", 2, 2),
 	}
+}
+
+// resources returns the resources of a member. They always have requests, because the kubelet evicts Pods without any
+// first. Where the spec has only a limit, Kubernetes makes that the request.
+func resources(c *api.RaftCluster) corev1.ResourceRequirements {
+	all := *c.Spec.Resources.DeepCopy()
+	if all.Requests == nil {
+		all.Requests = corev1.ResourceList{}
+	}
+
+	defaults := map[corev1.ResourceName]string{corev1.ResourceCPU: "100m", corev1.ResourceMemory: "256Mi"}
+	for name, amount := range defaults {
+		_, requested := all.Requests[name]
+		_, limited := all.Limits[name]
+		if !requested && !limited {
+			all.Requests[name] = quantity.MustParse(amount)
+		}
+	}
+	return all
 }
 
 // Image returns the members' image.
@@ -205,15 +224,31 @@ func args(c *api.RaftCluster) []string {
 	}
 
 	// Optional flags are set only if the spec has the field, so that a new field or default replaces no Pod.
-	if a := c.Spec.AutoCompaction; a != nil {
-		mode := strings.ToLower(string(cmp.Or(a.Mode, api.CompactPeriodic)))
-		all = append(all, "--auto-compaction-mode="+mode, "--auto-compaction-retention="+a.Retention)
-	}
+	all = append(all, compactionArgs(c.Spec.AutoCompaction)...)
 	if every := c.Spec.WatchProgressNotifyInterval; every != "" {
 		all = append(all, "--watch-progress-notify-interval="+string(every))
 	}
+	if size := c.Spec.RequestLimits.MaxSize; size != nil {
+		all = append(all, fmt.Sprint("--max-request-bytes=", size.Value()))
+	}
+	if count := c.Spec.RequestLimits.MaxTxnOperations; count > 0 {
+		all = append(all, fmt.Sprint("--max-txn-ops=", count))
+	}
 
 	return all
+}
+
+// compactionArgs returns the flags for automatic compaction; none for the members' default.
+func compactionArgs(a api.AutoCompactionSpec) []string {
+	switch {
+	case !api.IsEnabled(a.Enabled):
+		return []string{"--auto-compaction-retention=0"}
+	case a.Revisions > 0:
+		return []string{"--auto-compaction-mode=revision", fmt.Sprint("--auto-compaction-retention=", a.Revisions)}
+	case a.Retention != "":
+		return []string{"--auto-compaction-retention=" + string(a.Retention)}
+	}
+	return nil
 }
 
 func downward(name, path string) corev1.EnvVar {

@@ -22,8 +22,15 @@ import (
 )
 
 // s3Target is the target of the examples in docs/backup.md.
-const s3Target = `{s3: {bucket: backups, prefix: demo, endpoint: "` + s3URL +
-	`", pathStyle: true, credentialsSecret: s3}}`
+const s3Target = "{s3: {" + s3Bucket + "}}"
+
+// s3Bucket are the fields with which the examples reach their bucket.
+const s3Bucket = `bucket: backups, endpoint: "` + s3URL + `", pathStyle: true, credentialsSecretName: s3`
+
+// s3Directory returns the directory of a cluster in s3Target.
+func s3Directory(c cluster) string {
+	return fmt.Sprintf("{s3: {%s, prefix: %s/%s}}", s3Bucket, c.namespace, c.name)
+}
 
 // exampleTime is the time in the example of a restore.
 const exampleTime = "2026-12-24T14:05:00Z"
@@ -54,7 +61,8 @@ func (s *suite) backedUp(t *testing.T) {
 
 	restored := s.in(t, "restored", "restored")
 	restored.documented(t, docCredentials)
-	c.say("  %s", restored.documented(t, docRestore, exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", key))
+	c.say("  %s", restored.documented(t, docRestore,
+		exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name))
 	restored.ready(t, 3)
 	keys := restored.keys(t, "")
 	if !keys["before"] || keys["after"] {
@@ -173,7 +181,7 @@ func (c cluster) beginBackup(t *testing.T, name, fields string) {
 	t.Helper()
 	c.apply(
 		t, fmt.Sprintf("{apiVersion: raftsman.dev/v1beta1, kind: RaftBackup, metadata: {namespace: %s, name: "+
-			"%s}, spec: {cluster: %s, %s}}", c.namespace, name, c.name, fields))
+			"%s}, spec: {clusterName: %s, %s}}", c.namespace, name, c.name, fields))
 }
 
 // finishedBackup waits until a RaftBackup is complete, and returns its status.
@@ -199,7 +207,7 @@ func (s *suite) backupToVolume(t *testing.T) {
 	c.beginBackup(t, "first", "verify: true, target: {volume: {claimName: backups, path: a/b}}")
 	c.finishedBackup(t, "first")
 	c.put(t, "later", "1")
-	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, restore: {backup: first}}")
+	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
 	restored.ready(t, 1)
 	if keys := restored.keys(t, ""); !keys["saved"] || keys["later"] {
 		t.Errorf("the restored cluster has the keys %v", keys)
@@ -251,7 +259,7 @@ func (s *suite) backupLatency(t *testing.T) {
 		r.more(16000) // about as long as a backup
 		idle = append(idle, history.Gap{From: from, To: r.now()})
 		c.beginBackup(t, fmt.Sprint("b", i),
-			"target: "+s3Target+", mibPerSecond: 2, resources: {limits: {memory: 96Mi}}")
+			"target: "+s3Target+", bytesPerSecond: 2Mi, resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
 	}
 

@@ -26,7 +26,7 @@ func (s *suite) rolledBack(t *testing.T) {
 	s.objectStore(t)
 	c := s.in(t, "rolled-back", name)
 	c.documented(t, docCredentials)
-	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{archive: {intervalSeconds: 1, target: "+s3Target+"}}"))
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
 	key := c.ready(t, 3).Status.Signing.PublicKey
 	c.putArchived(t, "base")
 
@@ -55,11 +55,11 @@ func (s *suite) rolledBack(t *testing.T) {
 		"newest":    {"", []string{"base", "new1", "new2"}},
 		"abandoned": {abandoned, []string{"base", "old1", "old2", "old3", "old4"}},
 	} {
-		fields := fmt.Sprintf("from: %s, publicKeys: [%q]", s3Target, key)
+		fields := fmt.Sprintf("from: %s, publicKeys: [%q]", s3Directory(c), key)
 		if r.branch != "" {
 			fields += ", branch: " + r.branch
 		}
-		restored := s.fresh(t, c.namespace, name, "{replicas: 1, restore: {"+fields+"}}")
+		restored := s.fresh(t, c.namespace, name, "{replicas: 1, bootstrap: {restore: {"+fields+"}}}")
 		restored.ready(t, 1)
 		restored.checkKeys(t, r.keys...)
 		c.say("  %s: %+v", name, restored.verifiedRestore(t))
@@ -126,7 +126,7 @@ kind: RaftBackupSchedule
 metadata: {namespace: %s, name: frequent}
 spec:
   schedule: "@every 10s"
-  backup: {cluster: demo, target: {volume: {claimName: backups}}, resources: %s}
+  backup: {clusterName: demo, target: {volume: {claimName: backups}}, resources: %s}
 `
 
 // strictQuota rejects Pods without requests and limits. Its parameter is the namespace.
@@ -189,7 +189,7 @@ func (c cluster) scheduleReports(t *testing.T, reason, text string) api.RaftBack
 
 // apart is the spec of three members that need a node each, and prefer all nodes to node-2. Its parameter is the name
 // of their cluster.
-const apart = `{restore: {backup: first}, affinity: {
+const apart = `{bootstrap: {restore: {backupName: first}}, affinity: {
   nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [
     {weight: 100, preference: {matchExpressions: [{key: kubernetes.io/hostname, operator: NotIn, values: [node-2]}]}}]},
   podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [
@@ -210,7 +210,7 @@ func (s *suite) restoreFromOtherNode(t *testing.T) {
 	spread.checkKeys(t, "saved")
 
 	pinned := s.fresh(t, c.namespace, "pinned",
-		"{replicas: 1, restore: {backup: first}, nodeSelector: {kubernetes.io/hostname: node-1}}")
+		"{replicas: 1, bootstrap: {restore: {backupName: first}}, nodeSelector: {kubernetes.io/hostname: node-1}}")
 	pinned.reports(t, api.ConditionReady, api.ReasonPodBlocked, "didn't match Pod's node affinity/selector")
 	pinned.patchSpec(t, "{nodeSelector: null}")
 	pinned.ready(t, 1)

@@ -56,9 +56,9 @@ func (c cluster) patchSpec(t *testing.T, spec string) {
 
 func (c cluster) migrateWithFaults(t *testing.T, r running) {
 	c.documented(t, docCopy, "spec:\n", "spec:\n  tls: {clients: Disable}\n")
-	c.patchSpec(t, `{migrateFrom: {endpoints: ["http://etcd-0.etcd:1"]}}`)
+	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:1"]}}}`)
 	c.reports(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
-	c.patchSpec(t, `{migrateFrom: {endpoints: ["http://etcd-0.etcd:2379"]}}`)
+	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:2379"]}}}`)
 	c.reports(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
 	c.kill(t, c.pod(0).Name)
 	if err := c.killOperator(t.Context(), "while the copy begins again"); err != nil {
@@ -133,13 +133,13 @@ func (c cluster) restoreWithFaults(t *testing.T, r running, id string) {
 	c.kubectl(t, "delete", "-n", c.namespace, "raftcluster/"+c.name, "--cascade=foreground")
 	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name)
 	r.pause(false)
-	spec := fmt.Sprintf("{tls: {clients: Disable}, restore: {from: %s, clusterID: %q, publicKeys: [%q]}}",
-		s3Target, unknown, key)
+	spec := fmt.Sprintf("{tls: {clients: Disable}, bootstrap: {restore: {from: %s, clusterID: %q, publicKeys: [%q]}}}",
+		s3Directory(c), unknown, key)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
 	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
 	c.killingOperator(t, func() {
-		c.patchSpec(t, fmt.Sprintf("{restore: {clusterID: %q}}", id))
+		c.patchSpec(t, fmt.Sprintf("{bootstrap: {restore: {clusterID: %q}}}", id))
 		if err := c.killObjectStore(t.Context(), "during a restore"); err != nil {
 			t.Fatal(err)
 		}

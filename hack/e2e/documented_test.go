@@ -19,7 +19,7 @@ var (
 	docPublicKey   = section{"backup.md", "Keep the public key"}
 	docBackup      = section{"backup.md", "Take a backup"}
 	docSchedule    = section{"backup.md", "Schedule backups"}
-	docArchive     = section{"backup.md", "Archive all changes"}
+	docArchive     = section{"backup.md", "Name the target"}
 	docRestore     = section{"backup.md", "Restore"}
 	docCopy        = section{"migration.md", "Begin the copy"}
 	docCutOver     = section{"migration.md", "Cut over"}

@@ -39,7 +39,7 @@ spec: {policyName: e2e-sidecar}
 const platformSpec = `{replicas: 1, paused: true, imagePullSecrets: [{name: registry}], watchProgressNotifyInterval: 5s,
   securityContext: {runAsUser: 4711, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}},
   service: {type: NodePort, annotations: {internal: "yes"}, ipFamilyPolicy: PreferDualStack},
-  autoCompaction: {mode: Periodic, retention: 1s}}`
+  autoCompaction: {retention: 1s}}`
 
 // platform runs a cluster of one member with an injected sidecar and with platformSpec. The settings take effect, the
 // member's node can be drained, and a GitOps tool that prunes by label leaves the retained volume alone.

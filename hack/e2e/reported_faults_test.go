@@ -14,7 +14,7 @@ import (
 // invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member,
 // and leave no trace once it is reverted.
 func (s *suite) invalidChanges(t *testing.T) {
-	c := s.fresh(t, "impossible", "patient", "{replicas: 3, progressDeadlineSeconds: 30}")
+	c := s.fresh(t, "impossible", "patient", "{replicas: 3, progressDeadline: 30s}")
 	kept, pods := c.keeps(t, 3), c.uids(t)
 	r := c.load(t)
 
@@ -115,7 +115,7 @@ func (s *suite) allDisksLost(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.patch(t, `{"spec":{"progressDeadlineSeconds":900}}`) // a change for the next operator to reconcile
+	c.patch(t, `{"spec":{"progressDeadline":"15m"}}`) // a change for the next operator to reconcile
 	live := c.stalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
 	if live.Status.ClusterID != id {
 		t.Errorf("the status has cluster ID %s, want %s", live.Status.ClusterID, id)

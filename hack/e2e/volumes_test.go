@@ -122,7 +122,7 @@ kind: RaftCluster
 metadata: {name: tight, namespace: tight}
 spec:
   replicas: 3
-  storage: {className: tight, size: 96Mi}
+  storage: {storageClassName: tight, size: 96Mi}
 `
 
 const tightVolume = `apiVersion: v1

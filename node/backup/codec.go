@@ -116,7 +116,7 @@ func compress(out io.Writer, write func(io.Writer) error) error {
 }
 
 // errKey matches the errors for a private key that is missing or wrong.
-var errKey = errors.New("set the private key of one of its recipients (--identity, or identitySecret)")
+var errKey = errors.New("set the private key of one of its recipients (--identity, or identitySecretName)")
 
 // encoding says how an object is stored.
 type encoding struct{ encrypted, compressed bool }

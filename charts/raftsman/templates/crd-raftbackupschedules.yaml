@@ -22,7 +22,7 @@ spec:
   scope: Namespaced
   versions:
   - additionalPrinterColumns:
-    - jsonPath: .spec.backup.cluster
+    - jsonPath: .spec.backup.clusterName
       name: Cluster
       type: string
     - jsonPath: .spec.schedule
@@ -71,42 +71,49 @@ spec:
               backup:
                 description: Backup is the spec of the RaftBackups.
                 properties:
-                  cluster:
-                    description: Cluster is the name of a RaftCluster in this namespace.
+                  bytesPerSecond:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: BytesPerSecond limits the rate before compression,
+                      so that clients are not slowed down. Empty means no limit.
+                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: bytesPerSecond must be between 64Ki and 1Ti, for example
+                        20Mi; omit it for no limit
+                      rule: '!quantity(string(self)).isLessThan(quantity(''64Ki''))
+                        && !quantity(string(self)).isGreaterThan(quantity(''1Ti''))'
+                  clusterName:
+                    description: ClusterName names a RaftCluster in this namespace.
                     maxLength: 45
                     pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
                     type: string
-                  deadlineSeconds:
-                    default: 43200
-                    description: DeadlineSeconds is how long the backup may take,
-                      from the creation of the RaftBackup, before it fails.
-                    format: int32
-                    maximum: 2592000
-                    minimum: 10
-                    type: integer
-                  identitySecret:
-                    description: IdentitySecret names a Secret whose key "identity"
-                      holds a private key of age. Only verify needs it.
-                    maxLength: 253
-                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                    type: string
-                  mibPerSecond:
-                    description: MiBPerSecond limits the rate before compression,
-                      so that clients are not slowed down. Empty or 0 is no limit.
-                    format: int32
-                    maximum: 100000
-                    minimum: 0
-                    type: integer
-                  recipients:
-                    description: Recipients are public keys of age to which the backup
-                      is encrypted. Each of their private keys can decrypt it.
-                    items:
-                      maxLength: 4096
-                      pattern: ^age1[a-z0-9]{58,}$
-                      type: string
-                    maxItems: 16
-                    type: array
-                    x-kubernetes-list-type: atomic
+                  encryption:
+                    description: Encryption encrypts the backup. Empty means the cluster's
+                      spec.backup.encryption, also with another target.
+                    properties:
+                      identitySecretName:
+                        description: |-
+                          IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
+                          verification of backups read it.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      recipients:
+                        description: Recipients are public keys of age, as age-keygen
+                          prints them. Each of their private keys can decrypt.
+                        items:
+                          maxLength: 4096
+                          pattern: ^age1[a-z0-9]{58,}$
+                          type: string
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - recipients
+                    type: object
                   resources:
                     description: |-
                       Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
@@ -169,7 +176,8 @@ spec:
                         type: object
                     type: object
                   target:
-                    description: Target is where the backup is stored.
+                    description: Target stores the backup, in its directory NAMESPACE/CLUSTERNAME.
+                      Empty means the cluster's spec.backup.target.
                     properties:
                       s3:
                         description: S3 is a bucket of Amazon S3, or of another server
@@ -180,16 +188,17 @@ spec:
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
-                          caSecret:
-                            description: CASecret names a Secret whose ca.crt holds
-                              the roots of the server. Empty means the public roots.
+                          caSecretName:
+                            description: CASecretName names a Secret whose ca.crt
+                              holds the roots of the server. Empty means the public
+                              roots.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
-                          credentialsSecret:
+                          credentialsSecretName:
                             description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
-                              own identity: that of the ServiceAccount NAME-member, or of the node.
+                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                              Pod's own identity: that of the members' ServiceAccount, or of the node.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -203,12 +212,6 @@ spec:
                             description: ObjectLock protects new objects from deletion.
                               The bucket must have Object Lock enabled.
                             properties:
-                              days:
-                                description: Days for which an object is protected.
-                                format: int32
-                                maximum: 36500
-                                minimum: 1
-                                type: integer
                               mode:
                                 description: Mode is Governance, which privileged
                                   users can override, or Compliance.
@@ -216,9 +219,21 @@ spec:
                                 - Governance
                                 - Compliance
                                 type: string
+                              retention:
+                                description: Retention is how long an object is protected,
+                                  in whole days, such as 720h.
+                                maxLength: 32
+                                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: objectLock.retention must be a multiple
+                                    of 24h, such as 720h, and at most 876000h
+                                  rule: duration(self) >= duration('24h') && duration(self)
+                                    <= duration('876000h') && duration(self).getSeconds()
+                                    % 86400 == 0
                             required:
-                            - days
                             - mode
+                            - retention
                             type: object
                           pathStyle:
                             description: PathStyle puts the bucket into the path of
@@ -259,6 +274,17 @@ spec:
                     x-kubernetes-validations:
                     - message: set either s3 or volume
                       rule: has(self.s3) != has(self.volume)
+                  timeout:
+                    default: 12h
+                    description: Timeout is how long the backup may take, from the
+                      creation of the RaftBackup, before it fails.
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: timeout must be a duration between 10s and 720h
+                      rule: duration(self) >= duration('10s') && duration(self) <=
+                        duration('720h')
                   verify:
                     description: |-
                       Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
@@ -266,14 +292,13 @@ spec:
                       disk.
                     type: boolean
                 required:
-                - cluster
-                - target
+                - clusterName
                 type: object
                 x-kubernetes-validations:
                 - message: 'verify needs the private key of an encrypted backup: set
-                    identitySecret'
-                  rule: '!has(self.verify) || !self.verify || !has(self.recipients)
-                    || self.recipients.size() == 0 || has(self.identitySecret)'
+                    encryption.identitySecretName'
+                  rule: '!has(self.verify) || !self.verify || !has(self.encryption)
+                    || has(self.encryption.identitySecretName)'
               keep:
                 description: Keep selects the backups that stay after each successful
                   one. The newest always does. Empty means all.
@@ -284,13 +309,16 @@ spec:
                     maximum: 100000
                     minimum: 1
                     type: integer
-                  days:
-                    description: Days is the greatest age of a backup, counted from
+                  maxAge:
+                    description: MaxAge is the greatest age of a backup, counted from
                       the newest one.
-                    format: int32
-                    maximum: 36500
-                    minimum: 1
-                    type: integer
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: keep.maxAge must be a duration between 1h and 876000h
+                      rule: duration(self) >= duration('1h') && duration(self) <=
+                        duration('876000h')
                 type: object
               schedule:
                 description: Schedule has the five fields of cron, as in a CronJob,

@@ -83,7 +83,7 @@ func (c Cluster) patch(ctx context.Context, fields map[string]any) error {
 }
 
 // BackupOptions select the name and the target of a backup. Without Schedule and Claim, the target is that of the
-// cluster's only schedule, or else that of its archive.
+// cluster's only schedule, or else that of spec.backup.
 type BackupOptions struct {
 	// Name of the RaftBackup; empty for the name of the cluster and the time.
 	Name string
@@ -101,7 +101,7 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 	if err != nil {
 		return nil, err
 	}
-	spec.Cluster = c.Name
+	spec.ClusterName = c.Name
 	spec.Verify = spec.Verify || o.Verify
 
 	if o.Name == "" {
@@ -117,7 +117,7 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 
 func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.RaftBackupSpec, err error) {
 	if o.Claim != "" {
-		spec.Target.Volume = &api.VolumeLocation{ClaimName: api.ObjectName(o.Claim)}
+		spec.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(o.Claim)}}
 		return spec, nil
 	}
 
@@ -138,11 +138,10 @@ func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.Raft
 		return spec, fmt.Errorf("set --schedule to one of the RaftBackupSchedules of %s: %v", c.Name, names)
 	case len(schedules) == 1:
 		return schedules[0].Spec.Backup, nil
-	case c.Spec.Archive != nil:
-		return api.RaftBackupSpec{Target: c.Spec.Archive.Target, Recipients: c.Spec.Archive.Recipients}, nil
+	case c.Spec.Backup != nil:
+		return spec, nil
 	}
-	return spec, fmt.Errorf("%s has no schedule and no archive whose target could be used: "+
-		"set --claim, or create a RaftBackupSchedule (docs/backup.md)", c.Name)
+	return spec, fmt.Errorf("%s has no target for backups: set --claim, or spec.backup (docs/backup.md)", c.Name)
 }
 
 // AwaitBackup updates a RaftBackup until it is complete, and calls progress with each new state before that. It returns

@@ -198,7 +198,7 @@ func (c Cluster) checkBackups(
 	switch {
 	case !s.LastBackupAt.IsZero():
 		s.Pass(topicBackups, "%s", s.Backups)
-	case !s.Has(topicBackups) && c.Spec.Archive == nil:
+	case !s.Has(topicBackups) && !c.Archives():
 		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/backup.md")
 	}
 }

@@ -204,12 +204,12 @@ func (c Cluster) events(ctx context.Context) ([]corev1.Event, error) {
 func (c Cluster) backups(ctx context.Context) ([]api.RaftBackup, error) {
 	var list api.RaftBackupList
 	err := c.client.Objects.List(ctx, &list, client.InNamespace(c.Namespace))
-	return slices.DeleteFunc(list.Items, func(b api.RaftBackup) bool { return b.Spec.Cluster != c.Name }), err
+	return slices.DeleteFunc(list.Items, func(b api.RaftBackup) bool { return b.Spec.ClusterName != c.Name }), err
 }
 
 func (c Cluster) schedules(ctx context.Context) ([]api.RaftBackupSchedule, error) {
 	var list api.RaftBackupScheduleList
 	err := c.client.Objects.List(ctx, &list, client.InNamespace(c.Namespace))
-	ofOther := func(s api.RaftBackupSchedule) bool { return s.Spec.Backup.Cluster != c.Name }
+	ofOther := func(s api.RaftBackupSchedule) bool { return s.Spec.Backup.ClusterName != c.Name }
 	return slices.DeleteFunc(list.Items, ofOther), err
 }

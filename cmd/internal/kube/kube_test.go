@@ -79,8 +79,8 @@ func (w *world) loseNode(pod int) { w.pods[pod].Status.Conditions[0].Status = co
 
 func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 	schedule := &api.RaftBackupSchedule{ObjectMeta: object(name)}
-	schedule.Spec.Backup.Cluster = "demo"
-	schedule.Spec.Backup.Target.Volume = &api.VolumeLocation{ClaimName: api.ObjectName(claim)}
+	schedule.Spec.Backup.ClusterName = "demo"
+	schedule.Spec.Backup.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(claim)}}
 	w.others = append(w.others, schedule)
 	return schedule
 }
@@ -238,7 +238,7 @@ func TestBackupTarget(t *testing.T) {
 		options   BackupOptions
 		want      string // the claim, or "" for an error
 	}{
-		{nil, BackupOptions{}, "of-archive"},
+		{nil, BackupOptions{}, "inherited"},
 		{nil, BackupOptions{Schedule: "a"}, ""},
 		{[]string{"a"}, BackupOptions{}, "of-a"},
 		{[]string{"a"}, BackupOptions{Claim: "own"}, "own"},
@@ -248,16 +248,18 @@ func TestBackupTarget(t *testing.T) {
 
 	for _, test := range tests {
 		w := newWorld()
-		w.cluster.Spec.Archive = &api.ArchiveSpec{}
-		w.cluster.Spec.Archive.Target.Volume = &api.VolumeLocation{ClaimName: "of-archive"}
-		w.addSchedule("foreign", "of-another-cluster").Spec.Backup.Cluster = "other"
+		w.cluster.Spec.Backup = &api.BackupSpec{}
+		w.addSchedule("foreign", "of-another-cluster").Spec.Backup.ClusterName = "other"
 		for _, name := range test.schedules {
 			w.addSchedule(name, "of-"+name)
 		}
 
 		got := ""
 		backup, err := w.open(t).CreateBackup(t.Context(), test.options, time.Now())
-		if err == nil {
+		switch {
+		case err == nil && backup.Spec.Target == nil:
+			got = "inherited"
+		case err == nil:
 			got = string(backup.Spec.Target.Volume.ClaimName)
 		}
 		if got != test.want {

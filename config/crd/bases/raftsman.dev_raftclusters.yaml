@@ -1050,33 +1050,124 @@ spec:
                   type: string
                 description: Annotations are added to the members' Pods.
                 type: object
-              archive:
+              autoCompaction:
                 description: |-
-                  Archive copies all changes to a backup target every few seconds, so that the cluster can be restored to any
-                  second or revision. A change replaces the Pods one by one.
+                  AutoCompaction limits the history of old revisions that the members keep. By default they keep one hour. Older
+                  revisions can no longer be read, and watches cannot start at them. Current values are never removed.
                 properties:
-                  intervalSeconds:
-                    default: 5
-                    description: IntervalSeconds is the time between two uploads,
-                      and about how much is lost with the whole cluster.
-                    format: int32
-                    maximum: 3600
+                  enabled:
+                    default: true
+                    description: Enabled false keeps all history until a client compacts.
+                    type: boolean
+                  retention:
+                    description: Retention is how long history is kept. Empty means
+                      1h, unless revisions is set.
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: autoCompaction.retention must be a duration between
+                        1s and 87600h
+                      rule: duration(self) >= duration('1s') && duration(self) <=
+                        duration('87600h')
+                  revisions:
+                    description: Revisions is how many revisions are kept.
+                    format: int64
                     minimum: 1
                     type: integer
-                  recipients:
-                    description: Recipients are public keys of age to which the archive
-                      is encrypted.
-                    items:
-                      maxLength: 4096
-                      pattern: ^age1[a-z0-9]{58,}$
-                      type: string
-                    maxItems: 16
-                    type: array
-                    x-kubernetes-list-type: atomic
+                type: object
+                x-kubernetes-validations:
+                - message: 'autoCompaction.retention and autoCompaction.revisions
+                    exclude each other: remove one'
+                  rule: '!(has(self.retention) && has(self.revisions))'
+                - message: 'autoCompaction is not enabled: remove its retention and
+                    revisions, or enable it'
+                  rule: self.enabled || !(has(self.retention) || has(self.revisions))
+              backup:
+                description: |-
+                  Backup says where and how the cluster's data is backed up. The members archive their changes there, and
+                  RaftBackups and schedules use it unless they name their own target. A change replaces the Pods one by one.
+                properties:
+                  archive:
+                    default: {}
+                    description: |-
+                      Archive copies all changes to the target every few seconds, so that the cluster can be restored to any second or
+                      revision.
+                    properties:
+                      enabled:
+                        default: true
+                        description: Enabled false leaves only the backups that RaftBackups
+                          take. Set it for a volume that is not ReadWriteMany.
+                        type: boolean
+                      interval:
+                        default: 5s
+                        description: Interval is the time between two uploads, and
+                          about how much is lost with the whole cluster.
+                        maxLength: 32
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                        type: string
+                        x-kubernetes-validations:
+                        - message: backup.archive.interval must be a duration between
+                            1s and 1h
+                          rule: duration(self) >= duration('1s') && duration(self)
+                            <= duration('1h')
+                    type: object
+                  encryption:
+                    description: Encryption encrypts backups and the archive. Without
+                      it, everyone who can read the target can read all data.
+                    properties:
+                      identitySecretName:
+                        description: |-
+                          IdentitySecretName names a Secret whose key "identity" holds private keys of age. Only restores and the
+                          verification of backups read it.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      recipients:
+                        description: Recipients are public keys of age, as age-keygen
+                          prints them. Each of their private keys can decrypt.
+                        items:
+                          maxLength: 4096
+                          pattern: ^age1[a-z0-9]{58,}$
+                          type: string
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                    required:
+                    - recipients
+                    type: object
+                  signing:
+                    description: |-
+                      Signing names your own key that signs backups and the archive. Empty means a key that the operator creates in the
+                      Secret NAME-backup-signing, which is lost with the namespace.
+                    properties:
+                      previousPublicKeys:
+                        description: PreviousPublicKeys are earlier values of status.signing.publicKey,
+                          which have signed older backups.
+                        items:
+                          description: |-
+                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                            key's PEM file.
+                          maxLength: 60
+                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                          type: string
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      secretName:
+                        description: SecretName names a Secret whose key "signing.key"
+                          holds a private key of Ed25519 in PEM.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - secretName
+                    type: object
                   target:
                     description: |-
-                      Target is where the archive is stored. Use the target of your backups: a restore replays the archive on one of
-                      them.
+                      Target stores the backups and the archive, in its directory NAMESPACE/NAME. RaftClusters can share a target,
+                      except those with the same namespace and name in several Kubernetes clusters.
                     properties:
                       s3:
                         description: S3 is a bucket of Amazon S3, or of another server
@@ -1087,16 +1178,17 @@ spec:
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
-                          caSecret:
-                            description: CASecret names a Secret whose ca.crt holds
-                              the roots of the server. Empty means the public roots.
+                          caSecretName:
+                            description: CASecretName names a Secret whose ca.crt
+                              holds the roots of the server. Empty means the public
+                              roots.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
-                          credentialsSecret:
+                          credentialsSecretName:
                             description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
-                              own identity: that of the ServiceAccount NAME-member, or of the node.
+                              CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                              Pod's own identity: that of the members' ServiceAccount, or of the node.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -1110,12 +1202,6 @@ spec:
                             description: ObjectLock protects new objects from deletion.
                               The bucket must have Object Lock enabled.
                             properties:
-                              days:
-                                description: Days for which an object is protected.
-                                format: int32
-                                maximum: 36500
-                                minimum: 1
-                                type: integer
                               mode:
                                 description: Mode is Governance, which privileged
                                   users can override, or Compliance.
@@ -1123,9 +1209,21 @@ spec:
                                 - Governance
                                 - Compliance
                                 type: string
+                              retention:
+                                description: Retention is how long an object is protected,
+                                  in whole days, such as 720h.
+                                maxLength: 32
+                                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: objectLock.retention must be a multiple
+                                    of 24h, such as 720h, and at most 876000h
+                                  rule: duration(self) >= duration('24h') && duration(self)
+                                    <= duration('876000h') && duration(self).getSeconds()
+                                    % 86400 == 0
                             required:
-                            - days
                             - mode
+                            - retention
                             type: object
                           pathStyle:
                             description: PathStyle puts the bucket into the path of
@@ -1169,53 +1267,277 @@ spec:
                 required:
                 - target
                 type: object
-              autoCompaction:
+              bootstrap:
+                default: {}
                 description: |-
-                  AutoCompaction limits the history of old revisions that the members keep. By default they keep one hour. Older
-                  revisions can no longer be read, and watches cannot start at them. Current values are never removed.
+                  Bootstrap selects the data with which a new cluster begins. It has no effect once the cluster is initialized, or
+                  if its volumes already hold data.
                 properties:
-                  mode:
-                    default: Periodic
-                    description: 'Mode selects the unit of retention: time (Periodic)
-                      or revisions (Revision).'
-                    enum:
-                    - Periodic
-                    - Revision
-                    type: string
-                  retention:
-                    description: |-
-                      Retention is how much history is kept, for example 24h, or 10000 revisions. 0 keeps all history until a client
-                      compacts.
-                    maxLength: 18
-                    minLength: 1
-                    type: string
-                required:
-                - retention
+                  empty:
+                    description: Empty begins without data. Write it as {}.
+                    type: object
+                  migration:
+                    description: Migration copies a running etcd, and takes over from
+                      it.
+                    properties:
+                      acceptAuthBypass:
+                        description: |-
+                          AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
+                          frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
+                          upgrade etcd. A change of this field begins the copy again.
+                        type: boolean
+                      cutOver:
+                        description: |-
+                          CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
+                          and this cluster opens to clients.
+                        type: boolean
+                      endpoints:
+                        description: |-
+                          Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
+                          Service may have no endpoints.
+                        items:
+                          maxLength: 512
+                          pattern: ^https?://[^/@?#\s]+$
+                          type: string
+                        maxItems: 16
+                        minItems: 1
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      secretName:
+                        description: |-
+                          SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
+                          etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                    required:
+                    - endpoints
+                    type: object
+                  restore:
+                    description: Restore begins with the data of a backup, and fails
+                      if there is none.
+                    properties:
+                      backupName:
+                        description: BackupName names a backup. With time or revision,
+                          the archive is replayed on it.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      branch:
+                        description: 'Branch selects exactly one history. It is needed
+                          only if several fit: status.restore.message then lists them.'
+                        maxLength: 64
+                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
+                        type: string
+                      clusterID:
+                        description: |-
+                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
+                          needed only if the location also has other clusters.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
+                      file:
+                        description: |-
+                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+                          compressed as .zip, .gz or .zst.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      from:
+                        description: |-
+                          From is the directory with the backups. That of a RaftCluster is its target with NAMESPACE/NAME appended to the
+                          prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's own.
+                        properties:
+                          s3:
+                            description: S3 is a bucket of Amazon S3, or of another
+                              server with its API.
+                            properties:
+                              bucket:
+                                description: Bucket must exist.
+                                maxLength: 222
+                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                                type: string
+                              caSecretName:
+                                description: CASecretName names a Secret whose ca.crt
+                                  holds the roots of the server. Empty means the public
+                                  roots.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                                  Pod's own identity: that of the members' ServiceAccount, or of the node.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: Endpoint is the URL of the server. Empty
+                                  means Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://[^/@?#\s]+/?$
+                                type: string
+                              objectLock:
+                                description: ObjectLock protects new objects from
+                                  deletion. The bucket must have Object Lock enabled.
+                                properties:
+                                  mode:
+                                    description: Mode is Governance, which privileged
+                                      users can override, or Compliance.
+                                    enum:
+                                    - Governance
+                                    - Compliance
+                                    type: string
+                                  retention:
+                                    description: Retention is how long an object is
+                                      protected, in whole days, such as 720h.
+                                    maxLength: 32
+                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: objectLock.retention must be a multiple
+                                        of 24h, such as 720h, and at most 876000h
+                                      rule: duration(self) >= duration('24h') && duration(self)
+                                        <= duration('876000h') && duration(self).getSeconds()
+                                        % 86400 == 0
+                                required:
+                                - mode
+                                - retention
+                                type: object
+                              pathStyle:
+                                description: PathStyle puts the bucket into the path
+                                  of requests instead of the host name.
+                                type: boolean
+                              prefix:
+                                description: Prefix of all objects.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                              region:
+                                description: Region of the bucket. Empty means that
+                                  the server is asked.
+                                maxLength: 64
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          volume:
+                            description: Volume is a directory on a volume.
+                            properties:
+                              claimName:
+                                description: ClaimName names a PersistentVolumeClaim.
+                                  All members mount that of an archive, so it must
+                                  be ReadWriteMany then.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              path:
+                                description: Path of the directory within the volume.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either s3 or volume
+                          rule: has(self.s3) != has(self.volume)
+                      identitySecretName:
+                        description: |-
+                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
+                          means the one in the spec of the RaftBackup, or else that of spec.backup.encryption.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      keepRevision:
+                        description: |-
+                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+                          state.
+                        type: boolean
+                      publicKeys:
+                        description: |-
+                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+                          this cluster's own key verifies. Without from, the key of the RaftBackup or the keys of spec.backup.signing are
+                          added. Without any key, signatures are not verified.
+                        items:
+                          description: |-
+                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                            key's PEM file.
+                          maxLength: 60
+                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                          type: string
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      revision:
+                        description: Revision restores the state at this revision.
+                        format: int64
+                        minimum: 1
+                        type: integer
+                      skipHashCheck:
+                        description: SkipHashCheck accepts a file without a checksum,
+                          such as etcd's member/snap/db. It may lack the last writes.
+                        type: boolean
+                      time:
+                        description: Time restores the state at the beginning of this
+                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                        maxLength: 25
+                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
+                        type: string
+                      timeout:
+                        default: 12h
+                        description: Timeout is how long the Job of the restore may
+                          take, from its creation, before it fails.
+                        maxLength: 32
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                        type: string
+                        x-kubernetes-validations:
+                        - message: restore.timeout must be a duration between 1s and
+                            720h
+                          rule: duration(self) >= duration('1s') && duration(self)
+                            <= duration('720h')
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'restore.time and restore.revision exclude each other:
+                        remove one'
+                      rule: '!(has(self.time) && has(self.revision))'
+                    - message: 'restore.file has only one state: remove backupName,
+                        time, revision, clusterID and branch'
+                      rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
+                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
+                    - message: 'restore.file has no signature that could be verified:
+                        remove publicKeys'
+                      rule: '!(has(self.file) && has(self.publicKeys))'
+                    - message: 'restore.file needs a location: set restore.from'
+                      rule: '!has(self.file) || has(self.from)'
+                    - message: 'restore.skipHashCheck applies only to restore.file:
+                        remove it'
+                      rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
                 type: object
                 x-kubernetes-validations:
-                - message: autoCompaction.retention must be a length of time such
-                    as 5m or 24h with mode Periodic, a number of revisions such as
-                    10000 with mode Revision, or 0 to keep all history
-                  rule: 'self.retention == ''0'' || (self.mode == ''Revision'' ? self.retention.matches(''^[0-9]+$'')
-                    : self.retention.matches(''^([0-9]+(s|m|h))+$'') && duration(self.retention)
-                    >= duration(''1s''))'
+                - message: 'bootstrap.empty, bootstrap.restore and bootstrap.migration
+                    exclude each other: keep one'
+                  rule: '[has(self.empty), has(self.restore), has(self.migration)].filter(isSet,
+                    isSet).size() <= 1'
               disruptionBudget:
-                default: Quorum
-                description: |-
-                  DisruptionBudget selects how the members are protected when nodes are drained. Quorum: a PodDisruptionBudget
-                  keeps a majority of the members running. A cluster of one or two members tolerates no disruption, so one of them
-                  may always be evicted. None: the operator's PodDisruptionBudget selects no Pod. Create your own then: Kubernetes
-                  does not evict a Pod that two budgets select.
-                enum:
-                - Quorum
-                - None
-                type: string
+                description: DisruptionBudget protects the members when nodes are
+                  drained.
+                properties:
+                  enabled:
+                    default: true
+                    description: |-
+                      Enabled false makes the operator's PodDisruptionBudget select no Pod. Set it if you create your own: Kubernetes
+                      does not evict a Pod that two budgets select.
+                    type: boolean
+                type: object
               electionTimeout:
                 default: 1s
                 description: ElectionTimeout is the time without contact to the leader
                   after which a member starts an election.
                 maxLength: 32
-                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
                 x-kubernetes-validations:
                 - message: electionTimeout must be between 100ms and 60s
@@ -1224,7 +1546,7 @@ spec:
                 default: 100ms
                 description: HeartbeatInterval is the interval between leader heartbeats.
                 maxLength: 32
-                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
                 x-kubernetes-validations:
                 - message: heartbeatInterval must be between 10ms and 10s
@@ -1273,44 +1595,6 @@ spec:
                   type: string
                 description: Labels are added to the members' Pods. They cannot override
                   the operator's own labels.
-                type: object
-              migrateFrom:
-                description: |-
-                  MigrateFrom makes a new cluster copy a running etcd, and take over from it. It has no effect once the cluster is
-                  initialized, or if its volumes already hold data.
-                properties:
-                  acceptAuthBypass:
-                    description: |-
-                      AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
-                      frozen such an etcd, anyone who can connect to it can disable its authentication and read all keys. Prefer to
-                      upgrade etcd. A change of this field begins the copy again.
-                    type: boolean
-                  cutOver:
-                    description: |-
-                      CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
-                      and this cluster opens to clients.
-                    type: boolean
-                  endpoints:
-                    description: |-
-                      Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
-                      Service may have no endpoints.
-                    items:
-                      maxLength: 512
-                      pattern: ^https?://[^/@?#\s]+$
-                      type: string
-                    maxItems: 16
-                    minItems: 1
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  secretName:
-                    description: |-
-                      SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
-                      etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
-                    maxLength: 253
-                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                    type: string
-                required:
-                - endpoints
                 type: object
               networkPolicy:
                 description: NetworkPolicy selects who may connect to the members.
@@ -1455,9 +1739,10 @@ spec:
                     maxItems: 64
                     type: array
                     x-kubernetes-list-type: atomic
-                  disabled:
-                    description: Disabled removes the NetworkPolicy. Set it if you
-                      write your own.
+                  enabled:
+                    default: true
+                    description: Enabled false removes the NetworkPolicy. Set it if
+                      you write your own.
                     type: boolean
                   metrics:
                     description: Metrics may connect to the metrics port. Empty means
@@ -1843,15 +2128,17 @@ spec:
               priorityClassName:
                 description: PriorityClassName of the members' Pods.
                 type: string
-              progressDeadlineSeconds:
-                default: 600
+              progressDeadline:
+                default: 10m
                 description: |-
-                  ProgressDeadlineSeconds is how long an operation (scaling, rolling update, replacement and so on) may go without
+                  ProgressDeadline is how long an operation (scaling, rolling update, replacement and so on) may go without
                   progress before the Stalled condition becomes True with reason DeadlineExceeded. The operator continues to try.
-                format: int32
-                maximum: 86400
-                minimum: 30
-                type: integer
+                maxLength: 32
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                type: string
+                x-kubernetes-validations:
+                - message: progressDeadline must be a duration between 30s and 24h
+                  rule: duration(self) >= duration('30s') && duration(self) <= duration('24h')
               recovery:
                 description: |-
                   Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
@@ -1900,8 +2187,34 @@ spec:
                 maximum: 15
                 minimum: 0
                 type: integer
+              requestLimits:
+                description: RequestLimits bound the requests of clients.
+                properties:
+                  maxSize:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: MaxSize is the largest size of a write request. Empty
+                      means 1536Ki.
+                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: requestLimits.maxSize must be a size between 1Ki and
+                        15Mi
+                      rule: '!quantity(string(self)).isLessThan(quantity(''1Ki''))
+                        && !quantity(string(self)).isGreaterThan(quantity(''15Mi''))'
+                  maxTxnOperations:
+                    description: MaxTxnOperations is the largest number of operations
+                      in a transaction. Empty means 128.
+                    format: int32
+                    maximum: 65536
+                    minimum: 1
+                    type: integer
+                type: object
               resources:
-                description: Resources of each member's container.
+                description: |-
+                  Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
+                  and 256Mi. A member sizes its caches and queues from its memory limit.
                 properties:
                   claims:
                     description: |-
@@ -1959,197 +2272,6 @@ spec:
                       More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/
                     type: object
                 type: object
-              restore:
-                description: |-
-                  Restore makes a new cluster begin with the data of a backup. It has no effect once the cluster is initialized, or
-                  if its volumes already hold data.
-                properties:
-                  backup:
-                    description: Backup is the name of a backup. With time or revision,
-                      the archive is replayed on it.
-                    maxLength: 512
-                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                    type: string
-                  branch:
-                    description: 'Branch selects exactly one history. It is needed
-                      only if several fit: status.restore.message then lists them.'
-                    maxLength: 64
-                    pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
-                    type: string
-                  clusterID:
-                    description: |-
-                      ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                      needed only if the location also has other clusters.
-                    maxLength: 16
-                    pattern: ^[0-9a-f]{16}$
-                    type: string
-                  deadlineSeconds:
-                    default: 43200
-                    description: DeadlineSeconds is how long the Job of the restore
-                      may take, from its creation, before it fails.
-                    format: int32
-                    maximum: 2592000
-                    minimum: 1
-                    type: integer
-                  file:
-                    description: |-
-                      File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                      compressed as .zip, .gz or .zst.
-                    maxLength: 512
-                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                    type: string
-                  from:
-                    description: From is the location of the backups. Empty means
-                      the target of the RaftBackup that backup names.
-                    properties:
-                      s3:
-                        description: S3 is a bucket of Amazon S3, or of another server
-                          with its API.
-                        properties:
-                          bucket:
-                            description: Bucket must exist.
-                            maxLength: 222
-                            pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
-                            type: string
-                          caSecret:
-                            description: CASecret names a Secret whose ca.crt holds
-                              the roots of the server. Empty means the public roots.
-                            maxLength: 253
-                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                            type: string
-                          credentialsSecret:
-                            description: |-
-                              CredentialsSecret names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the Pod's
-                              own identity: that of the ServiceAccount NAME-member, or of the node.
-                            maxLength: 253
-                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                            type: string
-                          endpoint:
-                            description: Endpoint is the URL of the server. Empty
-                              means Amazon S3.
-                            maxLength: 512
-                            pattern: ^https?://[^/@?#\s]+/?$
-                            type: string
-                          objectLock:
-                            description: ObjectLock protects new objects from deletion.
-                              The bucket must have Object Lock enabled.
-                            properties:
-                              days:
-                                description: Days for which an object is protected.
-                                format: int32
-                                maximum: 36500
-                                minimum: 1
-                                type: integer
-                              mode:
-                                description: Mode is Governance, which privileged
-                                  users can override, or Compliance.
-                                enum:
-                                - Governance
-                                - Compliance
-                                type: string
-                            required:
-                            - days
-                            - mode
-                            type: object
-                          pathStyle:
-                            description: PathStyle puts the bucket into the path of
-                              requests instead of the host name.
-                            type: boolean
-                          prefix:
-                            description: Prefix of all objects.
-                            maxLength: 512
-                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                            type: string
-                          region:
-                            description: Region of the bucket. Empty means that the
-                              server is asked.
-                            maxLength: 64
-                            type: string
-                        required:
-                        - bucket
-                        type: object
-                      volume:
-                        description: Volume is a directory on a volume.
-                        properties:
-                          claimName:
-                            description: ClaimName names a PersistentVolumeClaim.
-                              All members mount that of an archive, so it must be
-                              ReadWriteMany then.
-                            maxLength: 253
-                            pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                            type: string
-                          path:
-                            description: Path of the directory within the volume.
-                            maxLength: 512
-                            pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
-                            type: string
-                        required:
-                        - claimName
-                        type: object
-                    type: object
-                    x-kubernetes-validations:
-                    - message: set either s3 or volume
-                      rule: has(self.s3) != has(self.volume)
-                  identitySecret:
-                    description: IdentitySecret names a Secret whose key "identity"
-                      holds private keys of age, for encrypted backups.
-                    maxLength: 253
-                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
-                    type: string
-                  keepRevision:
-                    description: |-
-                      KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                      compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                      state.
-                    type: boolean
-                  publicKeys:
-                    description: |-
-                      PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                      this cluster's own key verifies. The key of a RaftBackup that is named without from is added. Without any key,
-                      signatures are not verified.
-                    items:
-                      description: |-
-                        PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
-                        key's PEM file.
-                      maxLength: 60
-                      pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
-                      type: string
-                    maxItems: 16
-                    type: array
-                    x-kubernetes-list-type: atomic
-                  revision:
-                    description: Revision restores the state at this revision.
-                    format: int64
-                    minimum: 1
-                    type: integer
-                  skipHashCheck:
-                    description: SkipHashCheck accepts a file without a checksum,
-                      such as etcd's member/snap/db. It may lack the last writes.
-                    type: boolean
-                  time:
-                    description: Time restores the state at the beginning of this
-                      second, such as 2026-12-24T14:05:00Z. It needs an archive.
-                    maxLength: 25
-                    pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
-                    type: string
-                type: object
-                x-kubernetes-validations:
-                - message: restore needs from, or backup with the name of a RaftBackup
-                    in this namespace
-                  rule: has(self.from) || has(self.backup)
-                - message: 'restore.time and restore.revision exclude each other:
-                    remove one'
-                  rule: '!(has(self.time) && has(self.revision))'
-                - message: 'restore.file has only one state: remove backup, time,
-                    revision, clusterID and branch'
-                  rule: '!has(self.file) || !(has(self.backup) || has(self.time) ||
-                    has(self.revision) || has(self.clusterID) || has(self.branch))'
-                - message: 'restore.file has no signature that could be verified:
-                    remove publicKeys'
-                  rule: '!(has(self.file) && has(self.publicKeys))'
-                - message: 'restore.skipHashCheck applies only to restore.file: remove
-                    it'
-                  rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
               securityContext:
                 description: |-
                   SecurityContext replaces the security context of the members' container. By default the container has no
@@ -2398,11 +2520,6 @@ spec:
                     - ReadWriteOnce
                     - ReadWriteOncePod
                     type: string
-                  className:
-                    description: ClassName is the StorageClass. Empty means the default
-                      StorageClass.
-                    maxLength: 253
-                    type: string
                   retention:
                     default: {}
                     description: Retention selects what happens to volumes that are
@@ -2435,16 +2552,21 @@ spec:
                       The size can be lowered again as long as no volume claim requests it.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
+                  storageClassName:
+                    description: StorageClassName names the StorageClass. Empty means
+                      the default StorageClass.
+                    maxLength: 253
+                    type: string
                 type: object
                 x-kubernetes-validations:
                 - message: 'storage.accessMode is immutable: keep it, or create a
                     new cluster and copy the data'
                   rule: '!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode
                     == oldSelf.accessMode'
-                - message: 'storage.className is immutable: keep it, or create a new
-                    cluster and copy the data'
-                  rule: has(self.className) == has(oldSelf.className) && (!has(self.className)
-                    || self.className == oldSelf.className)
+                - message: 'storage.storageClassName is immutable: keep it, or create
+                    a new cluster and copy the data'
+                  rule: has(self.storageClassName) == has(oldSelf.storageClassName)
+                    && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               terminationGracePeriodSeconds:
                 default: 30
                 description: |-
@@ -2463,6 +2585,7 @@ spec:
                       CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
                       2160h (90 days).
                     maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
                     x-kubernetes-validations:
                     - message: tls.certificateLifetime must be between 1m and 21900h
@@ -2509,6 +2632,7 @@ spec:
                       RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
                       87600h (ten years). A change replaces the roots.
                     maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
                     x-kubernetes-validations:
                     - message: tls.rootLifetime must be between 10m and 876000h
@@ -2526,6 +2650,7 @@ spec:
                       TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
                       Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
                     maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
                     x-kubernetes-validations:
                     - message: tls.trustDelay must be between 0s and 21900h
@@ -2766,10 +2891,10 @@ spec:
                   WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.
                   Empty means the members' default of 10m. kube-apiserver works best with 5s.
                 maxLength: 32
-                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m))+$
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
                 x-kubernetes-validations:
-                - message: watchProgressNotifyInterval must be between 1s and 60m
+                - message: watchProgressNotifyInterval must be between 1s and 1h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('1h')
             type: object
             x-kubernetes-validations:
@@ -2785,12 +2910,10 @@ spec:
                 duration(self.electionTimeout) >= duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)
                 + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)'
-            - message: 'restore and migrateFrom exclude each other: remove one'
-              rule: '!(has(self.restore) && has(self.migrateFrom))'
-            - message: 'restore and migrateFrom cannot be added to an existing RaftCluster,
-                because they never replace data: create a new RaftCluster with them'
-              rule: has(oldSelf.restore) || has(oldSelf.migrateFrom) || !(has(self.restore)
-                || has(self.migrateFrom))
+            - message: 'bootstrap.restore has no source: set its from or backupName,
+                or spec.backup'
+              rule: '!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from)
+                || has(self.bootstrap.restore.backupName) || has(self.backup)'
           status:
             description: |-
               RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
@@ -2806,7 +2929,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               archive:
-                description: Archive is the state of spec.archive.
+                description: Archive is the state of the archive of changes.
                 properties:
                   branch:
                     description: |-
@@ -3015,7 +3138,7 @@ spec:
                 type: array
                 x-kubernetes-list-type: atomic
               migration:
-                description: Migration is the state of spec.migrateFrom.
+                description: Migration is the state of spec.bootstrap.migration.
                 properties:
                   copiedBytes:
                     description: CopiedBytes is how much of the snapshot is downloaded.
@@ -3064,7 +3187,7 @@ spec:
                   progressedAt:
                     description: |-
                       ProgressedAt is when the number of updated Pods, voters or learners last changed during the operation.
-                      spec.progressDeadlineSeconds counts from this time.
+                      spec.progressDeadline counts from this time.
                     format: date-time
                     type: string
                   startedAt:
@@ -3149,7 +3272,8 @@ spec:
                 format: int32
                 type: integer
               restore:
-                description: Restore is the state of spec.restore.
+                description: Restore is the state of the restore with which the cluster
+                  begins.
                 properties:
                   branch:
                     description: Branch is the ID of the history to which the restored
@@ -3216,7 +3340,7 @@ spec:
                     type: string
                   publicKey:
                     description: PublicKey verifies them. Keep it outside Kubernetes,
-                      for spec.restore.publicKeys.
+                      for spec.bootstrap.restore.publicKeys.
                     maxLength: 60
                     pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                     type: string
@@ -3298,23 +3422,29 @@ spec:
           rule: quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size)))
             >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize)))
             >= 0)
-        - message: 'restore cannot be removed before it is complete, because the cluster
-            would start empty: correct it, or delete the RaftCluster'
-          rule: has(self.spec.restore) || !has(oldSelf.spec.restore) || (has(oldSelf.status)
-            && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete',
-            'Skipped'])
-        - message: 'restore cannot select another state, because the cluster already
-            has data: create a new RaftCluster for that, or remove restore'
-          rule: '!has(self.spec.restore) || !has(oldSelf.spec.restore) || self.spec.restore
-            == oldSelf.spec.restore || !(has(self.spec.restore.time) || has(self.spec.restore.revision)
-            || has(self.spec.restore.backup) || has(self.spec.restore.file)) || !(has(oldSelf.status)
-            && has(oldSelf.status.restore) && oldSelf.status.restore.phase in [''Complete'',
+        - message: 'bootstrap.restore cannot be removed before it is complete, because
+            the cluster would start empty: correct it, or delete the RaftCluster'
+          rule: has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore)
+            || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
+            in ['Complete', 'Skipped'])
+        - message: 'bootstrap.restore cannot select another state, because the cluster
+            already has data: create a new RaftCluster for that, or remove bootstrap.restore'
+          rule: '!has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore)
+            || self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore || !(has(self.spec.bootstrap.restore.time)
+            || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName)
+            || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) &&
+            has(oldSelf.status.restore) && oldSelf.status.restore.phase in [''Complete'',
             ''Skipped''])'
-        - message: 'migrateFrom cannot be removed before the migration is complete,
-            because the cluster would start empty: correct it, or delete the RaftCluster'
-          rule: has(self.spec.migrateFrom) || !has(oldSelf.spec.migrateFrom) || (has(oldSelf.status)
-            && has(oldSelf.status.migration) && oldSelf.status.migration.phase in
-            ['Complete', 'Skipped'])
+        - message: 'bootstrap.migration cannot be removed before it is complete, because
+            the cluster would start empty: correct it, or delete the RaftCluster'
+          rule: has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration)
+            || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase
+            in ['Complete', 'Skipped'])
+        - message: 'bootstrap.restore and bootstrap.migration cannot be added to an
+            existing RaftCluster, because they never replace data: create a new RaftCluster
+            with them'
+          rule: has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
+            || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
     served: true
     storage: true
     subresources:

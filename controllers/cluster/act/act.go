@@ -133,10 +133,10 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		}
 	case p.AdoptCluster != "":
 		s.ClusterID = p.AdoptCluster
-		if c.Spec.Restore != nil {
+		if c.Spec.Bootstrap.Restore != nil {
 			s.Restore = &api.RestoreStatus{Phase: api.PhaseSkipped}
 		}
-		if c.Spec.MigrateFrom != nil {
+		if c.Spec.Bootstrap.Migration != nil {
 			s.Migration = &api.MigrationStatus{Phase: api.PhaseSkipped}
 		}
 	case p.AbandonCluster:

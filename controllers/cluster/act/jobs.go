@@ -32,7 +32,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	}
 
 	c = c.DeepCopy()
-	c.Spec.Image, c.Spec.Restore = step.Image, step.Restore
+	c.Spec.Image, c.Spec.Bootstrap.Restore = step.Image, step.Restore
 	var job *batchv1.Job
 	if step.Restore != nil {
 		job = resource.RestoreJob(c, a.Defaults, step.Member)

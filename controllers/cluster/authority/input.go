@@ -51,10 +51,7 @@ func Name(c *api.RaftCluster) string { return c.Namespace + "." + c.Name }
 
 // Lifetime returns how long the certificates of a cluster are valid.
 func Lifetime(c *api.RaftCluster) time.Duration {
-	if d := c.Spec.TLS.CertificateLifetime; d != nil {
-		return d.Duration
-	}
-	return defaultLifetime
+	return c.Spec.TLS.CertificateLifetime.Or(defaultLifetime)
 }
 
 // PodCertificateLifetime returns the longest lifetime of a Pod certificate. Kubernetes accepts none below one hour.
@@ -63,18 +60,15 @@ func PodCertificateLifetime(c *api.RaftCluster) time.Duration {
 }
 
 func rootLifetime(c *api.RaftCluster) time.Duration {
-	if d := c.Spec.TLS.RootLifetime; d != nil {
-		return d.Duration
-	}
-	return defaultRootLifetime
+	return c.Spec.TLS.RootLifetime.Or(defaultRootLifetime)
 }
 
 // trustDelay returns how long clients have to load a new ca.crt. By default it is as long as they have to load a
 // renewed certificate.
 func trustDelay(c *api.RaftCluster) time.Duration {
 	switch {
-	case c.Spec.TLS.TrustDelay != nil:
-		return c.Spec.TLS.TrustDelay.Duration
+	case c.Spec.TLS.TrustDelay != "":
+		return c.Spec.TLS.TrustDelay.Or(0)
 	case len(c.Spec.Access) > 0:
 		return max(Lifetime(c)/3, trustBundleDelay)
 	}

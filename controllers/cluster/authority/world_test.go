@@ -231,4 +231,4 @@ func modeOf(d Data) pki.Mode { return pki.Mode(d[pki.FileClientMode]) }
 
 func equal(a, b Data) bool { return maps.EqualFunc(a, b, bytes.Equal) }
 
-func duration(d time.Duration) *metav1.Duration { return &metav1.Duration{Duration: d} }
+func duration(d time.Duration) api.Duration { return api.Duration(d.String()) }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,15 +21,14 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// dataSources reads what spec.restore and spec.migrateFrom refer to, and the Job of a restore or a recovery in
-// progress.
+// dataSources reads what spec.bootstrap refers to, and the Job of a restore or a recovery in progress.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
-	if c.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
+	if c.Spec.Bootstrap.Restore != nil && !s.Seen.Persisted.Initialized {
 		s.Want.Restore = o.restore(ctx, c)
 	}
 	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
-	if c.Spec.MigrateFrom != nil && !s.Seen.Persisted.Initialized && !skipped {
+	if c.Spec.Bootstrap.Migration != nil && !s.Seen.Persisted.Initialized && !skipped {
 		s.Want.Migration = o.migration(ctx, c)
 	}
 
@@ -41,45 +41,72 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	return err
 }
 
-// restore returns the restore of the spec, with the location of its RaftBackup if it names none, and with all public
-// keys that it trusts.
+// restore returns the restore of the spec, with its location, its private keys and all public keys that it trusts.
 func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
-	r := &plan.Restore{Spec: *c.Spec.Restore.DeepCopy()}
+	r := &plan.Restore{Spec: *c.Spec.Bootstrap.Restore.DeepCopy()}
+	if r.Spec.From == nil && r.Spec.BackupName == "" {
+		r.Problem = addOwnTarget(c, &r.Spec)
+	}
 
 	// An earlier RaftCluster of this name may have continued the old cluster, and has signed with the same Secret.
-	if own := c.Status.Signing.PublicKey; own != "" && len(r.Spec.PublicKeys) > 0 {
+	own := c.Status.Signing.PublicKey
+	if own != "" && len(r.Spec.PublicKeys) > 0 && !slices.Contains(r.Spec.PublicKeys, own) {
 		r.Spec.PublicKeys = append(r.Spec.PublicKeys, own)
 	}
 
 	inputs := []any{
-		r.Spec, c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image, c.Spec.ImagePullSecrets,
+		r.Spec, ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image, c.Spec.ImagePullSecrets,
 		c.Spec.NodeSelector, c.Spec.Affinity, c.Spec.Tolerations, c.Spec.PriorityClassName,
 		c.Spec.PodSecurityContext, c.Spec.SecurityContext,
 	}
 	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))
 
-	if r.Spec.From == nil {
+	if r.Spec.From == nil { // the digest leaves the RaftBackup out, so that its deletion does not stop a running Job
 		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
+	r.Spec.IdentitySecretName = cmp.Or(r.Spec.IdentitySecretName, ownIdentity(c))
 	return r
+}
+
+// ownIdentity returns the name of the Secret that decrypts the cluster's own backups; empty if there is none.
+func ownIdentity(c *api.RaftCluster) api.ObjectName {
+	if c.Spec.Backup == nil {
+		return ""
+	}
+	return c.Spec.Backup.Encryption.Identity()
+}
+
+// addOwnTarget completes a restore from spec.backup, or returns why it must wait.
+func addOwnTarget(c *api.RaftCluster, r *api.RestoreSpec) (problem string) {
+	b, key := c.Spec.Backup, c.Status.Signing
+	r.From = b.Target.DirectoryOf(c.Namespace, c.Name)
+	if b.Signing == nil {
+		return ""
+	}
+
+	if key.PublicKey == "" { // without it, the restore would accept forged backups
+		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key is not read yet")
+	}
+	r.PublicKeys = slices.Concat(r.PublicKeys, b.Signing.PreviousPublicKeys, []api.PublicKey{key.PublicKey})
+	return ""
 }
 
 // addBackup completes a restore from the RaftBackup that it names, or returns why it cannot.
 func (o Observer) addBackup(ctx context.Context, namespace string, r *api.RestoreSpec) (problem string) {
 	b := &api.RaftBackup{}
-	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.Backup)}, b); err != nil {
-		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.restore.backup, "+
-			"or set spec.restore.from to the location of the backup", r.Backup, err)
+	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.BackupName)}, b); err != nil {
+		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.bootstrap.restore.backupName, "+
+			"or set its field from to the location of the backup", r.BackupName, err)
 	}
-	if !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {
+	if !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) || b.Status.Target == nil {
 		return fmt.Sprintf("RaftBackup %s is not complete: wait for it, or choose another one", b.Name)
 	}
 
-	r.From = &b.Spec.Target
+	r.From = b.Status.Target.DirectoryOf(namespace, b.Spec.ClusterName)
 	r.ClusterID = api.ID(b.Status.ClusterID)
 	r.Branch = cmp.Or(r.Branch, b.Status.Branch)
-	r.IdentitySecret = cmp.Or(r.IdentitySecret, b.Spec.IdentitySecret)
+	r.IdentitySecretName = cmp.Or(r.IdentitySecretName, b.Spec.Encryption.Identity())
 	if key := b.Status.PublicKey; key != "" {
 		r.PublicKeys = append(r.PublicKeys, key)
 	}
@@ -88,13 +115,13 @@ func (o Observer) addBackup(ctx context.Context, namespace string, r *api.Restor
 
 // migration returns the migration of the spec, with the credentials from its Secret.
 func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migration {
-	spec, secret := c.Spec.MigrateFrom, &corev1.Secret{}
+	spec, secret := c.Spec.Bootstrap.Migration, &corev1.Secret{}
 	if spec.SecretName != "" {
 		err := o.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: string(spec.SecretName)}, secret)
 		if err != nil {
 			return &plan.Migration{
-				Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, or correct spec.migrateFrom.secretName",
-					spec.SecretName, err),
+				Problem: fmt.Sprintf("cannot read Secret %s: %v; create it, "+
+					"or correct spec.bootstrap.migration.secretName", spec.SecretName, err),
 			}
 		}
 	}

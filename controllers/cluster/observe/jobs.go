@@ -86,7 +86,7 @@ func readConditions(j *batchv1.Job, seen *plan.Job) {
 		seen.Problem = cmp.Or(seen.Problem, c.Message)
 		if c.Reason == batchv1.JobReasonDeadlineExceeded && j.Spec.ActiveDeadlineSeconds != nil {
 			deadline := time.Duration(*j.Spec.ActiveDeadlineSeconds) * time.Second
-			seen.Problem = fmt.Sprintf("not complete after %s (deadlineSeconds): %s", deadline, seen.Problem)
+			seen.Problem = fmt.Sprintf("not complete after %s (timeout): %s", deadline, seen.Problem)
 		}
 	}
 }

@@ -114,12 +114,11 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 }
 
 func desired(c *api.RaftCluster, image string) plan.Spec {
-	election, _ := time.ParseDuration(string(c.Spec.ElectionTimeout)) // the API server has checked it
 	return plan.Spec{
-		ElectionTimeout:  election,
-		Archive:          c.Spec.Archive != nil,
+		ElectionTimeout:  c.Spec.ElectionTimeout.Or(0),
+		Archive:          c.Archives(),
 		Recovery:         c.Spec.Recovery,
-		ProgressDeadline: time.Duration(ptr.Deref(c.Spec.ProgressDeadlineSeconds, 0)) * time.Second,
+		ProgressDeadline: c.Spec.ProgressDeadline.Or(0),
 		Name:             c.Name,
 		Namespace:        c.Namespace,
 		Replicas:         c.DesiredReplicas(),
@@ -347,7 +346,7 @@ func (s *Observation) claimUsers() (pods []string) {
 	for _, p := range s.pods {
 		pods = append(pods, p.Name)
 	}
-	if s.Cluster.Spec.Restore != nil && !s.Seen.Persisted.Initialized {
+	if s.Cluster.Spec.Bootstrap.Restore != nil && !s.Seen.Persisted.Initialized {
 		for n := range s.Want.Replicas {
 			pods = append(pods, s.Want.Pod(n))
 		}

@@ -38,7 +38,7 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 
 // archiving returns the condition Archiving.
 func archiving(seen Observation) (is metav1.ConditionStatus, reason, message string) {
-	const unreported = "no leader with the current spec.archive reports its archive yet"
+	const unreported = "no leader with the current spec.backup reports its archive yet"
 	leader, ok := seen.Leader()
 	if !ok || leader.Report.Archive == nil {
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported

@@ -100,7 +100,7 @@ func adoptCluster(want Spec, seen Observation) (Step, bool) {
 		Message:   fmt.Sprintf("adopting cluster %s, to which the members already belong", shared),
 	}
 	if want.Restore != nil || want.Migration != nil {
-		s.Message += "; spec.restore and spec.migrateFrom are skipped, because they never replace data"
+		s.Message += "; spec.bootstrap is skipped, because it never replaces data"
 	}
 	return s, true
 }

@@ -5,7 +5,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Migration is spec.migrateFrom of a cluster that is not initialized.
+// Migration is spec.bootstrap.migration of a cluster that is not initialized.
 type Migration struct {
 	// Source is nil if its credentials cannot be read. Problem then says why.
 	Source  *admin.Source
@@ -24,7 +24,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 	spec, report := want.Migration, first.Report.Migration
 	if spec == nil { // the RaftCluster was created again without it
 		s.Action = RequestMigration{Pod: first}
-		s.Message = "spec.migrateFrom is not set: canceling the migration"
+		s.Message = "spec.bootstrap.migration is not set: canceling the migration"
 		return s
 	}
 	if spec.Problem != "" {
@@ -39,7 +39,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 	cutOver := spec.CutOver && caughtUp
 	if !current || report.CutOver != cutOver {
 		s.Action = RequestMigration{Pod: first, Source: spec.Source, CutOver: cutOver}
-		s.Message = "sending spec.migrateFrom to " + first.Name
+		s.Message = "sending spec.bootstrap.migration to " + first.Name
 		return s
 	}
 
@@ -49,7 +49,7 @@ func migrate(want Spec, seen Observation, first Pod) Step {
 		s.Reason = api.ReasonMigrationFailing
 	case report.Phase == admin.MigrationFollowing && !spec.CutOver:
 		s.Action, s.Reason = None{}, api.ReasonReadyForCutOver
-		s.Message += "; set spec.migrateFrom.cutOver to true"
+		s.Message += "; set spec.bootstrap.migration.cutOver to true"
 	}
 	return s
 }

@@ -9,7 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restore is spec.restore of a cluster that is not initialized.
+// Restore is spec.bootstrap.restore of a cluster that is not initialized.
 type Restore struct {
 	// Spec has the location, also if the RaftCluster names only a RaftBackup. Problem says why it is unknown.
 	Spec    api.RestoreSpec
@@ -40,7 +40,7 @@ func restoreBeforePods(want Spec, seen Observation) (Step, bool) {
 		Action:    PatchStatus{NewCluster: true, Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
-		Message:   "no member has a volume yet: restoring spec.restore",
+		Message:   "no member has a volume yet: restoring a backup",
 	}
 	if want.Restore.Problem != "" {
 		return failedRestore(s, want.Restore.Problem), true
@@ -54,7 +54,7 @@ func beginRestore(want Spec) Step {
 	s := Step{
 		Reason:    api.ReasonRestoring,
 		Operation: api.OperationRestore,
-		Message:   "all members have empty volumes: restoring spec.restore",
+		Message:   "all members have empty volumes: restoring a backup",
 	}
 	s.Action = PatchStatus{Restore: &api.RestoreStatus{Phase: api.PhaseRunning}}
 	if want.Restore.Problem != "" {
@@ -80,7 +80,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
-	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring spec.restore"}
+	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring a backup"}
 	if status.Phase == api.PhaseRunning {
 		return runRestore(want, seen, s), true
 	}
@@ -122,7 +122,7 @@ func restoredMessage(r api.RestoreStatus) string {
 // runRestore stops the Pods, runs the Job on the volume of the first member, and records its result.
 func runRestore(want Spec, seen Observation, s Step) Step {
 	if want.Restore == nil { // the API server rejects its removal
-		return failedRestore(s, "spec.restore is missing: delete the RaftCluster")
+		return failedRestore(s, "spec.bootstrap.restore is missing: delete the RaftCluster")
 	}
 	if seen.Job == nil && want.Restore.Problem != "" {
 		return failedRestore(s, want.Restore.Problem)
@@ -146,7 +146,7 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 
 	j := seen.Job
 	if j.Failed {
-		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.restore or delete Job %s",
+		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.bootstrap.restore or delete Job %s",
 			j.Problem, j.Name))
 	}
 	s.Action = PatchStatus{Restore: restoredStatus(j.Result)}

@@ -62,8 +62,8 @@ type PatchStatus struct {
 	BootstrapMember string
 	// NewCluster draws the ID of a cluster that a restore creates before any member has started.
 	NewCluster bool
-	// AdoptCluster is the ID of an existing cluster to which the members already belong. spec.restore and
-	// spec.migrateFrom are skipped then.
+	// AdoptCluster is the ID of an existing cluster to which the members already belong. A restore or a
+	// migration is skipped then.
 	AdoptCluster string
 	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new one is bootstrapped.
 	AbandonCluster bool

@@ -16,15 +16,19 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// syncSigningKey describes the key that signs backups, and creates it if it is missing and create is true. It never
-// changes or deletes an existing Secret, whatever its owner and contents: stored backups depend on that key. Errors of
-// the API server keep the last known public key.
+// syncSigningKey describes the key that signs backups, and creates the operator's own if it is missing and create is
+// true. It never changes or deletes an existing Secret, whatever its owner and contents: stored backups depend on that
+// key. Errors of the API server keep the last known public key.
 func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus {
-	name := resource.SigningSecretName(s.cluster.Name)
+	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
 	secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
-	if secret == nil && err == nil && create {
+	missing := secret == nil && err == nil
+	switch {
+	case missing && resource.HasOwnSigningKey(s.cluster):
+		err = fmt.Errorf("the Secret %s does not exist: create it, or correct spec.backup.signing.secretName", name)
+	case missing && create:
 		secret, err = s.createSigningKey(ctx)
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) {

@@ -16,9 +16,11 @@ spec:
     limits: {memory: 2Gi}
   labels: {team: blue}
   priorityClassName: high
-  archive:
-    intervalSeconds: 5
-    recipients: [age1first, age1second]
+  backup:
+    archive: {interval: 5s}
+    encryption:
+      recipients: [age1first, age1second]
+      identitySecretName: keys
     target:
       s3:
         bucket: backups
@@ -26,19 +28,20 @@ spec:
         endpoint: https://s3.example:9000
         region: eu-1
         pathStyle: true
-        credentialsSecret: s3
-        caSecret: s3-roots
-        objectLock: {mode: Compliance, days: 30}
-  restore:
-    from:
-      volume: {claimName: old-backups, path: team/blue}
-    time: "2026-12-24T14:05:00Z"
-    identitySecret: keys
-    branch: 00000000000000c1-2
-    deadlineSeconds: 600
-    publicKeys:
-    - MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
-    - MCowBQYDK2VwAyEABBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=
+        credentialsSecretName: s3
+        caSecretName: s3-roots
+        objectLock: {mode: Compliance, retention: 720h}
+  bootstrap:
+    restore:
+      from:
+        volume: {claimName: old-backups, path: team/blue}
+      time: "2026-12-24T14:05:00Z"
+      identitySecretName: keys
+      branch: 00000000000000c1-2
+      timeout: 10m
+      publicKeys:
+      - MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
+      - MCowBQYDK2VwAyEABBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=
 status:
   signing: {publicKey: MCowBQYDK2VwAyEACCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCCA=}
   clusterID: 00000000000000c2

@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: ea5af48e92e9039c
+    raftsman.dev/applied: 89d462f356260f7a
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -205,7 +205,7 @@ spec:
         - --election-timeout=1s
         - --heartbeat-interval=100ms
         - --tls-dir=/etc/raftsman/tls
-        - --archive=s3://backups/team/blue?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
+        - --archive=s3://backups/team/blue/default/archive?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
         - --archive-interval=5s
         - --archive-signing-key=/mnt/signing-secret/signing.key
         - --archive-recipient=age1first
@@ -259,6 +259,8 @@ spec:
         resources:
           limits:
             memory: 2Gi
+          requests:
+            cpu: 100m
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 794a427ee9b23314
+    raftsman.dev/applied: a2d132c7afb0b50e
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -249,7 +249,10 @@ spec:
           periodSeconds: 2
           successThreshold: 1
           timeoutSeconds: 2
-        resources: {}
+        resources:
+          requests:
+            cpu: 100m
+            memory: 256Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:

@@ -15,7 +15,7 @@ spec:
   terminationGracePeriodSeconds: 60
   storage:
     size: 20Gi
-    className: fast
+    storageClassName: fast
     accessMode: ReadWriteOncePod
     retention:
       whenDeleted: Delete
@@ -43,10 +43,10 @@ spec:
   securityContext:
     allowPrivilegeEscalation: false
   autoCompaction:
-    mode: Revision
-    retention: "10000"
+    revisions: 10000
+  requestLimits: {maxSize: 10Mi, maxTxnOperations: 1024}
   watchProgressNotifyInterval: 5s
-  disruptionBudget: None
+  disruptionBudget: {enabled: false}
   service:
     type: LoadBalancer
     annotations: {cloud.example/internal: "true"}

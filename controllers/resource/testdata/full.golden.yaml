@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 41d6d69ac878a2c6
+    raftsman.dev/applied: c538e0c2bb723723
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -206,6 +206,8 @@ spec:
         - --auto-compaction-mode=revision
         - --auto-compaction-retention=10000
         - --watch-progress-notify-interval=5s
+        - --max-request-bytes=10485760
+        - --max-txn-ops=1024
         - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME

@@ -70,6 +70,8 @@ spec:
         resources:
           limits:
             memory: 2Gi
+          requests:
+            cpu: 100m
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -177,6 +179,8 @@ spec:
         resources:
           limits:
             memory: 2Gi
+          requests:
+            cpu: 100m
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
@@ -252,8 +256,7 @@ spec:
         - --name=daily-20261224030000
         - --request-id=00000000-0000-0000-0000-000000000004
         - --result-file=/dev/termination-log
-        - --to=s3://backups/team/blue?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
-        - --bytes-per-second=4294967296
+        - --to=s3://backups/team/blue/default/archive?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
         - --signing-key=/mnt/signing-secret/signing.key
         - --cacert=/mnt/client-secret/ca.crt
         - --cert=/mnt/client-secret/tls.crt
@@ -261,11 +264,12 @@ spec:
         - --endpoints=https://archive-0.archive-peer.default.svc:2379,https://archive-1.archive-peer.default.svc:2379
         - --recipient=age1first
         - --recipient=age1second
+        - --bytes-per-second=4294967296
         - --verify
         - --identity=/mnt/identity-secret/identity
         - --schedule=daily
         - --keep=7
-        - --keep-for=720h
+        - --keep-for=720h0m0s
         env:
         - name: TMPDIR
           value: /mnt/scratch

@@ -42,7 +42,7 @@ func (m *migration) checkAuthBypass(ctx context.Context, members []etcdclient.Me
 		return nil
 	}
 	return fmt.Errorf("%s: %s; name every member in the endpoints and upgrade each to 3.5.36 or later, "+
-		"or accept the risk with --accept-auth-bypass (under the operator: spec.migrateFrom.acceptAuthBypass)",
+		"or accept the risk with --accept-auth-bypass (under the operator: bootstrap.migration.acceptAuthBypass)",
 		risk, consequence)
 }
 

@@ -186,7 +186,7 @@ func TestAcceptedAuthBypass(t *testing.T) {
 	refused := admin.Source{Endpoints: config.Endpoints, User: config.User, Password: config.Password}
 	service := startService(t, to, admin.MigrateRequest{Source: &refused, CutOver: true})
 	service.awaitStatus("the refusal is reported", func(status *admin.Migration) bool {
-		return strings.Contains(status.Problem, "spec.migrateFrom.acceptAuthBypass")
+		return strings.Contains(status.Problem, "bootstrap.migration.acceptAuthBypass")
 	})
 
 	accepted := refused

@@ -151,7 +151,7 @@ func TestImportUnderAnOperator(t *testing.T) {
 	}
 }
 
-// TestUndoUnusedImport: a changed spec.restore replaces a finished restore, but only until its member has run.
+// TestUndoUnusedImport: a changed spec replaces a finished restore, but only until its member has run.
 func TestUndoUnusedImport(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
