@@ -108,8 +108,8 @@ type RaftBackupSpec struct {
 	// +kubebuilder:default="12h"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10s') && duration(self) <= duration('720h')",message="timeout must be a duration between 10s and 720h"
 	Timeout Duration `json:"timeout,omitempty"`
-	// Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
-	// so that a ResourceQuota admits the Pod.
+	// Resources of the Job's container. Empty means those of the cluster's jobPodTemplate; or else small requests, and
+	// limits for what the members have limits for, so that a ResourceQuota admits the Pod.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
 }

@@ -58,6 +58,7 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.replicas) || self.replicas % 2 == 1 || self.replicas == 0 || (has(self.allowEvenReplicas) && self.allowEvenReplicas)",message="replicas must be odd (or 0 to hibernate): an even number of members tolerates no more failures than one member fewer; choose an odd number or set allowEvenReplicas: true"
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
 // +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName, or spec.backup"
+// +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate exclude each other, because the operator does not change an existing ServiceAccount: remove one"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
 	// kept.
@@ -78,19 +79,6 @@ type RaftClusterSpec struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	Image string `json:"image,omitempty"`
-
-	// ImagePullPolicy of the members' image.
-	// +optional
-	// +kubebuilder:default=IfNotPresent
-	// +kubebuilder:validation:Enum=Always;IfNotPresent;Never
-	ImagePullPolicy corev1.PullPolicy `json:"imagePullPolicy,omitempty"`
-
-	// ImagePullSecrets are the Secrets of this namespace that are used to pull the image. Empty means the pull secrets
-	// of the operator's installation (the chart's imagePullSecrets), which must then exist in this namespace under the
-	// same names.
-	// +optional
-	// +kubebuilder:validation:MaxItems=16
-	ImagePullSecrets []corev1.LocalObjectReference `json:"imagePullSecrets,omitempty"`
 
 	// Storage configures the volume of each member.
 	// +optional
@@ -129,10 +117,6 @@ type RaftClusterSpec struct {
 	// +optional
 	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
-	// Service configures the Service for clients.
-	// +optional
-	Service ServiceSpec `json:"service,omitempty"`
-
 	// DisruptionBudget protects the members when nodes are drained.
 	// +optional
 	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`
@@ -148,49 +132,31 @@ type RaftClusterSpec struct {
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
-	// Labels are added to the members' Pods. They cannot override the operator's own labels.
+	// PodTemplate customizes the members' Pods. Its container named member is completed by the operator; others are
+	// sidecars. A field that is set replaces the operator's default. By default the Pods run as user 65532 (on
+	// OpenShift without IDs), meet the restricted Pod Security Standard, and prefer different nodes and zones. A
+	// topology spread constraint without a labelSelector selects the members.
 	// +optional
-	Labels map[string]string `json:"labels,omitempty"`
-	// Annotations are added to the members' Pods.
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'member' || has(c.image))",message="a sidecar needs an image; to change the container of the member, name it member"
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the container member in spec.resources of the RaftCluster, from which those of Jobs follow"
+	PodTemplate PodTemplate `json:"podTemplate,omitzero"`
+	// JobPodTemplate customizes the Pods of backups, restores and recoveries. Their container is named raftsman. They
+	// inherit podTemplate without its sidecars, init containers, spread constraints and Pod affinities. A field that is
+	// set here replaces the inherited one; labels and annotations are added.
 	// +optional
-	Annotations map[string]string `json:"annotations,omitempty"`
-
-	// NodeSelector restricts the nodes on which members run.
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'raftsman')",message="the only container of a Job is named raftsman, because others would keep it from ending: write a sidecar as one of initContainers with restartPolicy Always"
+	JobPodTemplate PodTemplate `json:"jobPodTemplate,omitzero"`
+	// ServiceTemplate customizes the Service for clients.
 	// +optional
-	NodeSelector map[string]string `json:"nodeSelector,omitempty"`
-	// Tolerations of the members' Pods.
+	ServiceTemplate ServiceTemplate `json:"serviceTemplate,omitzero"`
+	// ServiceAccountTemplate customizes the ServiceAccount NAME-member, for example with the annotation of a cloud
+	// identity.
 	// +optional
-	// +kubebuilder:validation:MaxItems=64
-	Tolerations []corev1.Toleration `json:"tolerations,omitempty"`
-	// Affinity rules of the members' Pods.
+	ServiceAccountTemplate MetadataTemplate `json:"serviceAccountTemplate,omitzero"`
+	// ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
+	// does not change it, and does not add its own image pull secrets to it.
 	// +optional
-	Affinity *corev1.Affinity `json:"affinity,omitempty"`
-	// TopologySpreadConstraints of the members' Pods. Empty means: preferably one member per node, spread evenly over
-	// zones. A constraint without a labelSelector selects the members of this cluster.
-	// +optional
-	// +kubebuilder:validation:MaxItems=16
-	// +kubebuilder:validation:XValidation:rule="self.all(c, c.maxSkew <= 2147483647 && (!has(c.minDomains) || c.minDomains <= 2147483647))",message="maxSkew and minDomains must be at most 2147483647"
-	TopologySpreadConstraints []corev1.TopologySpreadConstraint `json:"topologySpreadConstraints,omitempty"`
-	// PodSecurityContext replaces the security context of the members' Pods. By default they run as user and group
-	// 65532 and meet the restricted Pod Security Standard. On OpenShift no IDs are set, because OpenShift assigns them
-	// by namespace. If another platform does the same, set {runAsNonRoot: true, seccompProfile: {type:
-	// RuntimeDefault}}. Without fsGroup the volumes must be writable for the members' user.
-	// +optional
-	PodSecurityContext *corev1.PodSecurityContext `json:"podSecurityContext,omitempty"`
-	// SecurityContext replaces the security context of the members' container. By default the container has no
-	// privileges, no capabilities and a read-only root file system.
-	// +optional
-	SecurityContext *corev1.SecurityContext `json:"securityContext,omitempty"`
-	// PriorityClassName of the members' Pods.
-	// +optional
-	PriorityClassName string `json:"priorityClassName,omitempty"`
-	// TerminationGracePeriodSeconds is how long a member may take to transfer leadership and finish running requests
-	// when its Pod is deleted.
-	// +optional
-	// +kubebuilder:default=30
-	// +kubebuilder:validation:Minimum=5
-	// +kubebuilder:validation:Maximum=600
-	TerminationGracePeriodSeconds *int64 `json:"terminationGracePeriodSeconds,omitempty"`
+	ServiceAccountName ObjectName `json:"serviceAccountName,omitempty"`
 
 	// TLS configures encryption and certificates. By default all ports use TLS with certificates from the operator.
 	// +optional
@@ -262,33 +228,6 @@ type RequestLimits struct {
 	MaxTxnOperations int32 `json:"maxTxnOperations,omitempty"`
 }
 
-// ServiceSpec configures the Service for clients, which has the name of the RaftCluster.
-//
-// +kubebuilder:validation:XValidation:rule="!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || self.type == 'LoadBalancer'",message="service.loadBalancerSourceRanges applies to a load balancer only: set service.type to LoadBalancer, or remove the ranges"
-type ServiceSpec struct {
-	// Type of the Service. NodePort and LoadBalancer make the cluster reachable from outside Kubernetes. Add the
-	// outside names to tls.extraHosts. Unless tls.clients is Require, restrict access with loadBalancerSourceRanges or
-	// a firewall.
-	// +optional
-	// +kubebuilder:default=ClusterIP
-	// +kubebuilder:validation:Enum=ClusterIP;NodePort;LoadBalancer
-	Type corev1.ServiceType `json:"type,omitempty"`
-	// Annotations of the Service, for instance those that configure a cloud's load balancer.
-	// +optional
-	Annotations map[string]string `json:"annotations,omitempty"`
-	// LoadBalancerSourceRanges are the client address ranges, in CIDR notation, that may use the load balancer. Empty
-	// means all.
-	// +optional
-	// +kubebuilder:validation:MaxItems=64
-	// +listType=atomic
-	LoadBalancerSourceRanges []string `json:"loadBalancerSourceRanges,omitempty"`
-	// IPFamilyPolicy is SingleStack, PreferDualStack or RequireDualStack. It applies to this Service and to the
-	// headless Service of the members. Empty means SingleStack.
-	// +optional
-	// +kubebuilder:validation:Enum=SingleStack;PreferDualStack;RequireDualStack
-	IPFamilyPolicy *corev1.IPFamilyPolicy `json:"ipFamilyPolicy,omitempty"`
-}
-
 // AutoCompactionSpec limits the history of old revisions, by their age or by their number.
 //
 // +kubebuilder:validation:XValidation:rule="!(has(self.retention) && has(self.revisions))",message="autoCompaction.retention and autoCompaction.revisions exclude each other: remove one"
@@ -328,6 +267,10 @@ type StorageSpec struct {
 	// +kubebuilder:default=ReadWriteOnce
 	// +kubebuilder:validation:Enum=ReadWriteOnce;ReadWriteOncePod
 	AccessMode corev1.PersistentVolumeAccessMode `json:"accessMode,omitempty"`
+	// ClaimTemplate customizes the PersistentVolumeClaims, also existing ones. Labels and annotations that are removed
+	// here stay on the claims.
+	// +optional
+	ClaimTemplate MetadataTemplate `json:"claimTemplate,omitzero"`
 	// Retention selects what happens to volumes that are no longer used.
 	// +optional
 	// +kubebuilder:default={}

@@ -10,7 +10,7 @@ image:
   # When to pull the operator's image: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
-# Secrets to pull the operator's image, each as {name: NAME}. New member Pods of RaftClusters without spec.imagePullSecrets use
+# Secrets to pull the operator's image, each as {name: NAME}. New member Pods of RaftClusters without their own use
 # them as well: create Secrets with the same names in the namespaces of these RaftClusters.
 imagePullSecrets: []
 

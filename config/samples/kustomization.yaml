@@ -4,4 +4,5 @@ resources:
   - demo.yaml
   - production.yaml
   - backup.yaml
+  - templates.yaml
   - networkpolicy.yaml

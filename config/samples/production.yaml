@@ -19,4 +19,4 @@ spec:
     retention: 24h
   # For a kube-apiserver that uses this cluster as its store.
   watchProgressNotifyInterval: 5s
-  # backup.yaml shows how to add backups.
+  # backup.yaml shows how to add backups, and templates.yaml how to adapt Pods, Service and claims to your platform.

@@ -377,7 +377,7 @@ func (c *cluster) runOtherController(
 // ServiceAccount, and kube-vip writes the address of a load balancer into the spec of its Service. The operator does
 // not change either.
 func TestControllersBesideTheOperator(t *testing.T) {
-	c := newCluster(t, "{replicas: 1, service: {type: LoadBalancer}}")
+	c := newCluster(t, "{replicas: 1, serviceTemplate: {spec: {type: LoadBalancer}}}")
 	theirs := corev1.LocalObjectReference{Name: "demo-member-dockercfg"}
 
 	secrets := c.runOtherController(t, &corev1.ServiceAccount{}, "demo-member", "openshift-controller-manager",
@@ -439,9 +439,7 @@ func TestSidecarBeforeTheMember(t *testing.T) {
 
 	c.runOperator(t)
 	c.waitReady(t)
-	if err := c.apply(t.Context(), "{replicas: 3, annotations: {a: b}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {a: b}}}}")
 
 	c.waitReady(t)
 	for _, name := range []string{"demo-0", "demo-1", "demo-2"} {

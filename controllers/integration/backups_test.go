@@ -100,7 +100,7 @@ func TestBackup(t *testing.T) {
 	c.setSpec(t, "replicas: 1")
 	p := c.waitJob(t, "first-backup")
 	checkArguments(t, p, "--name=first", "--to="+c.directory("one"),
-		"--cert=/mnt/client-secret/tls.crt", "--signing-key=/mnt/signing-secret/signing.key")
+		"--cert=/run/raftsman/client-secret/tls.crt", "--signing-key=/run/raftsman/signing-secret/signing.key")
 	id, began := c.get(t).Status.ClusterID, time.Now()
 
 	c.endJob(t, p, admin.JobResult{
@@ -124,7 +124,7 @@ func TestBackup(t *testing.T) {
 	c.waitGone(t, "first-backup", &batchv1.Job{})
 	p = clone.waitJob(t, "clone-restore")
 	checkArguments(t, p, "--from="+c.directory("one"), "--backup=first", "--from-cluster="+id,
-		"--identity=/mnt/identity-secret/identity", "--branch="+id+"-2")
+		"--identity=/run/raftsman/identity-secret/identity", "--branch="+id+"-2")
 	checkTrustedKeys(t, p, c.get(t).Status.Signing.PublicKey)
 	clone.endJob(t, p, restored(7))
 	clone.waitReady(t)
@@ -151,7 +151,7 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	setBackup("one", ", identitySecretName: keys")
 	p := c.waitJob(t, "first-backup")
 	checkArguments(t, p, "--to="+c.directory("one"), "--recipient=age1"+strings.Repeat("q", 58),
-		"--identity=/mnt/identity-secret/identity", "--bytes-per-second=1048576")
+		"--identity=/run/raftsman/identity-secret/identity", "--bytes-per-second=1048576")
 
 	setBackup("two", "")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})

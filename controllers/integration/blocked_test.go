@@ -40,7 +40,7 @@ func (c *cluster) create(t *testing.T, o client.Object) {
 // TestMissingPriorityClass checks that the status quotes admission, which rejects every Pod, until the PriorityClass
 // exists.
 func TestMissingPriorityClass(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, priorityClassName: comes-later}")
+	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {priorityClassName: comes-later}}}")
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonPodBlocked, "no PriorityClass with name comes-later was found")
 	class := &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: "comes-later"}, Value: 1}
@@ -109,9 +109,7 @@ func TestSecondBudget(t *testing.T) {
 	c.waitReady(t)
 	other := c.budget("everything")
 	c.create(t, other)
-	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	r := c.waitReason(t, api.ReasonRequestRefused, "more than one PodDisruptionBudget")
 	m := condition(r, api.ConditionReady).Message
@@ -197,7 +195,8 @@ func TestRefusedUserID(t *testing.T) {
 	c.runOperator(t)
 	c.waitReason(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
 	err = c.apply(t.Context(),
-		"{replicas: 3, podSecurityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}")
+		"{replicas: 3, podTemplate: {spec: "+
+			"{securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -156,16 +156,12 @@ func (c *cluster) testCrashes(t *testing.T, d *crashes, n uint64) {
 	c.runCrashingOperators(t, rng, d.next, "pod 0 replaced", func() bool {
 		return is(3)() && c.suite.world.ids(c.namespace)["demo-0"] != first
 	})
-	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	c.runCrashingOperators(t, rng, d.next, "rolled", is(3))
 	c.checkMembers(t, 3)
 	before := c.podUIDs(t)
-	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}, storage: {size: 2Gi}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}, storage: {size: 2Gi}}")
 
 	c.runCrashingOperators(t, rng, d.next, "larger volumes", func() bool {
 		return is(3)() && c.templateVolumeSize(t) == "2Gi"

@@ -17,7 +17,8 @@ func TestQuantitiesThatCannotBeDecoded(t *testing.T) {
 	for _, spec := range []string{
 		`{resources: {requests: {cpu: "1e1.5"}}}`, `{resources: {limits: {cpu: "1e-2000000000"}}}`,
 		`{storage: {size: "1e1.5"}}`,
-		`{topologySpreadConstraints: [{maxSkew: 3000000000, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}`,
+		`{podTemplate: {spec: {topologySpreadConstraints: [
+			{maxSkew: 3000000000, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}`,
 	} {
 		if err := c.apply(t.Context(), spec); err == nil {
 			t.Errorf("%s is accepted", spec)

@@ -78,10 +78,10 @@ func TestOwnDisruptionBudget(t *testing.T) {
 	}
 
 	for i, spec := range []string{
-		"{replicas: 3, disruptionBudget: {enabled: false}, annotations: {note: rolled}}",
+		"{replicas: 3, disruptionBudget: {enabled: false}, podTemplate: {metadata: {annotations: {note: rolled}}}}",
 		"{replicas: 3, disruptionBudget: {enabled: false}, " +
-			"service: {type: NodePort, annotations: {a: b}, ipFamilyPolicy: " +
-			"PreferDualStack}}",
+			"serviceTemplate: {metadata: {annotations: {a: b}}, spec: {type: NodePort, ipFamilyPolicy: " +
+			"PreferDualStack}}}",
 		"{replicas: 3, disruptionBudget: {enabled: false}}",
 	} {
 		if err := c.apply(t.Context(), spec); err != nil {

@@ -292,9 +292,7 @@ func TestClaimDeletedUnderARunningMember(t *testing.T) {
 	c.checkMembers(t, 1)
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
 	before := c.suite.world.ids(c.namespace)
-	if err := c.apply(t.Context(), "{replicas: 1, annotations: {note: new}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 1, podTemplate: {metadata: {annotations: {note: new}}}}")
 
 	c.waitFor(t, "a warning", func(r *api.RaftCluster) bool {
 		return strings.Contains(condition(r, api.ConditionReady).Message,

@@ -154,7 +154,7 @@ func (w *manyClusters) edit(t *testing.T) {
 			case 0:
 				spec = grown
 			case 1:
-				spec = "{replicas: 3, annotations: {note: '" + grown + "'}}"
+				spec = "{replicas: 3, podTemplate: {metadata: {annotations: {note: '" + grown + "'}}}}"
 			default:
 				continue
 			}

@@ -56,7 +56,7 @@ func TestNetworkPolicy(t *testing.T) {
 		},
 		Spec: networkingv1.NetworkPolicySpec{Ingress: []networkingv1.NetworkPolicyIngressRule{{}}},
 	})
-	change("{replicas: 1, service: {annotations: {a: b}}}")
+	change("{replicas: 1, serviceTemplate: {metadata: {annotations: {a: b}}}}")
 	c.waitSources(t, 0)
 }
 

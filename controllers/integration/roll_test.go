@@ -25,9 +25,7 @@ func TestRoll(t *testing.T) {
 		uids[p] = string(c.pod(t, p).UID)
 	}
 
-	if err := c.apply(t.Context(), "{replicas: 3, annotations: {note: rolled}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {metadata: {annotations: {note: rolled}}}}")
 
 	c.waitFor(t, "all rolled", func(r *api.RaftCluster) bool {
 		for _, p := range podNames(3) {

@@ -160,9 +160,7 @@ func TestPaused(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	c.waitReady(t)
-	if err := c.apply(t.Context(), "{replicas: 5, paused: true, annotations: {note: new}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 5, paused: true, podTemplate: {metadata: {annotations: {note: new}}}}")
 
 	paused := c.waitFor(t, "Paused", func(r *api.RaftCluster) bool {
 		return condition(r, api.ConditionReady).Reason == api.ReasonPaused &&
@@ -177,9 +175,7 @@ func TestPaused(t *testing.T) {
 	if got := c.voters(); len(got) != 3 {
 		t.Errorf("the membership has changed while paused: %v", got)
 	}
-	if err := c.apply(t.Context(), "{replicas: 5, annotations: {note: new}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 5, podTemplate: {metadata: {annotations: {note: new}}}}")
 
 	c.waitReady(t)
 	c.checkMembers(t, 5)

@@ -54,7 +54,7 @@ func (c *cluster) createNodes(t *testing.T, zones ...string) {
 }
 
 func TestMajorityOnOneNode(t *testing.T) {
-	c := newCluster(t, "{replicas: 3, nodeSelector: {kubernetes.io/hostname: only}}")
+	c := newCluster(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: only}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
 
@@ -68,9 +68,7 @@ func TestMajorityOnOneNode(t *testing.T) {
 func TestZonesAndNodes(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north", "south")
-	if err := c.apply(t.Context(), "{replicas: 3, nodeSelector: {pool: "+c.namespace+"}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
 	c.runOperator(t, func(o *controllers.Options) { o.ReadNodes = true })
 	c.waitReady(t)
 
@@ -96,9 +94,7 @@ func TestRevertedEditIsRecorded(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	if err := c.apply(t.Context(), "{replicas: 1, labels: {a: b}, tls: {extraHosts: [a.example]}}"); err != nil {
-		t.Fatal(err)
-	}
+	c.setSpec(t, "{replicas: 1, podTemplate: {metadata: {labels: {a: b}}}, tls: {extraHosts: [a.example]}}")
 	c.waitReady(t)
 	c.checkNoEvent(t, api.EventEditReverted)
 	c.checkNoEvent(t, api.EventSecretRepaired)

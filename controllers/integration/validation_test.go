@@ -81,7 +81,6 @@ func refusals() []refusal {
 			"{access: [{serviceAccount: shop, namespace: '*', prefixes: [a]}]}",
 			"must be the name of one namespace",
 		},
-		{"no pull policy", "", "{imagePullPolicy: Sometimes}", "supported values"},
 		{"no retention", "", "{storage: {retention: {whenScaled: Burn}}}", "supported values"},
 		{"no size", "", "{storage: {size: much}}", "spec.storage.size"},
 		{"history without a unit", "", "{autoCompaction: {retention: '5'}}", "retention must be a duration between"},
@@ -106,8 +105,8 @@ func refusals() []refusal {
 		{
 			"ranges without a load balancer",
 			"",
-			"{service: {loadBalancerSourceRanges: [10.0.0.0/8]}}",
-			"set service.type to LoadBalancer, or remove the ranges",
+			"{serviceTemplate: {spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}}",
+			"set type to LoadBalancer, or remove the ranges",
 		},
 		{
 			"short certificates",
@@ -118,7 +117,6 @@ func refusals() []refusal {
 		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
 		{"short roots", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
-		{"no grace", "", "{terminationGracePeriodSeconds: 1}", "should be greater than or equal to 5"},
 		{
 			"restore and migration",
 			"",
@@ -230,10 +228,50 @@ func refusals() []refusal {
 	}
 }
 
+// templateRefusals are templates with fields that the operator must own.
+func templateRefusals() []refusal {
+	pod := func(fields string) string { return "{podTemplate: {spec: {" + fields + "}}}" }
+	member := func(fields string) string { return pod("containers: [{name: member, " + fields + "}]") }
+	service := func(fields string) string { return "{serviceTemplate: {spec: {" + fields + "}}}" }
+
+	return []refusal{
+		{"no grace", "", pod("terminationGracePeriodSeconds: 1"), "must be between 5 and 600"},
+		{"a Pod's account", "", pod("serviceAccountName: a"), "name it in spec.serviceAccountName"},
+		{"the host's network", "", pod("hostNetwork: true"), "members find each other"},
+		{"no restarts", "", pod("restartPolicy: Never"), "the operator decides when its Pods run"},
+		{"another data volume", "", pod("volumes: [{name: data, emptyDir: {}}]"), "choose another name"},
+		{"a mistyped container", "", pod("containers: [{name: members}]"), "name it member"},
+		{"a member's image", "", member("image: a"), "set spec.image instead"},
+		{"a member's probe", "", member("readinessProbe: {tcpSocket: {port: 1}}"), "remove ports and probes"},
+		{"a member's name", "", member("env: [{name: POD_NAME, value: a}]"), "the operator sets them"},
+		{"a member's resources", "", member("resources: {limits: {cpu: 1}}"), "in spec.resources"},
+		{"hidden data", "", member("volumeMounts: [{name: a, mountPath: /var/lib/raftsman/log}]"), "another mountPath"},
+		{"a Job's sidecar", "", "{jobPodTemplate: {spec: {containers: [{name: a, image: a}]}}}", "initContainers"},
+		{"a Job's command", "", "{jobPodTemplate: {spec: {containers: [{name: raftsman, args: [a]}]}}}", "and args"},
+		{"a selector", "", service("selector: {a: b}"), "remove selector, ports"},
+		{"an alias", "", service("type: ExternalName"), "set type to ClusterIP, NodePort or LoadBalancer"},
+		{"no outside", "", service("externalTrafficPolicy: Local"), "or remove the policy"},
+		{"two accounts", "", "{serviceAccountName: a, serviceAccountTemplate: {}}", "exclude each other"},
+		{"own label", "", "{podTemplate: {metadata: {labels: {raftsman.dev/cluster: a}}}}", "remove the labels"},
+		{
+			"a label by which claims are pruned",
+			"",
+			"{storage: {claimTemplate: {metadata: {labels: {app.kubernetes.io/instance: a}}}}}",
+			"remove the labels",
+		},
+		{
+			"own annotation",
+			"",
+			"{storage: {claimTemplate: {metadata: {annotations: {raftsman.dev/member-id: a}}}}}",
+			"remove the annotations",
+		},
+	}
+}
+
 // TestRefusals checks that invalid specs are rejected and that the message says what to do.
 func TestRefusals(t *testing.T) {
 	c := newCluster(t, "")
-	for i, r := range refusals() {
+	for i, r := range append(refusals(), templateRefusals()...) {
 		t.Run(r.name, func(t *testing.T) {
 			one := *c
 			one.name = fmt.Sprintf("refused-%d", i)
@@ -267,9 +305,8 @@ func TestDefaults(t *testing.T) {
 	s := c.get(t).Spec
 	if s.Replicas == nil || *s.Replicas != 3 || s.Storage.Size.String() != "1Gi" || s.ElectionTimeout != "1s" ||
 		s.HeartbeatInterval != "100ms" ||
-		s.ImagePullPolicy != corev1.PullIfNotPresent || s.Storage.Retention.WhenDeleted != api.Retain ||
-		s.Storage.Retention.WhenScaled != api.Delete ||
-		s.TerminationGracePeriodSeconds == nil || *s.TerminationGracePeriodSeconds != 30 {
+		s.Storage.Retention.WhenDeleted != api.Retain ||
+		s.Storage.Retention.WhenScaled != api.Delete {
 		t.Errorf("defaults: %+v", s)
 	}
 }

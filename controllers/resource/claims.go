@@ -34,12 +34,13 @@ func Claim(c *api.RaftCluster, member string) *corev1.PersistentVolumeClaim {
 // once. If the policy adds it again, it stays and the status reports it, see InstanceLabelRestored.
 //
 // A claim that was created in advance, for example from a snapshot, gets the label by which the operator finds it.
+// Every claim gets the metadata of storage.claimTemplate here, because the StatefulSet's own template is immutable.
 func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
 	want := claim.DeepCopy()
-	if want.Labels == nil {
-		want.Labels = map[string]string{}
-	}
-	maps.Copy(want.Labels, ClusterLabel(c))
+	own := c.Spec.Storage.ClaimTemplate.Metadata
+	want.Labels = merged(want.Labels, own.Labels, ClusterLabel(c))
+	want.Annotations = merged(want.Annotations, own.Annotations)
+
 	if instance, ok := want.Labels[api.LabelInstance]; ok && !InstanceLabelRestored(claim) {
 		delete(want.Labels, api.LabelInstance)
 		metav1.SetMetaDataAnnotation(&want.ObjectMeta, api.AnnotationRemovedInstanceLabel, instance)
@@ -72,5 +73,5 @@ func HasRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool 
 	want := WithRetention(c, claim)
 	sameOwner := func(a, b metav1.OwnerReference) bool { return reflect.DeepEqual(a, b) }
 	sameOwners := slices.EqualFunc(want.OwnerReferences, claim.OwnerReferences, sameOwner)
-	return sameOwners && maps.Equal(want.Labels, claim.Labels)
+	return sameOwners && maps.Equal(want.Labels, claim.Labels) && maps.Equal(want.Annotations, claim.Annotations)
 }

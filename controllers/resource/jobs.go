@@ -1,8 +1,11 @@
 package resource
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"reflect"
+	"slices"
 	"strings"
 
 	batchv1 "k8s.io/api/batch/v1"
@@ -12,9 +15,6 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 )
-
-// JobContainer is the name of the container of every Job. Its termination message is an admin.JobResult.
-const JobContainer = "raftsman"
 
 // jobRetries is how often Kubernetes repeats a failed command, after 10, 20 and 40 s. All commands can be repeated.
 const jobRetries = 3
@@ -33,32 +33,70 @@ func jobLabels(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelJobOf: c.Name}
 }
 
-// job returns a Job that runs a command of the members' image, with their identity, restrictions and nodes.
-func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.Job {
-	spec := pod(c, d)
-	spec.RestartPolicy = corev1.RestartPolicyNever
+// inheritedByJobs returns the parts of the members' Pod template that Jobs share: identity, restrictions, nodes, and
+// the environment and mounts of the member's container. Its only container is that of a Job.
+func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
+	spec := c.Spec.PodTemplate.Spec.DeepCopy()
+	spec.InitContainers = nil
 	spec.TopologySpreadConstraints = nil
-	spec.Affinity = nil
-	// The Pod has spec.labels, by which a Service or a disruption budget of the user may select the members. Both
-	// ignore a Pod that is not ready.
-	spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: api.Group + "/never-ready"}}
-	if a := c.Spec.Affinity; a != nil {
+	if a := spec.Affinity; a != nil {
 		spec.Affinity = &corev1.Affinity{NodeAffinity: a.NodeAffinity}
 	}
 
+	member, _ := splitContainers(spec.Containers, api.MemberContainer)
 	spec.Containers = []corev1.Container{{
-		Name:                     JobContainer,
-		Image:                    Image(c, d),
-		ImagePullPolicy:          c.Spec.ImagePullPolicy,
-		SecurityContext:          security(c),
-		Resources:                resources(c),
-		Args:                     append(args, "--result-file="+corev1.TerminationMessagePathDefault),
-		TerminationMessagePolicy: corev1.TerminationMessageFallbackToLogsOnError,
+		Name:            api.JobContainer,
+		ImagePullPolicy: member.ImagePullPolicy,
+		SecurityContext: member.SecurityContext,
+		Env:             member.Env,
+		EnvFrom:         member.EnvFrom,
+		VolumeMounts:    member.VolumeMounts,
+		Resources:       resources(c),
 	}}
-	scratch := mount(&spec, "scratch", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}, false)
-	spec.Containers[0].Env = []corev1.EnvVar{{Name: "TMPDIR", Value: scratch}}
+	spec.Volumes = slices.DeleteFunc(spec.Volumes, func(v corev1.Volume) bool {
+		return !slices.ContainsFunc(member.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name })
+	})
+	return spec
+}
 
-	all := labels(c, c.Spec.Labels)
+// withJobTemplate returns a result of inheritedByJobs with the fields that spec.jobPodTemplate sets.
+func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodSpec {
+	own := c.Spec.JobPodTemplate.Spec
+	container, _ := splitContainers(own.Containers, api.JobContainer)
+	own.Containers = []corev1.Container{override(inherited.Containers[0], container)}
+	return new(override(*inherited, own))
+}
+
+// override returns a struct with the fields that are set in changes, and otherwise those of base.
+func override[T any](base, changes T) T {
+	to, from := reflect.ValueOf(&base).Elem(), reflect.ValueOf(changes)
+	for i := range from.NumField() {
+		if !from.Field(i).IsZero() {
+			to.Field(i).Set(from.Field(i))
+		}
+	}
+	return base
+}
+
+// job returns a Job that runs a command of the members' image. inherited is a result of inheritedByJobs. The
+// termination message of its container is an admin.JobResult.
+func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string, args ...string) *batchv1.Job {
+	spec := pod(c, d, withJobTemplate(c, inherited), api.JobContainer)
+	spec.RestartPolicy = corev1.RestartPolicyNever
+	// The Pod has the labels of the members' template, by which a Service or a disruption budget of the user may select
+	// the members. Both ignore a Pod that is not ready.
+	spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: api.Group + "/never-ready"}}
+
+	scratch := mount(&spec, "scratch", corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}, false)
+	container := &spec.Containers[0]
+	resultFile := cmp.Or(container.TerminationMessagePath, corev1.TerminationMessagePathDefault)
+	container.Args = append(args, "--result-file="+resultFile)
+	container.Env = append(container.Env, corev1.EnvVar{Name: "TMPDIR", Value: scratch})
+	container.TerminationMessagePolicy = cmp.Or(container.TerminationMessagePolicy,
+		corev1.TerminationMessageFallbackToLogsOnError)
+
+	members, own := c.Spec.PodTemplate.Metadata, c.Spec.JobPodTemplate.Metadata
+	all := labels(c, merged(members.Labels, own.Labels))
 	delete(all, api.LabelCluster)
 	all[api.LabelComponent] = "job"
 	maps.Copy(all, jobLabels(c))
@@ -69,7 +107,7 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 			BackoffLimit:         new(int32(jobRetries)),
 			PodReplacementPolicy: new(batchv1.Failed),
 			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: maps.Clone(c.Spec.Annotations)},
+				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: merged(members.Annotations, own.Annotations)},
 				Spec:       spec,
 			},
 		},
@@ -79,8 +117,10 @@ func job(c *api.RaftCluster, d Defaults, name string, args ...string) *batchv1.J
 }
 
 // memberJob returns a Job on the volume of a stopped member, which creates the cluster with an ID.
-func memberJob(c *api.RaftCluster, d Defaults, name, command, member, clusterID string) *batchv1.Job {
-	j := job(c, d, name, command, "--advertise-peer="+PeerAddress(c, member), "--cluster-id="+clusterID)
+func memberJob(
+	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID string,
+) *batchv1.Job {
+	j := job(c, d, inherited, name, command, "--advertise-peer="+PeerAddress(c, member), "--cluster-id="+clusterID)
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
 	dir := mount(pod, volume, corev1.VolumeSource{PersistentVolumeClaim: claim}, false)
@@ -90,14 +130,17 @@ func memberJob(c *api.RaftCluster, d Defaults, name, command, member, clusterID 
 
 // RestoreJob restores spec.bootstrap.restore, whose field From must be set, onto the volume of a member.
 func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
-	j := memberJob(c, d, RestoreJobName(c), "restore", member, c.Status.ClusterID)
+	inherited := inheritedByJobs(c)
+	if a := c.Spec.PodTemplate.Spec.Affinity; a != nil {
+		// A new volume is bound where this Pod runs, and the member must run there too.
+		inherited.Affinity.PodAntiAffinity = a.PodAntiAffinity
+	}
+
+	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, c.Status.ClusterID)
 	pod, r := &j.Spec.Template.Spec, c.Spec.Bootstrap.Restore
 	from := mountLocation(pod, r.From, true)
 	if timeout := r.Timeout.Or(0); timeout > 0 {
 		j.Spec.ActiveDeadlineSeconds = new(int64(timeout.Seconds()))
-	}
-	if a := c.Spec.Affinity; a != nil { // a new volume is bound where this Pod runs, and the member must run there too
-		pod.Affinity.PodAntiAffinity = a.PodAntiAffinity
 	}
 
 	addArgs(pod,
@@ -123,19 +166,24 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 // RecoveryJob makes the survivor of status.recovery the only member of the new cluster.
 func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	r := c.Status.Recovery
-	j := memberJob(c, d, RecoveryJobName(c), "new-cluster", r.Survivor, r.NewClusterID)
+	j := memberJob(c, d, inheritedByJobs(c), RecoveryJobName(c), "new-cluster", r.Survivor, r.NewClusterID)
 	addArgs(&j.Spec.Template.Spec, "--member-id="+r.SurvivorID)
 	return j
 }
 
 // BackupJob takes a backup, whose field Target must be set, and then prunes those of its schedule.
 func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
-	j := job(c, d, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
+	inherited := inheritedByJobs(c)
+	inherited.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
+	inherited.PriorityClassName = ""
+
+	j := job(c, d, inherited, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
 	j.Annotations = map[string]string{api.AnnotationPublicKey: string(c.Status.Signing.PublicKey)}
 	pod := &j.Spec.Template.Spec
-	pod.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)
-	pod.PriorityClassName = ""
+	if own := b.Spec.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
+		pod.Containers[0].Resources = own
+	}
 
 	to := mountLocation(pod, b.Spec.Target.DirectoryOf(c.Namespace, c.Name), false)
 	addArgs(pod, "--to="+to)
@@ -157,14 +205,10 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	return j
 }
 
-// backupResources returns the resources of a backup's container. A ResourceQuota rejects a Pod that lacks a request or
-// a limit which the quota counts. By default the container therefore has requests, and a limit wherever the members
+// backupResources returns the default resources of a backup's container. A ResourceQuota rejects a Pod that lacks a
+// request or a limit which the quota counts. The container therefore has requests, and a limit wherever the members
 // have one. They are small, so that they fit into what the members leave of the quota.
 func backupResources(b api.RaftBackupSpec, members corev1.ResourceRequirements) corev1.ResourceRequirements {
-	if len(b.Resources.Requests)+len(b.Resources.Limits)+len(b.Resources.Claims) > 0 {
-		return b.Resources
-	}
-
 	requests := corev1.ResourceList{
 		corev1.ResourceCPU:    quantity.MustParse("100m"),
 		corev1.ResourceMemory: quantity.MustParse("128Mi"),

@@ -22,7 +22,6 @@ func TestBackupResources(t *testing.T) {
 		{"small members", "{}", small, small},
 		{"verify", "{verify: true}", large, "{" + requests + ", limits: {cpu: 1, memory: 8Gi}}"},
 		{"verify without limits", "{verify: true}", "{}", "{" + requests + "}"},
-		{"its own", "{resources: {limits: {memory: 1Gi}}}", large, "{limits: {memory: 1Gi}}"},
 	} {
 		members := decode[corev1.ResourceRequirements](t, c.members)
 		want := decode[corev1.ResourceRequirements](t, c.want)
@@ -33,14 +32,31 @@ func TestBackupResources(t *testing.T) {
 	}
 }
 
+// TestResourcesOfBackupWin checks that the resources of a RaftBackup replace those of the template for Jobs.
+func TestResourcesOfBackupWin(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.JobPodTemplate = decode[api.PodTemplate](t,
+		"spec: {containers: [{name: raftsman, resources: {limits: {memory: 3Gi}}}]}")
+
+	for spec, want := range map[string]string{"{}": "3Gi", "resources: {limits: {memory: 1Gi}}": "1Gi"} {
+		b := &api.RaftBackup{Spec: decode[api.RaftBackupSpec](t, spec)}
+		b.Spec.Target = &c.Spec.Backup.Target
+
+		got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0].Resources
+		if got.Limits.Memory().String() != want {
+			t.Errorf("%s: got %s, want a limit of %s", spec, &got, want)
+		}
+	}
+}
+
 // TestRestoreAvoidsWhatMembersAvoid checks that a restore does not bind a new volume where its member cannot run.
 func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
-	c.Spec.Affinity = new(decode[corev1.Affinity](t,
+	c.Spec.PodTemplate.Spec.Affinity = new(decode[corev1.Affinity](t,
 		"podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}"))
 
 	got := RestoreJob(c, Defaults{}, "archive-0").Spec.Template.Spec.Affinity
-	if !equality.Semantic.DeepEqual(got, c.Spec.Affinity) {
+	if !equality.Semantic.DeepEqual(got, c.Spec.PodTemplate.Spec.Affinity) {
 		t.Errorf("the Job's affinity is %s", got)
 	}
 }

@@ -13,9 +13,10 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// mount adds a volume to a Pod and its first container, and returns the mount path.
-func mount(pod *corev1.PodSpec, name string, source corev1.VolumeSource, readOnly bool) string {
-	dir := "/mnt/" + name
+// mount adds a volume to a Pod and its first container, and returns the mount path. Templates may use neither
+// such names nor such paths.
+func mount(pod *corev1.PodSpec, purpose string, source corev1.VolumeSource, readOnly bool) string {
+	name, dir := "raftsman-"+purpose, "/run/raftsman/"+purpose
 	pod.Volumes = append(pod.Volumes, corev1.Volume{Name: name, VolumeSource: source})
 	pod.Containers[0].VolumeMounts = append(pod.Containers[0].VolumeMounts, corev1.VolumeMount{
 		Name:      name,

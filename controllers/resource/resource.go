@@ -57,10 +57,12 @@ type Defaults struct {
 // All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be
 // encoded.
 func All(c *api.RaftCluster, d Defaults, s Sizes) ([]client.Object, error) {
-	objects := []client.Object{
-		ServiceAccount(c, d), PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable),
-		StatefulSet(c, d, s),
+	var objects []client.Object
+	if c.Spec.ServiceAccountName == "" {
+		objects = append(objects, ServiceAccount(c, d))
 	}
+	objects = append(objects,
+		PeerService(c), ClientService(c), DisruptionBudget(c, s.MinAvailable), StatefulSet(c, d, s))
 	if policy := NetworkPolicy(c, d); policy != nil {
 		objects = append(objects, policy)
 	}
@@ -137,6 +139,23 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 		Labels:          labels(c, nil),
 		OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(c, api.GroupVersion().WithKind(api.Kind))},
 	}
+}
+
+// metaWith returns the metadata of an object with that of its template.
+func metaWith(c *api.RaftCluster, name string, template api.Metadata) metav1.ObjectMeta {
+	m := meta(c, name)
+	m.Labels = labels(c, template.Labels)
+	m.Annotations = maps.Clone(template.Annotations)
+	return m
+}
+
+// merged returns a new map with the entries of several. Later ones take precedence.
+func merged(all ...map[string]string) map[string]string {
+	result := map[string]string{}
+	for _, m := range all {
+		maps.Copy(result, m)
+	}
+	return result
 }
 
 // BelongsTo reports whether the RaftCluster owns an object or may adopt it.

@@ -100,15 +100,6 @@ func load(t *testing.T, file string) *api.RaftCluster {
 	return c
 }
 
-func TestOwnLabelsWin(t *testing.T) {
-	c := load(t, "testdata/demo.cr.yaml")
-	c.Spec.Labels = map[string]string{api.LabelCluster: "other", api.LabelInstance: "other", "team": "blue"}
-	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 3}).Spec.Template.Labels
-	if got[api.LabelCluster] != "demo" || got[api.LabelInstance] != "demo" || got["team"] != "blue" {
-		t.Errorf("labels of the Pods: %v", got)
-	}
-}
-
 // TestFate checks that a claim without labels gets the one by which the operator finds it, and that the instance label
 // is removed once and stays if it comes back.
 func TestFate(t *testing.T) {
@@ -141,6 +132,23 @@ func TestFate(t *testing.T) {
 	claim.Labels[api.LabelInstance] = "other"
 	if HasRetention(c, claim) {
 		t.Error("another instance label is not removed")
+	}
+}
+
+// TestClaimTemplate checks that an existing claim gets new labels and annotations of the template.
+func TestClaimTemplate(t *testing.T) {
+	for _, added := range []string{"{labels: {a: b}}", "{annotations: {a: b}}"} {
+		c := load(t, "testdata/demo.cr.yaml")
+		claim := Claim(c, "demo-0")
+		c.Spec.Storage.ClaimTemplate.Metadata = decode[api.Metadata](t, added)
+		if HasRetention(c, claim) {
+			t.Errorf("%s is not added", added)
+		}
+
+		claim = WithRetention(c, claim)
+		if claim.Labels["a"]+claim.Annotations["a"] != "b" || !HasRetention(c, claim) {
+			t.Errorf("with %s the claim has %v and %v", added, claim.Labels, claim.Annotations)
+		}
 	}
 }
 
@@ -193,7 +201,7 @@ func TestOneFamilyIsNamed(t *testing.T) {
 		corev1.IPFamilyPolicySingleStack: nil,
 		both:                             &both,
 	} {
-		c.Spec.Service.IPFamilyPolicy = spec
+		c.Spec.ServiceTemplate.Spec.IPFamilyPolicy = spec
 		for _, s := range []*corev1.Service{ClientService(c), PeerService(c)} {
 			if p := s.Spec.IPFamilyPolicy; p == nil || *p != want {
 				t.Errorf("Service %s has the policy %v, want %s", s.Name, p, want)
@@ -246,9 +254,9 @@ func TestSelectorsNeedOneLabel(t *testing.T) {
 
 func TestSignatureSeesWhatIsTakenAway(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
-	c.Spec.NodeSelector = map[string]string{"disk": "fast"}
+	c.Spec.PodTemplate.Spec.NodeSelector = map[string]string{"disk": "fast"}
 	before := signature(t, c)
-	c.Spec.NodeSelector = nil
+	c.Spec.PodTemplate.Spec.NodeSelector = nil
 	if signature(t, c) == before {
 		t.Error("a node selector was taken away and the checksum is the same")
 	}
@@ -265,7 +273,7 @@ func signature(t *testing.T, c *api.RaftCluster) string {
 
 func TestSpreadFillsInTheSelector(t *testing.T) {
 	c := load(t, "testdata/demo.cr.yaml")
-	c.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{
+	c.Spec.PodTemplate.Spec.TopologySpreadConstraints = []corev1.TopologySpreadConstraint{
 		{MaxSkew: 1, TopologyKey: "rack", WhenUnsatisfiable: corev1.DoNotSchedule},
 	}
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 3}).Spec.Template.Spec.TopologySpreadConstraints
@@ -307,14 +315,15 @@ func TestTag(t *testing.T) {
 // TestRestartedAt checks that the template has the annotation of the RaftCluster in addition to those in the spec.
 func TestRestartedAt(t *testing.T) {
 	c := &api.RaftCluster{}
-	c.Spec.Annotations = map[string]string{"a": "b"}
+	c.Spec.PodTemplate.Metadata.Annotations = map[string]string{"a": "b"}
 	if got := StatefulSet(c, Defaults{}, Sizes{Replicas: 1}).Spec.Template.Annotations; len(got) != 1 {
 		t.Errorf("without it: %v", got)
 	}
 	c.Annotations = map[string]string{api.AnnotationRestartedAt: "now", "other": "x"}
 	got := StatefulSet(c, Defaults{}, Sizes{Replicas: 1}).Spec.Template.Annotations
-	if len(got) != 2 || got["a"] != "b" || got[api.AnnotationRestartedAt] != "now" || len(c.Spec.Annotations) != 1 {
-		t.Errorf("with it: %v; the spec's own are %v", got, c.Spec.Annotations)
+	if len(got) != 2 || got["a"] != "b" || got[api.AnnotationRestartedAt] != "now" ||
+		len(c.Spec.PodTemplate.Metadata.Annotations) != 1 {
+		t.Errorf("with it: %v; the spec's own are %v", got, c.Spec.PodTemplate.Metadata.Annotations)
 	}
 }
 
@@ -323,7 +332,7 @@ func TestRestartedAt(t *testing.T) {
 func TestSpreadByDefault(t *testing.T) {
 	c := &api.RaftCluster{}
 	c.Name, c.Namespace = "c", "n"
-	made := func() corev1.PodSpec { return pod(c, Defaults{}) }
+	made := func() corev1.PodSpec { return memberPod(c, Defaults{}) }
 	got := made()
 	if s := got.TopologySpreadConstraints; len(s) != 1 || s[0].TopologyKey != corev1.LabelHostname {
 		t.Errorf("spread: %+v", s)
@@ -335,13 +344,13 @@ func TestSpreadByDefault(t *testing.T) {
 		t.Errorf("zones: %+v", zones)
 	}
 
-	c.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}}
+	c.Spec.PodTemplate.Spec.Affinity = &corev1.Affinity{NodeAffinity: &corev1.NodeAffinity{}}
 	if got := made(); got.Affinity.NodeAffinity == nil || got.Affinity.PodAntiAffinity == nil ||
-		c.Spec.Affinity.PodAntiAffinity != nil {
-		t.Errorf("with an affinity of other things: %+v, the spec %+v", got.Affinity, c.Spec.Affinity)
+		c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity != nil {
+		t.Errorf("with an affinity of other things: %+v, the spec %+v", got.Affinity, c.Spec.PodTemplate.Spec.Affinity)
 	}
 
-	c.Spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{}
+	c.Spec.PodTemplate.Spec.Affinity.PodAntiAffinity = &corev1.PodAntiAffinity{}
 	if got := made(); len(got.Affinity.PodAntiAffinity.PreferredDuringSchedulingIgnoredDuringExecution) != 0 {
 		t.Errorf("the spec's own is not kept: %+v", got.Affinity)
 	}
@@ -350,8 +359,7 @@ func TestSpreadByDefault(t *testing.T) {
 // TestAssignedIDs checks that no IDs are set if the platform assigns them, and that the rest of the security context
 // stays.
 func TestAssignedIDs(t *testing.T) {
-	c := &api.RaftCluster{}
-	fixed, assigned := podSecurity(c, Defaults{}), podSecurity(c, Defaults{AssignedIDs: true})
+	fixed, assigned := podSecurity(Defaults{}), podSecurity(Defaults{AssignedIDs: true})
 	if fixed.RunAsUser == nil || fixed.RunAsGroup == nil || fixed.FSGroup == nil {
 		t.Errorf("by default: %+v", fixed)
 	}

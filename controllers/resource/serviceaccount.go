@@ -1,6 +1,7 @@
 package resource
 
 import (
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -8,6 +9,11 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 )
+
+// serviceAccountName returns the name of the ServiceAccount of members and Jobs.
+func serviceAccountName(c *api.RaftCluster) string {
+	return cmp.Or(string(c.Spec.ServiceAccountName), c.Name+"-member")
+}
 
 // ServiceAccount is the members' ServiceAccount. It has no token, because members never connect to the API server. It
 // has the default pull secrets: Kubernetes adds them to new Pods that set none. In the Pod template, a change of them
@@ -19,7 +25,7 @@ func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	}
 	return &corev1.ServiceAccount{
 		TypeMeta:                     metav1.TypeMeta{APIVersion: "v1", Kind: "ServiceAccount"},
-		ObjectMeta:                   meta(c, c.Name+"-member"),
+		ObjectMeta:                   metaWith(c, serviceAccountName(c), c.Spec.ServiceAccountTemplate.Metadata),
 		AutomountServiceAccountToken: new(false),
 		ImagePullSecrets:             secrets,
 	}

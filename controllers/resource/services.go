@@ -31,27 +31,23 @@ func PeerService(c *api.RaftCluster) *corev1.Service {
 
 // ClientService is the Service for clients. It selects only ready members, which are voters that serve clients.
 func ClientService(c *api.RaftCluster) *corev1.Service {
-	want := c.Spec.Service
-	object := meta(c, c.Name)
-	object.Annotations = want.Annotations
+	spec := c.Spec.ServiceTemplate.Spec.DeepCopy()
+	spec.Type = cmp.Or(spec.Type, corev1.ServiceTypeClusterIP)
+	spec.Selector = ClusterLabel(c)
+	spec.Ports = []corev1.ServicePort{port("client", ClientPort)}
+	spec.IPFamilyPolicy = ipFamilyPolicy(c)
 
 	return &corev1.Service{
 		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Service"},
-		ObjectMeta: object,
-		Spec: corev1.ServiceSpec{
-			Type:                     cmp.Or(want.Type, corev1.ServiceTypeClusterIP),
-			Selector:                 ClusterLabel(c),
-			Ports:                    []corev1.ServicePort{port("client", ClientPort)},
-			IPFamilyPolicy:           ipFamilyPolicy(c),
-			LoadBalancerSourceRanges: want.LoadBalancerSourceRanges,
-		},
+		ObjectMeta: metaWith(c, c.Name, c.Spec.ServiceTemplate.Metadata),
+		Spec:       *spec,
 	}
 }
 
 // ipFamilyPolicy returns the IP family policy of the spec or, by default, one family. It is always set, because
 // Kubernetes keeps two families if the field is removed.
 func ipFamilyPolicy(c *api.RaftCluster) *corev1.IPFamilyPolicy {
-	return cmp.Or(c.Spec.Service.IPFamilyPolicy, new(corev1.IPFamilyPolicySingleStack))
+	return cmp.Or(c.Spec.ServiceTemplate.Spec.IPFamilyPolicy, new(corev1.IPFamilyPolicySingleStack))
 }
 
 func port(name string, number int32) corev1.ServicePort {

@@ -17,9 +17,6 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// userID is the ID of the user and the group of the members, the same as in the image.
-const userID = 65532
-
 // DataDir is the mount path of a member's volume.
 const DataDir = "/var/lib/raftsman"
 
@@ -27,7 +24,7 @@ const DataDir = "/var/lib/raftsman"
 // answer. Only the operator replaces Pods, because it knows the leader. The StatefulSet never deletes a volume claim,
 // see WithRetention.
 func StatefulSet(c *api.RaftCluster, d Defaults, s Sizes) *appsv1.StatefulSet {
-	spec := pod(c, d)
+	spec := memberPod(c, d)
 	addTLS(c, &spec)
 	if c.Archives() {
 		addArchive(&spec, c)
@@ -68,8 +65,14 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 	if size.IsZero() {
 		size = c.Spec.Storage.Size
 	}
+
+	own := c.Spec.Storage.ClaimTemplate.Metadata
 	return corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Name: volume, Labels: ClusterLabel(c)},
+		ObjectMeta: metav1.ObjectMeta{
+			Name:        volume,
+			Labels:      merged(own.Labels, ClusterLabel(c)),
+			Annotations: maps.Clone(own.Annotations),
+		},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{
 				cmp.Or(c.Spec.Storage.AccessMode, corev1.ReadWriteOnce),
@@ -82,100 +85,32 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 	}
 }
 
-func pod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
-	return corev1.PodSpec{
-		ServiceAccountName:            c.Name + "-member",
-		AutomountServiceAccountToken:  new(false),
-		EnableServiceLinks:            new(false),
-		ImagePullSecrets:              c.Spec.ImagePullSecrets,
-		TerminationGracePeriodSeconds: c.Spec.TerminationGracePeriodSeconds,
-		SecurityContext:               podSecurity(c, d),
-		Containers:                    []corev1.Container{container(c, d)},
-		NodeSelector:                  c.Spec.NodeSelector,
-		Tolerations:                   c.Spec.Tolerations,
-		Affinity:                      affinity(c),
-		TopologySpreadConstraints:     spread(c),
-		PriorityClassName:             c.Spec.PriorityClassName,
-	}
-}
+// memberPod returns the spec of a member's Pod, without the volumes for certificates and the archive.
+func memberPod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
+	spec := pod(c, d, &c.Spec.PodTemplate.Spec, api.MemberContainer)
+	spec.Affinity = affinity(c)
+	spec.TopologySpreadConstraints = spread(c)
 
-// podSecurity returns the Pod security context of the spec. The default meets the restricted Pod Security Standard,
-// with fixed IDs unless the platform assigns them.
-func podSecurity(c *api.RaftCluster, d Defaults) *corev1.PodSecurityContext {
-	if c.Spec.PodSecurityContext != nil {
-		return c.Spec.PodSecurityContext
+	member := &spec.Containers[0]
+	member.Args = args(c)
+	member.Resources = resources(c)
+	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{Name: volume, MountPath: DataDir})
+	member.Env = slices.Insert(member.Env, 0, // first, so that the template's variables can refer to them
+		downward("POD_NAME", "metadata.name"),
+		downward("POD_NAMESPACE", "metadata.namespace"),
+	)
+	member.Ports = []corev1.ContainerPort{
+		{Name: "client", ContainerPort: ClientPort, Protocol: corev1.ProtocolTCP},
+		{Name: "peer", ContainerPort: PeerPort, Protocol: corev1.ProtocolTCP},
+		{Name: "metrics", ContainerPort: MetricsPort, Protocol: corev1.ProtocolTCP},
+		{Name: "admin", ContainerPort: AdminPort, Protocol: corev1.ProtocolTCP},
 	}
 
-	s := &corev1.PodSecurityContext{
-		RunAsNonRoot:        new(true),
-		FSGroupChangePolicy: new(corev1.FSGroupChangeOnRootMismatch),
-		SeccompProfile:      &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
-	}
-	if !d.AssignedIDs {
-		s.RunAsUser = new(int64(userID))
-		s.RunAsGroup = new(int64(userID))
-		s.FSGroup = new(int64(userID))
-	}
-
-	return s
-}
-
-// security returns the container security context of the spec. The default is stricter than the restricted Pod Security
-// Standard requires.
-func security(c *api.RaftCluster) *corev1.SecurityContext {
-	if c.Spec.SecurityContext != nil {
-		return c.Spec.SecurityContext
-	}
-	return &corev1.SecurityContext{
-		AllowPrivilegeEscalation: new(false),
-		ReadOnlyRootFilesystem:   new(true),
-		Capabilities:             &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
-	}
-}
-
-func container(c *api.RaftCluster, d Defaults) corev1.Container {
-	return corev1.Container{
-		Name:            "member",
-		Image:           Image(c, d),
-		ImagePullPolicy: c.Spec.ImagePullPolicy,
-		Args:            args(c),
-		Env: []corev1.EnvVar{
-			downward("POD_NAME", "metadata.name"),
-			downward("POD_NAMESPACE", "metadata.namespace"),
-		},
-		Ports: []corev1.ContainerPort{
-			{Name: "client", ContainerPort: ClientPort, Protocol: corev1.ProtocolTCP},
-			{Name: "peer", ContainerPort: PeerPort, Protocol: corev1.ProtocolTCP},
-			{Name: "metrics", ContainerPort: MetricsPort, Protocol: corev1.ProtocolTCP},
-			{Name: "admin", ContainerPort: AdminPort, Protocol: corev1.ProtocolTCP},
-		},
-		Resources:       resources(c),
-		VolumeMounts:    []corev1.VolumeMount{{Name: volume, MountPath: DataDir}},
-		SecurityContext: security(c),
-		// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
-		StartupProbe:   probe("/livez", 1, 600),
-		LivenessProbe:  probe("/livez", 10, 3),
-		ReadinessProbe: probe("/readyz", 2, 2),
-	}
-}
-
-// resources returns the resources of a member. They always have requests, because the kubelet evicts Pods without any
-// first. Where the spec has only a limit, Kubernetes makes that the request.
-func resources(c *api.RaftCluster) corev1.ResourceRequirements {
-	all := *c.Spec.Resources.DeepCopy()
-	if all.Requests == nil {
-		all.Requests = corev1.ResourceList{}
-	}
-
-	defaults := map[corev1.ResourceName]string{corev1.ResourceCPU: "100m", corev1.ResourceMemory: "256Mi"}
-	for name, amount := range defaults {
-		_, requested := all.Requests[name]
-		_, limited := all.Limits[name]
-		if !requested && !limited {
-			all.Requests[name] = quantity.MustParse(amount)
-		}
-	}
-	return all
+	// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
+	member.StartupProbe = probe("/livez", 1, 600)
+	member.LivenessProbe = probe("/livez", 10, 3)
+	member.ReadinessProbe = probe("/readyz", 2, 2)
+	return spec
 }
 
 // Image returns the members' image.
@@ -193,7 +128,8 @@ func Tag(image string) string {
 // podMeta returns the labels and annotations of the Pods: those of the spec, the annotation that triggers a restart,
 // and the tag of the image as the version label, if the tag is a valid label value.
 func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
-	m := metav1.ObjectMeta{Labels: labels(c, c.Spec.Labels), Annotations: maps.Clone(c.Spec.Annotations)}
+	own := c.Spec.PodTemplate.Metadata
+	m := metav1.ObjectMeta{Labels: labels(c, own.Labels), Annotations: maps.Clone(own.Annotations)}
 	if tag := Tag(Image(c, d)); tag != "" && len(validation.IsValidLabelValue(tag)) == 0 {
 		m.Labels[api.LabelVersion] = tag
 	}
@@ -278,7 +214,7 @@ func probe(path string, period, failures int32) *corev1.Probe {
 // default constraint on zones: the scheduler ignores all constraints on a node that lacks the label of one of them, and
 // many clusters have no zones.
 func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
-	all := slices.Clone(c.Spec.TopologySpreadConstraints)
+	all := slices.Clone(c.Spec.PodTemplate.Spec.TopologySpreadConstraints)
 	if len(all) == 0 {
 		all = []corev1.TopologySpreadConstraint{
 			{MaxSkew: 1, TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway},
@@ -293,12 +229,13 @@ func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 // affinity returns the affinity of the spec. If the spec has neither anti-affinity nor spread constraints, members
 // prefer zones without other members.
 func affinity(c *api.RaftCluster) *corev1.Affinity {
-	hasAntiAffinity := c.Spec.Affinity != nil && c.Spec.Affinity.PodAntiAffinity != nil
-	if hasAntiAffinity || len(c.Spec.TopologySpreadConstraints) > 0 {
-		return c.Spec.Affinity
+	own := &c.Spec.PodTemplate.Spec
+	hasAntiAffinity := own.Affinity != nil && own.Affinity.PodAntiAffinity != nil
+	if hasAntiAffinity || len(own.TopologySpreadConstraints) > 0 {
+		return own.Affinity
 	}
 
-	all := cmp.Or(c.Spec.Affinity.DeepCopy(), &corev1.Affinity{})
+	all := cmp.Or(own.Affinity.DeepCopy(), &corev1.Affinity{})
 	all.PodAntiAffinity = &corev1.PodAntiAffinity{
 		PreferredDuringSchedulingIgnoredDuringExecution: []corev1.WeightedPodAffinityTerm{{
 			Weight: 100, // the maximum

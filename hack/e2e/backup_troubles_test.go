@@ -189,16 +189,17 @@ func (c cluster) scheduleReports(t *testing.T, reason, text string) api.RaftBack
 
 // apart is the spec of three members that need a node each, and prefer all nodes to node-2. Its parameter is the name
 // of their cluster.
-const apart = `{bootstrap: {restore: {backupName: first}}, affinity: {
+const apart = `{bootstrap: {restore: {backupName: first}}, podTemplate: {spec: {affinity: {
   nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [
     {weight: 100, preference: {matchExpressions: [{key: kubernetes.io/hostname, operator: NotIn, values: [node-2]}]}}]},
   podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [
-    {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {raftsman.dev/cluster: %s}}}]}}}`
+    {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {raftsman.dev/cluster: %s}}}]}}}}}`
 
 // restoreFromOtherNode restores from a local volume on a node that the first member would not choose, and on one that
 // it may not use.
 func (s *suite) restoreFromOtherNode(t *testing.T) {
-	c := s.fresh(t, "local-backup", name, "{replicas: 1, nodeSelector: {kubernetes.io/hostname: node-2}}")
+	c := s.fresh(t, "local-backup", name,
+		"{replicas: 1, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: node-2}}}}")
 	c.ready(t, 1)
 	c.put(t, "saved", "1")
 	c.apply(t, fmt.Sprintf(backupClaim, c.namespace))
@@ -210,9 +211,10 @@ func (s *suite) restoreFromOtherNode(t *testing.T) {
 	spread.checkKeys(t, "saved")
 
 	pinned := s.fresh(t, c.namespace, "pinned",
-		"{replicas: 1, bootstrap: {restore: {backupName: first}}, nodeSelector: {kubernetes.io/hostname: node-1}}")
+		"{replicas: 1, bootstrap: {restore: {backupName: first}}, "+
+			"podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: node-1}}}}")
 	pinned.reports(t, api.ConditionReady, api.ReasonPodBlocked, "didn't match Pod's node affinity/selector")
-	pinned.patchSpec(t, "{nodeSelector: null}")
+	pinned.patchSpec(t, "{podTemplate: null}")
 	pinned.ready(t, 1)
 	pinned.checkKeys(t, "saved")
 }

@@ -79,7 +79,8 @@ const (
 func (s *suite) blocked(t *testing.T) {
 	s.applyForScenario(t, userIDs+"---\n"+membersClass)
 	c := s.fresh(t, "blocked", "members",
-		"{replicas: 3, paused: true, priorityClassName: e2e-members, resources: {requests: {memory: 64Mi}}}")
+		"{replicas: 3, paused: true, resources: {requests: {memory: 64Mi}}, "+
+			"podTemplate: {spec: {priorityClassName: e2e-members}}}")
 	c.until(t, "the policies are in force", func(ctx context.Context) error {
 		_, refused := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ", runAsUser: 7"), s.k.Kubectl, "create",
 			"-f", "-", "--dry-run=server")
@@ -93,7 +94,8 @@ func (s *suite) blocked(t *testing.T) {
 	})
 	c.patch(t, `{"spec":{"paused":false}}`)
 	c.quotes(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
-	c.patch(t, `{"spec":{"podSecurityContext":{"runAsNonRoot":true,"seccompProfile":{"type":"RuntimeDefault"}}}}`)
+	c.patchSpec(t,
+		"{podTemplate: {spec: {securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
 	kept := c.keeps(t, 3)
 
 	s.resetEventLimit(t, c)
@@ -132,7 +134,7 @@ func (s *suite) blocked(t *testing.T) {
 	c.ready(t, 3)
 
 	s.apply(t, secondBudget)
-	c.patch(t, `{"spec":{"annotations":{"e2e.raftsman.dev/roll":"past-budgets"}}}`)
+	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"past-budgets"}}}}}`)
 	c.quotes(t, api.ReasonRequestRefused, "delete second, change its selector")
 	s.kubectl(t, "delete", "pdb", "-n", c.namespace, "second")
 	c.ready(t, 3)

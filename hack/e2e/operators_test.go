@@ -128,7 +128,8 @@ func (s *suite) twoOperators(t *testing.T) {
 	}
 
 	r.during(planned, "roll by two operators", func() {
-		c.patch(t, fmt.Sprintf(`{"spec":{"annotations":{"e2e.raftsman.dev/roll":"twice-%d"}}}`, at))
+		c.patch(t, fmt.Sprintf(
+			`{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"twice-%d"}}}}}`, at))
 		c.ready(t, 5)
 	})
 	r.during(planned, "shrink 5 to 3 by two operators", func() { c.resize(t, 3) })

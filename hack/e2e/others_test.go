@@ -59,7 +59,7 @@ func (s *suite) changesByOthers(t *testing.T) {
 		}
 		return err
 	})
-	c.patch(t, `{"spec":{"annotations":{"e2e.raftsman.dev/roll":"by-policy"}}}`)
+	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"by-policy"}}}}}`)
 	c.ready(t, 3)
 	if cpu := s.kubectl(t, "get", "statefulset", "-n", c.namespace, c.name, "-o", requests); cpu != "11m" {
 		t.Errorf("the StatefulSet requests %q", cpu)

@@ -36,9 +36,11 @@ spec: {policyName: e2e-sidecar}
 `
 
 // platformSpec sets the fields with which users adapt a cluster to their platform.
-const platformSpec = `{replicas: 1, paused: true, imagePullSecrets: [{name: registry}], watchProgressNotifyInterval: 5s,
-  securityContext: {runAsUser: 4711, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}},
-  service: {type: NodePort, annotations: {internal: "yes"}, ipFamilyPolicy: PreferDualStack},
+const platformSpec = `{replicas: 1, paused: true, watchProgressNotifyInterval: 5s,
+  podTemplate: {spec: {imagePullSecrets: [{name: registry}], containers: [
+    {name: member, securityContext: {runAsUser: 4711, allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}}]}},
+  serviceTemplate: {metadata: {annotations: {internal: "yes"}},
+    spec: {type: NodePort, ipFamilyPolicy: PreferDualStack}},
   autoCompaction: {retention: 1s}}`
 
 // platform runs a cluster of one member with an injected sidecar and with platformSpec. The settings take effect, the

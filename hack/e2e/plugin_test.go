@@ -226,7 +226,8 @@ func (s *suite) stopOperator(t *testing.T) (back func()) {
 
 // pluginCommands runs every command of the plugin, on a cluster whose members share one node.
 func (s *suite) pluginCommands(t *testing.T) {
-	c := s.fresh(t, "plugin", "shop", "{replicas: 3, nodeSelector: {kubernetes.io/hostname: "+nodeName(1)+"}}")
+	c := s.fresh(t, "plugin", "shop",
+		"{replicas: 3, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: "+nodeName(1)+"}}}}")
 	c.ready(t, 3)
 	p := c.plugin(t)
 	ctx := t.Context()

@@ -58,7 +58,7 @@ func (s *suite) roll(t *testing.T) {
 // rolled changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
 func (c cluster) rolled(t *testing.T, mark string) {
 	t.Helper()
-	c.patch(t, `{"spec":{"annotations":{"e2e.raftsman.dev/roll":"`+mark+`"}}}`)
+	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"`+mark+`"}}}}}`)
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
 	c.ready(t, 3)
 }

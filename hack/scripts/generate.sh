@@ -22,9 +22,7 @@ gen object paths=./api/... output:object:dir="$out/api/v1beta1"
 # The programs below import the API, which does not compile with the deepcopy code of a removed field.
 $check || cp "$out"/api/v1beta1/* api/v1beta1/
 gen crd paths=./api/... output:crd:dir="$out/config/crd/bases"
-# controller-gen's pattern for a quantity allows exponents that Go cannot parse (1e1.5), or only after hours
-# (1e-2000000000).
-sed -i -e '/pattern:/s/(\[eE\](\\+|-)?(.*))?\$$/([eE](\\+|-)?[0-9]{1,2}))?$/' "$out"/config/crd/bases/*.yaml
+go run ./hack/crds "$out"/config/crd/bases/*.yaml
 # The markers contain the operator's namespace in config/. The chart's copy contains only the rules.
 gen rbac:roleName=raftsman-operator paths=./controllers paths=./controllers/backup output:rbac:dir="$out/config/rbac"
 gen rbac:roleName=raftsman-operator-signer,fileName=signer_role.yaml paths=./controllers/signer output:rbac:dir="$out/config/rbac"

@@ -108,8 +108,8 @@ spec:
                 type: object
               resources:
                 description: |-
-                  Resources of the Job's container. Empty means small requests, and limits for what the members have limits for,
-                  so that a ResourceQuota admits the Pod.
+                  Resources of the Job's container. Empty means those of the cluster's jobPodTemplate; or else small requests, and
+                  limits for what the members have limits for, so that a ResourceQuota admits the Pod.
                 properties:
                   claims:
                     description: |-

@@ -55,9 +55,8 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 	}
 
 	inputs := []any{
-		r.Spec, ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image, c.Spec.ImagePullSecrets,
-		c.Spec.NodeSelector, c.Spec.Affinity, c.Spec.Tolerations, c.Spec.PriorityClassName,
-		c.Spec.PodSecurityContext, c.Spec.SecurityContext,
+		r.Spec, ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
+		c.Spec.PodTemplate, c.Spec.JobPodTemplate, c.Spec.ServiceAccountName, c.Spec.ServiceAccountTemplate,
 	}
 	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))

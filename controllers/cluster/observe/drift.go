@@ -175,10 +175,13 @@ func missingField(have, want any, path string) string {
 
 func missingElement(have, want []any, path string) string {
 	for i, w := range want {
-		if name := nameOf(w); name != "" {
-			i = slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
-		} else if len(have) != len(want) {
+		name := nameOf(w)
+		switch {
+		case name == "" && len(have) != len(want):
 			i = -1
+		case name == "":
+		case i >= len(have) || nameOf(have[i]) != name: // the index goes first, because mounts can share a name
+			i = slices.IndexFunc(have, func(h any) bool { return nameOf(h) == name })
 		}
 		if i < 0 {
 			return strings.TrimPrefix(path, ".")

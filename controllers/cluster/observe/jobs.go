@@ -17,7 +17,6 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
-	"raftsman.dev/controllers/resource"
 )
 
 // maxJobProblem is the maximum length of a Job's error in a condition, in bytes.
@@ -97,7 +96,7 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 	uid, since := j.UID, j.CreationTimestamp // without a Pod, the Job's events say why none is created
 	if len(pods) > 0 {
 		last := &pods[len(pods)-1]
-		state := containerState(last, resource.JobContainer)
+		state := containerState(last, api.JobContainer)
 		switch {
 		case state.Running != nil:
 			return ""
@@ -119,7 +118,7 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 // readAttempt records the outcome of one Pod, if it has ended. The container's exit counts, because an injected sidecar
 // may keep the Pod running.
 func readAttempt(p *corev1.Pod, seen *plan.Job) {
-	end := containerState(p, resource.JobContainer).Terminated
+	end := containerState(p, api.JobContainer).Terminated
 	if end == nil {
 		if p.Status.Phase == corev1.PodFailed {
 			seen.Problem = cmp.Or(notRunningReason(p), seen.Problem)

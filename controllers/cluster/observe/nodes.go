@@ -96,7 +96,7 @@ func (o Observer) placement(ctx context.Context, s *Observation) {
 	nodes := o.Nodes.allLabels(ctx, used)
 
 	zones := map[string]bool{}
-	allowed := labels.SelectorFromSet(s.Cluster.Spec.NodeSelector)
+	allowed := labels.SelectorFromSet(s.Cluster.Spec.PodTemplate.Spec.NodeSelector)
 	for _, node := range nodes {
 		if allowed.Matches(node) {
 			zones[node[corev1.LabelTopologyZone]] = true

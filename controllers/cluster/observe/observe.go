@@ -52,13 +52,11 @@ type Observer struct {
 	Nodes   *Nodes
 }
 
-// memberContainer is the name of the member's container. Admission may add other containers before and after it.
-const memberContainer = "member"
-
-// memberImage returns the image of the member's container; empty if there is none.
+// memberImage returns the image of the member's container; empty if there is none. Admission may add other
+// containers before and after it.
 func memberImage(spec *corev1.PodSpec) string {
 	for _, c := range spec.Containers {
-		if c.Name == memberContainer {
+		if c.Name == api.MemberContainer {
 			return c.Image
 		}
 	}
@@ -241,7 +239,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	seen.Ready = slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
 	})
-	seen.Running = containerState(p, memberContainer).Running != nil
+	seen.Running = containerState(p, api.MemberContainer).Running != nil
 
 	seen.Report, seen.UnreachableReason = s.requestStatus(ctx, p, AdminURL(seen))
 	return seen

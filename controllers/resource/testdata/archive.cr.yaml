@@ -6,16 +6,37 @@ metadata:
   uid: 00000000-0000-0000-0000-000000000003
 spec:
   replicas: 3
-  imagePullPolicy: IfNotPresent
   electionTimeout: 1s
   heartbeatInterval: 100ms
-  terminationGracePeriodSeconds: 30
   storage:
     size: 1Gi
   resources:
     limits: {memory: 2Gi}
-  labels: {team: blue}
-  priorityClassName: high
+  serviceAccountName: cloud-identity
+  podTemplate:
+    metadata:
+      labels: {team: blue}
+    spec:
+      priorityClassName: high
+      nodeSelector: {pool: storage}
+      containers:
+        - name: logs
+          image: logs
+          volumeMounts: [{name: buffer, mountPath: /buffer}]
+        - name: member
+          env: [{name: HTTPS_PROXY, value: "http://proxy:3128"}]
+          volumeMounts: [{name: token, mountPath: /token}]
+      volumes:
+        - {name: buffer, emptyDir: {}}
+        - {name: token, secret: {secretName: token}}
+  jobPodTemplate:
+    metadata:
+      annotations: {sidecar.istio.io/inject: "false"}
+    spec:
+      nodeSelector: {pool: batch}
+      containers:
+        - name: raftsman
+          imagePullPolicy: Always
   backup:
     archive: {interval: 5s}
     encryption:

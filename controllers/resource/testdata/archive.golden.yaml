@@ -1,28 +1,5 @@
 ---
 apiVersion: v1
-automountServiceAccountToken: false
-kind: ServiceAccount
-metadata:
-  annotations:
-    raftsman.dev/applied: af7aef093f2c36d8
-  labels:
-    app.kubernetes.io/component: member
-    app.kubernetes.io/instance: archive
-    app.kubernetes.io/managed-by: raftsman-operator
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/part-of: raftsman
-    raftsman.dev/cluster: archive
-  name: archive-member
-  namespace: default
-  ownerReferences:
-  - apiVersion: raftsman.dev/v1beta1
-    blockOwnerDeletion: true
-    controller: true
-    kind: RaftCluster
-    name: archive
-    uid: 00000000-0000-0000-0000-000000000003
----
-apiVersion: v1
 kind: Service
 metadata:
   annotations:
@@ -139,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 89d462f356260f7a
+    raftsman.dev/applied: 4d0cc6a9eb7d93e9
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -205,9 +182,9 @@ spec:
         - --election-timeout=1s
         - --heartbeat-interval=100ms
         - --tls-dir=/etc/raftsman/tls
-        - --archive=s3://backups/team/blue/default/archive?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
+        - --archive=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
         - --archive-interval=5s
-        - --archive-signing-key=/mnt/signing-secret/signing.key
+        - --archive-signing-key=/run/raftsman/signing-secret/signing.key
         - --archive-recipient=age1first
         - --archive-recipient=age1second
         - --abandoned-clusters=00000000000000c0,00000000000000c1
@@ -222,6 +199,8 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: metadata.namespace
+        - name: HTTPS_PROXY
+          value: http://proxy:3128
         image: raftsman.dev/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
@@ -277,21 +256,31 @@ spec:
           successThreshold: 1
           timeoutSeconds: 2
         volumeMounts:
+        - mountPath: /token
+          name: token
         - mountPath: /var/lib/raftsman
           name: data
         - mountPath: /etc/raftsman/tls
           name: raftsman-tls
           readOnly: true
-        - mountPath: /mnt/credentials-secret
-          name: credentials-secret
+        - mountPath: /run/raftsman/credentials-secret
+          name: raftsman-credentials-secret
           readOnly: true
-        - mountPath: /mnt/ca-secret
-          name: ca-secret
+        - mountPath: /run/raftsman/ca-secret
+          name: raftsman-ca-secret
           readOnly: true
-        - mountPath: /mnt/signing-secret
-          name: signing-secret
+        - mountPath: /run/raftsman/signing-secret
+          name: raftsman-signing-secret
           readOnly: true
+      - image: logs
+        name: logs
+        resources: {}
+        volumeMounts:
+        - mountPath: /buffer
+          name: buffer
       enableServiceLinks: false
+      nodeSelector:
+        pool: storage
       priorityClassName: high
       securityContext:
         fsGroup: 65532
@@ -301,7 +290,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      serviceAccountName: archive-member
+      serviceAccountName: cloud-identity
       terminationGracePeriodSeconds: 30
       topologySpreadConstraints:
       - labelSelector:
@@ -312,21 +301,26 @@ spec:
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
       volumes:
+      - emptyDir: {}
+        name: buffer
+      - name: token
+        secret:
+          secretName: token
       - name: raftsman-tls
         secret:
           defaultMode: 292
           secretName: archive-member
-      - name: credentials-secret
+      - name: raftsman-credentials-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: s3
-      - name: ca-secret
+      - name: raftsman-ca-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: s3-roots
-      - name: signing-secret
+      - name: raftsman-signing-secret
         secret:
           defaultMode: 292
           optional: true

@@ -6,10 +6,8 @@ metadata:
   uid: 00000000-0000-0000-0000-000000000001
 spec:
   replicas: 3
-  imagePullPolicy: IfNotPresent
   electionTimeout: 1s
   heartbeatInterval: 100ms
-  terminationGracePeriodSeconds: 30
   storage:
     size: 1Gi
     retention:

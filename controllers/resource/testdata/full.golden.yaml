@@ -4,7 +4,8 @@ automountServiceAccountToken: false
 kind: ServiceAccount
 metadata:
   annotations:
-    raftsman.dev/applied: 7115936a3cdaeb48
+    cloud.example/role: backups
+    raftsman.dev/applied: f9d183aa016ed07f
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -74,13 +75,14 @@ kind: Service
 metadata:
   annotations:
     cloud.example/internal: "true"
-    raftsman.dev/applied: 6eb27ed95f193fad
+    raftsman.dev/applied: e1bda05312372375
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
     app.kubernetes.io/managed-by: raftsman-operator
     app.kubernetes.io/name: raftsman
     app.kubernetes.io/part-of: raftsman
+    exposed: "true"
     raftsman.dev/cluster: full
   name: full
   namespace: prod
@@ -92,6 +94,7 @@ metadata:
     name: full
     uid: 00000000-0000-0000-0000-000000000002
 spec:
+  externalTrafficPolicy: Local
   ipFamilyPolicy: PreferDualStack
   loadBalancerSourceRanges:
   - 10.0.0.0/8
@@ -102,6 +105,7 @@ spec:
     targetPort: client
   selector:
     raftsman.dev/cluster: full
+  trafficDistribution: PreferClose
   type: LoadBalancer
 status:
   loadBalancer: {}
@@ -139,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: c538e0c2bb723723
+    raftsman.dev/applied: 3cddd2efcafbdc04
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -311,6 +315,7 @@ spec:
   - metadata:
       labels:
         raftsman.dev/cluster: full
+        snapshots: daily
       name: data
     spec:
       accessModes:

@@ -30,6 +30,7 @@ spec:
           -----BEGIN PUBLIC KEY-----
           MCowBQYDK2VwAyEABBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBBA=
           -----END PUBLIC KEY-----
+        sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
         app.kubernetes.io/instance: archive
@@ -46,11 +47,11 @@ spec:
         - --advertise-peer=archive-0.archive-peer.default.svc:2380
         - --cluster-id=00000000000000c2
         - --result-file=/dev/termination-log
-        - --data-dir=/mnt/data
+        - --data-dir=/run/raftsman/data
         - --name=archive-0
         - --managed
         - --download-dir=$(TMPDIR)
-        - --from=/mnt/backups/team/blue
+        - --from=/run/raftsman/backups/team/blue
         - --from-cluster=
         - --branch=00000000000000c1-2
         - --backup=
@@ -59,13 +60,15 @@ spec:
         - --revision=0
         - --keep-revision=false
         - --skip-hash-check=false
-        - --identity=/mnt/identity-secret/identity
-        - --public-key=/mnt/public-keys/keys.pem
+        - --identity=/run/raftsman/identity-secret/identity
+        - --public-key=/run/raftsman/public-keys/keys.pem
         env:
+        - name: HTTPS_PROXY
+          value: http://proxy:3128
         - name: TMPDIR
-          value: /mnt/scratch
+          value: /run/raftsman/scratch
         image: raftsman.dev/raftsman:0.2.0
-        imagePullPolicy: IfNotPresent
+        imagePullPolicy: Always
         name: raftsman
         resources:
           limits:
@@ -80,20 +83,24 @@ spec:
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
-        - mountPath: /mnt/scratch
-          name: scratch
-        - mountPath: /mnt/data
-          name: data
-        - mountPath: /mnt/backups
-          name: backups
+        - mountPath: /token
+          name: token
+        - mountPath: /run/raftsman/scratch
+          name: raftsman-scratch
+        - mountPath: /run/raftsman/data
+          name: raftsman-data
+        - mountPath: /run/raftsman/backups
+          name: raftsman-backups
           readOnly: true
-        - mountPath: /mnt/identity-secret
-          name: identity-secret
+        - mountPath: /run/raftsman/identity-secret
+          name: raftsman-identity-secret
           readOnly: true
-        - mountPath: /mnt/public-keys
-          name: public-keys
+        - mountPath: /run/raftsman/public-keys
+          name: raftsman-public-keys
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        pool: batch
       priorityClassName: high
       readinessGates:
       - conditionType: raftsman.dev/never-ready
@@ -106,18 +113,21 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      serviceAccountName: archive-member
+      serviceAccountName: cloud-identity
       terminationGracePeriodSeconds: 30
       volumes:
+      - name: token
+        secret:
+          secretName: token
       - emptyDir: {}
-        name: scratch
-      - name: data
+        name: raftsman-scratch
+      - name: raftsman-data
         persistentVolumeClaim:
           claimName: data-archive-0
-      - name: backups
+      - name: raftsman-backups
         persistentVolumeClaim:
           claimName: old-backups
-      - name: identity-secret
+      - name: raftsman-identity-secret
         secret:
           defaultMode: 292
           optional: true
@@ -127,7 +137,7 @@ spec:
           - fieldRef:
               fieldPath: metadata.annotations['raftsman.dev/trusted-keys']
             path: keys.pem
-        name: public-keys
+        name: raftsman-public-keys
 status: {}
 ---
 metadata:
@@ -152,6 +162,8 @@ spec:
   podReplacementPolicy: Failed
   template:
     metadata:
+      annotations:
+        sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
         app.kubernetes.io/instance: archive
@@ -168,13 +180,15 @@ spec:
         - --advertise-peer=archive-1.archive-peer.default.svc:2380
         - --cluster-id=00000000000000c3
         - --result-file=/dev/termination-log
-        - --data-dir=/mnt/data
+        - --data-dir=/run/raftsman/data
         - --member-id=00000000000000a1
         env:
+        - name: HTTPS_PROXY
+          value: http://proxy:3128
         - name: TMPDIR
-          value: /mnt/scratch
+          value: /run/raftsman/scratch
         image: raftsman.dev/raftsman:0.2.0
-        imagePullPolicy: IfNotPresent
+        imagePullPolicy: Always
         name: raftsman
         resources:
           limits:
@@ -189,11 +203,15 @@ spec:
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
-        - mountPath: /mnt/scratch
-          name: scratch
-        - mountPath: /mnt/data
-          name: data
+        - mountPath: /token
+          name: token
+        - mountPath: /run/raftsman/scratch
+          name: raftsman-scratch
+        - mountPath: /run/raftsman/data
+          name: raftsman-data
       enableServiceLinks: false
+      nodeSelector:
+        pool: batch
       priorityClassName: high
       readinessGates:
       - conditionType: raftsman.dev/never-ready
@@ -206,12 +224,15 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      serviceAccountName: archive-member
+      serviceAccountName: cloud-identity
       terminationGracePeriodSeconds: 30
       volumes:
+      - name: token
+        secret:
+          secretName: token
       - emptyDir: {}
-        name: scratch
-      - name: data
+        name: raftsman-scratch
+      - name: raftsman-data
         persistentVolumeClaim:
           claimName: data-archive-1
 status: {}
@@ -239,6 +260,8 @@ spec:
   podReplacementPolicy: Failed
   template:
     metadata:
+      annotations:
+        sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
         app.kubernetes.io/instance: archive
@@ -256,25 +279,27 @@ spec:
         - --name=daily-20261224030000
         - --request-id=00000000-0000-0000-0000-000000000004
         - --result-file=/dev/termination-log
-        - --to=s3://backups/team/blue/default/archive?ca=%2Fmnt%2Fca-secret%2Fca.crt&credentials=%2Fmnt%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
-        - --signing-key=/mnt/signing-secret/signing.key
-        - --cacert=/mnt/client-secret/ca.crt
-        - --cert=/mnt/client-secret/tls.crt
-        - --key=/mnt/client-secret/tls.key
+        - --to=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
+        - --signing-key=/run/raftsman/signing-secret/signing.key
+        - --cacert=/run/raftsman/client-secret/ca.crt
+        - --cert=/run/raftsman/client-secret/tls.crt
+        - --key=/run/raftsman/client-secret/tls.key
         - --endpoints=https://archive-0.archive-peer.default.svc:2379,https://archive-1.archive-peer.default.svc:2379
         - --recipient=age1first
         - --recipient=age1second
         - --bytes-per-second=4294967296
         - --verify
-        - --identity=/mnt/identity-secret/identity
+        - --identity=/run/raftsman/identity-secret/identity
         - --schedule=daily
         - --keep=7
         - --keep-for=720h0m0s
         env:
+        - name: HTTPS_PROXY
+          value: http://proxy:3128
         - name: TMPDIR
-          value: /mnt/scratch
+          value: /run/raftsman/scratch
         image: raftsman.dev/raftsman:0.2.0
-        imagePullPolicy: IfNotPresent
+        imagePullPolicy: Always
         name: raftsman
         resources:
           limits:
@@ -290,24 +315,28 @@ spec:
           readOnlyRootFilesystem: true
         terminationMessagePolicy: FallbackToLogsOnError
         volumeMounts:
-        - mountPath: /mnt/scratch
-          name: scratch
-        - mountPath: /mnt/credentials-secret
-          name: credentials-secret
+        - mountPath: /token
+          name: token
+        - mountPath: /run/raftsman/scratch
+          name: raftsman-scratch
+        - mountPath: /run/raftsman/credentials-secret
+          name: raftsman-credentials-secret
           readOnly: true
-        - mountPath: /mnt/ca-secret
-          name: ca-secret
+        - mountPath: /run/raftsman/ca-secret
+          name: raftsman-ca-secret
           readOnly: true
-        - mountPath: /mnt/signing-secret
-          name: signing-secret
+        - mountPath: /run/raftsman/signing-secret
+          name: raftsman-signing-secret
           readOnly: true
-        - mountPath: /mnt/client-secret
-          name: client-secret
+        - mountPath: /run/raftsman/client-secret
+          name: raftsman-client-secret
           readOnly: true
-        - mountPath: /mnt/identity-secret
-          name: identity-secret
+        - mountPath: /run/raftsman/identity-secret
+          name: raftsman-identity-secret
           readOnly: true
       enableServiceLinks: false
+      nodeSelector:
+        pool: batch
       readinessGates:
       - conditionType: raftsman.dev/never-ready
       restartPolicy: Never
@@ -319,32 +348,35 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      serviceAccountName: archive-member
+      serviceAccountName: cloud-identity
       terminationGracePeriodSeconds: 30
       volumes:
+      - name: token
+        secret:
+          secretName: token
       - emptyDir: {}
-        name: scratch
-      - name: credentials-secret
+        name: raftsman-scratch
+      - name: raftsman-credentials-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: s3
-      - name: ca-secret
+      - name: raftsman-ca-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: s3-roots
-      - name: signing-secret
+      - name: raftsman-signing-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: archive-backup-signing
-      - name: client-secret
+      - name: raftsman-client-secret
         secret:
           defaultMode: 292
           optional: true
           secretName: archive-client
-      - name: identity-secret
+      - name: raftsman-identity-secret
         secret:
           defaultMode: 292
           optional: true

@@ -85,3 +85,19 @@ func short(n int, f func(string)) {
 		short(n-1, func(tail string) { f(string(c) + tail) })
 	}
 }
+
+// TestClientSideApply checks that the largest CRD fits into the annotation in which kubectl apply stores an object.
+func TestClientSideApply(t *testing.T) {
+	text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_raftclusters.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	compact, err := yaml.YAMLToJSON(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if len(compact) > 250<<10 {
+		t.Errorf("the CRD has %d KiB as JSON, and annotations may have 256 KiB", len(compact)>>10)
+	}
+}

@@ -1,0 +1,65 @@
+package v1beta1
+
+import corev1 "k8s.io/api/core/v1"
+
+// The names of the containers that the operator completes. Templates refer to them.
+const (
+	MemberContainer = "member"
+	JobContainer    = "raftsman"
+)
+
+// Metadata is added to that of an object that the operator creates.
+type Metadata struct {
+	// Labels of the object.
+	// +optional
+	// +kubebuilder:validation:MaxProperties=64
+	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/')) && ['name', 'instance', 'component', 'part-of', 'managed-by', 'version'].all(name, !('app.kubernetes.io/' + name in self))",message="remove the labels raftsman.dev/* and app.kubernetes.io/name, instance, component, part-of, managed-by and version: the operator finds its objects by them"
+	Labels map[string]string `json:"labels,omitempty"`
+	// Annotations of the object.
+	// +optional
+	// +kubebuilder:validation:MaxProperties=64
+	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/'))",message="remove the annotations raftsman.dev/*: the operator keeps its state in them"
+	Annotations map[string]string `json:"annotations,omitempty"`
+}
+
+// MetadataTemplate is the template of an object of which only labels and annotations can be set.
+type MetadataTemplate struct {
+	// Metadata has further labels and annotations.
+	// +optional
+	Metadata Metadata `json:"metadata,omitzero"`
+}
+
+// PodTemplate is the template of Pods that the operator completes.
+type PodTemplate struct {
+	// Metadata has further labels and annotations.
+	// +optional
+	Metadata Metadata `json:"metadata,omitzero"`
+	// Spec has the fields of a Pod's spec; see kubectl explain pod.spec. Those that the operator must own are rejected.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="!has(self.serviceAccountName) && !has(self.serviceAccount)",message="members and Jobs share one ServiceAccount: name it in spec.serviceAccountName of the RaftCluster instead"
+	// +kubebuilder:validation:XValidation:rule="!has(self.hostname) && !has(self.hostnameOverride) && !has(self.subdomain) && !(has(self.hostNetwork) && self.hostNetwork)",message="remove hostname, hostnameOverride, subdomain and hostNetwork: members find each other by the DNS names and ports of their Pods"
+	// +kubebuilder:validation:XValidation:rule="!has(self.restartPolicy) && !has(self.activeDeadlineSeconds) && !has(self.ephemeralContainers)",message="remove restartPolicy, activeDeadlineSeconds and ephemeralContainers: the operator decides when its Pods run"
+	// +kubebuilder:validation:XValidation:rule="!has(self.terminationGracePeriodSeconds) || (self.terminationGracePeriodSeconds >= 5 && self.terminationGracePeriodSeconds <= 600)",message="terminationGracePeriodSeconds must be between 5 and 600: a leader needs the time to transfer its leadership"
+	// +kubebuilder:validation:XValidation:rule="!has(self.volumes) || self.volumes.all(v, v.name != 'data' && !v.name.startsWith('raftsman-'))",message="the volumes data and raftsman-* belong to the operator: choose another name"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.image) || has(c.command) || has(c.args)))",message="remove image, command and args of the container member or raftsman: set spec.image instead, which the operator checks before an upgrade"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.ports) || has(c.startupProbe) || has(c.livenessProbe) || has(c.readinessProbe)))",message="remove ports and probes of the container member or raftsman: Services and rolling updates depend on those of the operator"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.env) || c.env.all(e, !(e.name in ['POD_NAME', 'POD_NAMESPACE', 'TMPDIR'])))",message="remove the variables POD_NAME, POD_NAMESPACE and TMPDIR of the container member or raftsman: the operator sets them"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.startsWith('/var/lib/raftsman') && !m.mountPath.startsWith('/etc/raftsman') && !m.mountPath.startsWith('/run/raftsman')))",message="the operator mounts its volumes below /var/lib/raftsman, /etc/raftsman and /run/raftsman: choose another mountPath"
+	Spec corev1.PodSpec `json:"spec,omitzero"`
+}
+
+// ServiceTemplate is the template of the Service for clients, which has the name of the RaftCluster.
+type ServiceTemplate struct {
+	// Metadata has further labels and annotations, for instance those that configure a cloud's load balancer.
+	// +optional
+	Metadata Metadata `json:"metadata,omitzero"`
+	// Spec has the fields of a Service's spec; see kubectl explain service.spec. The types NodePort and LoadBalancer
+	// make the cluster reachable from outside Kubernetes: add the outside names to tls.extraHosts. ipFamilyPolicy also
+	// applies to the headless Service of the members.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="!has(self.selector) && !has(self.ports) && !(has(self.publishNotReadyAddresses) && self.publishNotReadyAddresses)",message="remove selector, ports and publishNotReadyAddresses: the Service must lead to the client port of the members that serve"
+	// +kubebuilder:validation:XValidation:rule="!has(self.externalName) && (!has(self.type) || self.type in ['ClusterIP', 'NodePort', 'LoadBalancer'])",message="the Service must lead to the members: set type to ClusterIP, NodePort or LoadBalancer, and remove externalName"
+	// +kubebuilder:validation:XValidation:rule="!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || (has(self.type) && self.type == 'LoadBalancer')",message="loadBalancerSourceRanges applies to a load balancer only: set type to LoadBalancer, or remove the ranges"
+	// +kubebuilder:validation:XValidation:rule="!has(self.externalTrafficPolicy) || has(self.externalIPs) || (has(self.type) && self.type != 'ClusterIP')",message="externalTrafficPolicy applies to traffic from outside only: set type to NodePort or LoadBalancer, or remove the policy"
+	Spec corev1.ServiceSpec `json:"spec,omitzero"`
+}
