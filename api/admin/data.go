@@ -121,6 +121,10 @@ func (m Migration) Describe() string {
 type JobResult struct {
 	// Error is set if the command has failed.
 	Error string `json:"error,omitempty"`
+	// Unreachable says that a restore has failed because it could not list the backups, and has changed nothing.
+	Unreachable bool `json:"unreachable,omitempty"`
+	// Empty says that a restore has found no backups, and has created an empty cluster as requested.
+	Empty bool `json:"empty,omitempty"`
 	// Location is the snapshot that was written or restored, and Revision that of the state.
 	Location string `json:"location,omitempty"`
 	Revision int64  `json:"revision,omitempty"`

@@ -123,7 +123,7 @@ type ArchiveStatus struct {
 //
 // +kubebuilder:validation:XValidation:rule="[has(self.empty), has(self.restore), has(self.migration)].filter(isSet, isSet).size() <= 1",message="bootstrap.empty, bootstrap.restore and bootstrap.migration exclude each other: keep one"
 type BootstrapSpec struct {
-	// Empty begins without data. Write it as {}.
+	// Empty begins without data, even if spec.backup.target has backups of this name. Write it as {}.
 	// +optional
 	Empty *EmptyBootstrap `json:"empty,omitempty"`
 	// Restore begins with the data of a backup, and fails if there is none.
@@ -132,6 +132,19 @@ type BootstrapSpec struct {
 	// Migration copies a running etcd, and takes over from it.
 	// +optional
 	Migration *MigrationSpec `json:"migration,omitempty"`
+}
+
+// RestoresByDefault reports whether a new cluster restores its own newest state, or begins empty if it has none.
+func (c *RaftCluster) RestoresByDefault() bool {
+	return c.Spec.Backup != nil && c.Spec.Bootstrap == BootstrapSpec{}
+}
+
+// InitialRestore returns a copy of the restore with which a new cluster begins; nil if it begins otherwise.
+func (c *RaftCluster) InitialRestore() *RestoreSpec {
+	if c.RestoresByDefault() {
+		return &RestoreSpec{Timeout: "12h"} // the default of the field
+	}
+	return c.Spec.Bootstrap.Restore.DeepCopy()
 }
 
 // EmptyBootstrap begins a cluster without data. It has no fields.
@@ -222,6 +235,9 @@ type RestoreStatus struct {
 	// continues once it is corrected.
 	// +optional
 	Message string `json:"message,omitempty"`
+	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.
+	// +optional
+	StartedEmpty bool `json:"startedEmpty,omitempty"`
 	// Source is the snapshot with which the restore has begun.
 	// +optional
 	Source string `json:"source,omitempty"`

@@ -31,7 +31,8 @@ import (
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 // +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove bootstrap.restore"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase == 'Running'))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
+// +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase == 'Running') || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
 type RaftCluster struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -175,8 +176,9 @@ type RaftClusterSpec struct {
 	// RaftBackups and schedules use it unless they name their own target. A change replaces the Pods one by one.
 	// +optional
 	Backup *BackupSpec `json:"backup,omitempty"`
-	// Bootstrap selects the data with which a new cluster begins. It has no effect once the cluster is initialized, or
-	// if its volumes already hold data.
+	// Bootstrap selects the data with which a new cluster begins. By default, a cluster with spec.backup restores the
+	// newest state in its own directory of the target, and begins empty only if that directory has no backups.
+	// Bootstrap has no effect once the cluster is initialized, or if its volumes already hold data.
 	// +optional
 	// +kubebuilder:default={}
 	Bootstrap BootstrapSpec `json:"bootstrap,omitzero"`

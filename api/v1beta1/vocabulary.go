@@ -109,6 +109,9 @@ const (
 	ReasonRestoring = "Restoring"
 	// ReasonRestoreFailed means that the restore has failed.
 	ReasonRestoreFailed = "RestoreFailed"
+	// ReasonBackupsUnreachable means that a new cluster waits, because its restore cannot list the backups. It is
+	// retried.
+	ReasonBackupsUnreachable = "BackupsUnreachable"
 	// ReasonMigrating means that the first member copies a running etcd.
 	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.

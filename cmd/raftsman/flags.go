@@ -248,8 +248,9 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 				cmd.CommandPath(), err)
 		}
 		if err != nil {
+			result = admin.JobResult{Unreachable: errors.Is(err, backup.ErrUnreachable)}
 			err = outcome.OneLine(err)
-			result = admin.JobResult{Error: fmt.Sprintf("%.*s", maxResultError, err)}
+			result.Error = fmt.Sprintf("%.*s", maxResultError, err)
 		}
 		if file == "" {
 			return err

@@ -51,6 +51,8 @@ Start the member with ` + "`raftsman node`" + `, without --form, and add further
 	f.StringVar(&o.request.File, "file", "",
 		"restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
 	f.BoolVar(&o.request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
+	f.BoolVar(&o.request.OrEmpty, "or-empty", false,
+		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
 		"do not raise the revision; only if no write has followed the restored state")
 	f.StringVar(&o.request.Scratch, "download-dir", "", "directory for the downloaded snapshot (default: --data-dir)")
@@ -78,7 +80,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 	o.request.Target = o.target.Target
 	o.request.Target.Cluster = o.cluster.id
-	if o.target.Closed { // the operator runs the command again if spec.bootstrap.restore has changed
+	if o.target.Closed { // the operator runs the command again if the spec has changed
 		if err := newcluster.UndoUnused(o.request.Target); err != nil {
 			return result, err
 		}
@@ -95,6 +97,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 	printRestored(cmd, done)
 	return admin.JobResult{
+		Empty:              done.Empty,
 		Location:           done.Source,
 		Branch:             done.Branch,
 		Revision:           done.Revision,
@@ -110,9 +113,12 @@ func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
 func printRestored(cmd *cobra.Command, done backup.Restored) {
 	out, id := cmd.OutOrStdout(), done.Identity
-	if done.Branch == "" {
+	switch {
+	case done.Empty:
+		fmt.Fprintln(out, "the location has no backups, so the new cluster is empty")
+	case done.Branch == "":
 		fmt.Fprintf(out, "restored the state of revision %d; a snapshot file does not record its time\n", done.Revision)
-	} else {
+	default:
 		fmt.Fprintf(out, "restored the state of revision %d of branch %s, as of %s\n",
 			done.Revision, done.Branch, formatTime(done.Time))
 	}

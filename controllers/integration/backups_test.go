@@ -367,7 +367,7 @@ func (c *cluster) setQuota(t *testing.T, name corev1.ResourceName, limit string)
 
 // TestArchive checks the condition Archiving, status.archive, and the event for the leader's notice.
 func TestArchive(t *testing.T) {
-	c := newCluster(t, "{replicas: 1, backup: {target: "+bucketOne+"}}")
+	c := newCluster(t, "{replicas: 1, bootstrap: {empty: {}}, backup: {target: {s3: {bucket: one, caSecretName: ca}}}}")
 	c.runOperator(t)
 	c.waitReady(t)
 
@@ -381,6 +381,7 @@ func TestArchive(t *testing.T) {
 	report(nil, api.ReasonWaitingForArchive, "")
 	report(&admin.Archive{Problem: "access denied", NeedsBackup: true}, api.ReasonArchiveFailing,
 		"demo-0 cannot archive changes: access denied")
+	report(&admin.Archive{Problem: "access denied"}, api.ReasonArchiveFailing, "the Secret ca does not exist")
 	c.waitEventMessage(t, api.EventArchiveFailing, "access denied; runbook: ArchiveFailing")
 	if table := c.kubectl(t, "get", "raft"); !strings.Contains(table, api.ReasonArchiveFailing) {
 		t.Errorf("kubectl get does not show the failure:\n%s", table)

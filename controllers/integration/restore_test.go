@@ -137,6 +137,62 @@ func TestRestoredMemberLost(t *testing.T) {
 	}
 }
 
+// TestDefaultBootstrap checks that a cluster with spec.backup waits for an unreachable target without a person, and
+// cannot be made to skip it. Applied again to its volumes, it keeps their data.
+func TestDefaultBootstrap(t *testing.T) {
+	const backup = "replicas: 1, backup: {target: " + bucketOne + "}"
+	c := newCluster(t, "{"+backup+"}")
+	c.runOperator(t)
+
+	first := c.waitJob(t, "demo-restore")
+	checkArguments(t, first, "--from="+c.directory("one"), "--or-empty")
+	for _, spec := range []string{"replicas: 1", "{" + backup + ", bootstrap: {empty: {}}}"} {
+		if err := c.apply(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "a restore has begun") {
+			t.Errorf("%s during the restore: %v", spec, err)
+		}
+	}
+
+	c.endJob(t, first, admin.JobResult{Error: "connection refused", Unreachable: true})
+	c.waitGone(t, first.Name, &corev1.Pod{})
+	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Empty: true})
+	r := c.waitReady(t)
+	if !r.Status.Restore.StartedEmpty {
+		t.Errorf("without backups: %s", describe(r))
+	}
+
+	explains := func(r api.RaftCluster) bool {
+		ready := condition(&r, api.ConditionReady)
+		return ready.Reason == api.ReasonBackupsUnreachable && strings.Contains(ready.Message, "connection refused")
+	}
+	if !slices.ContainsFunc(c.suite.seen.statusesOf(c), explains) {
+		t.Error("no status has said why the cluster waits")
+	}
+
+	c.delete(t)
+	c.waitGone(t, "demo-0", &corev1.Pod{})
+	c.setSpec(t, "{"+backup+"}")
+	if again := c.waitReady(t); again.Status.ClusterID != r.Status.ClusterID {
+		t.Errorf("applied again to the volume of cluster %s: %s", r.Status.ClusterID, describe(again))
+	}
+}
+
+// TestDefaultBootstrapCorrected checks that a default restore that cannot choose a history can be told which, and may
+// no longer start empty then.
+func TestDefaultBootstrapCorrected(t *testing.T) {
+	const backup = "replicas: 1, backup: {target: " + bucketOne + "}"
+	c := newCluster(t, "{"+backup+"}")
+	c.runOperator(t)
+	c.endJob(t, c.waitJob(t, "demo-restore"), admin.JobResult{Error: "set the cluster ID"})
+	c.waitReason(t, api.ReasonRestoreFailed, "set the cluster ID")
+
+	c.setSpec(t, "{"+backup+", bootstrap: {restore: {clusterID: 00000000000000ab}}}")
+	p := c.waitJob(t, "demo-restore")
+	checkArguments(t, p, "--from="+c.directory("one"), "--from-cluster=00000000000000ab")
+	if args := memberContainer(p).Args; slices.Contains(args, "--or-empty") {
+		t.Errorf("a requested restore may start empty: %q", args)
+	}
+}
+
 // backupVolume is a location on the volume that createBackupVolume creates.
 const backupVolume = "{volume: {claimName: backups}}"
 

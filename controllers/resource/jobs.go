@@ -128,8 +128,8 @@ func memberJob(
 	return j
 }
 
-// RestoreJob restores spec.bootstrap.restore, whose field From must be set, onto the volume of a member.
-func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
+// RestoreJob performs a restore, whose field From must be set, onto the volume of a member.
+func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpec) *batchv1.Job {
 	inherited := inheritedByJobs(c)
 	if a := c.Spec.PodTemplate.Spec.Affinity; a != nil {
 		// A new volume is bound where this Pod runs, and the member must run there too.
@@ -137,7 +137,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 	}
 
 	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, c.Status.ClusterID)
-	pod, r := &j.Spec.Template.Spec, c.Spec.Bootstrap.Restore
+	pod := &j.Spec.Template.Spec
 	from := mountLocation(pod, r.From, true)
 	if timeout := r.Timeout.Or(0); timeout > 0 {
 		j.Spec.ActiveDeadlineSeconds = new(int64(timeout.Seconds()))
@@ -157,6 +157,9 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string) *batchv1.Job {
 		fmt.Sprint("--keep-revision=", r.KeepRevision),
 		fmt.Sprint("--skip-hash-check=", r.SkipHashCheck),
 	)
+	if c.RestoresByDefault() {
+		addArgs(pod, "--or-empty")
+	}
 
 	addIdentity(pod, r.IdentitySecretName)
 	addPublicKeys(&j.Spec.Template, r.PublicKeys)

@@ -55,7 +55,7 @@ func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	c.Spec.PodTemplate.Spec.Affinity = new(decode[corev1.Affinity](t,
 		"podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}"))
 
-	got := RestoreJob(c, Defaults{}, "archive-0").Spec.Template.Spec.Affinity
+	got := RestoreJob(c, Defaults{}, "archive-0", c.InitialRestore()).Spec.Template.Spec.Affinity
 	if !equality.Semantic.DeepEqual(got, c.Spec.PodTemplate.Spec.Affinity) {
 		t.Errorf("the Job's affinity is %s", got)
 	}

@@ -26,14 +26,9 @@ func mount(pod *corev1.PodSpec, purpose string, source corev1.VolumeSource, read
 	return dir
 }
 
-// mountSecret mounts a Secret as an optional one. If it is missing, the program reports that, and a member still
-// starts.
+// mountSecret mounts a Secret. The Pod waits for it, and Kubernetes reports its name while it is missing.
 func mountSecret(pod *corev1.PodSpec, purpose string, secret api.ObjectName) string {
-	source := &corev1.SecretVolumeSource{
-		SecretName:  string(secret),
-		DefaultMode: new(int32(0o444)),
-		Optional:    new(true),
-	}
+	source := &corev1.SecretVolumeSource{SecretName: string(secret), DefaultMode: new(int32(0o444))}
 	return mount(pod, purpose, corev1.VolumeSource{Secret: source}, true)
 }
 
@@ -111,11 +106,18 @@ func addPublicKeys(template *corev1.PodTemplateSpec, keys []api.PublicKey) {
 
 // addArchive makes the members archive their changes.
 func addArchive(pod *corev1.PodSpec, c *api.RaftCluster) {
-	b := c.Spec.Backup
+	b, first := c.Spec.Backup, len(pod.Volumes)
 	addArgs(pod, "--archive="+mountLocation(pod, b.Target.DirectoryOf(c.Namespace, c.Name), false))
 	addArgs(pod, "--archive-interval="+string(b.Archive.Interval))
 	addArgs(pod, "--archive-signing-key="+mountSigningKey(pod, c))
 	addRecipients(pod, "--archive-recipient=", b.Encryption)
+
+	// A member must start although a Secret of the archive is missing.
+	for _, added := range pod.Volumes[first:] {
+		if added.Secret != nil {
+			added.Secret.Optional = new(true)
+		}
+	}
 }
 
 // addRecipients adds a flag for each public key to which a command encrypts.

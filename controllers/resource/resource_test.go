@@ -55,7 +55,7 @@ func TestGoldenJobs(t *testing.T) {
 	b.Name = "daily-20261224030000"
 	b.UID = "00000000-0000-0000-0000-000000000004"
 	b.Labels = map[string]string{api.LabelSchedule: "daily"}
-	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0"), RecoveryJob(c, d),
+	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0", c.InitialRestore()), RecoveryJob(c, d),
 		BackupJob(b, api.KeepSpec{Count: 7, MaxAge: "720h"}, c, d))
 }
 

@@ -21,6 +21,7 @@ var (
 	docSchedule    = section{"backup.md", "Schedule backups"}
 	docArchive     = section{"backup.md", "Name the target"}
 	docRestore     = section{"backup.md", "Restore"}
+	docDisaster    = section{"backup.md", "Survive a disaster with one manifest"}
 	docCopy        = section{"migration.md", "Begin the copy"}
 	docCutOver     = section{"migration.md", "Cut over"}
 	docLook        = section{"recovery.md", "1. Look at the disks"}
@@ -43,7 +44,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
-		docPlan, docConfirm,
+		docPlan, docConfirm, docDisaster,
 	}
 	for _, page := range []string{"backup.md", "migration.md", "recovery.md"} {
 		for heading, commands := range commandsOf(t, page) {

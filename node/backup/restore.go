@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -25,6 +26,8 @@ type Restore struct {
 	File string
 	// SkipHashCheck accepts a File without a checksum.
 	SkipHashCheck bool
+	// OrEmpty creates an empty cluster if nothing was ever written to the repository. It does not apply to a File.
+	OrEmpty bool
 	// KeepRevision does not raise the revision. That is safe only if no write has followed the restored state.
 	KeepRevision bool
 	// Scratch is the directory for the downloaded snapshot. Default: the data directory.
@@ -45,6 +48,8 @@ func (req Restore) bump() newcluster.Bump {
 type Restored struct {
 	// Identity is that of the new member.
 	Identity datadir.Identity
+	// Empty says that the cluster has no data, because of Restore.OrEmpty.
+	Empty bool
 	// Source is the snapshot with which the restore has begun.
 	Source string
 	// Branch and Revision identify the restored state. A file has no branch.
@@ -65,8 +70,9 @@ type Restored struct {
 // Restore creates the only member of a new cluster. After an error no member starts on its data directory.
 //
 // The error matches datadir.ErrImported if an earlier restore of the same target has finished, etcdfile.ErrInvalid if
-// the object is not a snapshot, and syscall.ENOSPC if the volume is too small. Other errors say that the repository
-// does not have exactly the requested state, that an object is damaged or cannot be decrypted, or that the store fails.
+// the object is not a snapshot, syscall.ENOSPC if the volume is too small, and ErrUnreachable if the repository cannot
+// be listed. Other errors say that the repository does not have exactly the requested state, that an object is damaged
+// or cannot be decrypted, or that the store fails.
 func (r Repository) Restore(ctx context.Context, req Restore) (Restored, error) {
 	var done Restored
 	// The repository is not read earlier, because repeating a finished restore must not need it.
@@ -101,7 +107,28 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 		return Restored{}, errors.New("every backup has a checksum: skip the hash check only for a file")
 	}
 
+	// Any directory of a cluster counts, so that damaged or untrusted backups never pass for none.
+	clusters, err := r.clusters(ctx)
+	if err != nil {
+		return Restored{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	if len(clusters) == 0 && req.OrEmpty {
+		return Restored{Empty: true, NewRevision: 1}, loadEmpty(into)
+	}
+
 	return r.restorePoint(ctx, into, req, dir, recentSegments)
+}
+
+// ErrUnreachable matches the error of a restore that could not list the repository. A later attempt may succeed.
+var ErrUnreachable = errors.New("cannot list the backups")
+
+// loadEmpty completes a store with the state of a new cluster.
+func loadEmpty(into Loader) error {
+	contents := kv.Contents{Revision: 1, Auth: auth.New(), Versions: func(func(kv.KeyValue, error) bool) {}}
+	if err := into.Load(contents); err != nil {
+		return err
+	}
+	return into.Finish(kv.Completion{Auth: contents.Auth})
 }
 
 // errNoBase matches the error of a restore that has loaded nothing, because no backup of its route can be read.

@@ -360,11 +360,13 @@ spec:
               bootstrap:
                 default: {}
                 description: |-
-                  Bootstrap selects the data with which a new cluster begins. It has no effect once the cluster is initialized, or
-                  if its volumes already hold data.
+                  Bootstrap selects the data with which a new cluster begins. By default, a cluster with spec.backup restores the
+                  newest state in its own directory of the target, and begins empty only if that directory has no backups.
+                  Bootstrap has no effect once the cluster is initialized, or if its volumes already hold data.
                 properties:
                   empty:
-                    description: Empty begins without data. Write it as {}.
+                    description: Empty begins without data, even if spec.backup.target
+                      has backups of this name. Write it as {}.
                     type: object
                   migration:
                     description: Migration copies a running etcd, and takes over from
@@ -10530,6 +10532,10 @@ spec:
                     description: Source is the snapshot with which the restore has
                       begun.
                     type: string
+                  startedEmpty:
+                    description: StartedEmpty is true if the cluster's directory in
+                      spec.backup.target had no backups, so nothing was restored.
+                    type: boolean
                   time:
                     description: Time is that of the restored state. It is absent
                       if the source does not record it.
@@ -10671,6 +10677,14 @@ spec:
             with them'
           rule: has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
+            || (has(self.spec.bootstrap.restore) && (has(oldSelf.status) && has(oldSelf.status.restore)
+            && oldSelf.status.restore.phase == 'Running'))
+        - message: 'a restore has begun: correct spec.backup or set bootstrap.restore;
+            to start empty, delete the RaftCluster and its volume claims, and apply
+            it with bootstrap.empty'
+          rule: '!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
+            == ''Running'') || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
+            && !has(self.spec.bootstrap.empty))'
     served: true
     storage: true
     subresources:

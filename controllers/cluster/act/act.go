@@ -133,7 +133,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 		}
 	case p.AdoptCluster != "":
 		s.ClusterID = p.AdoptCluster
-		if c.Spec.Bootstrap.Restore != nil {
+		if c.InitialRestore() != nil {
 			s.Restore = &api.RestoreStatus{Phase: api.PhaseSkipped}
 		}
 		if c.Spec.Bootstrap.Migration != nil {

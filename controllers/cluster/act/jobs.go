@@ -32,10 +32,10 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	}
 
 	c = c.DeepCopy()
-	c.Spec.Image, c.Spec.Bootstrap.Restore = step.Image, step.Restore
+	c.Spec.Image = step.Image
 	var job *batchv1.Job
 	if step.Restore != nil {
-		job = resource.RestoreJob(c, a.Defaults, step.Member)
+		job = resource.RestoreJob(c, a.Defaults, step.Member, step.Restore)
 	} else {
 		job = resource.RecoveryJob(c, a.Defaults)
 	}

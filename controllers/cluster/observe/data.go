@@ -12,6 +12,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -24,7 +25,7 @@ import (
 // dataSources reads what spec.bootstrap refers to, and the Job of a restore or a recovery in progress.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
-	if c.Spec.Bootstrap.Restore != nil && !s.Seen.Persisted.Initialized {
+	if c.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
 		s.Want.Restore = o.restore(ctx, c)
 	}
 	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
@@ -43,7 +44,7 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 
 // restore returns the restore of the spec, with its location, its private keys and all public keys that it trusts.
 func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
-	r := &plan.Restore{Spec: *c.Spec.Bootstrap.Restore.DeepCopy()}
+	r := &plan.Restore{Spec: *c.InitialRestore()}
 	if r.Spec.From == nil && r.Spec.BackupName == "" {
 		r.Problem = addOwnTarget(c, &r.Spec)
 	}
@@ -55,7 +56,7 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 	}
 
 	inputs := []any{
-		r.Spec, ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
+		r.Spec, c.RestoresByDefault(), ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
 		c.Spec.PodTemplate, c.Spec.JobPodTemplate, c.Spec.ServiceAccountName, c.Spec.ServiceAccountTemplate,
 	}
 	text, _ := json.Marshal(inputs) // API types can always be encoded
@@ -138,6 +139,30 @@ func (o Observer) migration(ctx context.Context, c *api.RaftCluster) *plan.Migra
 			AcceptAuthBypass: spec.AcceptAuthBypass,
 		},
 	}
+}
+
+// missingArchiveSecret returns the name of a missing Secret that a failing archive needs; empty if none is known. The
+// leader itself can report only that a file is missing.
+func (o Observer) missingArchiveSecret(ctx context.Context, s *Observation) string {
+	c := s.Cluster
+	leader, ok := s.Seen.Leader()
+	failing := ok && leader.Report.Archive != nil && leader.Report.Archive.Problem != ""
+	if !failing || !c.Archives() {
+		return ""
+	}
+
+	names := []string{resource.SigningSecretName(c)}
+	if s3 := c.Spec.Backup.Target.S3; s3 != nil {
+		names = append(names, string(s3.CredentialsSecretName), string(s3.CASecretName))
+	}
+
+	for _, name := range names {
+		key := types.NamespacedName{Namespace: c.Namespace, Name: name}
+		if name != "" && apierrors.IsNotFound(o.Live.Get(ctx, key, &corev1.Secret{})) {
+			return name
+		}
+	}
+	return ""
 }
 
 // Reports remembers the last report of every member, as evidence for a recovery. The status cannot hold them while the

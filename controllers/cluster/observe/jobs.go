@@ -132,7 +132,9 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	}
 
 	var result admin.JobResult
-	if err := json.Unmarshal([]byte(end.Message), &result); err == nil && result.Error != "" {
+	err := json.Unmarshal([]byte(end.Message), &result)
+	seen.Unreachable = result.Unreachable
+	if err == nil && result.Error != "" {
 		seen.Problem = result.Error
 		return
 	}

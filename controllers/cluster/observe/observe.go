@@ -105,6 +105,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 		}
 	}
 	s.Seen.Persisted.BootstrapMember = bootstrapMember(c, s.Seen.Pods)
+	s.Seen.MissingArchiveSecret = o.missingArchiveSecret(ctx, s)
 	o.placement(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
@@ -344,7 +345,7 @@ func (s *Observation) claimUsers() (pods []string) {
 	for _, p := range s.pods {
 		pods = append(pods, p.Name)
 	}
-	if s.Cluster.Spec.Bootstrap.Restore != nil && !s.Seen.Persisted.Initialized {
+	if s.Cluster.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
 		for n := range s.Want.Replicas {
 			pods = append(pods, s.Want.Pod(n))
 		}

@@ -48,6 +48,9 @@ func archiving(seen Observation) (is metav1.ConditionStatus, reason, message str
 	switch {
 	case reported.Problem != "":
 		message = fmt.Sprintf("%s cannot archive changes: %s", leader.Name, reported.Problem)
+		if name := seen.MissingArchiveSecret; name != "" {
+			message = fmt.Sprintf("the Secret %s does not exist: create it, or correct spec.backup; %s", name, message)
+		}
 		return metav1.ConditionFalse, api.ReasonArchiveFailing, message
 	case seen.outdated(leader) || len(seen.Outdated) > 0: // it may archive to another target
 		return metav1.ConditionUnknown, api.ReasonWaitingForArchive, unreported

@@ -21,6 +21,8 @@ type Job struct {
 	Succeeded, Failed bool
 	// Problem is the error of the last attempt.
 	Problem string
+	// Unreachable reports that the last attempt could not list the backups.
+	Unreachable bool
 	// Blocked says why Kubernetes does not run a Pod of the unfinished Job; empty if one runs or is about to.
 	Blocked string
 	Result  admin.JobResult

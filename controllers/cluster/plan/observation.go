@@ -98,6 +98,8 @@ type Observation struct {
 	Blocked []BlockedPod
 	TLS     TLS
 	Signing api.SigningStatus
+	// MissingArchiveSecret names a Secret that the failing archive needs and that does not exist.
+	MissingArchiveSecret string
 	// Job is that of a restore or a recovery in progress; nil if there is none.
 	Job *Job
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.

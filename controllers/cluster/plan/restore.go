@@ -9,7 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Restore is spec.bootstrap.restore of a cluster that is not initialized.
+// Restore is the restore with which a cluster that is not initialized begins, see api.RaftCluster.InitialRestore.
 type Restore struct {
 	// Spec has the location, also if the RaftCluster names only a RaftBackup. Problem says why it is unknown.
 	Spec    api.RestoreSpec
@@ -97,6 +97,9 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 
 // restoredMessage says which state a restore has returned, and what the user should know about it.
 func restoredMessage(r api.RestoreStatus) string {
+	if r.StartedEmpty {
+		return "spec.backup.target has no backups of this cluster, so it begins empty"
+	}
 	if r.Source == "" {
 		return "the restore is complete, but its Job has not reported which state it has restored"
 	}
@@ -140,13 +143,22 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
 		return s
 	}
+
+	j := seen.Job
+	unreachable := j != nil && j.Key == run.Key && j.Unreachable && !j.Succeeded
+	if unreachable {
+		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
+	}
 	if s, ok := stopForJob(seen, s, run); ok {
 		return s
 	}
 
-	j := seen.Job
+	if unreachable { // the next Job tries again; the delays between a Job's attempts limit the rate
+		s.Message += ": " + j.Problem
+		return deleteJob(j, s)
+	}
 	if j.Failed {
-		return failedRestore(s, fmt.Sprintf("%s; to try again, change spec.bootstrap.restore or delete Job %s",
+		return failedRestore(s, fmt.Sprintf("%s; to try again, correct the spec or delete Job %s",
 			j.Problem, j.Name))
 	}
 	s.Action = PatchStatus{Restore: restoredStatus(j.Result)}
@@ -157,13 +169,14 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 // read.
 func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	status := &api.RestoreStatus{
-		Phase:       api.PhaseStarting,
-		Source:      r.Location,
-		Revision:    r.Revision,
-		Branch:      r.Branch,
-		NewRevision: r.NewRevision,
-		Unused:      r.Unused,
-		Warnings:    r.Warnings,
+		Phase:        api.PhaseStarting,
+		StartedEmpty: r.Empty,
+		Source:       r.Location,
+		Revision:     r.Revision,
+		Branch:       r.Branch,
+		NewRevision:  r.NewRevision,
+		Unused:       r.Unused,
+		Warnings:     r.Warnings,
 	}
 	if r.Location != "" {
 		status.SignaturesVerified = &r.SignaturesVerified
@@ -179,11 +192,13 @@ func describeRestore(status *api.RestoreStatus, step Step) {
 	if status == nil {
 		return
 	}
+
+	held := step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = "nothing was restored, because the volumes already hold a cluster: " +
 			"to give up its data, delete the RaftCluster and its volume claims, and apply it again"
-	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && step.Reason == api.ReasonPodBlocked:
+	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && held:
 		status.Message = step.Message
 	default:
 		status.Message = ""

@@ -130,7 +130,6 @@ spec:
       - name: raftsman-identity-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: keys
       - downwardAPI:
           items:
@@ -359,26 +358,21 @@ spec:
       - name: raftsman-credentials-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: s3
       - name: raftsman-ca-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: s3-roots
       - name: raftsman-signing-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: archive-backup-signing
       - name: raftsman-client-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: archive-client
       - name: raftsman-identity-secret
         secret:
           defaultMode: 292
-          optional: true
           secretName: keys
 status: {}
