@@ -66,7 +66,7 @@ release: ## write the files of a release for amd64 and arm64 into dist/VERSION
 	hack/scripts/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
 
 .PHONY: generate
-generate: ## regenerate deepcopy code, CRDs, roles, dashboards and docs/reference.md
+generate: ## regenerate deepcopy code, CRDs, roles, dashboards and the references in docs/
 	hack/scripts/generate.sh
 
 .PHONY: screenshots

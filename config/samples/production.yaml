@@ -1,4 +1,4 @@
-# A cluster for production. Every field has a default; `kubectl explain raftcluster.spec` describes all fields.
+# A cluster for production. Every field has a default; docs/api.md describes all fields.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:

@@ -1,11 +1,13 @@
-// Reference writes docs/reference.md to its standard output: the tables of metrics, alerts, conditions and flags. `make
-// generate` runs it in the root of the repository, with the path of the binary raftsman as its argument.
+// Reference writes two pages of docs/: reference.md, with the tables of metrics, alerts, conditions and flags, and
+// api.md, with the fields of the custom resources. `make generate` runs it in the root of the repository. Its arguments
+// are the binary raftsman, the directory of the CRDs, and the directory for the pages.
 package main
 
 import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 )
 
@@ -18,19 +20,34 @@ const introduction = `# Reference
 `
 
 func main() {
-	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage: reference RAFTSMAN")
+	if len(os.Args) != 4 {
+		fmt.Fprintln(os.Stderr, "usage: reference RAFTSMAN CRDS DOCS")
 		os.Exit(2)
+	}
+
+	if err := write(os.Args[1], os.Args[2], os.Args[3]); err != nil {
+		fmt.Fprintln(os.Stderr, "reference:", err)
+		os.Exit(1)
+	}
+}
+
+func write(binary, crds, docs string) error {
+	api, err := apiReference(crds)
+	if err != nil {
+		return err
 	}
 
 	p := &page{}
 	p.WriteString(introduction)
-	err := errors.Join(p.memberMetrics(), p.operatorMetrics(), p.alerts(), p.conditions(), p.flags(os.Args[1]))
+	err = errors.Join(p.memberMetrics(), p.operatorMetrics(), p.alerts(), p.conditions(), p.flags(binary))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "reference:", err)
-		os.Exit(1)
+		return err
 	}
-	fmt.Print(p.String())
+
+	return errors.Join(
+		os.WriteFile(filepath.Join(docs, "api.md"), []byte(api), 0o644),
+		os.WriteFile(filepath.Join(docs, "reference.md"), []byte(p.String()), 0o644),
+	)
 }
 
 // page is a page in Markdown.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
-# chart's copies of CRD and roles; also the dashboards, the code of the .proto files and docs/reference.md.
+# chart's copies of CRD and roles; also the dashboards, the code of the .proto files, docs/api.md and docs/reference.md.
 # With --check it writes nothing, and fails if a file is not up to date.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -88,7 +88,7 @@ go run -C hack/dashboards . "$out/charts/raftsman/monitoring"
 go run -C hack/protogen . "$out"
 
 go build -ldflags "-s -w" -o "$out/raftsman" ./cmd/raftsman
-go run ./hack/reference "$out/raftsman" > "$out/docs/reference.md"
+go run ./hack/reference "$out/raftsman" "$out/config/crd/bases" "$out/docs"
 rm "$out/raftsman"
 
 stale=0
