@@ -54,7 +54,7 @@ $(BIN)/devcluster:
 	go build -C hack/devcluster -o $@ .
 
 .PHONY: chart
-chart: ## lint the Helm chart and pack it into dist/
+chart: ## lint the Helm charts and pack them into dist/
 	hack/scripts/chart.sh $(DIST)
 
 .PHONY: install-manifest

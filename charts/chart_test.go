@@ -1,4 +1,4 @@
-// Package charts contains the tests of the Helm chart, which run the real helm. It contains only tests.
+// Package charts contains the tests of the Helm charts, which run the real helm. It contains only tests.
 package charts
 
 import (
@@ -51,7 +51,7 @@ func template(t *testing.T, args ...string) string {
 }
 
 func TestLint(t *testing.T) {
-	if out, err := helm(t, "lint", "--strict", "raftsman"); err != nil {
+	if out, err := helm(t, "lint", "--strict", "raftsman", "raftcluster"); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }
@@ -248,7 +248,13 @@ func TestRefusals(t *testing.T) {
 
 // TestEveryValueIsExplained: each value has a comment directly above it.
 func TestEveryValueIsExplained(t *testing.T) {
-	text, err := os.ReadFile("raftsman/values.yaml")
+	for _, chart := range []string{"raftsman", "raftcluster"} {
+		t.Run(chart, func(t *testing.T) { checkComments(t, chart+"/values.yaml") })
+	}
+}
+
+func checkComments(t *testing.T, file string) {
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -274,7 +280,7 @@ func TestEveryValueIsExplained(t *testing.T) {
 	}
 }
 
-// TestOneVersion: the chart, the image that it installs and the manifest of config/default have the same version.
+// TestOneVersion: the charts, the images that they install and the manifest of config/default have the same version.
 func TestOneVersion(t *testing.T) {
 	read := func(file string) map[string]any {
 		text, err := os.ReadFile(file)
@@ -288,5 +294,14 @@ func TestOneVersion(t *testing.T) {
 	image := read("../config/default/kustomization.yaml")["images"].([]any)[0].(map[string]any)
 	if chart["version"] != chart["appVersion"] || image["newTag"] != chart["appVersion"] {
 		t.Errorf("chart %v installs %v, and config/default %v", chart["version"], chart["appVersion"], image["newTag"])
+	}
+
+	cluster := read("raftcluster/Chart.yaml")
+	testImage := read("raftcluster/values.yaml")["test"].(map[string]any)["image"].(string)
+	_, tag, _ := strings.Cut(testImage, ":")
+	for _, version := range []any{cluster["version"], cluster["appVersion"], tag} {
+		if version != chart["version"] {
+			t.Errorf("the chart raftcluster names the version %v, want %v", version, chart["version"])
+		}
 	}
 }

@@ -103,6 +103,7 @@ func (s *suite) scenarios() []scenario {
 			s.dataSafety,
 			false,
 		},
+		{"cluster chart: a parent chart installs a cluster with backups, and tests it", s.clusterChart, false},
 		{"monitoring: a Prometheus set up from the chart answers all dashboards, and alerts", s.monitored, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Lints and packages the Helm chart: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG]. The second argument becomes the
-# default image of the packaged chart.
+# Lints and packages the Helm charts: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG]. The second argument becomes the
+# default image of the packaged charts.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 [ $# -eq 1 ] || [ $# -eq 2 ] || { echo "usage: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG]" >&2; exit 2; }
@@ -10,7 +10,7 @@ helm=$(command -v helm) || helm=$(go run -C hack/devcluster . tool helm)
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
 chart=$top/raftsman
-cp -r charts/raftsman "$chart"
+cp -r charts/raftsman charts/raftcluster "$top"
 
 if [ -n "$image" ]; then
   sed -e "/^image:/,/^\$/s|^  repository: .*|  repository: ${image%:*}|" \
@@ -20,7 +20,8 @@ if [ -n "$image" ]; then
     echo "hack/scripts/chart.sh: cannot set the image: adapt this script to charts/raftsman/values.yaml" >&2
     exit 1
   }
+  sed -e "s|^  image: .*|  image: $image|" charts/raftcluster/values.yaml > "$top/raftcluster/values.yaml"
 fi
 
-"$helm" lint --strict "$chart"
-"$helm" package "$chart" --destination "$1"
+"$helm" lint --strict "$chart" "$top/raftcluster"
+"$helm" package "$chart" "$top/raftcluster" --destination "$1"

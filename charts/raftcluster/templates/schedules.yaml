@@ -1,0 +1,18 @@
+{{- if .Values.enabled }}
+{{- $cluster := include "raftcluster.name" . }}
+{{- range $name, $spec := .Values.schedules }}
+{{- if not (or $.Values.spec.backup ($spec.backup).target) }}
+{{- fail (printf "the schedule %s has no target: set spec.backup.target" $name) }}
+{{- end }}
+---
+apiVersion: raftsman.dev/v1beta1
+kind: RaftBackupSchedule
+metadata:
+  name: {{ $cluster }}-{{ $name }}
+  namespace: {{ $.Release.Namespace }}
+  labels:
+    {{- merge (include "raftcluster.labels" $ | fromYaml) $.Values.labels | toYaml | nindent 4 }}
+spec:
+  {{- tpl (merge (dict "backup" (dict "clusterName" $cluster)) $spec | toYaml) $ | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,50 @@
+{{- if .Values.enabled }}
+{{- $name := include "raftcluster.name" . }}
+{{- $spec := include "raftcluster.spec" . | fromYaml }}
+{{- $pod := ($spec.podTemplate).spec | default dict }}
+# helm test: a quorum serves, and all members are healthy. The certificate gives no access to keys.
+apiVersion: v1
+kind: Pod
+metadata:
+  name: {{ $name }}-test-status
+  namespace: {{ .Release.Namespace }}
+  labels:
+    {{- include "raftcluster.labels" . | nindent 4 }}
+    app.kubernetes.io/component: test
+  annotations:
+    helm.sh/hook: test
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  restartPolicy: Never
+  automountServiceAccountToken: false
+  # The members' account has their pull secrets.
+  serviceAccountName: {{ $spec.serviceAccountName | default (printf "%s-member" $name) }}
+  {{- with pick $pod "imagePullSecrets" "nodeSelector" "tolerations" }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+  securityContext:
+    runAsNonRoot: true
+    seccompProfile: {type: RuntimeDefault}
+  containers:
+    - name: status
+      image: {{ $spec.image | default .Values.test.image | quote }}
+      imagePullPolicy: IfNotPresent
+      args:
+        - status
+        - --metrics-endpoints=https://{{ $name }}-0.{{ $name }}-peer.{{ .Release.Namespace }}.svc:2381
+        - --cacert=/certs/ca.crt
+        - --cert=/certs/tls.crt
+        - --key=/certs/tls.key
+      resources:
+        requests: {cpu: 10m, memory: 32Mi}
+        limits: {cpu: 500m, memory: 128Mi}
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities: {drop: [ALL]}
+      volumeMounts:
+        - {name: certs, mountPath: /certs, readOnly: true}
+  volumes:
+    - name: certs
+      secret: {secretName: {{ $name }}-metrics}
+{{- end }}

@@ -1,0 +1,36 @@
+# Create the cluster. A parent chart can name this value as the condition of its dependency.
+enabled: true
+
+# Name of the RaftCluster, of its Service and of its directory in the backup target. Empty means RELEASE-CHART, where CHART is
+# raftcluster or the alias of the dependency. Another name is another cluster.
+name: ""
+# Further labels of the RaftCluster and its schedules.
+labels: {}
+# Annotations of the RaftCluster.
+annotations: {}
+
+# The spec of the RaftCluster, with backups, access and all other fields: see kubectl explain raftcluster.spec. Its strings
+# may use templates, such as "{{ .Release.Name }}".
+spec:
+  # Number of members; odd.
+  replicas: 3
+  storage:
+    # Size of each member's volume.
+    size: 1Gi
+
+# RaftBackupSchedules, by the end of their name. Each is the spec of one, without backup.clusterName. For example:
+#   nightly: {schedule: "30 2 * * *", keep: {count: 14}}
+schedules: {}
+
+podMonitor:
+  # Create a PodMonitor for the members (needs the CRDs of the Prometheus operator). Leave it off if the operator's chart
+  # has metrics.podMonitor.enabled, which covers all clusters.
+  enabled: false
+  # The scrape interval.
+  interval: 30s
+  # Labels of the PodMonitor, if your Prometheus selects PodMonitors by labels.
+  labels: {}
+
+test:
+  # Image of the Pod of helm test, if spec.image is not set.
+  image: raftsman.dev/raftsman:0.2.0

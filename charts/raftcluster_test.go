@@ -1,0 +1,117 @@
+package charts
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"sigs.k8s.io/yaml"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/resource"
+)
+
+// asDependency renders testdata/parent, which depends on the chart raftcluster, and returns its documents by kind.
+func asDependency(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	parent := t.TempDir()
+	err := errors.Join(
+		os.CopyFS(parent, os.DirFS("testdata/parent")),
+		os.CopyFS(filepath.Join(parent, "charts", "raftcluster"), os.DirFS("raftcluster")),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	out, err := helm(t, append([]string{"template", "shop", parent, "--namespace=prod"}, args...)...)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	documents := map[string]string{}
+	for _, text := range strings.Split(out, "\n---\n") {
+		if kind, ok := fields(t, text)["kind"].(string); ok {
+			documents[kind] = text
+		}
+	}
+	return documents
+}
+
+func TestClusterAsDependency(t *testing.T) {
+	documents := asDependency(t)
+	var c api.RaftCluster
+	var s api.RaftBackupSchedule
+	err := errors.Join(
+		yaml.UnmarshalStrict([]byte(documents[api.Kind]), &c),
+		yaml.UnmarshalStrict([]byte(documents[api.KindBackupSchedule]), &s),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if c.Name != "shop-etcd" || c.Labels["team"] != "blue" || !c.Archives() ||
+		c.Spec.Access[0].ServiceAccount != "shop" {
+		t.Errorf("the cluster is:\n%s", documents[api.Kind])
+	}
+	if s.Name != "shop-etcd-nightly" || s.Spec.Backup.ClusterName != c.Name || !s.Spec.Backup.Verify {
+		t.Errorf("the schedule is:\n%s", documents[api.KindBackupSchedule])
+	}
+	if left := asDependency(t, "--set=etcd.enabled=false"); len(left) > 0 {
+		t.Errorf("the disabled dependency renders %v", left)
+	}
+}
+
+// TestClusterPodMonitor: the chart scrapes as the operator does, on whose labels alerts and dashboards depend.
+func TestClusterPodMonitor(t *testing.T) {
+	got := fields(t, asDependency(t, "--set=etcd.podMonitor.enabled=true")["PodMonitor"])["spec"]
+
+	c := &api.RaftCluster{}
+	c.Namespace, c.Name = "prod", "shop-etcd"
+	want := resource.PodMonitor(c, resource.Scraping{Interval: 30 * time.Second}).Object["spec"]
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestClusterRefusals(t *testing.T) {
+	for set, message := range map[string]string{
+		"replicas=5":                  "schema",
+		"spec.replica=5":              "schema",
+		"name=Shop":                   "schema",
+		"schedules.a.suspend=true":    "schema",
+		"schedules.a.schedule=@daily": "set spec.backup.target",
+	} {
+		out, err := helm(t, "template", "shop", "raftcluster", "--set="+set)
+		if err == nil || !strings.Contains(out, message) {
+			t.Errorf("%s: err %v, output %.300s", set, err, out)
+		}
+	}
+}
+
+// TestClusterSchemaHasAllFields: the schema rejects unknown fields of the spec, so it must know those of the CRD.
+func TestClusterSchemaHasAllFields(t *testing.T) {
+	var schema struct {
+		Properties struct {
+			Spec struct{ PropertyNames struct{ Enum []string } }
+		}
+	}
+	text, err := os.ReadFile("raftcluster/values.schema.json")
+	if err := errors.Join(err, yaml.Unmarshal(text, &schema)); err != nil {
+		t.Fatal(err)
+	}
+
+	names := map[string]bool{}
+	for field := range reflect.TypeFor[api.RaftClusterSpec]().Fields() {
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		names[name] = true
+	}
+	if want := slices.Sorted(maps.Keys(names)); !slices.Equal(schema.Properties.Spec.PropertyNames.Enum, want) {
+		t.Errorf("raftcluster/values.schema.json must list these fields of spec: %q", want)
+	}
+}

@@ -1,0 +1,15 @@
+global: {team: blue}
+etcd:
+  labels: {team: blue}
+  spec:
+    backup:
+      target:
+        s3: {bucket: backups, credentialsSecretName: s3}
+    access:
+      - serviceAccount: "{{ .Release.Name }}"
+        prefixes: [/shop/]
+  schedules:
+    nightly:
+      schedule: "30 2 * * *"
+      keep: {count: 14}
+      backup: {verify: true}
