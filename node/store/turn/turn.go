@@ -38,7 +38,8 @@ type Share struct {
 
 	pace struct {
 		sync.Mutex
-		steps int // since the last yield
+		steps int       // of the current round
+		began time.Time // of the current round
 	}
 }
 
@@ -54,6 +55,8 @@ func NewShare() *Share {
 const (
 	// stepsPerRound is how many steps a user takes in one round of Go's scheduler: about a millisecond of work.
 	stepsPerRound = 64
+	// A user whose round has lasted longer than calmRound causes little work, and does not wait.
+	calmRound = 100 * time.Millisecond
 	// While the applier lags, a user pauses for laggingPause after each round. After a turn on a processor, that turn
 	// stays unused for pauseFactor times as long as it took, and at most for maxPause.
 	laggingPause = 10 * time.Millisecond
@@ -68,15 +71,20 @@ func (s *Share) Pace(steps int) {
 	s.pace.Lock() // here the user's other goroutines wait without being runnable
 	defer s.pace.Unlock()
 
+	if s.pace.steps == 0 {
+		s.pace.began = time.Now()
+	}
 	s.pace.steps += steps
 	if s.pace.steps < stepsPerRound {
 		return
 	}
 
 	s.pace.steps = 0
-	if s.lagging.Load() {
+	switch {
+	case time.Since(s.pace.began) > calmRound:
+	case s.lagging.Load():
 		<-time.After(laggingPause)
-	} else {
+	default:
 		runtime.Gosched()
 	}
 }

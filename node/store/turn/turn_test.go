@@ -102,6 +102,11 @@ func TestLaggingApplier(t *testing.T) {
 			t.Errorf("two turns in a row took %v", got)
 		}
 
+		<-time.After(2 * calmRound)
+		if got := took(func() { quiet.Pace(stepsPerRound) }); got != 0 {
+			t.Errorf("the end of a slow round took %v", got)
+		}
+
 		all.SetLagging(false)
 		<-time.After(maxPause)
 		if got := took(tenRounds) + took(twoTurnsInARow); got != 2*work {
