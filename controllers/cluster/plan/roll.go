@@ -29,8 +29,13 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: "+
 			"too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
+
+	anyHeldBack := false
 	for _, p := range seen.Pods {
-		serves := !p.Terminating && p.Ready && p.Report != nil && isHealthy(leader, p.Report.MemberID)
+		heldBack := seen.isHeldBack(p)
+		anyHeldBack = anyHeldBack || heldBack
+
+		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && isHealthy(leader, p.Report.MemberID)
 		if p.Name != next.Name && !serves {
 			return s.wait("waiting for %s to be healthy before %s is updated", p.Name, next.Name)
 		}
@@ -43,11 +48,18 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return transferLeadership(seen, leader, without(voters, []string{leader.Report.MemberID}), s), true
 	}
 	// A cluster of one or two members tolerates no disruption, so the budget would always refuse the eviction. This
-	// disruption is intended, because a person has changed the template.
-	if len(voters) <= 2 {
+	// disruption is intended, because a person has changed the template. The budget also misses the members of Pods
+	// that are held back.
+	if len(voters) <= 2 || anyHeldBack {
 		s.Action = DeletePod{Pod: next, StatefulSet: seen.StatefulSet}
 	}
 	return s, true
+}
+
+// isHeldBack reports whether an outdated Pod is not ready although its member is. A sidecar or a readiness gate of its
+// template can cause that in all Pods at once, and only the update ends it.
+func (o Observation) isHeldBack(p Pod) bool {
+	return !p.Ready && o.outdated(p) && p.Report != nil && p.Report.Ready
 }
 
 // evictBeforeDataLoss evicts the Pod of a desired member whose volume claim is being deleted, while the others have a

@@ -24,6 +24,7 @@ import (
 //	step [half]                      run one turn; with half the operator crashes after announcing
 //	want replicas=N [paused]         change the spec
 //	template NAME [bad]              change the Pod template
+//	break-sidecars                   the Pods of the current template are no longer ready, but their members serve
 //	version 1.N.0 NAME [bad]         change the image to another version
 //	scale-set replicas=N             another client scales the StatefulSet
 //	min-available N                  another client changes the PodDisruptionBudget
@@ -96,6 +97,8 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.want.Replicas = int32(replicas)
 	case "template":
 		w.template(d.CmdArgs[0].Key, d.HasArg("bad"))
+	case "break-sidecars":
+		w.unreadyRevision = w.revision
 	case "scale-set":
 		replicas := 0
 		d.ScanArgs(t, "replicas", &replicas)

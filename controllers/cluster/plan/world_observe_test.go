@@ -124,7 +124,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		r.ClusterID = g.id
 		r.Term = g.term
 		r.Open = g.openToClients
-		r.Ready = seen.Ready
+		r.Ready = w.serves(n)
 		r.Last = g.membership.Index
 		r.Commit = g.membership.Index
 		r.NoSpace = c.disk.Low && g.leader == c.member

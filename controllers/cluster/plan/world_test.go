@@ -48,9 +48,11 @@ type world struct {
 	attempts map[string]rejectedAttempt
 	// badRevisions are revisions whose Pods never start.
 	badRevisions []string
-	pods         [slots]*podState
-	claims       [slots]*claimState
-	groups       []*group
+	// unreadyRevision is one whose Pods run a member, but never become ready.
+	unreadyRevision string
+	pods            [slots]*podState
+	claims          [slots]*claimState
+	groups          []*group
 	// serving is the group that has been opened to clients, nil before that.
 	serving *group
 	// unreachable are Pods that do not answer the operator now.
@@ -555,8 +557,13 @@ func (w *world) hasData(n int) bool {
 		(!w.unreachable[n] || w.ready(n))
 }
 
-// ready reports whether a Pod serves clients.
+// ready reports whether Kubernetes takes a Pod for ready.
 func (w *world) ready(n int) bool {
+	return w.serves(n) && (w.unreadyRevision == "" || w.pods[n].revision != w.unreadyRevision)
+}
+
+// serves reports whether the member of a Pod serves clients.
+func (w *world) serves(n int) bool {
 	p, c := w.pods[n], w.claims[n]
 	g := w.group(c.cluster)
 	if g == nil || !p.running || c.corrupt || c.removed || !g.openToClients || g.leader == "" {
