@@ -59,12 +59,28 @@ func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
 	return spec
 }
 
-// withJobTemplate returns a result of inheritedByJobs with the fields that spec.jobPodTemplate sets.
+// withJobTemplate returns a result of inheritedByJobs with the fields that spec.jobPodTemplate sets. Variables, volumes
+// and mounts are merged: an inherited mount needs its volume.
 func withJobTemplate(c *api.RaftCluster, inherited *corev1.PodSpec) *corev1.PodSpec {
 	own := c.Spec.JobPodTemplate.Spec
 	container, _ := splitContainers(own.Containers, api.JobContainer)
-	own.Containers = []corev1.Container{override(inherited.Containers[0], container)}
+	base := inherited.Containers[0]
+
+	container.Env = mergeBy(base.Env, container.Env, func(v corev1.EnvVar) string { return v.Name })
+	container.VolumeMounts = mergeBy(base.VolumeMounts, container.VolumeMounts,
+		func(m corev1.VolumeMount) string { return m.MountPath })
+	own.Volumes = mergeBy(inherited.Volumes, own.Volumes, func(v corev1.Volume) string { return v.Name })
+
+	own.Containers = []corev1.Container{override(base, container)}
 	return new(override(*inherited, own))
+}
+
+// mergeBy returns the elements of base whose key no change has, followed by the changes.
+func mergeBy[T any](base, changes []T, key func(T) string) []T {
+	kept := slices.DeleteFunc(slices.Clone(base), func(old T) bool {
+		return slices.ContainsFunc(changes, func(change T) bool { return key(change) == key(old) })
+	})
+	return append(kept, changes...)
 }
 
 // override returns a struct with the fields that are set in changes, and otherwise those of base.
@@ -123,6 +139,13 @@ func memberJob(
 	j := job(c, d, inherited, name, command, "--advertise-peer="+PeerAddress(c, member), "--cluster-id="+clusterID)
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
+
+	// The volume may be bound to a node or a zone, so spec.jobPodTemplate cannot move this Pod.
+	pod.NodeName = inherited.NodeName
+	pod.NodeSelector = inherited.NodeSelector
+	pod.Affinity = inherited.Affinity
+	pod.Tolerations = inherited.Tolerations
+
 	dir := mount(pod, volume, corev1.VolumeSource{PersistentVolumeClaim: claim}, false)
 	addArgs(pod, "--data-dir="+dir)
 	return j

@@ -61,6 +61,32 @@ func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	}
 }
 
+// TestJobTemplate: jobPodTemplate adds to the inherited volumes, and moves only Jobs without a member's volume.
+func TestJobTemplate(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.PodTemplate.Spec = decode[corev1.PodSpec](t, `{nodeSelector: {pool: storage}, volumes: [{name: ca}], `+
+		`containers: [{name: member, volumeMounts: [{name: ca, mountPath: /ca}]}]}`)
+	c.Spec.JobPodTemplate.Spec = decode[corev1.PodSpec](t, `{nodeSelector: {pool: batch}, volumes: [{name: own}], `+
+		`containers: [{name: raftsman, volumeMounts: [{name: own, mountPath: /own}]}]}`)
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
+
+	for pool, pod := range map[string]corev1.PodSpec{
+		"batch":   BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec,
+		"storage": RestoreJob(c, Defaults{}, "archive-0", c.InitialRestore()).Spec.Template.Spec,
+	} {
+		if got := pod.NodeSelector["pool"]; got != pool {
+			t.Errorf("a Job runs in the pool %q, want %q", got, pool)
+		}
+
+		mounts := pod.Containers[0].VolumeMounts
+		for i, name := range []string{"ca", "own"} {
+			if pod.Volumes[i].Name != name || mounts[i].Name != name {
+				t.Errorf("the Job in the pool %s lacks %s: volumes %v, mounts %v", pool, name, pod.Volumes, mounts)
+			}
+		}
+	}
+}
+
 func decode[T any](t *testing.T, text string) (value T) {
 	t.Helper()
 	if err := yaml.UnmarshalStrict([]byte(text), &value); err != nil {

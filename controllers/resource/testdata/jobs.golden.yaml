@@ -100,7 +100,7 @@ spec:
           readOnly: true
       enableServiceLinks: false
       nodeSelector:
-        pool: batch
+        pool: storage
       priorityClassName: high
       readinessGates:
       - conditionType: raftsman.dev/never-ready
@@ -210,7 +210,7 @@ spec:
           name: raftsman-data
       enableServiceLinks: false
       nodeSelector:
-        pool: batch
+        pool: storage
       priorityClassName: high
       readinessGates:
       - conditionType: raftsman.dev/never-ready
