@@ -60,6 +60,7 @@ type ServiceTemplate struct {
 	// +kubebuilder:validation:XValidation:rule="!has(self.selector) && !has(self.ports) && !(has(self.publishNotReadyAddresses) && self.publishNotReadyAddresses)",message="remove selector, ports and publishNotReadyAddresses: the Service must lead to the client port of the members that serve"
 	// +kubebuilder:validation:XValidation:rule="!has(self.externalName) && (!has(self.type) || self.type in ['ClusterIP', 'NodePort', 'LoadBalancer'])",message="the Service must lead to the members: set type to ClusterIP, NodePort or LoadBalancer, and remove externalName"
 	// +kubebuilder:validation:XValidation:rule="!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0 || (has(self.type) && self.type == 'LoadBalancer')",message="loadBalancerSourceRanges applies to a load balancer only: set type to LoadBalancer, or remove the ranges"
-	// +kubebuilder:validation:XValidation:rule="!has(self.externalTrafficPolicy) || has(self.externalIPs) || (has(self.type) && self.type != 'ClusterIP')",message="externalTrafficPolicy applies to traffic from outside only: set type to NodePort or LoadBalancer, or remove the policy"
+	// +kubebuilder:validation:XValidation:rule="!has(self.externalIPs)",message="remove externalIPs, with which a Service can take over any address (CVE-2020-8554): set type to NodePort or LoadBalancer instead"
+	// +kubebuilder:validation:XValidation:rule="!has(self.externalTrafficPolicy) || (has(self.type) && self.type != 'ClusterIP')",message="externalTrafficPolicy applies to traffic from outside only: set type to NodePort or LoadBalancer, or remove the policy"
 	Spec corev1.ServiceSpec `json:"spec,omitzero"`
 }

@@ -250,6 +250,7 @@ func templateRefusals() []refusal {
 		{"a Job's command", "", "{jobPodTemplate: {spec: {containers: [{name: raftsman, args: [a]}]}}}", "and args"},
 		{"a selector", "", service("selector: {a: b}"), "remove selector, ports"},
 		{"an alias", "", service("type: ExternalName"), "set type to ClusterIP, NodePort or LoadBalancer"},
+		{"another's address", "", service("externalIPs: [192.0.2.1]"), "remove externalIPs"},
 		{"no outside", "", service("externalTrafficPolicy: Local"), "or remove the policy"},
 		{"two accounts", "", "{serviceAccountName: a, serviceAccountTemplate: {}}", "exclude each other"},
 		{"own label", "", "{podTemplate: {metadata: {labels: {raftsman.dev/cluster: a}}}}", "remove the labels"},

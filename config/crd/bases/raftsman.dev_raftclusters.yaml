@@ -9915,11 +9915,15 @@ spec:
                         only: set type to LoadBalancer, or remove the ranges'
                       rule: '!has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size()
                         == 0 || (has(self.type) && self.type == ''LoadBalancer'')'
+                    - message: 'remove externalIPs, with which a Service can take
+                        over any address (CVE-2020-8554): set type to NodePort or
+                        LoadBalancer instead'
+                      rule: '!has(self.externalIPs)'
                     - message: 'externalTrafficPolicy applies to traffic from outside
                         only: set type to NodePort or LoadBalancer, or remove the
                         policy'
-                      rule: '!has(self.externalTrafficPolicy) || has(self.externalIPs)
-                        || (has(self.type) && self.type != ''ClusterIP'')'
+                      rule: '!has(self.externalTrafficPolicy) || (has(self.type) &&
+                        self.type != ''ClusterIP'')'
                 type: object
               storage:
                 default: {}
