@@ -86,6 +86,8 @@ func TestClusterRefusals(t *testing.T) {
 		"name=Shop":                   "schema",
 		"schedules.a.suspend=true":    "schema",
 		"schedules.a.schedule=@daily": "set spec.backup.target",
+
+		"schedules.a.schedule=@daily,schedules.a.backup.target.s3.bucket=b": "would begin empty",
 	} {
 		out, err := helm(t, "template", "shop", "raftcluster", "--set="+set)
 		if err == nil || !strings.Contains(out, message) {

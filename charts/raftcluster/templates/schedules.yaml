@@ -4,6 +4,9 @@
 {{- if not (or $.Values.spec.backup ($spec.backup).target) }}
 {{- fail (printf "the schedule %s has no target: set spec.backup.target" $name) }}
 {{- end }}
+{{- if not (or $.Values.spec.backup $.Values.spec.bootstrap) }}
+{{- fail (printf "after a disaster the cluster would begin empty beside the backups of the schedule %s: set spec.backup, or spec.bootstrap" $name) }}
+{{- end }}
 ---
 apiVersion: raftsman.dev/v1beta1
 kind: RaftBackupSchedule
