@@ -84,6 +84,8 @@ type Status struct {
 	// NoSpace says that the whole cluster rejects writes that grow the data, because the leader or too many members are
 	// low on disk space.
 	NoSpace bool `json:"noSpace,omitempty"`
+	// Alarms are those that clients have activated: NOSPACE or CORRUPT. Each makes the whole cluster reject writes.
+	Alarms []string `json:"alarms,omitempty"`
 	// Diverged says that this member's state differs from the majority's: it serves no clients. Progress names the
 	// other members for which the leader has found the same.
 	Diverged *Divergence `json:"diverged,omitempty"`

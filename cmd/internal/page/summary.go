@@ -120,6 +120,9 @@ func (p *present) problems() []string {
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace || (s.Disk != nil && s.Disk.Low) }) {
 		sentences = append(sentences, "Disk space is low.")
 	}
+	if p.leader != nil && len(p.leader.status().Alarms) > 0 {
+		sentences = append(sentences, "An alarm blocks writes.")
+	}
 	// A former leader keeps what it had suspected.
 	if p.leader != nil && p.leader.status().Suspected > p.leader.status().Attested {
 		sentences = append(sentences, "The members' states differ, and no majority agrees.")

@@ -17,6 +17,7 @@ const (
 	TopicQuorum       = "quorum"
 	TopicMembers      = "members"
 	TopicDisks        = "disks"
+	TopicAlarms       = "alarms"
 	TopicVersions     = "versions"
 	TopicArchive      = "archive"
 	TopicCertificates = "certificates"
@@ -38,6 +39,7 @@ func (c *Cluster) Assess() {
 
 	c.checkMembers(leader)
 	c.checkDisks()
+	c.checkAlarms()
 	c.checkVersions()
 	c.checkArchive(leader)
 }
@@ -172,6 +174,9 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 		v.Survives = new(max(c.spare(leader, canLead), 0))
 		if leader.NoSpace {
 			v.Why = "only for reads and deletes, because disk space is low"
+		}
+		if len(leader.Alarms) > 0 {
+			v.Why = "an alarm blocks writes"
 		}
 	}
 	return v
@@ -322,6 +327,16 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "it does not serve clients"
 	}
 	return ""
+}
+
+func (c *Cluster) checkAlarms() {
+	for _, r := range c.joined() {
+		if r.Quorate && len(r.Alarms) > 0 {
+			c.Add(TopicAlarms, Failed, "", "writes are refused, because a client has activated the alarm %s: "+
+				"end it with etcdctl alarm disarm", strings.Join(r.Alarms, " and "))
+			return
+		}
+	}
 }
 
 func (c *Cluster) checkDisks() {

@@ -9,6 +9,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"raftsman.dev/api/admin"
@@ -74,6 +75,11 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 
 	fillRaftStatus(&st, raftStatus)
 	m.fillLocalStatus(&st)
+	for _, a := range m.Disk.Store.Alarms() {
+		if !slices.Contains(st.Alarms, a.Type.String()) {
+			st.Alarms = append(st.Alarms, a.Type.String())
+		}
+	}
 
 	if options.Hash {
 		hash, index, err := m.Disk.Store.Hash()

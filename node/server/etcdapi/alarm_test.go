@@ -55,6 +55,10 @@ func TestActivatedAlarms(t *testing.T) {
 			t.Errorf("/health with %v: %+v", c.alarm, health)
 		}
 
+		if got := cluster.Status("b").Alarms; len(got) != 1 || got[0] != c.alarm.String() {
+			t.Errorf("the status with %v has the alarms %v", c.alarm, got)
+		}
+
 		checkAlarm("c", pb.AlarmRequest_DEACTIVATE, 1)
 		checkAlarm("a", pb.AlarmRequest_DEACTIVATE, 0)
 		ok(keys.Put(ctx, put))
