@@ -121,25 +121,25 @@ func TestCustomerIsJudged(t *testing.T) {
 	tests := []struct {
 		name       string
 		fast, slow int
-		failure    error
+		failure    string
 		passes     bool
 	}{
-		{"one percent is slow", 198, 2, nil, true},
-		{"more is slow", 197, 3, nil, false},
-		{"one request fails", 200, 1, io.EOF, false},
-		{"too few requests", 10, 0, nil, false},
+		{"one percent is slow", 198, 2, "", true},
+		{"more is slow", 197, 3, "", false},
+		{"one request fails", 200, 1, "EOF", false},
+		{"too few requests", 10, 0, "", false},
 	}
 
 	for _, test := range tests {
-		c := newCustomer(&run{config: config{p99Limit: time.Second}})
+		c := newExperience()
 		for range test.fast {
-			c.record("get", time.Millisecond, nil)
+			c.record(measurement{Request: "get", Took: time.Millisecond})
 		}
 		for range test.slow {
-			c.record("put", time.Second, test.failure)
+			c.record(measurement{Request: "put", Took: time.Second, Error: test.failure})
 		}
 
-		if err := c.judge(io.Discard); (err == nil) != test.passes {
+		if err := c.judge(io.Discard, time.Second); (err == nil) != test.passes {
 			t.Errorf("%s: got %v", test.name, err)
 		}
 	}
