@@ -56,6 +56,9 @@ type Account struct {
 	// Under the quota's lock:
 	used   int64
 	closed bool
+	// served is used after the last reservation that could wait, unless used has been lower since. Requests within
+	// quietBytes above it cannot wait, and are not refused because the responses before them have filled the heap.
+	served int64
 }
 
 // Identify moves the account, with all that it holds, to an identity.
@@ -171,9 +174,12 @@ func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
 	}
 
 	var shortage int64
-	if a.used+bytes <= quietBytes {
+	arriving := spare == spareArriving
+	switch {
+	case a.used+bytes <= quietBytes:
 		spare = spareQuiet
-	} else {
+	case arriving && a.used+bytes <= a.served+quietBytes:
+	default:
 		shortage = a.quota.shortageLocked(a.share.Load().used, bytes)
 	}
 
@@ -185,6 +191,9 @@ func (a *Account) takeLocked(bytes, spare int64, displace bool) bool {
 
 	a.addLocked(bytes)
 	a.quota.noteReservedLocked(bytes)
+	if !arriving {
+		a.served = a.used
+	}
 	return true
 }
 
@@ -201,6 +210,7 @@ func (a *Account) Release(bytes int64) {
 func (a *Account) addLocked(bytes int64) {
 	if !a.closed { // otherwise Close has released everything
 		a.used += bytes
+		a.served = min(a.served, a.used)
 		a.share.Load().used += bytes
 		a.quota.reserved.Add(bytes)
 	}

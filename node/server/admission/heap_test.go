@@ -34,6 +34,12 @@ func TestShortageDelaysLargeReservations(t *testing.T) {
 		if err := open(t, q, alice).Reserve(10 << 10); err != nil {
 			t.Errorf("a small request of the same user: %v", err)
 		}
+		if err := large.Reserve(quietBytes); err != nil {
+			t.Errorf("a small request on the connection of the responses: %v", err)
+		}
+		if err := large.Reserve(4 * quietBytes); err == nil {
+			t.Error("large requests on that connection are not refused")
+		}
 		if err := open(t, q, bob).Reserve(2 << 20); err != nil {
 			t.Errorf("a large request of another user: %v", err)
 		}
