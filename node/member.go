@@ -295,7 +295,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 		Tuning: replica.Tuning{
 			RequestTicks:         uint64(m.cfg.Ticks(requestTimeout) + 2*election),
 			RetryTicks:           uint64(2 * election),
-			MaxProposalBytes:     sizes.PendingBytes,
+			MaxProposalBytes:     sizes.PendingBytes + m.cfg.Limits.RequestBytes, // small writes beside the largest one
 			MaxApplyBacklogBytes: sizes.PendingBytes,
 			KeepEntries:          m.cfg.KeepEntries,
 			SnapshotTicks:        uint64(m.cfg.Ticks(runner.ResumeTimeout)),

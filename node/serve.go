@@ -76,7 +76,7 @@ func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clie
 			Readiness:  m.readiness,
 			Certs:      m.servers.certs,
 			Logins:     m.servers.logins,
-			// The writes of three members together stay below the bound of their leader.
+			// The small or the large writes of three members together stay below the bound of their leader.
 			Writes: admission.NewGate(int64(m.cfg.Sizes.PendingBytes / 3)),
 		},
 		Limits:         m.cfg.Limits,

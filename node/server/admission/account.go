@@ -79,11 +79,11 @@ func (a *Account) joinLocked(id Identity) {
 	s := a.quota.mu.shares[id]
 	if s == nil {
 		s = &share{
-			Identity:  id,
-			accounts:  map[*Account]struct{}{},
-			turn:      make(chan struct{}, 1),
-			writeTurn: make(chan struct{}, 1),
-			work:      a.quota.turns.Of(id),
+			Identity:   id,
+			accounts:   map[*Account]struct{}{},
+			turn:       make(chan struct{}, 1),
+			writeTurns: [lanes]chan struct{}{make(chan struct{}, 1), make(chan struct{}, 1)},
+			work:       a.quota.turns.Of(id),
 		}
 		a.quota.mu.shares[id] = s
 	}

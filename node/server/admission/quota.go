@@ -42,8 +42,8 @@ type share struct {
 	turn     chan struct{} // holds an element while one of these requests measures its response and waits for room
 	retrying atomic.Int64  // number of requests that wait for room
 
-	writeTurn chan struct{} // holds an element while a write is next at the Gate
-	work      *turn.Share
+	writeTurns [lanes]chan struct{} // each holds an element while a write is next in that lane of the Gate
+	work       *turn.Share
 }
 
 // Quota is a limit on the memory of clients. Quotas and accounts are safe for concurrent use.

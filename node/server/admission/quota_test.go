@@ -322,6 +322,48 @@ func TestGateIsFair(t *testing.T) {
 	})
 }
 
+// TestLargeWritesLeaveSmallOnesTheirLane: small writes do not wait for the large writes of any identity.
+func TestLargeWritesLeaveSmallOnesTheirLane(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, g := New(limit, 2), NewGate(1<<20)
+		flood, other := open(t, q, alice), open(t, q, bob)
+		var all sync.WaitGroup
+		for range 4 {
+			all.Go(func() {
+				if g.Enter(t.Context(), flood, 1400<<10) == nil {
+					<-time.After(time.Second)
+					g.Leave(1400 << 10)
+				}
+			})
+		}
+		synctest.Wait()
+
+		began := time.Now()
+		for _, a := range []*Account{other, other, other, flood} {
+			if err := g.Enter(t.Context(), a, 10<<10); err != nil || time.Since(began) > 0 {
+				t.Errorf("after %v: %v", time.Since(began), err)
+			}
+		}
+		all.Wait()
+	})
+}
+
+// TestGateBoundsTheNumberOfWrites: tiny writes wait at the gate, in turns, before the log refuses them for their number.
+func TestGateBoundsTheNumberOfWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := NewGate(16 << 20)
+		flood := open(t, New(limit, 1), alice)
+
+		entered := 0
+		for g.Enter(t.Context(), flood, 1) == nil {
+			entered++
+		}
+		if entered != maxLaneWrites {
+			t.Errorf("%d writes have entered, want %d", entered, maxLaneWrites)
+		}
+	})
+}
+
 // TestEventsShareTheQuota: queued events take room from requests, and requests from all but a few events.
 func TestEventsShareTheQuota(t *testing.T) {
 	q := New(limit, 1)
