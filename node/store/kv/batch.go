@@ -136,17 +136,23 @@ func (b *batch) stored() storedState { return storedState{r: b.s.gen.db, at: lat
 
 // newestMeta returns a key's newest version from the batch, the cache or the database.
 func (b *batch) newestMeta(key []byte, hash uint64) (keyMeta, error) {
-	if p := b.writes.find(key, hash); p != nil {
-		return p.kv.keyMeta(), nil
-	}
-	if p, ok := b.s.cache.get(key, hash); ok {
+	if p, ok := b.knownMeta(key, hash); ok {
 		return p, nil
 	}
+
 	p, err := b.lookup.newestMeta(key)
 	if err == nil {
 		b.s.cache.put(key, hash, p)
 	}
 	return p, err
+}
+
+// knownMeta returns a key's newest version if the batch or the cache has it.
+func (b *batch) knownMeta(key []byte, hash uint64) (keyMeta, bool) {
+	if p := b.writes.find(key, hash); p != nil {
+		return p.kv.keyMeta(), true
+	}
+	return b.s.cache.get(key, hash)
 }
 
 // atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or

@@ -129,6 +129,14 @@ func (c *metaCache) get(key []byte, hash uint64) (keyMeta, bool) { return c.shar
 
 func (c *metaCache) put(key []byte, hash uint64, p keyMeta) { c.shard(hash).put(key, hash, p) }
 
+// update is put for a key that is not worth the place of another one.
+func (c *metaCache) update(key []byte, hash uint64, p keyMeta) {
+	shard := c.shard(hash)
+	if i := shard.find(key, hash); i >= 0 {
+		shard.slots[i].set(p)
+	}
+}
+
 // clear removes all keys.
 func (c *metaCache) clear() {
 	for i := range c.shards {

@@ -192,3 +192,33 @@ func TestCacheKeepsKeysThatFit(t *testing.T) {
 		t.Error("the cache has lost more than 4 % of the keys")
 	}
 }
+
+// TestLargeRemovalKeepsTheCache: the keys of a large deletion or revocation do not replace those that are in use.
+func TestLargeRemovalKeepsTheCache(t *testing.T) {
+	const lease = 1
+	used := Command{Txn: Txn{Success: numberedPuts("used/", 10, nil)}}
+	old := numberedPuts("old/", 5000, nil)
+	for _, op := range old {
+		op.Put.Lease = lease
+	}
+
+	removals := map[string]Command{
+		"revoke": {Revoke: &Revocation{Leases: []int64{lease}}},
+		"delete": {Txn: Txn{Success: []Op{{Delete: &DeleteRequest{Key: []byte("old/"), End: []byte("old0")}}}}},
+	}
+
+	for name, removal := range removals {
+		s := mustOpen(t, t.TempDir(), Options{CacheSlots: 256})
+		applyCommands(t, s, Command{Grant: &Lease{ID: lease, TTL: 60}})
+		applyCommands(t, s, Command{Txn: Txn{Success: old}})
+		applyCommands(t, s, used)
+		applyCommands(t, s, removal)
+
+		before := s.batch.lookup.count
+		applyCommands(t, s, used)
+		if lookups := s.batch.lookup.count - before; lookups > 0 {
+			t.Errorf("%s: later puts read the database %d times", name, lookups)
+		}
+		mustClose(t, s)
+	}
+}

@@ -111,8 +111,11 @@ func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
 // scanAttached calls f for the keys of a lease from a key on, in order, with their newest versions. It includes the
 // batch's own writes. It stops at the first error of f and returns it. f must not keep the key, and must not write.
 func (b *batch) scanAttached(id int64, from []byte, f func(key []byte, newest keyMeta) error) error {
-	visit := func(key []byte) error {
-		newest, err := b.newestMeta(key, b.hash(key))
+	visit := func(key []byte) (err error) {
+		newest, known := b.knownMeta(key, b.hash(key))
+		if !known { // it is about to be deleted, so it is not cached
+			newest, err = b.lookup.newestMeta(key)
+		}
 		if err != nil || newest.lease != id { // detached or deleted by now
 			return err
 		}

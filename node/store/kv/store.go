@@ -328,11 +328,16 @@ func (s *Store) commitBatch(b *batch) error {
 	return s.endPieces()
 }
 
-// cacheWrites records in memory the keys that the batch has written to the database.
+// cacheWrites records in memory the keys that the batch has written to the database. Deleted keys are not added,
+// because one large deletion would replace all keys that are in use.
 func (s *Store) cacheWrites(b *batch) {
 	for i := range b.writes.list {
 		p := &b.writes.list[i]
-		s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
+		if p.kv.Version == 0 {
+			s.cache.update(p.kv.Key, p.hash, p.kv.keyMeta())
+		} else {
+			s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
+		}
 	}
 }
 
