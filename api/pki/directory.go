@@ -20,12 +20,15 @@ const (
 
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
+	// FileClientCRL holds revocation lists for the certificates of clients. It may be missing or empty.
+	FileClientCRL = "client.crl"
 )
 
 // Files returns the names of all files of a TLS directory.
 func Files() []string {
 	return []string{
 		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileClientMode,
+		FileClientCRL,
 	}
 }
 
@@ -34,6 +37,9 @@ func Files() []string {
 func Digest(files map[string][]byte) string {
 	sum := sha256.New()
 	for _, name := range Files() {
+		if name == FileClientCRL && len(files[name]) == 0 {
+			continue // members that do not know this file report the same digest
+		}
 		fmt.Fprintf(sum, "%d:%s", len(files[name]), files[name])
 	}
 	return fmt.Sprintf("%.8x", sum.Sum(nil))

@@ -60,7 +60,7 @@ type Options struct {
 	PlainMetrics bool
 	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
 	MinVersion TLSVersion
-	// ClientCRL is a file with revocation lists for the certificates of clients; "" is none.
+	// ClientCRL is a file with revocation lists for the certificates of clients. It replaces that of Dir.
 	ClientCRL string
 }
 
@@ -122,7 +122,7 @@ func (o Options) describe(port Port, kind, path string) string {
 	return fmt.Sprintf("--%s-%s-file %s", port, kind, path)
 }
 
-// contents holds the contents of files by path. A mode file that does not exist has no entry.
+// contents holds the contents of files by path. An optional file that does not exist has no entry.
 type contents map[string][]byte
 
 func (c contents) equal(other contents) bool { return maps.EqualFunc(c, other, bytes.Equal) }
@@ -155,9 +155,11 @@ func (o Options) read() (contents, error) {
 		return all, nil
 	}
 
-	path := o.path(pki.FileClientMode)
-	if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
+	for _, optional := range []string{pki.FileClientMode, pki.FileClientCRL} {
+		path := o.path(optional)
+		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
+		}
 	}
 	return all, nil
 }

@@ -21,7 +21,7 @@ type policy struct {
 	chain   []*x509.Certificate // that of pair
 	cluster string              // named in pair; only on the peer and admin ports
 	roots   []*x509.Certificate
-	revoked revoked // only on the client and metrics ports
+	revoked pki.Revoked // only on the client and metrics ports
 	server  *tls.Config
 }
 
@@ -52,10 +52,9 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		}
 	}
 
-	if o.ClientCRL != "" && port.role() == "" {
-		if p.revoked, err = parseRevoked(c[o.ClientCRL]); err != nil {
-			return nil, fmt.Errorf("--client-crl-file %s: %w: use a certificate revocation list in DER or PEM",
-				o.ClientCRL, err)
+	if port.role() == "" {
+		if p.revoked, err = o.revoked(c); err != nil {
+			return nil, err
 		}
 	}
 
@@ -74,6 +73,23 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		p.server.CipherSuites = cipherSuites
 	}
 	return p, nil
+}
+
+// revoked returns the revoked certificates of clients: those of --client-crl-file, or else of the TLS directory.
+func (o Options) revoked(c contents) (pki.Revoked, error) {
+	flag, path := "--client-crl-file", o.ClientCRL
+	if path == "" {
+		flag, path = "--tls-dir:", o.path(pki.FileClientCRL)
+		if o.Dir == "" || len(c[path]) == 0 {
+			return nil, nil
+		}
+	}
+
+	revoked, err := pki.ParseRevoked(c[path])
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w: use a certificate revocation list in DER or PEM", flag, path, err)
+	}
+	return revoked, nil
 }
 
 // mode returns the mode of a port that has a certificate.
@@ -121,7 +137,7 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 		c.ClientCAs = pki.NewPool(p.roots)
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 		c.VerifyConnection = func(s tls.ConnectionState) error {
-			return errors.Join(rejectMembers(s), p.revoked.check(s.PeerCertificates))
+			return errors.Join(rejectMembers(s), p.revoked.Check(s.PeerCertificates))
 		}
 		if p.port == Client && p.needsCertificate() {
 			c.ClientAuth = tls.RequireAndVerifyClientCert
@@ -164,7 +180,7 @@ func (p *policy) recheck(c *conn) error {
 	case p.port == Client && p.needsCertificate() && len(c.chain) == 0:
 		return errors.New("the port requires a client certificate")
 	}
-	return p.revoked.check(c.chain)
+	return p.revoked.Check(c.chain)
 }
 
 // warning returns why others will reject the port's certificate, or "".

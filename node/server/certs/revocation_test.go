@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
@@ -102,6 +103,21 @@ func TestRevocation(t *testing.T) {
 	if problem := member.Certs.Status().Problem; !strings.Contains(problem, "--client-crl-file") {
 		t.Errorf("the reported problem is %q", problem)
 	}
+}
+
+// TestRevocationInDirectory: a list in the TLS directory takes effect without a restart, and an empty file ends it.
+func TestRevocationInDirectory(t *testing.T) {
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	stolen := clientOf(t, cluster.ClientRoot)
+
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: revocationList(t, cluster.ClientRoot, stolen)}, func() {
+		checkRejected(t, cluster.Cluster, "a revoked certificate", "a", stolen)
+		nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
+	})
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: nil}, func() {
+		nodetest.NoError(t, cluster.TryRead("a", stolen))
+	})
 }
 
 func TestRevocationNeedsRoots(t *testing.T) {

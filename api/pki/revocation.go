@@ -1,4 +1,4 @@
-package certs
+package pki
 
 import (
 	"crypto/x509"
@@ -6,14 +6,14 @@ import (
 	"fmt"
 )
 
-// revoked holds the serial numbers of revoked certificates, in decimal.
+// Revoked holds the serial numbers of revoked certificates, in decimal.
 //
 // As in etcd, a number is revoked for all issuers, and neither the signature nor the dates of a list are checked. The
 // file is as trusted as that of the roots, and a list that was ignored for such a reason would admit a stolen key.
-type revoked map[string]bool
+type Revoked map[string]bool
 
-// parseRevoked parses one revocation list in DER, or several in PEM.
-func parseRevoked(file []byte) (revoked, error) {
+// ParseRevoked parses one revocation list in DER, or several in PEM. The error is that of x509.ParseRevocationList.
+func ParseRevoked(file []byte) (Revoked, error) {
 	var lists [][]byte
 	for block, rest := pem.Decode(file); block != nil; block, rest = pem.Decode(rest) {
 		lists = append(lists, block.Bytes)
@@ -22,7 +22,7 @@ func parseRevoked(file []byte) (revoked, error) {
 		lists = [][]byte{file}
 	}
 
-	all := revoked{}
+	all := Revoked{}
 	for _, der := range lists {
 		list, err := x509.ParseRevocationList(der)
 		if err != nil {
@@ -35,11 +35,11 @@ func parseRevoked(file []byte) (revoked, error) {
 	return all, nil
 }
 
-// check returns an error if a certificate of the chain is revoked.
-func (r revoked) check(chain []*x509.Certificate) error {
+// Check returns an error if a certificate of the chain is revoked.
+func (r Revoked) Check(chain []*x509.Certificate) error {
 	for _, c := range chain {
 		if r[c.SerialNumber.String()] {
-			return fmt.Errorf("--client-crl-file revokes the certificate with serial number %x", c.SerialNumber)
+			return fmt.Errorf("the certificate with serial number %x is revoked", c.SerialNumber)
 		}
 	}
 	return nil
