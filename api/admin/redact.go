@@ -12,6 +12,14 @@ var (
 	hexRow    = regexp.MustCompile(`\brow [0-9a-f]{6,}`)
 )
 
+// passwordHash matches User.PasswordHash in JSON, also if the text was cut.
+var passwordHash = regexp.MustCompile(`("passwordHash":")[^"]*`)
+
+// RedactHashes removes the hashes of passwords from an encoded AccessRequest.
+func RedactHashes(request string) string {
+	return passwordHash.ReplaceAllString(request, "${1}"+Redacted)
+}
+
 // RedactKeys removes the keys from the text of an error, for readers who may not see them.
 func RedactKeys(text string) string {
 	text = quotedKey.ReplaceAllString(text, "$1 "+Redacted)

@@ -31,15 +31,18 @@ type Access struct {
 	// Enabled says that authentication is enabled. Enabling it creates the user root without a password, unless it
 	// exists.
 	Enabled bool `json:"enabled"`
-	// Users are all users whose names begin with pki.ServiceAccountPrefix. Each has no password, and one role of the
-	// same name.
+	// Users are all users whose names begin with pki.ServiceAccountPrefix, and all others that an earlier request has
+	// set. Each has one role with its permissions. A user replaces an existing one of the same name.
 	Users []User `json:"users,omitempty"`
 }
 
 // User is a user with its permissions, at most one for each prefix.
 type User struct {
-	Name        string       `json:"name"`
-	Permissions []Permission `json:"permissions,omitempty"`
+	Name string `json:"name"`
+	// PasswordHash is the bcrypt hash of the password; "" for none. A ServiceAccount has none. The user root must have
+	// one, and has no Permissions: it keeps its role root, and only loses its password when it is left out.
+	PasswordHash string       `json:"passwordHash,omitempty"`
+	Permissions  []Permission `json:"permissions,omitempty"`
 }
 
 // Permission allows access to all keys with a prefix. The empty prefix stands for all keys.
@@ -49,11 +52,12 @@ type Permission struct {
 	Write  bool   `json:"write,omitempty"`
 }
 
-// UsersDigest identifies users and their permissions, in whatever order they are.
+// UsersDigest identifies users with their passwords and permissions, in whatever order they are. It does not help to
+// guess a password, because it does not reveal the salt of the hash.
 func UsersDigest(users []User) string {
 	var lines []string
 	for _, u := range users {
-		lines = append(lines, fmt.Sprintf("%q", u.Name))
+		lines = append(lines, fmt.Sprintf("%q%s", u.Name, u.PasswordHash))
 		for _, p := range u.Permissions {
 			lines = append(lines, fmt.Sprintf("%q %q %t %t", u.Name, p.Prefix, p.Read, p.Write))
 		}

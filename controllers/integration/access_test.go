@@ -85,8 +85,8 @@ func TestAccessWithSecrets(t *testing.T) {
 	c := newCluster(t, "")
 	first := c.runOperator(t)
 	c.applyAccess(t, "{replicas: 1, access: ["+reports+", "+shop+"]}", api.ReasonSecrets, "signer is disabled")
-	want := "{true [{system:serviceaccount:finance:reports [{ true false}]} {system:serviceaccount:" + c.namespace +
-		":shop [{shop/ true true}]}]}"
+	want := "{true [{system:serviceaccount:finance:reports  [{ true false}]} {system:serviceaccount:" + c.namespace +
+		":shop  [{shop/ true true}]}]}"
 	if got := fmt.Sprint(c.groupAccess()); got != want {
 		t.Fatalf("the members have %s, want %s", got, want)
 	}

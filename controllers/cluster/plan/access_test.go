@@ -16,8 +16,8 @@ func TestEntriesAddUp(t *testing.T) {
 		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
 	}))
-	want := "[{system:serviceaccount:a:shop [{r true false} {rw true true} {w false true}]} " +
-		"{system:serviceaccount:b:shop [{r true true}]}]"
+	want := "[{system:serviceaccount:a:shop  [{r true false} {rw true true} {w false true}]} " +
+		"{system:serviceaccount:b:shop  [{r true true}]}]"
 	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -47,15 +47,24 @@ func toManaged(access admin.Access) (auth.Managed, error) {
 	})
 
 	for i, u := range users {
-		repeated := i > 0 && u.Name == users[i-1].Name
-		if !strings.HasPrefix(u.Name, m.Prefix) || repeated {
-			return m, fmt.Errorf("user %q: the name must begin with %s and occur once", u.Name, m.Prefix)
-		}
 		role, err := toRole(u)
-		if err != nil {
+		isAccount := strings.HasPrefix(u.Name, m.Prefix)
+		onlyPassword := u.PasswordHash != "" && len(u.Permissions) == 0
+
+		switch {
+		case err != nil:
 			return m, err
+		case u.Name == "" || (i > 0 && u.Name == users[i-1].Name):
+			return m, fmt.Errorf("user %q: the name must not be empty, and must occur once", u.Name)
+		case u.Name == auth.Root && !onlyPassword:
+			return m, fmt.Errorf("user %q must have a password and no permissions", u.Name)
+		case isAccount && u.PasswordHash != "":
+			return m, fmt.Errorf("user %q: a ServiceAccount cannot have a password", u.Name)
+		case isAccount:
+			m.Roles = append(m.Roles, role)
+		default:
+			m.Named = append(m.Named, auth.NamedUser{Name: u.Name, Hash: u.PasswordHash, Permissions: role.Permissions})
 		}
-		m.Roles = append(m.Roles, role)
 	}
 
 	return m, nil
@@ -91,10 +100,15 @@ const modifiedDigest = "modified"
 
 func accessStatus(state *auth.State) *admin.AccessStatus {
 	managed, intact := state.Managed(pki.ServiceAccountPrefix)
-	var users []admin.User
+	all := managed.Named
 	for _, role := range managed.Roles {
-		u := admin.User{Name: role.Name}
-		for _, p := range role.Permissions {
+		all = append(all, auth.NamedUser{Name: role.Name, Permissions: role.Permissions})
+	}
+
+	var users []admin.User
+	for _, stored := range all {
+		u := admin.User{Name: stored.Name, PasswordHash: stored.Hash}
+		for _, p := range stored.Permissions {
 			prefix := p.Key
 			if p == auth.OnPrefix(p.Access, "") {
 				prefix = ""

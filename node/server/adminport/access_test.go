@@ -1,6 +1,7 @@
 package adminport_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -9,6 +10,9 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
@@ -48,6 +52,7 @@ func TestSetAccess(t *testing.T) {
 
 	for _, users := range [][]admin.User{
 		{{Name: "root"}},
+		{{Name: shop.Name, PasswordHash: "h"}},
 		{shop, shop},
 		{serviceAccount("x", "a", "a")},
 		{{Name: shop.Name, Permissions: []admin.Permission{{}}}},
@@ -84,6 +89,47 @@ func TestSetAccess(t *testing.T) {
 		Name: shop.Name,
 		Perm: &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte{0}},
 	}))
+}
+
+// TestPasswordsOfManagedUsers: in plain text, a user of the operator may use its prefix with its current password.
+func TestPasswordsOfManagedUsers(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+
+	setPassword := func(password string) {
+		hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, cluster.SetAccess("a", true, admin.User{
+			Name:         "shop",
+			PasswordHash: string(hash),
+			Permissions:  []admin.Permission{{Prefix: "shop/", Write: true}},
+		}))
+	}
+	login := func(password string, want error) context.Context {
+		t.Helper()
+		request := &pb.AuthenticateRequest{Name: "shop", Password: password}
+		r, err := pb.NewAuthClient(cluster.Dial("a")).Authenticate(ctx, request)
+		nodetest.Expect(t, want)(r, err)
+		return metadata.AppendToOutgoingContext(ctx, "token", r.GetToken())
+	}
+	put := func(ctx context.Context, key string, want error) {
+		t.Helper()
+		nodetest.Expect(t, want)(cluster.KV("a").Put(ctx, &pb.PutRequest{Key: []byte(key)}))
+	}
+
+	setPassword("first")
+	first := login("first", nil)
+	put(first, "shop/a", nil)
+	put(first, "bank/a", rpctypes.ErrGRPCPermissionDenied)
+	put(ctx, "shop/a", rpctypes.ErrGRPCUserEmpty)
+
+	setPassword("second")
+	put(first, "shop/a", rpctypes.ErrGRPCInvalidAuthToken)
+	login("first", rpctypes.ErrGRPCAuthFailed)
+	put(login("second", nil), "shop/a", nil)
+
+	nodetest.NoError(t, cluster.SetAccess("a", true))
+	login("second", rpctypes.ErrGRPCAuthFailed)
 }
 
 func TestEnablingDrawsATokenKey(t *testing.T) {

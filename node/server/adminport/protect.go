@@ -47,7 +47,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 
 		call := fmt.Sprintf("%.*s", maxAuditBytes, r.Method+" "+r.URL.Path)
 		audit.Info("audit", "caller", callerOf(r), "remote", r.RemoteAddr, "call", call, "result", response.result(),
-			"request", string(request))
+			"request", admin.RedactHashes(string(request)))
 	})
 }
 

@@ -1,7 +1,9 @@
 package adminport
 
 import (
+	"bytes"
 	"crypto/x509"
+	"encoding/json"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -53,5 +55,23 @@ func TestProtect(t *testing.T) {
 			len(lines[0]) > 2*maxAuditBytes {
 			t.Errorf("%s %.40s: status %d, log %q", c.method, c.url, w.Code, lines)
 		}
+	}
+}
+
+func TestAuditLineHasNoPasswordHash(t *testing.T) {
+	whole := admin.User{Name: "shop", PasswordHash: "secret"}
+	cut := admin.User{Name: "bank", PasswordHash: strings.Repeat("secret", maxAuditBytes)}
+	body, err := json.Marshal(admin.AccessRequest{Access: admin.Access{Users: []admin.User{whole, cut}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var logged string
+	log := funcr.New(func(_, line string) { logged += line }, funcr.Options{})
+	request := httptest.NewRequest("POST", "http://10.0.0.1/v1/access", bytes.NewReader(body))
+	Protect(admin.NewHandler(UnusableMember{}), nil, log).ServeHTTP(httptest.NewRecorder(), request)
+
+	if !strings.Contains(logged, "bank") || strings.Contains(logged, "secret") {
+		t.Errorf("the log has %s", logged)
 	}
 }

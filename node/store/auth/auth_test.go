@@ -247,6 +247,7 @@ func FuzzApply(f *testing.F) {
 			Permission: OnPrefix(Read, "a"),
 			Managed:    managed(true, "s:a").Managed,
 		}
+		c.Managed.Named = []NamedUser{shop("h", "a")}
 		f.Add(example(f).AppendTo(nil), c.AppendTo(nil))
 	}
 	f.Fuzz(func(t *testing.T, state, change []byte) {

@@ -48,7 +48,11 @@ func (c *Change) AppendTo(b []byte) []byte {
 	b = codec.AppendText(b, c.Managed.Prefix)
 	b = codec.AppendBool(b, c.Managed.Enabled)
 	b = appendList(b, c.Managed.Roles, appendRole)
-	return codec.AppendText(b, c.TokenKey)
+	b = codec.AppendText(b, c.TokenKey)
+	if len(c.Managed.Named) > 0 {
+		b = appendList(b, c.Managed.Named, appendNamedUser)
+	}
+	return b
 }
 
 // DecodeChange decodes the output of Change.AppendTo. ok is false if b is malformed. State.Apply validates the fields.
@@ -71,6 +75,10 @@ func DecodeChange(b []byte) (c *Change, ok bool) {
 			Roles:   decodeList(&d, decodeRole),
 		},
 		TokenKey: d.Text(),
+	}
+	if d.Len() > 0 {
+		c.Managed.Named = decodeList(&d, decodeNamedUser)
+		d.Require(len(c.Managed.Named) > 0)
 	}
 	return c, d.Done() && c.Op >= Enable && c.Op <= SetManaged
 }
@@ -119,6 +127,18 @@ func decodeUser(d *codec.Decoder) User {
 	d.Require(u.Number != 0)
 	d.Require(ascending(u.Roles, func(name string) string { return name }))
 	return u
+}
+
+func appendNamedUser(b []byte, n NamedUser) []byte {
+	b = codec.AppendText(b, n.Name)
+	b = codec.AppendText(b, n.Hash)
+	return appendList(b, n.Permissions, appendPermission)
+}
+
+func decodeNamedUser(d *codec.Decoder) NamedUser {
+	n := NamedUser{Name: d.Text(), Hash: d.Text(), Permissions: decodeList(d, decodePermission)}
+	d.Require(n.Name != "")
+	return n
 }
 
 func appendRole(b []byte, r Role) []byte {

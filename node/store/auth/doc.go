@@ -19,5 +19,6 @@
 //	role        name, list of permissions
 //	permission  access (1 read, 2 write, 3 both), key, end
 //	change      operation (see Op), user, role, password hash, no password, permission, prefix, enabled,
-//	            list of roles, token key
+//	            list of roles, token key, and a list of named users unless it is empty
+//	named user  name, password hash, list of permissions
 package auth

@@ -15,6 +15,8 @@ type Managed struct {
 	Enabled bool
 	// Roles are sorted by name. For each there is a user of the same name, with only this role and without a password.
 	Roles []Role
+	// Named are the managed users with other names, sorted by name.
+	Named []NamedUser
 }
 
 // Managed returns the managed part of the state. intact is false if its users do not correspond to its roles.
@@ -25,7 +27,10 @@ func (s *State) Managed(prefix string) (m Managed, intact bool) {
 	intact = slices.EqualFunc(users, m.Roles, func(u User, r Role) bool {
 		return u.Name == r.Name && u.hasManagedForm()
 	})
-	return m, intact
+
+	named, namedIntact := s.namedUsers()
+	m.Named = named
+	return m, intact && namedIntact
 }
 
 func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Roles, []string{u.Name}) }
@@ -33,23 +38,32 @@ func (u *User) hasManagedForm() bool { return u.NoPassword && slices.Equal(u.Rol
 func (m Managed) owns(name string) bool { return strings.HasPrefix(name, m.Prefix) }
 
 func (m Managed) equal(other Managed) bool {
-	return m.Enabled == other.Enabled && slices.EqualFunc(m.Roles, other.Roles, func(a, b Role) bool {
+	sameRoles := slices.EqualFunc(m.Roles, other.Roles, func(a, b Role) bool {
 		return a.Name == b.Name && slices.Equal(a.Permissions, b.Permissions)
 	})
+	return m.Enabled == other.Enabled && sameRoles && slices.EqualFunc(m.Named, other.Named, NamedUser.equal)
 }
 
 func (m Managed) ownsUser(u User) bool { return m.owns(u.Name) }
 
 func (m Managed) ownsRole(r Role) bool { return m.owns(r.Name) }
 
-// valid reports whether the roles are well-formed, and whether the prefix covers all of them but not root.
+// valid reports whether roles and users are well-formed, and whether the prefix covers all roles, but neither root nor
+// a named user or its role.
 func (m Managed) valid() bool {
 	for _, r := range m.Roles {
 		if !m.ownsRole(r) {
 			return false
 		}
 	}
-	return !m.owns(Root) && validRoles(m.Roles)
+	for _, u := range m.Named {
+		if m.owns(u.Name) || m.owns(u.role()) || slices.ContainsFunc(u.Permissions, Permission.invalid) {
+			return false
+		}
+	}
+
+	sorted := ascending(m.Named, func(u NamedUser) string { return u.Name })
+	return sorted && !m.owns(Root) && validRoles(m.Roles)
 }
 
 func (s *State) setManaged(m Managed, tokenKey string) error {
@@ -57,6 +71,7 @@ func (s *State) setManaged(m Managed, tokenKey string) error {
 		return ErrInvalidChange
 	}
 
+	s.replaceNamed(m.Named)
 	s.replaceManaged(m)
 	if m.Enabled {
 		_ = s.addUser(User{Name: Root, NoPassword: true}) // fails only if the user exists

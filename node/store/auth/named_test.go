@@ -1,0 +1,103 @@
+package auth
+
+import (
+	"encoding/hex"
+	"errors"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+func named(users ...NamedUser) Change {
+	return Change{Op: SetManaged, TokenKey: "k", Managed: Managed{Prefix: "s:", Enabled: true, Named: users}}
+}
+
+func shop(hash, prefix string) NamedUser {
+	return NamedUser{Name: "shop", Hash: hash, Permissions: []Permission{OnPrefix(Read, prefix)}}
+}
+
+func TestTokensOfNamedUsers(t *testing.T) {
+	s := must(t, example(t), named(shop("h1", "a")))
+	token := Caller{Name: "shop", Number: s.User("shop").Number}
+
+	for name, c := range map[string]struct {
+		change Change
+		want   error
+	}{
+		"other permissions": {named(shop("h1", "b")), nil},
+		"a further user":    {named(NamedUser{Name: "a"}, shop("h1", "a")), nil},
+		"another password":  {named(shop("h2", "a")), ErrInvalidToken},
+		"no password":       {named(shop("", "a")), ErrInvalidToken},
+		"removed":           {named(), ErrInvalidToken},
+	} {
+		next := must(t, s, c.change)
+		if _, err := next.RightsOf(token); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+		if got, intact := next.Managed("s:"); !intact || !got.equal(c.change.Managed) {
+			t.Errorf("%s: the managed users are %+v", name, got)
+		}
+		if !reflect.DeepEqual(next.User("u"), s.User("u")) {
+			t.Errorf("%s: an unmanaged user has become %+v", name, next.User("u"))
+		}
+	}
+}
+
+func TestNamedUsersAreRepaired(t *testing.T) {
+	want := named(shop("h", "a"))
+	s := must(t, example(t), want)
+
+	for _, edit := range []Change{
+		{Op: ChangePassword, User: "shop", Hash: "other"},
+		{Op: GrantRole, User: "shop", Role: Root},
+		{Op: DeleteUser, User: "shop"},
+		{Op: DeleteRole, Role: NamedRolePrefix + "shop"},
+		{Op: AddRole, Role: NamedRolePrefix},
+		grant(NamedRolePrefix+"shop", Write, "z", ""),
+	} {
+		edited := must(t, s, edit)
+		if edited.includes(&want) {
+			t.Errorf("%+v is not noticed", edit)
+		}
+		if !must(t, edited, want).includes(&want) {
+			t.Errorf("%+v is not reverted", edit)
+		}
+	}
+}
+
+func TestRootKeepsItsRoleAndLosesItsPassword(t *testing.T) {
+	s := must(t, example(t), named(NamedUser{Name: Root, Hash: "h"}))
+	if root := s.User(Root); root.Hash != "h" || root.NoPassword || !root.HasRole(Root) {
+		t.Errorf("with an entry: %+v", root)
+	}
+
+	s = must(t, s, Change{Op: Disable}, managed(false))
+	if root := s.User(Root); root.Hash != "" || !root.HasRole(Root) {
+		t.Errorf("after the removal of the entry: %+v", root)
+	}
+}
+
+func TestInvalidNamedUsers(t *testing.T) {
+	for _, c := range []Change{
+		named(NamedUser{Name: "s:a"}),
+		named(NamedUser{Name: "b"}, NamedUser{Name: "a"}),
+		named(NamedUser{Name: "a", Permissions: []Permission{{}}}),
+	} {
+		if _, err := apply(t, New(), c); !errors.Is(err, ErrInvalidChange) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+func TestFormatOfNamedUsersIsFrozen(t *testing.T) {
+	const want = "0c 00 00 00 00 00 00 00 02733a 01 00 016b 01 0473686f70 0168 01 01 0161 0162"
+	change := named(shop("h", "a"))
+
+	encoded := change.AppendTo(nil)
+	if hex.EncodeToString(encoded) != strings.ReplaceAll(want, " ", "") {
+		t.Errorf("%x, want %s", encoded, want)
+	}
+	if got, ok := DecodeChange(encoded); !ok || !reflect.DeepEqual(*got, change) {
+		t.Errorf("decoded as %+v", got)
+	}
+}
