@@ -234,6 +234,10 @@ kubestore-migration: build ## move a Kubernetes API server from etcd to Raftsman
 kubestore-start: build ## start an API server with 20,000 Pods and 100 CRDs on small members (root)
 	cd hack/e2e && RAFTSMAN_KUBESTORE_START=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 30m -run TestLargeStart
 
+.PHONY: kubestore-tenants
+kubestore-tenants: build ## run two API servers as tenants of one cluster, set up as by Kamaji
+	cd hack/e2e && RAFTSMAN_KUBESTORE_TENANTS=$(BIN)/raftsman $(GO_TEST) ./kubestore -count=1 -v -run TestTenants
+
 .PHONY: hostile
 hostile: build ## attack small members with generated requests for 20 minutes (root)
 	cd hack/e2e && go build -o $(BIN)/hostile ./hostile

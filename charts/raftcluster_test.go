@@ -1,6 +1,7 @@
 package charts
 
 import (
+	"encoding/json"
 	"errors"
 	"maps"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/hack/recipes"
 )
 
 // asDependency renders testdata/parent, which depends on the chart raftcluster, and returns its documents by kind.
@@ -84,6 +86,7 @@ func TestClusterRefusals(t *testing.T) {
 		"replicas=5":                  "schema",
 		"spec.replica=5":              "schema",
 		"name=Shop":                   "schema",
+		"spec.access[0].password=a":   "schema",
 		"schedules.a.suspend=true":    "schema",
 		"schedules.a.schedule=@daily": "set spec.backup.target",
 
@@ -98,22 +101,59 @@ func TestClusterRefusals(t *testing.T) {
 
 // TestClusterSchemaHasAllFields: the schema rejects unknown fields of the spec, so it must know those of the CRD.
 func TestClusterSchemaHasAllFields(t *testing.T) {
-	var schema struct {
-		Properties struct {
-			Spec struct{ PropertyNames struct{ Enum []string } }
-		}
+	type object struct {
+		PropertyNames           struct{ Enum []string }
+		Properties, Definitions map[string]object
 	}
+	var schema object
 	text, err := os.ReadFile("raftcluster/values.schema.json")
 	if err := errors.Join(err, yaml.Unmarshal(text, &schema)); err != nil {
 		t.Fatal(err)
 	}
 
-	names := map[string]bool{}
-	for field := range reflect.TypeFor[api.RaftClusterSpec]().Fields() {
-		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		names[name] = true
+	access := schema.Definitions["access"]
+	for kind, listed := range map[reflect.Type]object{
+		reflect.TypeFor[api.RaftClusterSpec]():   schema.Properties["spec"],
+		reflect.TypeFor[api.AccessEntry]():       access,
+		reflect.TypeFor[api.CertificateSecret](): access.Properties["certificate"],
+		reflect.TypeFor[api.PasswordSource]():    access.Properties["password"],
+	} {
+		names := map[string]bool{}
+		for field := range kind.Fields() {
+			name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			names[name] = true
+		}
+		if want := slices.Sorted(maps.Keys(names)); !slices.Equal(listed.PropertyNames.Enum, want) {
+			t.Errorf("raftcluster/values.schema.json must list these fields of %s: %q", kind.Name(), want)
+		}
 	}
-	if want := slices.Sorted(maps.Keys(names)); !slices.Equal(schema.Properties.Spec.PropertyNames.Enum, want) {
-		t.Errorf("raftcluster/values.schema.json must list these fields of spec: %q", want)
+}
+
+// TestRecipesAsValues: the spec of each recipe is accepted as the value spec, and reaches the RaftCluster.
+func TestRecipesAsValues(t *testing.T) {
+	all, err := recipes.Manifests("..")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for heading, manifest := range all {
+		want := fields(t, string(manifest))["spec"].(map[string]any)
+		spec, err := json.Marshal(want)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		out, err := helm(t, "template", "shop", "raftcluster", "--show-only=templates/cluster.yaml",
+			"--set-json=spec="+string(spec))
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", heading, err, out)
+		}
+
+		got := fields(t, out)["spec"].(map[string]any)
+		for field, value := range want {
+			if !reflect.DeepEqual(got[field], value) {
+				t.Errorf("%s: %s is %v, want %v", heading, field, got[field], value)
+			}
+		}
 	}
 }

@@ -30,34 +30,106 @@ const (
 // needs six bytes for every character. The name of the ServiceAccount must fit into that of a Secret, after cluster and
 // namespace.
 
-// AccessEntry grants the Pods of a ServiceAccount access to keys. Several entries for one ServiceAccount add up.
+// RootUser is the user that may do everything.
+const RootUser = "root"
+
+// AccessEntry grants a ServiceAccount or a user access to keys. Several entries for one of them add up.
+//
+// +kubebuilder:validation:XValidation:rule="has(self.serviceAccount) != has(self.user)",message="an entry of access needs either serviceAccount or user: set one, or write two entries"
+// +kubebuilder:validation:XValidation:rule="!has(self.user) || !has(self.__namespace__)",message="a user has no namespace: remove namespace, or write serviceAccount instead of user"
+// +kubebuilder:validation:XValidation:rule="!has(self.password) || has(self.user)",message="a ServiceAccount has no password: write user instead of serviceAccount, or remove password"
+// +kubebuilder:validation:XValidation:rule="has(self.prefixes) || (has(self.user) && self.user == 'root')",message="an entry of access needs prefixes: list the beginnings of the keys, or the empty string for all keys"
+// +kubebuilder:validation:XValidation:rule="!has(self.user) || self.user != 'root' || (!has(self.prefixes) && self.permission == 'ReadWrite')",message="the user root may do everything: remove prefixes and permission, or choose another user"
 type AccessEntry struct {
-	// ServiceAccount is the name of the ServiceAccount.
+	// ServiceAccount is the name of a ServiceAccount. Set this or user.
+	// +optional
 	// +kubebuilder:validation:MaxLength=128
 	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')",message="serviceAccount must be the name of one ServiceAccount, such as shop; set its namespace in the field namespace"
-	ServiceAccount string `json:"serviceAccount"`
+	ServiceAccount string `json:"serviceAccount,omitempty"`
 	// Namespace of the ServiceAccount. Empty means the namespace of the RaftCluster.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
 	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="namespace must be the name of one namespace; omit it for that of the RaftCluster"
 	Namespace string `json:"namespace,omitempty"`
-	// Prefixes are the beginnings of the keys. The empty prefix stands for all keys.
+	// User is the name of a user of etcd's Auth API, and the Common Name of its certificates. The entry replaces the
+	// password and the roles of an existing user. The user root may do everything.
+	// +optional
+	// +kubebuilder:validation:MaxLength=64
+	// +kubebuilder:validation:XValidation:rule="self.matches('^[a-zA-Z0-9][-_.@a-zA-Z0-9]*$') && !self.startsWith('raftsman-')",message="user must consist of letters, digits and -_.@, and must not begin with raftsman-: choose a name such as shop"
+	User string `json:"user,omitempty"`
+	// Password of the user. With a password in any entry, permissions are checked in all client modes.
+	// +optional
+	Password *PasswordSource `json:"password,omitempty"`
+	// Certificate asks for a Secret with a client certificate, which the operator writes and renews.
+	// +optional
+	Certificate *CertificateSecret `json:"certificate,omitempty"`
+	// Prefixes are the beginnings of the keys. The empty prefix stands for all keys. Required, except for root.
+	// +optional
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=128
 	// +listType=set
-	Prefixes []string `json:"prefixes"`
+	Prefixes []string `json:"prefixes,omitempty"`
 	// Permission is Read, Write or ReadWrite.
 	// +optional
 	// +kubebuilder:default=ReadWrite
 	Permission Permission `json:"permission,omitempty"`
 }
 
-// AccessEntries returns spec.access with a namespace in every entry.
+// SecretKey is a key in a Secret.
+//
+// +kubebuilder:validation:MaxLength=253
+// +kubebuilder:validation:Pattern=`^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$`
+type SecretKey string
+
+// PasswordSource is a password in your own Secret. The operator only reads it, and applies its changes.
+type PasswordSource struct {
+	// SecretName names the Secret.
+	SecretName ObjectName `json:"secretName"`
+	// Key holds the password, of 1 to 72 bytes.
+	// +optional
+	// +kubebuilder:default=password
+	Key SecretKey `json:"key,omitempty"`
+}
+
+// CertificateSecret is a Secret with a client certificate, in the form that a program expects.
+//
+// +kubebuilder:validation:XValidation:rule="self.caKey != self.certificateKey && self.caKey != self.privateKeyKey && self.certificateKey != self.privateKeyKey",message="caKey, certificateKey and privateKeyKey must differ: choose three names"
+type CertificateSecret struct {
+	// SecretName names the Secret. The operator creates it, and never changes a Secret of another owner.
+	SecretName ObjectName `json:"secretName"`
+	// CAKey is the key with the roots of the server certificate.
+	// +optional
+	// +kubebuilder:default="ca.crt"
+	CAKey SecretKey `json:"caKey,omitempty"`
+	// CertificateKey is the key with the certificate.
+	// +optional
+	// +kubebuilder:default="tls.crt"
+	CertificateKey SecretKey `json:"certificateKey,omitempty"`
+	// PrivateKeyKey is the key with the private key.
+	// +optional
+	// +kubebuilder:default="tls.key"
+	PrivateKeyKey SecretKey `json:"privateKeyKey,omitempty"`
+}
+
+// AccessEntries returns spec.access with a namespace in every entry of a ServiceAccount.
 func (c *RaftCluster) AccessEntries() []AccessEntry {
 	all := slices.Clone(c.Spec.Access)
-	for i := range all {
-		all[i].Namespace = cmp.Or(all[i].Namespace, c.Namespace)
+	for i, e := range all {
+		if e.ServiceAccount != "" {
+			all[i].Namespace = cmp.Or(e.Namespace, c.Namespace)
+		}
+	}
+	return all
+}
+
+// Passwords returns the passwords of spec.access by user.
+func (c *RaftCluster) Passwords() map[string]PasswordSource {
+	all := map[string]PasswordSource{}
+	for _, e := range c.Spec.Access {
+		if e.Password != nil {
+			all[e.User] = *e.Password
+		}
 	}
 	return all
 }

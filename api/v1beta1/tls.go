@@ -16,15 +16,21 @@ const (
 	TLSDisable TLSMode = "Disable"
 )
 
-// TLSSpec configures encryption and certificates. Changes take effect without a restart.
+// TLSSpec configures encryption and certificates. Changes take effect without a restart, except those of minVersion.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a root can be replaced in time; raise rootLifetime or lower certificateLifetime"
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
 	// text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
-	// can connect has full access. Empty means Require. Members and the operator always use TLS.
+	// can connect has full access, unless an entry of spec.access has a password. Empty means Require. Members and the
+	// operator always use TLS.
 	// +optional
 	Clients TLSMode `json:"clients,omitempty"`
+	// MinVersion is the lowest version of TLS on the client and metrics ports. Empty means TLS1.3. A change replaces
+	// the Pods one by one.
+	// +optional
+	// +kubebuilder:validation:Enum=TLS1.2;TLS1.3
+	MinVersion string `json:"minVersion,omitempty"`
 	// CertificateLifetime is how long a certificate is valid. It is renewed after two thirds of this time. Empty means
 	// 2160h (90 days).
 	// +optional
@@ -67,6 +73,16 @@ type TLSSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	ClientCASecretName string `json:"clientCASecretName,omitempty"`
+	// SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
+	// itself, such as Kamaji. ca.crt begins with a further root of clients, ca.key is its key, and tls.crt and tls.key
+	// are those of the user root. Removing the field revokes all certificates of that root.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are those of the Secrets for ServiceAccounts: choose another tls.sharedRootSecretName"
+	SharedRootSecretName ObjectName `json:"sharedRootSecretName,omitempty"`
+	// RevocationListSecretName names your own Secret whose ca.crl lists revoked client certificates, in DER or PEM.
+	// The operator replaces those that it has issued into Secrets.
+	// +optional
+	RevocationListSecretName ObjectName `json:"revocationListSecretName,omitempty"`
 }
 
 // RotationStep is a step in the replacement of a root.

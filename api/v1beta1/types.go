@@ -33,6 +33,7 @@ import (
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
 // +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase == 'Running'))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
 // +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase == 'Running') || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
+// +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedRootSecretName"
 type RaftCluster struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -60,6 +61,10 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.electionTimeout) || !has(self.heartbeatInterval) || duration(self.electionTimeout) >= duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval) + duration(self.heartbeatInterval)",message="electionTimeout must be at least 5 times heartbeatInterval, or a few lost heartbeats cause an election although the leader is healthy; raise electionTimeout or lower heartbeatInterval"
 // +kubebuilder:validation:XValidation:rule="!has(self.bootstrap) || !has(self.bootstrap.restore) || has(self.bootstrap.restore.from) || has(self.bootstrap.restore.backupName) || has(self.backup)",message="bootstrap.restore has no source: set its from or backupName, or spec.backup"
 // +kubebuilder:validation:XValidation:rule="!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))",message="serviceAccountName and serviceAccountTemplate exclude each other, because the operator does not change an existing ServiceAccount: remove one"
+// +kubebuilder:validation:XValidation:rule="!has(self.access) || (has(self.tls) && ((has(self.tls.clients) && self.tls.clients != 'Require') || has(self.tls.clientCASecretName) || has(self.tls.sharedRootSecretName))) || self.access.all(e, !has(e.password) || has(e.certificate))",message="a client with only a password cannot connect while tls.clients is Require: set tls.clients to Allow, or add certificate to its entry of access"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedRootSecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedRootSecretName"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an entry of access with user: root and a password, or set tls.clients to Allow"
+// +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedRootSecretName)",message="tls.sharedRootSecretName is also a certificate.secretName of access: choose another name"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
 	// kept.
@@ -162,9 +167,14 @@ type RaftClusterSpec struct {
 	// TLS configures encryption and certificates. By default all ports use TLS with certificates from the operator.
 	// +optional
 	TLS TLSSpec `json:"tls,omitzero"`
-	// Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
-	// Permissions are checked only in the client mode Require (tls.clients); see the condition AccessControlled.
+	// Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
+	// access. Permissions are checked in the client mode Require (tls.clients), and in the other modes once an entry
+	// has a password; see the condition AccessControlled.
 	// +optional
+	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b, has(b.password) && has(b.user) && b.user == a.user))",message="a user has one password: set it in only one of the user's entries"
+	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a name for each"
+	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || !self.exists(b, has(b.password) && b.password.secretName == a.certificate.secretName))",message="the operator writes certificate.secretName, and only reads password.secretName: choose two names"
+	// +kubebuilder:validation:XValidation:rule="self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))",message="names with -client. are those of the Secrets for ServiceAccounts: choose another certificate.secretName"
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`

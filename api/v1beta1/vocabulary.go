@@ -186,10 +186,12 @@ const (
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
-	// AnnotationRotateRoots on a RaftCluster replaces both roots whenever it gets a new value.
+	// AnnotationRotateRoots on a RaftCluster replaces all roots whenever it gets a new value.
 	AnnotationRotateRoots = "raftsman.dev/rotate-roots"
 	// AnnotationTLSDigest on a Pod changes when the kubelet should update the member's certificates.
 	AnnotationTLSDigest = "raftsman.dev/tls-digest"
+	// AnnotationKeyNames on a Secret records under which keys the operator has written its files.
+	AnnotationKeyNames = "raftsman.dev/key-names"
 	// AnnotationMember on a PersistentVolumeClaim is the ID of the member whose data it holds.
 	AnnotationMember = "raftsman.dev/member-id"
 	// AnnotationClaim on a PersistentVolumeClaim is that claim's own UID. If it differs, the annotations were copied

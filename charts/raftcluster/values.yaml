@@ -17,6 +17,14 @@ spec:
   storage:
     # Size of each member's volume.
     size: 1Gi
+  # Who may use which keys. For example:
+  # access:
+  #   - user: shop
+  #     prefixes: [/shop/]
+  #     # A Secret that the operator writes and renews, with the keys that your program expects.
+  #     certificate: {secretName: "{{ .Release.Name }}-etcd-tls", caKey: ca.pem}
+  #     # Your own Secret. For clients without a certificate, also set tls.clients to Allow.
+  #     password: {secretName: "{{ .Release.Name }}-etcd-login", key: password}
 
 # RaftBackupSchedules, by the end of their name. Each is the spec of one, without backup.clusterName. For example:
 #   nightly: {schedule: "30 2 * * *", keep: {count: 14}}

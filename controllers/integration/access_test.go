@@ -4,11 +4,15 @@ import (
 	"context"
 	"crypto/x509"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 
+	"golang.org/x/crypto/bcrypt"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
@@ -124,6 +128,58 @@ func TestAccessWithSecrets(t *testing.T) {
 	mode, got := c.waitReady(t).Status.TLS.Clients, c.groupAccess()
 	if mode != api.TLSAllow || got.Enabled || len(got.Users) > 0 {
 		t.Errorf("the members have the mode %s and %v", mode, got)
+	}
+}
+
+// TestAccessOfNamedUsers gives a user a password and a Secret of its choice, in a cluster that accepts plain text.
+func TestAccessOfNamedUsers(t *testing.T) {
+	const spec = "{replicas: 1, tls: {clients: Allow, sharedRootSecretName: shared}, access: [{user: shop, " +
+		"prefixes: [shop/], password: {secretName: login}, certificate: {secretName: shop-tls, caKey: roots.pem}}]}"
+	c := newCluster(t, "")
+	c.runOperator(t)
+	c.applyAccess(t, spec, api.ReasonUpdatingAccess, "cannot use Secret login")
+	if stalled := condition(c.get(t), api.ConditionStalled); !strings.Contains(stalled.Message, "Secret login") {
+		t.Errorf("Stalled does not name the missing Secret: %+v", stalled)
+	}
+
+	awaitPassword := func(password string) {
+		c.waitFor(t, "the members check the password "+password, func(*api.RaftCluster) bool {
+			got := c.groupAccess()
+			return got.Enabled &&
+				bcrypt.CompareHashAndPassword([]byte(got.Users[0].PasswordHash), []byte(password)) == nil
+		})
+	}
+	login := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "login"}}
+	login.StringData = map[string]string{"password": "first"}
+	if err := c.suite.api.Create(t.Context(), login); err != nil {
+		t.Fatal(err)
+	}
+	awaitPassword("first")
+	c.waitReady(t)
+
+	login.StringData = map[string]string{"password": "second"}
+	if err := c.suite.api.Update(t.Context(), login); err != nil {
+		t.Fatal(err)
+	}
+	awaitPassword("second")
+
+	for name, want := range map[string][]string{
+		"shop-tls": {"roots.pem", "tls.crt", "tls.key"},
+		"shared":   {"ca.crt", "ca.key", "tls.crt", "tls.key"},
+	} {
+		secret := &corev1.Secret{}
+		c.exists(t, name, secret)
+		if got := slices.Sorted(maps.Keys(secret.Data)); !slices.Equal(got, want) {
+			t.Errorf("Secret %s has the keys %q, want %q", name, got, want)
+		}
+	}
+
+	c.applyAccess(t, "{replicas: 1, tls: {clients: Allow}}", api.ReasonSecrets, "")
+	if got := c.groupAccess(); !got.Enabled || len(got.Users) > 0 {
+		t.Errorf("after the removal of the last password the members have %v", got)
+	}
+	if c.exists(t, "shop-tls", &corev1.Secret{}) || c.exists(t, "shared", &corev1.Secret{}) {
+		t.Error("a Secret outlives its field")
 	}
 }
 

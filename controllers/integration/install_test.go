@@ -3,6 +3,7 @@ package integration
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -19,6 +20,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"raftsman.dev/hack/programs"
+	"raftsman.dev/hack/recipes"
 )
 
 // TestManifest renders the one-file install and checks every object on the API server.
@@ -161,4 +163,14 @@ func TestSamples(t *testing.T) {
 			dryRun(t, text)
 		}
 	}
+}
+
+// TestRecipeManifests checks the RaftClusters of docs/recipes.md on the API server.
+func TestRecipeManifests(t *testing.T) {
+	t.Parallel()
+	all, err := recipes.Manifests("../..")
+	if err != nil {
+		t.Fatal(err)
+	}
+	dryRun(t, bytes.Join(slices.Collect(maps.Values(all)), []byte("---\n")))
 }

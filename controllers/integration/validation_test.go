@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -15,7 +16,7 @@ import (
 )
 
 // refusal is a spec that the API server must reject, the previous spec if it matters, and the part of the message that
-// says what to do.
+// says what to do. NAME- in the spec begins with the name of the RaftCluster.
 type refusal struct{ name, before, spec, message string }
 
 func refusals() []refusal {
@@ -269,10 +270,49 @@ func templateRefusals() []refusal {
 	}
 }
 
+// accessRefusals are entries of spec.access that contradict themselves, each other or spec.tls.
+func accessRefusals() []refusal {
+	const (
+		password    = "{user: a, prefixes: [a], password: {secretName: p}}"
+		certificate = "{user: a, prefixes: [a], certificate: {secretName: p}}"
+	)
+	with := func(tls, entries string) string { return "{tls: {" + tls + "}, access: [" + entries + "]}" }
+	allow := func(entries string) string { return with("clients: Allow", entries) }
+	secret := func(fields string) string { return allow("{user: root, certificate: {" + fields + "}}") }
+
+	return []refusal{
+		{"access for no one", "", allow("{prefixes: [a]}"), "either serviceAccount or user"},
+		{"access for two", "", allow("{user: a, serviceAccount: a, prefixes: [a]}"), "write two entries"},
+		{"access to nothing", "", allow("{user: a}"), "needs prefixes"},
+		{"access of root limited", "", allow("{user: root, prefixes: [a]}"), "remove prefixes and permission"},
+		{"access of root read-only", "", allow("{user: root, permission: Read}"), "remove prefixes and permission"},
+		{"access for metrics", "", allow("{user: raftsman-metrics, prefixes: [a]}"), "choose a name such as"},
+		{"access as an account", "", allow("{user: 'system:serviceaccount:a:b', prefixes: [a]}"), "choose a name"},
+		{"access in a namespace", "", allow("{user: a, namespace: b, prefixes: [a]}"), "remove namespace"},
+		{
+			"access of an account by password",
+			"",
+			allow("{serviceAccount: a, prefixes: [a], password: {secretName: p}}"),
+			"write user instead",
+		},
+		{"access with two passwords", "", allow(password + "," + password), "in only one"},
+		{"access with one Secret twice", "", allow(certificate + "," + certificate), "choose a name for each"},
+		{"access with one Secret for both", "", allow(password + "," + certificate), "choose two names"},
+		{"access without a certificate", "", "{access: [" + password + "]}", "set tls.clients to Allow"},
+		{"access without root", "", with("clients: Disable", password), "user: root and a password"},
+		{"access without TLS", "", with("clients: Disable", certificate), "set it to Allow"},
+		{"access in the shared root", "", with("sharedRootSecretName: p", certificate), "choose another name"},
+		{"access with one key twice", "", secret("secretName: a, caKey: tls.crt"), "choose three names"},
+		{"access in an account's Secret", "", secret("secretName: a-client.b.c"), "choose another"},
+		{"access in the members' Secret", "", secret("secretName: NAME-member"), "already writes"},
+		{"access in the signing key", "", with("sharedRootSecretName: NAME-backup-signing", ""), "already writes"},
+	}
+}
+
 // TestRefusals checks that invalid specs are rejected and that the message says what to do.
 func TestRefusals(t *testing.T) {
 	c := newCluster(t, "")
-	for i, r := range append(refusals(), templateRefusals()...) {
+	for i, r := range slices.Concat(refusals(), templateRefusals(), accessRefusals()) {
 		t.Run(r.name, func(t *testing.T) {
 			one := *c
 			one.name = fmt.Sprintf("refused-%d", i)
@@ -281,7 +321,7 @@ func TestRefusals(t *testing.T) {
 					t.Fatalf("the spec before: %v", err)
 				}
 			}
-			err := one.apply(t.Context(), r.spec)
+			err := one.apply(t.Context(), strings.ReplaceAll(r.spec, "NAME-", one.name+"-"))
 			if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), r.message) {
 				t.Errorf("%s: got %v, want an error that contains %q", r.spec, err, r.message)
 			}

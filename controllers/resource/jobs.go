@@ -264,7 +264,7 @@ func smaller(a, b quantity.Quantity) quantity.Quantity {
 	return b
 }
 
-// addClient gives a command the URLs of all members, and the certificate of root.
+// addClient gives a command the URLs of all members, and the certificate of root or, without TLS, its password.
 func addClient(pod *corev1.PodSpec, c *api.RaftCluster) {
 	var urls []string
 	for _, m := range c.Status.Members {
@@ -275,8 +275,21 @@ func addClient(pod *corev1.PodSpec, c *api.RaftCluster) {
 		dir := mountSecret(pod, "client-secret", api.ObjectName(ClientSecretName(c.Name)))
 		addArgs(pod, "--cacert="+dir+"/ca.crt", "--cert="+dir+"/tls.crt", "--key="+dir+"/tls.key")
 		endpoints = strings.ReplaceAll(endpoints, "http://", "https://")
+	} else if password, exists := c.Passwords()[api.RootUser]; exists {
+		addRootPassword(pod, password)
 	}
 	addArgs(pod, "--endpoints="+endpoints)
+}
+
+func addRootPassword(pod *corev1.PodSpec, from api.PasswordSource) {
+	source := &corev1.SecretKeySelector{
+		LocalObjectReference: corev1.LocalObjectReference{Name: string(from.SecretName)},
+		Key:                  string(from.Key),
+	}
+	variable := corev1.EnvVar{Name: "RAFTSMAN_PASSWORD", ValueFrom: &corev1.EnvVarSource{SecretKeyRef: source}}
+
+	pod.Containers[0].Env = append(pod.Containers[0].Env, variable)
+	addArgs(pod, "--user="+api.RootUser)
 }
 
 // Controller returns the reference to the controlling owner of an object. It does not block the owner's deletion, for

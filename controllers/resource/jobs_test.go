@@ -1,6 +1,7 @@
 package resource
 
 import (
+	"slices"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -93,4 +94,22 @@ func decode[T any](t *testing.T, text string) (value T) {
 		t.Fatal(err)
 	}
 	return value
+}
+
+// TestBackupUsesPasswordWithoutTLS checks that a backup logs in as root if, and only if, it has no certificate.
+func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.Access = decode[[]api.AccessEntry](t, "[{user: root, password: {secretName: admin, key: p}}]")
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
+
+	isPassword := func(v corev1.EnvVar) bool {
+		return v.Name == "RAFTSMAN_PASSWORD" && v.ValueFrom.SecretKeyRef.Name == "admin"
+	}
+	for mode, want := range map[api.TLSMode]bool{api.TLSDisable: true, api.TLSAllow: false} {
+		c.Status.TLS.Clients = mode
+		got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0]
+		if slices.Contains(got.Args, "--user=root") != want || slices.ContainsFunc(got.Env, isPassword) != want {
+			t.Errorf("%s: arguments %q, variables %v", mode, got.Args, got.Env)
+		}
+	}
 }

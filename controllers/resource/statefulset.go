@@ -170,6 +170,9 @@ func args(c *api.RaftCluster) []string {
 	if count := c.Spec.RequestLimits.MaxTxnOperations; count > 0 {
 		all = append(all, fmt.Sprint("--max-txn-ops=", count))
 	}
+	if version := c.Spec.TLS.MinVersion; version != "" {
+		all = append(all, "--tls-min-version="+version)
+	}
 
 	return all
 }

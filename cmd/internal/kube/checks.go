@@ -92,7 +92,11 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		s.Add(topic, status.Warning, api.EventCertificateProblem, "%s", problem)
 	}
 	if encrypted := c.condition(api.ConditionEncrypted); encrypted.Reason == api.ReasonPlainTextAllowed {
-		s.Add(topic, status.Note, "", "clients may connect in plain text, and then have full access")
+		risk := "and then have full access"
+		if c.condition(api.ConditionAccessControlled).Status == metav1.ConditionTrue {
+			risk = "which does not protect their passwords"
+		}
+		s.Add(topic, status.Note, "", "clients may connect in plain text, %s", risk)
 	}
 	if s.CertificatesExpireAt.IsZero() {
 		return

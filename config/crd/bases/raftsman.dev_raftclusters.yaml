@@ -82,12 +82,50 @@ spec:
             properties:
               access:
                 description: |-
-                  Access grants ServiceAccounts access to keys. The certificate in the Secret NAME-client always has full access.
-                  Permissions are checked only in the client mode Require (tls.clients); see the condition AccessControlled.
+                  Access grants ServiceAccounts and users access to keys. The certificate in the Secret NAME-client always has full
+                  access. Permissions are checked in the client mode Require (tls.clients), and in the other modes once an entry
+                  has a password; see the condition AccessControlled.
                 items:
-                  description: AccessEntry grants the Pods of a ServiceAccount access
-                    to keys. Several entries for one ServiceAccount add up.
+                  description: AccessEntry grants a ServiceAccount or a user access
+                    to keys. Several entries for one of them add up.
                   properties:
+                    certificate:
+                      description: Certificate asks for a Secret with a client certificate,
+                        which the operator writes and renews.
+                      properties:
+                        caKey:
+                          default: ca.crt
+                          description: CAKey is the key with the roots of the server
+                            certificate.
+                          maxLength: 253
+                          pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                          type: string
+                        certificateKey:
+                          default: tls.crt
+                          description: CertificateKey is the key with the certificate.
+                          maxLength: 253
+                          pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                          type: string
+                        privateKeyKey:
+                          default: tls.key
+                          description: PrivateKeyKey is the key with the private key.
+                          maxLength: 253
+                          pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                          type: string
+                        secretName:
+                          description: SecretName names the Secret. The operator creates
+                            it, and never changes a Secret of another owner.
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'caKey, certificateKey and privateKeyKey must differ:
+                          choose three names'
+                        rule: self.caKey != self.certificateKey && self.caKey != self.privateKeyKey
+                          && self.certificateKey != self.privateKeyKey
                     namespace:
                       description: Namespace of the ServiceAccount. Empty means the
                         namespace of the RaftCluster.
@@ -97,6 +135,24 @@ spec:
                       - message: namespace must be the name of one namespace; omit
                           it for that of the RaftCluster
                         rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
+                    password:
+                      description: Password of the user. With a password in any entry,
+                        permissions are checked in all client modes.
+                      properties:
+                        key:
+                          default: password
+                          description: Key holds the password, of 1 to 72 bytes.
+                          maxLength: 253
+                          pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
+                          type: string
+                        secretName:
+                          description: SecretName names the Secret.
+                          maxLength: 253
+                          pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
                     permission:
                       default: ReadWrite
                       description: Permission is Read, Write or ReadWrite.
@@ -107,7 +163,7 @@ spec:
                       type: string
                     prefixes:
                       description: Prefixes are the beginnings of the keys. The empty
-                        prefix stands for all keys.
+                        prefix stands for all keys. Required, except for root.
                       items:
                         maxLength: 128
                         type: string
@@ -116,20 +172,61 @@ spec:
                       type: array
                       x-kubernetes-list-type: set
                     serviceAccount:
-                      description: ServiceAccount is the name of the ServiceAccount.
+                      description: ServiceAccount is the name of a ServiceAccount.
+                        Set this or user.
                       maxLength: 128
                       type: string
                       x-kubernetes-validations:
                       - message: serviceAccount must be the name of one ServiceAccount,
                           such as shop; set its namespace in the field namespace
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?([.][a-z0-9]([-a-z0-9]*[a-z0-9])?)*$')
-                  required:
-                  - prefixes
-                  - serviceAccount
+                    user:
+                      description: |-
+                        User is the name of a user of etcd's Auth API, and the Common Name of its certificates. The entry replaces the
+                        password and the roles of an existing user. The user root may do everything.
+                      maxLength: 64
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'user must consist of letters, digits and -_.@, and
+                          must not begin with raftsman-: choose a name such as shop'
+                        rule: self.matches('^[a-zA-Z0-9][-_.@a-zA-Z0-9]*$') && !self.startsWith('raftsman-')
                   type: object
+                  x-kubernetes-validations:
+                  - message: 'an entry of access needs either serviceAccount or user:
+                      set one, or write two entries'
+                    rule: has(self.serviceAccount) != has(self.user)
+                  - message: 'a user has no namespace: remove namespace, or write
+                      serviceAccount instead of user'
+                    rule: '!has(self.user) || !has(self.__namespace__)'
+                  - message: 'a ServiceAccount has no password: write user instead
+                      of serviceAccount, or remove password'
+                    rule: '!has(self.password) || has(self.user)'
+                  - message: 'an entry of access needs prefixes: list the beginnings
+                      of the keys, or the empty string for all keys'
+                    rule: has(self.prefixes) || (has(self.user) && self.user == 'root')
+                  - message: 'the user root may do everything: remove prefixes and
+                      permission, or choose another user'
+                    rule: '!has(self.user) || self.user != ''root'' || (!has(self.prefixes)
+                      && self.permission == ''ReadWrite'')'
                 maxItems: 64
                 type: array
                 x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - message: 'a user has one password: set it in only one of the user''s
+                    entries'
+                  rule: self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b,
+                    has(b.password) && has(b.user) && b.user == a.user))
+                - message: 'two entries have the same certificate.secretName: choose
+                    a name for each'
+                  rule: self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate)
+                    && b.certificate.secretName == a.certificate.secretName))
+                - message: 'the operator writes certificate.secretName, and only reads
+                    password.secretName: choose two names'
+                  rule: self.all(a, !has(a.certificate) || !self.exists(b, has(b.password)
+                    && b.password.secretName == a.certificate.secretName))
+                - message: 'names with -client. are those of the Secrets for ServiceAccounts:
+                    choose another certificate.secretName'
+                  rule: self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))
               allowEvenReplicas:
                 description: AllowEvenReplicas permits an even number of replicas.
                 type: boolean
@@ -10045,7 +10142,8 @@ spec:
                     description: |-
                       Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
                       text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
-                      can connect has full access. Empty means Require. Members and the operator always use TLS.
+                      can connect has full access, unless an entry of spec.access has a password. Empty means Require. Members and the
+                      operator always use TLS.
                     enum:
                     - Require
                     - Allow
@@ -10070,6 +10168,21 @@ spec:
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
+                  minVersion:
+                    description: |-
+                      MinVersion is the lowest version of TLS on the client and metrics ports. Empty means TLS1.3. A change replaces
+                      the Pods one by one.
+                    enum:
+                    - TLS1.2
+                    - TLS1.3
+                    type: string
+                  revocationListSecretName:
+                    description: |-
+                      RevocationListSecretName names your own Secret whose ca.crl lists revoked client certificates, in DER or PEM.
+                      The operator replaces those that it has issued into Secrets.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
                   rootLifetime:
                     description: |-
                       RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
@@ -10088,6 +10201,18 @@ spec:
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
+                  sharedRootSecretName:
+                    description: |-
+                      SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
+                      itself, such as Kamaji. ca.crt begins with a further root of clients, ca.key is its key, and tls.crt and tls.key
+                      are those of the user root. Removing the field revokes all certificates of that root.
+                    maxLength: 253
+                    pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'names with -client. are those of the Secrets for ServiceAccounts:
+                        choose another tls.sharedRootSecretName'
+                      rule: '!self.contains(''-client.'')'
                   trustDelay:
                     description: |-
                       TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
@@ -10139,6 +10264,30 @@ spec:
                 other, because the operator does not change an existing ServiceAccount:
                 remove one'
               rule: '!(has(self.serviceAccountName) && has(self.serviceAccountTemplate))'
+            - message: 'a client with only a password cannot connect while tls.clients
+                is Require: set tls.clients to Allow, or add certificate to its entry
+                of access'
+              rule: '!has(self.access) || (has(self.tls) && ((has(self.tls.clients)
+                && self.tls.clients != ''Require'') || has(self.tls.clientCASecretName)
+                || has(self.tls.sharedRootSecretName))) || self.access.all(e, !has(e.password)
+                || has(e.certificate))'
+            - message: 'certificates do not work while tls.clients is Disable: set
+                it to Allow, or remove certificate from access and tls.sharedRootSecretName'
+              rule: '!(has(self.tls) && has(self.tls.clients) && self.tls.clients
+                == ''Disable'') || !(has(self.tls.sharedRootSecretName) || (has(self.access)
+                && self.access.exists(e, has(e.certificate))))'
+            - message: 'with passwords and without TLS, backups and administrators
+                need the password of root: add an entry of access with user: root
+                and a password, or set tls.clients to Allow'
+              rule: '!(has(self.tls) && has(self.tls.clients) && self.tls.clients
+                == ''Disable'') || !has(self.access) || !self.access.exists(e, has(e.password))
+                || self.access.exists(e, has(e.password) && has(e.user) && e.user
+                == ''root'')'
+            - message: 'tls.sharedRootSecretName is also a certificate.secretName
+                of access: choose another name'
+              rule: '!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName)
+                || self.access.all(e, !has(e.certificate) || e.certificate.secretName
+                != self.tls.sharedRootSecretName)'
           status:
             description: |-
               RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
@@ -10682,6 +10831,14 @@ spec:
           rule: '!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
             == ''Running'') || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
             && !has(self.spec.bootstrap.empty))'
+        - message: 'the operator already writes the Secrets NAME-client, NAME-member,
+            NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName
+            or tls.sharedRootSecretName'
+          rule: '[self.metadata.name + ''-client'', self.metadata.name + ''-member'',
+            self.metadata.name + ''-metrics'', self.metadata.name + ''-backup-signing''].all(own,
+            !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName
+            == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate)
+            && e.certificate.secretName == own)))'
     served: true
     storage: true
     subresources:

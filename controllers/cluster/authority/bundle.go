@@ -17,6 +17,8 @@ type trustedRoot struct {
 	Cert []byte `json:"cert"`
 	// Own is true for a root from a user's Secret.
 	Own bool `json:"own,omitempty"`
+	// Shared is true for a root whose key another program holds.
+	Shared bool `json:"shared,omitempty"`
 	// DeliveredAt is when it had reached all members and Secrets. Established says that its certificates may be used.
 	DeliveredAt time.Time `json:"deliveredAt,omitzero"`
 	Established bool      `json:"established,omitempty"`

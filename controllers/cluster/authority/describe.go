@@ -43,6 +43,7 @@ func Describe(s *State, in Input) plan.TLS {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
 
+	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
 	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
@@ -131,7 +132,7 @@ func (s *State) waitingFor(in Input) string {
 		return fmt.Sprintf("waiting for %s to load the members' Secret", strings.Join(names, ", "))
 	}
 	if s.Mode == pki.ModeRequire && wantedMode(in.Cluster) != pki.ModeRequire {
-		return "waiting for authentication to be disabled and the NetworkPolicy to be updated"
+		return "waiting for authentication and the NetworkPolicy to be updated"
 	}
 	return "waiting for the Secrets and the StatefulSet to be updated"
 }

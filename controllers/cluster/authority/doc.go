@@ -1,5 +1,5 @@
-// Package authority decides about the roots, certificates and client mode of a RaftCluster. It uses no client, log or
-// clock; only its keys are random. Package secrets reads its input and writes its results.
+// Package authority decides about the roots, certificates, password hashes and client mode of a RaftCluster. It uses no
+// client, log or clock; only its keys and salts are random. Package secrets reads its input and writes its results.
 //
 // All decisions are part of one State, which is stored in one Secret in the operator's namespace. The Secrets in the
 // cluster's namespace are copies of parts of it, and are written after it. The operator may therefore stop between any

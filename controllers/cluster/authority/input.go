@@ -12,12 +12,27 @@ import (
 // Data is the contents of a Secret.
 type Data = map[string][]byte
 
-// The keys of a client's Secret and of a user's own Secret.
+// The keys of a client's Secret and of a user's own Secret. Only the Secret with the shared root has keyCAKey.
 const (
-	keyCA   = "ca.crt"
-	keyCert = "tls.crt"
-	keyKey  = "tls.key"
+	keyCA    = "ca.crt"
+	keyCert  = "tls.crt"
+	keyKey   = "tls.key"
+	keyCAKey = "ca.key"
+	keyCRL   = "ca.crl"
 )
+
+// KeyNames maps the keys of State.ClientSecret to those of a Secret whose name the spec chooses.
+type KeyNames map[string]string
+
+// ChosenKeys returns the keys that an entry of spec.access asks for.
+func ChosenKeys(c *api.CertificateSecret) KeyNames {
+	return KeyNames{keyCA: string(c.CAKey), keyCert: string(c.CertificateKey), keyKey: string(c.PrivateKeyKey)}
+}
+
+// SharedRootKeys returns the keys of the Secret with the shared root.
+func SharedRootKeys() KeyNames {
+	return KeyNames{keyCA: keyCA, keyCert: keyCert, keyKey: keyKey, keyCAKey: keyCAKey}
+}
 
 const (
 	defaultLifetime     = 90 * 24 * time.Hour
@@ -38,10 +53,11 @@ type Input struct {
 	// Directory is the members' Secret; nil if the cluster has none.
 	Directory Data
 	// Published are the cluster's existing client Secrets by name, including those that are no longer in Clients.
+	// They have the keys of State.ClientSecret.
 	Published map[string]Data
 	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the roots of the stored State.
 	TrustBundleOutdated bool
-	// Own are the user's Secrets that spec.tls names and that could be read.
+	// Own are those of OwnSecretNames that could be read.
 	Own map[string]Data
 	Now time.Time
 }

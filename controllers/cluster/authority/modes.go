@@ -33,11 +33,11 @@ func firstMode(in Input) pki.Mode {
 func (s *State) advanceMode(in Input) {
 	want := wantedMode(in.Cluster)
 
-	// The mode stays at Require while authentication is enabled, because requests without a certificate would fail,
-	// and while the NetworkPolicy may still admit all sources. This step does not wait for all members: Require may
-	// have locked clients out.
+	// The mode stays at Require until a client without a certificate can succeed, and while the NetworkPolicy may still
+	// admit all sources. This step does not wait for all members: Require may have locked clients out.
 	if s.Mode == pki.ModeRequire {
-		if want != pki.ModeRequire && authDisabled(in.Seen) && !in.Seen.PolicyOutdated() {
+		needsNoCertificate := len(in.Cluster.Passwords()) > 0 || authDisabled(in.Seen)
+		if want != pki.ModeRequire && needsNoCertificate && !in.Seen.PolicyOutdated() {
 			s.Mode = pki.ModeAllow
 		}
 		return

@@ -11,8 +11,8 @@ import (
 )
 
 // Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments.
-// The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key or a
-// certificate cannot be created.
+// The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key, a
+// certificate or a hash cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	own := in.ownSecrets()
@@ -31,7 +31,7 @@ func Next(stored *State, in Input) (*State, error) {
 		return nil, err
 	}
 	s.trust(in, own)
-	return s, s.issue(in, own)
+	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
 }
 
 // first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so
@@ -52,6 +52,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 		Member:          certificate{Cert: in.Directory[pki.FileMemberCert], Key: in.Directory[pki.FileMemberKey]},
 		Server:          certificate{Cert: in.Directory[pki.FileServerCert], Key: in.Directory[pki.FileServerKey]},
 		Clients:         map[string]certificate{},
+		RevocationList:  in.Directory[pki.FileClientCRL],
 		Mode:            mode,
 		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
 	}
@@ -65,7 +66,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	var memberErr, clientErr error
 	s.MemberIssuer.Root, memberErr = newRoot(in, "member")
 	s.ClientIssuer.Root, clientErr = newRoot(in, "client")
-	if err := errors.Join(memberErr, clientErr); err != nil {
+	if err := errors.Join(memberErr, clientErr, s.rotateShared(in, false)); err != nil {
 		return nil, err
 	}
 
@@ -75,7 +76,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 			b.establish(in.Now, 0)
 		}
 	}
-	return s, s.issue(in, own)
+	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
 }
 
 // hasCopiedSecrets reports whether the members' certificate names another cluster, as after the restore of a namespace
@@ -95,7 +96,9 @@ func (in Input) hasCopiedSecrets() bool {
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
-		ofClients.add(parse(data[keyCA]), false)
+		if len(data[keyCAKey]) == 0 { // the shared root is trusted by both, but must not sign for servers
+			ofClients.add(parse(data[keyCA]), false)
+		}
 	}
 	for _, r := range slices.Concat(s.ClientCA, ofClients) {
 		trustedByBoth := ofClients.index(r.Cert) >= 0 && s.ClientCA.index(r.Cert) >= 0
@@ -147,20 +150,25 @@ func (s *State) rotate(in Input) error {
 	}
 	return errors.Join(
 		s.MemberIssuer.rotate(in, "member", requested, s.MemberCA),
-		s.ClientIssuer.rotate(in, "client", requested, s.ClientCA, s.ServerCA))
+		s.ClientIssuer.rotate(in, "client", requested, s.ClientCA, s.ServerCA),
+		s.rotateShared(in, requested))
 }
 
-// trust puts the roots that sign, or are about to, into the bundles.
+// trust puts the roots that sign, or are about to, into the bundles, and takes over the revocation list.
 func (s *State) trust(in Input, own ownSecrets) {
 	s.MemberCA.want(s.MemberIssuer, own.member)
 	s.ServerCA.want(s.ClientIssuer, own.server)
 	s.ClientCA.want(s.ClientIssuer, own.clientCA)
+	s.trustShared()
+	if own.revocationErr == nil {
+		s.RevocationList = own.revocationList
+	}
 	if own.clientCA.name == "" { // removing the field revokes access
 		s.ClientCA = slices.DeleteFunc(s.ClientCA, func(r trustedRoot) bool { return r.Own })
 	}
 
 	for i, r := range s.ClientCA {
-		if len(in.Cluster.Spec.Access) > 0 && !r.Own && r.UnusedAt.IsZero() {
+		if len(in.Cluster.Spec.Access) > 0 && !r.Own && !r.Shared && r.UnusedAt.IsZero() {
 			s.ClientCA[i].PodLifetime = max(r.PodLifetime, PodCertificateLifetime(in.Cluster))
 		}
 	}
@@ -179,7 +187,11 @@ func (s *State) issue(in Input, own ownSecrets) (err error) {
 		return err
 	}
 
+	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is none
 	for name, leaf := range in.Clients {
+		if revoked.Check(parse(s.Clients[name].Cert)) != nil {
+			delete(s.Clients, name)
+		}
 		if s.Clients[name], err = s.ClientIssuer.renew(in, s.Clients[name], leaf, s.ClientCA); err != nil {
 			return err
 		}

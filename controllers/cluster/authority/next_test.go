@@ -207,7 +207,7 @@ func TestCopiedSecrets(t *testing.T) {
 		}
 
 		for file, old := range original.Directory {
-			if file != pki.FileClientMode && bytes.Contains(files[file], old) {
+			if file != pki.FileClientMode && len(old) > 0 && bytes.Contains(files[file], old) {
 				t.Errorf("%s: %s of the original is kept", name, file)
 			}
 		}

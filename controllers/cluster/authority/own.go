@@ -4,9 +4,11 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	// maxOwnBytes bounds the files of a user's Secret, because the State must fit into a Secret.
 	maxOwnBytes = 64 << 10
 )
+
+var errMissing = errors.New("it does not exist or cannot be read")
 
 // ownSecret is a user's Secret. The zero value stands for a field of spec.tls that is not set.
 type ownSecret struct {
@@ -28,9 +32,30 @@ type ownSecret struct {
 func (o ownSecret) usable() bool { return o.name != "" && o.err == nil }
 
 // ownSecrets are the Secrets that spec.tls names.
-type ownSecrets struct{ member, server, clientCA ownSecret }
+type ownSecrets struct {
+	member, server, clientCA ownSecret
+	// revocationList is nil if the spec names none, or if revocationErr says why it cannot be used.
+	revocationList []byte
+	revocationErr  error
+}
 
-func (o ownSecrets) err() error { return errors.Join(o.member.err, o.server.err, o.clientCA.err) }
+func (o ownSecrets) err() error {
+	return errors.Join(o.member.err, o.server.err, o.clientCA.err, o.revocationErr)
+}
+
+// OwnSecretNames returns the names of the user's Secrets that Input.Own needs.
+func OwnSecretNames(c *api.RaftCluster) []string {
+	spec := c.Spec.TLS
+	names := []string{
+		spec.MemberSecretName, spec.ServerSecretName, spec.ClientCASecretName, string(spec.RevocationListSecretName),
+	}
+	for _, source := range c.Passwords() {
+		names = append(names, string(source.SecretName))
+	}
+
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" })
+}
 
 func (in Input) ownSecrets() ownSecrets {
 	spec := in.Cluster.Spec.TLS
@@ -57,12 +82,41 @@ func (in Input) ownSecrets() ownSecrets {
 		return pki.Verify(parse(c.Cert), parse(ca), in.Now, in.memberIdentity())
 	}
 
-	return ownSecrets{
+	own := ownSecrets{
 		member: in.ownSecret("memberSecretName", spec.MemberSecretName, member),
 		server: in.ownSecret("serverSecretName", spec.ServerSecretName, server),
 		clientCA: in.ownSecret("clientCASecretName", spec.ClientCASecretName,
 			func(certificate, []byte) error { return nil }),
 	}
+	own.revocationList, own.revocationErr = in.revocationList()
+	return own
+}
+
+// revocationList returns the list that the spec names; nil if it names none.
+func (in Input) revocationList() ([]byte, error) {
+	name := string(in.Cluster.Spec.TLS.RevocationListSecretName)
+	if name == "" {
+		return nil, nil
+	}
+
+	data, exists := in.Own[name]
+	_, err := pki.ParseRevoked(data[keyCRL])
+	switch {
+	case !exists:
+		err = errMissing
+	case len(data[keyCRL]) > maxOwnBytes:
+		err = fmt.Errorf("%s is larger than %d bytes", keyCRL, maxOwnBytes)
+	case err != nil:
+		err = fmt.Errorf("%s: %w", keyCRL, err)
+	default:
+		return data[keyCRL], nil
+	}
+	return nil, unusable(name, "spec.tls.revocationListSecretName", err)
+}
+
+// unusable returns the error for a user's Secret that a field of the spec names.
+func unusable(name, field string, cause error) error {
+	return fmt.Errorf("cannot use Secret %s: %w: correct it, or remove %s", name, cause, field)
 }
 
 func (in Input) ownSecret(field, name string, check func(c certificate, ca []byte) error) ownSecret {
@@ -75,7 +129,7 @@ func (in Input) ownSecret(field, name string, check func(c certificate, ca []byt
 	roots, err := pki.ParseCertificates(data[keyCA])
 	switch {
 	case !exists:
-		err = errors.New("it does not exist or cannot be read")
+		err = errMissing
 	case len(c.Cert)+len(c.Key)+len(data[keyCA]) > maxOwnBytes:
 		err = fmt.Errorf("it is larger than %d bytes", maxOwnBytes)
 	case err != nil:
@@ -85,10 +139,7 @@ func (in Input) ownSecret(field, name string, check func(c certificate, ca []byt
 	}
 
 	if err != nil {
-		return ownSecret{
-			name: name,
-			err:  fmt.Errorf("cannot use Secret %s: %w: correct it, or remove spec.tls.%s", name, err, field),
-		}
+		return ownSecret{name: name, err: unusable(name, "spec.tls."+field, err)}
 	}
 
 	return ownSecret{name: name, certificate: c, roots: roots}

@@ -10,10 +10,12 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// State is the roots, certificates and client mode of one cluster. Its JSON form is stored: do not rename fields.
+// State is the roots, certificates, password hashes and client mode of one cluster. Its JSON form is stored: do not
+// rename fields.
 type State struct {
-	MemberIssuer issuer `json:"memberIssuer"`
-	ClientIssuer issuer `json:"clientIssuer"`
+	MemberIssuer issuer     `json:"memberIssuer"`
+	ClientIssuer issuer     `json:"clientIssuer"`
+	Shared       sharedRoot `json:"shared,omitzero"`
 	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify
 	// members with ServerCA.
 	MemberCA bundle `json:"memberCA"`
@@ -24,6 +26,10 @@ type State struct {
 	Server certificate `json:"server"`
 	// Clients are the client certificates by the name of their Secret.
 	Clients map[string]certificate `json:"clients"`
+	// RevocationList is the last usable list of revoked client certificates.
+	RevocationList []byte `json:"revocationList,omitempty"`
+	// Passwords are those of spec.access by user. The map is replaced, never changed.
+	Passwords map[string]password `json:"passwords,omitempty"`
 
 	// Mode is the mode of the client port.
 	Mode pki.Mode `json:"mode"`
@@ -88,12 +94,15 @@ func (s *State) Directory() Data {
 		pki.FileServerKey:  s.Server.Key,
 		pki.FileClientCA:   s.ClientCA.PEM(),
 		pki.FileClientMode: []byte(s.Mode),
+		pki.FileClientCRL:  s.RevocationList,
 	}
 }
 
 // ClientSecret returns the contents of a client's Secret.
 func (s *State) ClientSecret(name string) Data {
-	return Data{keyCA: s.ServerCA.PEM(), keyCert: s.Clients[name].Cert, keyKey: s.Clients[name].Key}
+	data := Data{keyCA: s.ServerCA.PEM(), keyCert: s.Clients[name].Cert, keyKey: s.Clients[name].Key}
+	s.addSharedRoot(name, data)
+	return data
 }
 
 // parse returns the certificates in PEM data; none if the data is damaged.

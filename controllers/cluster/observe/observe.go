@@ -96,6 +96,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted = persisted(c)
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
+	s.Want.HasPasswords = len(c.Passwords()) > 0
 
 	// Each step uses what the steps before it have observed.
 	steps := []func(context.Context, *Observation) error{o.statefulSet, o.pods, o.claims, o.objects, o.dataSources}

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -11,11 +12,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Users returns the users for the entries of spec.access: one for each ServiceAccount, with one permission for each
-// prefix.
+// Users returns the users for the entries of spec.access: one for each ServiceAccount and each named user, with one
+// permission for each prefix.
 func Users(entries []api.AccessEntry) (users []admin.User) {
 	for _, e := range entries {
-		name := pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.User()
+		name := cmp.Or(e.User, pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.User())
 		u := findOrAdd(&users, admin.User{Name: name}, func(u admin.User) bool { return u.Name == name })
 		for _, prefix := range e.Prefixes {
 			p := findOrAdd(&u.Permissions, admin.Permission{Prefix: prefix},
@@ -25,6 +26,18 @@ func Users(entries []api.AccessEntry) (users []admin.User) {
 		}
 	}
 	return users
+}
+
+// WithPasswords returns the users with their hashes. It leaves out root without a password: nothing else of that user
+// is managed.
+func WithPasswords(users []admin.User, hashes map[string]string) (all []admin.User) {
+	for _, u := range users {
+		u.PasswordHash = hashes[u.Name]
+		if u.Name != api.RootUser || u.PasswordHash != "" {
+			all = append(all, u)
+		}
+	}
+	return all
 }
 
 func findOrAdd[T any](list *[]T, added T, is func(T) bool) *T {
@@ -63,24 +76,39 @@ func updateAccess(want Spec, seen Observation) (Step, bool) {
 }
 
 // wantedAccess returns the request that describes the desired state, and the member for it: one that has just reached a
-// quorum, so that its report is current. known is false if there is none.
+// quorum, so that its report is current. known is false if there is none, or if the request would remove passwords only
+// because their hashes cannot be read.
 //
-// Authentication changes only while the members' Secret has the client mode Require. In the other modes it is the
-// user's choice. Package authority leaves Require only after authentication is disabled.
+// Passwords enable authentication in every client mode. Without them it changes only while the members' Secret has the
+// mode Require, which package authority leaves only after authentication is disabled. In the other modes it stays as it
+// is, so that removing the last password does not give everyone full access.
 func wantedAccess(want Spec, seen Observation) (action SetAccess, known bool) {
 	p, known := seen.Leader()
 	if !known {
 		p, known = find(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Quorate })
 	}
-	if !known || p.Report.Access == nil {
+	if !known || p.Report.Access == nil || lacksHashes(want, seen) {
 		return SetAccess{}, false
 	}
 
-	access := admin.Access{Enabled: p.Report.Access.Enabled, Users: want.Users}
-	if seen.TLS.PublishedClients == api.TLSRequire {
-		access.Enabled = !seen.TLS.wantsPlainText()
+	access := admin.Access{
+		Enabled: p.Report.Access.Enabled,
+		Users:   WithPasswords(want.Users, seen.TLS.Passwords.Hashes),
+	}
+	if seen.TLS.PublishedClients == api.TLSRequire || want.HasPasswords {
+		access.Enabled = needsAuthentication(want, seen)
 	}
 	return SetAccess{Pod: p, Access: access}, true
+}
+
+func lacksHashes(want Spec, seen Observation) bool {
+	return want.HasPasswords && seen.TLS.Passwords.Hashes == nil
+}
+
+// needsAuthentication reports whether the spec asks for permissions to be checked. While the Secrets cannot be read,
+// the client mode is unknown and counts as Require.
+func needsAuthentication(want Spec, seen Observation) bool {
+	return want.HasPasswords || !seen.TLS.wantsPlainText()
 }
 
 func (a SetAccess) inForce() bool {
@@ -103,11 +131,10 @@ func (o Observation) deferredAccess() (DeferredStep, bool) {
 	})
 }
 
-// lacksAuthentication reports whether opening the cluster would give every holder of a certificate full access against
-// the spec. While the Secrets cannot be read, the client mode is unknown and counts as Require.
-func lacksAuthentication(seen Observation, leader Pod) bool {
+// lacksAuthentication reports whether opening the cluster would give every client full access against the spec.
+func lacksAuthentication(want Spec, seen Observation, leader Pod) bool {
 	enabled := leader.Report.Access != nil && leader.Report.Access.Enabled
-	return !enabled && !seen.TLS.wantsPlainText()
+	return !enabled && needsAuthentication(want, seen)
 }
 
 // accessControl returns the condition AccessControlled.
@@ -123,12 +150,18 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 
 	action, known := wantedAccess(want, seen)
 	switch {
+	case lacksHashes(want, seen):
+		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
+			"the users are not updated until the operator can read and write its Secrets: see status.tls.problem"
 	case !known:
 		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
 			"no member with a quorum reports its users and permissions"
 	case !action.Access.Enabled && !action.Pod.Report.Access.Enabled:
 		return metav1.ConditionFalse, api.ReasonNotEnforced,
-			"every client that can connect has full access until spec.tls.clients is Require; " + message
+			"every client that can connect has full access until spec.tls.clients is Require, " +
+				"or spec.access has a password; " + message
+	case seen.TLS.Passwords.Problem != "":
+		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Passwords.Problem
 	case !action.inForce():
 		deferred, _ := seen.deferredAccess()
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,

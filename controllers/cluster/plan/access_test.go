@@ -15,9 +15,10 @@ func TestEntriesAddUp(t *testing.T) {
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"r", "rw"}, Permission: api.PermissionRead},
 		{Namespace: "b", ServiceAccount: "shop", Prefixes: []string{"r"}, Permission: api.PermissionReadWrite},
 		{Namespace: "a", ServiceAccount: "shop", Prefixes: []string{"rw", "w"}, Permission: api.PermissionWrite},
+		{User: "shop", Prefixes: []string{"u"}},
 	}))
 	want := "[{system:serviceaccount:a:shop  [{r true false} {rw true true} {w false true}]} " +
-		"{system:serviceaccount:b:shop  [{r true true}]}]"
+		"{system:serviceaccount:b:shop  [{r true true}]} {shop  [{u true true}]}]"
 	if got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
@@ -68,6 +69,27 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 			if _, reason, _ := accessControl(w.want, seen); users == nil && reason != c.reason {
 				t.Errorf("%+v: the condition has the reason %s", c, reason)
 			}
+		}
+	}
+}
+
+func TestPasswordsEnableAuthenticationInEveryMode(t *testing.T) {
+	w := readyWorld(t)
+	w.want.Users = []admin.User{{Name: "shop"}, {Name: api.RootUser}}
+	w.want.HasPasswords = true
+	want := fmt.Sprint(admin.Access{Enabled: true, Users: []admin.User{{Name: "shop", PasswordHash: "h"}}})
+
+	for _, published := range []api.TLSMode{api.TLSRequire, api.TLSAllow, api.TLSDisable} {
+		seen := w.observeAccess(published == api.TLSRequire)
+		seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSDisable, published
+		if step := Next(w.want, seen, w.now); step.Kind() == "SetAccess" {
+			t.Errorf("%s: the users are set although their hashes are unknown", published)
+		}
+
+		seen.TLS.Passwords.Hashes = map[string]string{"shop": "h"}
+		action, _ := Next(w.want, seen, w.now).Action.(SetAccess)
+		if got := fmt.Sprint(action.Access); got != want {
+			t.Errorf("%s: the request is %s, want %s", published, got, want)
 		}
 	}
 }
@@ -135,6 +157,9 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 	seen := w.observeAccess(false)
 	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow
 	check("the mode is Allow", seen, true)
+	w.want.HasPasswords = true
+	check("the mode is Allow, with passwords", seen, false)
+	w.want.HasPasswords = false
 	seen.TLS = TLS{}
 	check("the mode is unknown", seen, false)
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -43,7 +44,7 @@ func (s Step) RetryKey() string {
 	case AnnotateClaim:
 		return fmt.Sprint(s.Kind(), a.Claim.UID, a.MemberID)
 	case SetAccess:
-		return fmt.Sprint(s.Kind(), a.Access.Enabled) // the users change only with the spec, which resets the delay
+		return fmt.Sprint(s.Kind(), a.Access.Enabled, admin.UsersDigest(a.Access.Users))
 	case SetClaimOwner:
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
 	}

@@ -57,12 +57,12 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 }
 
 // openToClients requests the members to serve clients, only after initialize.
-func openToClients(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
+func openToClients(want Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
 	if !seen.Persisted.Initialized || leader.Report.Open {
 		return Step{}, false
 	}
 	// updateAccess enables it; until then the later rules still replace lost members
-	if lacksAuthentication(seen, leader) {
+	if lacksAuthentication(want, seen, leader) {
 		return Step{}, false
 	}
 	return Step{

@@ -38,6 +38,8 @@ type Spec struct {
 	// not.
 	Users    []admin.User
 	NoSigner string
+	// HasPasswords reports that a user has a password. The hashes are not part of Users, see TLS.Passwords.
+	HasPasswords bool
 	// ElectionTimeout is that of the members.
 	ElectionTimeout time.Duration
 	// Archive reports that the members archive their changes.

@@ -17,6 +17,15 @@ type TLS struct {
 	// Pending says why the spec is not in force yet. Refusal says so if a person must act.
 	Pending, Refusal string
 	Status           api.TLSStatus
+	Passwords        Passwords
+}
+
+// Passwords is the state of the passwords of spec.access.
+type Passwords struct {
+	// Hashes are the hashes by user; nil if they cannot be read. A hash is empty until its Secret has been usable.
+	Hashes map[string]string
+	// Problem says why a hash is not that of the password in its Secret.
+	Problem string
 }
 
 // Warn adds a problem to the status.

@@ -10,20 +10,51 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/controllers/resource"
 )
 
-// addAccessClients adds the Secrets for the entries of spec.access. A signer creates none, but keeps those that it has
-// found: Pods still mount them after an upgrade of Kubernetes.
-func (s *Set) addAccessClients() {
+// addChosenClients adds the Secrets whose names the spec chooses. The CRD keeps these names apart from each other, and
+// from the operator's other Secrets.
+func (s *Set) addChosenClients() {
+	if name := string(s.cluster.Spec.TLS.SharedRootSecretName); name != "" {
+		s.clients[name] = userLeaf(api.RootUser)
+		s.keyNames[name] = authority.SharedRootKeys()
+	}
+
 	for _, e := range s.cluster.AccessEntries() {
-		// The names of clusters and namespaces contain no dot, so no other Secret of the operator has this name.
-		name := fmt.Sprintf("%s-client.%s.%s", s.cluster.Name, e.Namespace, e.ServiceAccount)
-		if !s.store.Signer || s.owned(name) != nil {
-			s.clients[name] = pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.Leaf()
+		if e.Certificate != nil {
+			name := string(e.Certificate.SecretName)
+			s.clients[name] = leafOf(e)
+			s.keyNames[name] = authority.ChosenKeys(e.Certificate)
 		}
 	}
 }
+
+// addAccessClients adds the Secrets for the ServiceAccounts of spec.access that choose none. A signer creates none, but
+// keeps those that it has found: Pods still mount them after an upgrade of Kubernetes.
+func (s *Set) addAccessClients() {
+	for _, e := range s.cluster.AccessEntries() {
+		if e.ServiceAccount == "" || e.Certificate != nil {
+			continue
+		}
+
+		// The names of clusters and namespaces contain no dot, so no other Secret of the operator has this name.
+		name := fmt.Sprintf("%s-client.%s.%s", s.cluster.Name, e.Namespace, e.ServiceAccount)
+		if !s.store.Signer || s.owned(name) != nil {
+			s.clients[name] = leafOf(e)
+		}
+	}
+}
+
+func leafOf(e api.AccessEntry) pki.Leaf {
+	if e.User != "" {
+		return userLeaf(e.User)
+	}
+	return pki.ServiceAccount{Namespace: e.Namespace, Name: e.ServiceAccount}.Leaf()
+}
+
+func userLeaf(name string) pki.Leaf { return pki.Leaf{CommonName: name, Client: true} }
 
 // trustBundle is the ClusterTrustBundle of a RaftCluster, the ca.crt of Pods with projected certificates.
 type trustBundle struct {

@@ -29,8 +29,12 @@ import (
 const timeout = 15 * time.Second
 
 // errForeign means that a Secret of another owner has a name that the operator needs.
-var errForeign = errors.New(
-	"exists but does not belong to this RaftCluster: delete it, or choose another name for the RaftCluster")
+var errForeign = errors.New("exists but does not belong to this RaftCluster")
+
+// foreign returns the error for such a Secret. named is what its name comes from.
+func foreign(name, named string) error {
+	return fmt.Errorf("a Secret %s %w: delete it, or choose another name for %s", name, errForeign, named)
+}
 
 // Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.
 type Store struct {
@@ -54,9 +58,11 @@ type Set struct {
 	store   *Store
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
-	bundle  trustBundle
-	// found are the existing Secrets with names that the operator uses, of any owner. own are those that spec.tls
-	// names.
+	// keyNames has an entry for each of the clients whose name the spec chooses.
+	keyNames map[string]authority.KeyNames
+	bundle   trustBundle
+	// found are the existing Secrets with names that the operator uses, of any owner. own are those that the user
+	// provides.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
 	// roots is the Secret that stores state. Each is nil if there is none.
@@ -74,9 +80,11 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 
 	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
 	set.clients = map[string]pki.Leaf{
-		resource.ClientSecretName(c.Name): {CommonName: "root", Client: true},
-		c.Name + "-metrics":               {CommonName: "raftsman-metrics", Client: true},
+		resource.ClientSecretName(c.Name): userLeaf(api.RootUser),
+		c.Name + "-metrics":               userLeaf("raftsman-metrics"),
 	}
+	set.keyNames = map[string]authority.KeyNames{}
+	set.addChosenClients()
 	set.addAccessClients()
 
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
@@ -103,13 +111,9 @@ func (s *Set) read(ctx context.Context, names []string) (err error) {
 	return nil
 }
 
-// readOwn reads the user's Secrets that spec.tls names. Package authority reports those that are missing.
+// readOwn reads the user's Secrets that the spec names. Package authority reports those that are missing.
 func (s *Set) readOwn(ctx context.Context) {
-	spec := s.cluster.Spec.TLS
-	for _, name := range []string{spec.MemberSecretName, spec.ServerSecretName, spec.ClientCASecretName} {
-		if name == "" {
-			continue
-		}
+	for _, name := range authority.OwnSecretNames(s.cluster) {
 		if secret, _ := get(ctx, s.store.Live, s.cluster.Namespace, name); secret != nil {
 			s.own[name] = secret.Data
 		}
@@ -178,7 +182,7 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 		if secret == s.memberSecret() {
 			in.Directory = secret.Data
 		} else {
-			in.Published[name] = secret.Data
+			in.Published[name] = originalData(secret)
 		}
 	}
 	return in

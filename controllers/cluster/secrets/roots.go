@@ -55,7 +55,7 @@ func getRoots(
 ) (*corev1.Secret, error) {
 	secret, err := get(ctx, from, namespace, RootsName(cluster))
 	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
-		return nil, fmt.Errorf("a Secret %s/%s %w", namespace, secret.Name, errForeign)
+		return nil, foreign(namespace+"/"+secret.Name, "the RaftCluster")
 	}
 	return secret, err
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -189,6 +191,73 @@ func TestAccessSecrets(t *testing.T) {
 	reconcile(80)
 	if s.secrets[app] != nil || store.Load(t.Context(), s.cluster).unwanted() != nil {
 		t.Error("the Secret or its key still exists")
+	}
+}
+
+// chooseSecret makes the spec ask for the Secret app, with a prefix before its keys.
+func (s *server) chooseSecret(prefix api.SecretKey) {
+	s.cluster.Spec.Access = []api.AccessEntry{{
+		User: "shop",
+		Certificate: &api.CertificateSecret{
+			SecretName:     "app",
+			CAKey:          prefix + "ca",
+			CertificateKey: prefix + "cert",
+			PrivateKeyKey:  prefix + "key",
+		},
+	}}
+}
+
+func TestChosenSecret(t *testing.T) {
+	s, store, reconcile := start(t)
+	s.chooseSecret("old-")
+	reconcile(0)
+	first := s.secrets["app"].Data["old-cert"]
+	if chain, err := pki.ParseCertificates(first); err != nil || pki.UserOf(chain[0]) != "shop" {
+		t.Fatalf("the certificate is not that of the user: %v", err)
+	}
+
+	s.secrets["app"].Data["added"] = []byte("by another program")
+	s.chooseSecret("new-")
+	if damaged := store.Load(t.Context(), s.cluster).damaged(); damaged != nil {
+		t.Errorf("new names of keys count as damage of %q", damaged)
+	}
+	reconcile(0)
+	keys := slices.Sorted(maps.Keys(s.secrets["app"].Data))
+	if !slices.Equal(keys, []string{"added", "new-ca", "new-cert", "new-key"}) {
+		t.Errorf("after the renaming the keys are %q", keys)
+	}
+
+	s.writes = 0
+	reconcile(1)
+	if s.writes != 0 || !bytes.Equal(s.secrets["app"].Data["new-cert"], first) {
+		t.Errorf("%d writes, or another certificate, without a change", s.writes)
+	}
+
+	reconcile(80)
+	if bytes.Equal(s.secrets["app"].Data["new-cert"], first) {
+		t.Error("the certificate was not renewed")
+	}
+
+	s.cluster.Spec.Access = nil
+	reconcile(80)
+	if s.secrets["app"] != nil {
+		t.Error("the Secret outlives its entry")
+	}
+}
+
+func TestChosenSecretOfAnotherOwner(t *testing.T) {
+	s, _, reconcile := start(t)
+	other := &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: "app"}, Data: map[string][]byte{"key": []byte("a")}}
+	s.secrets["app"] = other
+
+	s.chooseSecret("")
+	if got := reconcile(0).Refusal; !strings.Contains(got, "Secret app exists but does not belong") {
+		t.Errorf("the refusal is %q", got)
+	}
+
+	s.cluster.Spec.Access = nil
+	if got := reconcile(0).Refusal; got != "" || s.secrets["app"] != other {
+		t.Errorf("the Secret was written or deleted, or the refusal stays: %q", got)
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *Set) damaged() (names []string) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(stored)) {
-		if have := s.found[name]; have == nil || !authority.Contains(have.Data, stored[name]) {
+		if have := s.found[name]; have == nil || !authority.Contains(originalData(have), stored[name]) {
 			names = append(names, name)
 		}
 	}
@@ -170,16 +170,22 @@ func (s *Set) publish(ctx context.Context) []error {
 // publishOne writes one Secret. It replaces that of a deleted RaftCluster of the same name, which Kubernetes is about
 // to delete.
 func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
+	want, named := resource.Secret(s.cluster, name, data), "the RaftCluster"
+	if names := s.keyNames[name]; names != nil {
+		renameKeys(want, names)
+		named = "the Secret in the spec"
+	}
+
 	have := s.found[name]
 	if have != nil && s.owned(name) == nil {
 		owner := metav1.GetControllerOf(have)
 		ofPredecessor := owner != nil && owner.Kind == api.Kind && owner.Name == s.cluster.Name
 		if !ofPredecessor {
-			return fmt.Errorf("a Secret %s %w", name, errForeign)
+			return foreign(name, named)
 		}
 	}
 
-	written, err := s.write(ctx, have, resource.Secret(s.cluster, name, data))
+	written, err := s.write(ctx, have, want)
 	if err != nil {
 		return err
 	}
@@ -208,9 +214,14 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Sec
 
 	next := have.DeepCopy()
 	next.Labels = labels.Merge(have.Labels, want.Labels)
+	delete(next.Annotations, api.AnnotationKeyNames)
+	next.Annotations = labels.Merge(next.Annotations, want.Annotations)
 	next.OwnerReferences = want.OwnerReferences
 	next.Data = authority.Data{}
 	maps.Copy(next.Data, have.Data)
+	for _, key := range recordedKeys(have) { // a renamed key must not stay behind
+		delete(next.Data, key)
+	}
 	maps.Copy(next.Data, want.Data)
 	if err := s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return nil, failed(err)
@@ -221,7 +232,8 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Sec
 // isUpToDate reports whether a Secret has the wanted data, and belongs to this RaftCluster by label or by owner.
 func (s *Set) isUpToDate(have, want *corev1.Secret) bool {
 	hasOwner := want.OwnerReferences == nil || metav1.IsControlledBy(have, s.cluster)
-	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && authority.Contains(have.Data, want.Data)
+	hasData := authority.Contains(have.Data, want.Data) && maps.Equal(recordedKeys(have), recordedKeys(want))
+	return hasOwner && have.Labels[labelUID] == want.Labels[labelUID] && hasData
 }
 
 // checkCluster returns a conflict if the cache has shown an outdated RaftCluster. The operator would otherwise publish

@@ -55,6 +55,7 @@ spec:
   autoCompaction:
     revisions: 10000
   requestLimits: {maxSize: 10Mi, maxTxnOperations: 1024}
+  tls: {minVersion: TLS1.2}
   watchProgressNotifyInterval: 5s
   disruptionBudget: {enabled: false}
   serviceTemplate:

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 3cddd2efcafbdc04
+    raftsman.dev/applied: ad1540da88c101c7
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -212,6 +212,7 @@ spec:
         - --watch-progress-notify-interval=5s
         - --max-request-bytes=10485760
         - --max-txn-ops=1024
+        - --tls-min-version=TLS1.2
         - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME

@@ -6,6 +6,8 @@
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //
+// APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/recipes.md.
+//
 // The tests of backups run the commands of Raftsman, and those of docs/backup.md, against a real S3 server (versitygw).
 //
 // # The script

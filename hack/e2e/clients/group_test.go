@@ -3,6 +3,7 @@ package clients
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/node/server/etcdapi"
@@ -34,6 +36,9 @@ type group struct {
 	dir     string
 	cluster uint64
 	members []*member
+	// root and tls are nil in plain text. tls is for the clients of dial.
+	root *pki.Root
+	tls  *tls.Config
 }
 
 // member is one member of the group.
@@ -150,6 +155,7 @@ func (g *group) dial(members ...*member) *clientv3.Client {
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints:   addresses(members),
 		DialTimeout: 2 * time.Second,
+		TLS:         g.tls,
 		Logger:      zap.NewNop(),
 	})
 	if err != nil {

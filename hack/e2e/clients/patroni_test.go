@@ -16,7 +16,9 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/node/server/certs"
 )
 
 const (
@@ -30,6 +32,7 @@ const (
 
 // TestPatroni runs two PostgreSQL servers under Patroni with default settings and Raftsman as its store. When
 // Raftsman's leader is killed, the primary must stay the same. When the primary is killed, the standby must take over.
+// Patroni is the user of its recipe.
 func TestPatroni(t *testing.T) {
 	p := need(t)
 	needPatroni(t)
@@ -129,6 +132,7 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 		as = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
 	}
 
+	holder := pki.Leaf{CommonName: g.followRecipe("Patroni"), Client: true}
 	places := ports.Members("")
 	var all [2]*server
 	for i := range all {
@@ -151,7 +155,8 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 		}
 
 		t.Cleanup(s.close)
-		if err := os.WriteFile(s.path("patroni.yaml"), []byte(s.config(addresses(g.members))), 0o644); err != nil {
+		config := s.config(addresses(g.members), g.issue(holder, dir))
+		if err := os.WriteFile(s.path("patroni.yaml"), []byte(config), 0o644); err != nil {
 			t.Fatal(err)
 		}
 
@@ -164,11 +169,11 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 func (s *server) path(name string) string { return filepath.Join(s.dir, name) }
 
 // config returns Patroni's configuration with paths and addresses, and defaults for everything else.
-func (s *server) config(etcd []string) string {
+func (s *server) config(etcd []string, files certs.Files) string {
 	return fmt.Sprintf(`scope: test
 name: %s
 restapi: {listen: %q, connect_address: %q}
-etcd3: {hosts: [%s]}
+etcd3: {hosts: [%s], protocol: https, cacert: %s, cert: %s, key: %s}
 bootstrap:
   dcs: {}
   initdb: [{encoding: UTF8}, {auth: trust}, data-checksums]
@@ -182,8 +187,8 @@ postgresql:
   authentication:
     superuser: {username: postgres, password: secret}
     replication: {username: replicator, password: secret}
-`, s.name, s.patroni, s.patroni, strings.Join(etcd, ", "), s.postgres, s.postgres, s.path("data"), postgresBin, s.path(
-		"pgpass"), s.dir)
+`, s.name, s.patroni, s.patroni, strings.Join(etcd, ", "), files.CA, files.Cert, files.Key,
+		s.postgres, s.postgres, s.path("data"), postgresBin, s.path("pgpass"), s.dir)
 }
 
 func (s *server) command(name string, args ...string) *exec.Cmd {

@@ -13,20 +13,24 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/api/pki"
 	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/node/server/certs"
 )
 
 // rabbitBin has RabbitMQ's own scripts. Those on the PATH change to the user and the files of the system's broker.
 const rabbitBin = "/usr/lib/rabbitmq/bin"
 
 // TestRabbitMQ starts two brokers that know only one member of Raftsman each. Their peer discovery takes a lock of the
-// Lock service, and registers them under leases. They must form one cluster.
+// Lock service, and registers them under leases. They must form one cluster, as the user of their recipe.
 func TestRabbitMQ(t *testing.T) {
 	p := need(t)
 	needRabbitMQ(t)
 	t.Parallel()
 	began := time.Now()
 	g := newGroup(t, raftsman, p)
+	user := g.followRecipe("RabbitMQ")
+	files := g.issue(pki.Leaf{CommonName: user, Client: true}, t.TempDir())
 
 	ports, err := members.Reserve(0)
 	if err != nil {
@@ -54,7 +58,7 @@ func TestRabbitMQ(t *testing.T) {
 			port:       portOf(places[i].Peer),
 			mapperPort: mapperPort,
 		}
-		b.start(t, g.members[i].Client)
+		b.start(t, "localhost:"+portOf(g.members[i].Client), files) // RabbitMQ verifies only host names
 		g.until(b.name+" has started", func(context.Context) error { return b.checkLog("Server startup complete") })
 		brokers = append(brokers, b)
 	}
@@ -75,7 +79,7 @@ func TestRabbitMQ(t *testing.T) {
 // checkLocked checks that a member has served a call of Lock.
 func checkLocked(t *testing.T, m *member) {
 	t.Helper()
-	page, err := members.Get(t.Context(), "http://"+m.Client+"/metrics")
+	page, err := members.Get(t.Context(), "http://"+m.Metrics+"/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -146,11 +150,15 @@ type broker struct {
 
 func (b broker) path(name string) string { return filepath.Join(b.dir, name) }
 
-func (b broker) start(t *testing.T, endpoint string) {
+func (b broker) start(t *testing.T, endpoint string, files certs.Files) {
 	t.Helper()
 	config := "listeners.tcp = none\n" +
 		"cluster_formation.peer_discovery_backend = etcd\n" +
-		"cluster_formation.etcd.endpoints.1 = " + endpoint + "\n"
+		"cluster_formation.etcd.endpoints.1 = " + endpoint + "\n" +
+		"cluster_formation.etcd.ssl_options.verify = verify_peer\n" +
+		"cluster_formation.etcd.ssl_options.cacertfile = " + files.CA + "\n" +
+		"cluster_formation.etcd.ssl_options.certfile = " + files.Cert + "\n" +
+		"cluster_formation.etcd.ssl_options.keyfile = " + files.Key + "\n"
 
 	err := errors.Join(
 		os.WriteFile(b.path("rabbitmq.conf"), []byte(config), 0o600),

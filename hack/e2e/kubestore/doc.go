@@ -9,4 +9,7 @@
 //
 // `make kubestore-start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs, and
 // checks that it fills its caches.
+//
+// `make kubestore-tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji. It
+// does not need root.
 package kubestore

@@ -3,15 +3,9 @@ package kubestore
 import (
 	"context"
 	"crypto/rand"
-	"crypto/rsa"
-	"crypto/x509"
 	"encoding/json"
-	"encoding/pem"
 	"fmt"
-	"net"
 	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -26,10 +20,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/uuid"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
-	"k8s.io/client-go/rest"
 
 	"raftsman.dev/hack/e2e/internal/members"
-	"raftsman.dev/hack/programs"
 )
 
 const (
@@ -94,9 +86,7 @@ func TestLargeStart(t *testing.T) {
 
 func (s *largeStart) must(err error) {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	must(s.t, err)
 }
 
 // await polls a condition. It fails the test at once if a member exits.
@@ -242,42 +232,10 @@ func encodeCRD(n int) []byte {
 
 // startAPIServer starts the API server of the version in KUBERNETES, and waits until it responds.
 func (s *largeStart) startAPIServer() {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	s.must(err)
-	port := strconv.Itoa(listener.Addr().(*net.TCPAddr).Port)
-	s.must(listener.Close())
-
-	dir := s.t.TempDir()
-	token := rand.Text()
-	tokens := filepath.Join(dir, "tokens.csv")
-	s.must(os.WriteFile(tokens, []byte(token+",admin,admin,system:masters\n"), 0o600))
-
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	s.must(err)
-	signer := filepath.Join(dir, "service-account.key")
-	block := &pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}
-	s.must(os.WriteFile(signer, pem.EncodeToMemory(block), 0o600))
-
-	files := s.group.RootFiles()
-	programs.Start(s.t, "kube-apiserver",
-		"--etcd-servers="+strings.Join(s.group.URLs(), ","),
-		"--etcd-cafile="+files.CA, "--etcd-certfile="+files.Cert, "--etcd-keyfile="+files.Key,
-		"--bind-address=127.0.0.1", "--secure-port="+port, "--cert-dir="+dir, "--token-auth-file="+tokens,
-		"--advertise-address=192.0.2.1", "--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16",
-		"--service-account-issuer=https://kubernetes.default.svc",
-		"--service-account-key-file="+signer, "--service-account-signing-key-file="+signer)
-
-	s.url = "https://127.0.0.1:" + port
-	config := &rest.Config{
-		Host:            s.url,
-		BearerToken:     token,
-		TLSClientConfig: rest.TLSClientConfig{Insecure: true}, // the API server signs its own certificate
-		ContentConfig:   rest.ContentConfig{ContentType: machinery.ContentTypeProtobuf},
-	}
-	s.web, err = rest.HTTPClientFor(config)
-	s.must(err)
-	s.core, err = coreclient.NewForConfigAndClient(config, s.web)
-	s.must(err)
+	server := runAPIServer(s.t, s.group.URLs(), s.group.RootFiles())
+	s.url = server.url
+	s.web = server.web
+	s.core = server.core
 
 	s.await("the API server responds", func(ctx context.Context) error {
 		text, err := get(ctx, s.web, s.url+"/version")

@@ -1,0 +1,212 @@
+package authority
+
+import (
+	"bytes"
+	"crypto"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"math/big"
+	"strings"
+	"testing"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// addUser adds a user whose password is in a Secret of the same name.
+func (w *world) addUser(name string) {
+	source := &api.PasswordSource{SecretName: api.ObjectName(name), Key: "p"}
+	w.Cluster.Spec.Access = append(w.Cluster.Spec.Access, api.AccessEntry{User: name, Password: source})
+}
+
+func (w *world) wantRefusal(text string) {
+	w.t.Helper()
+	if !strings.Contains(w.tls.Refusal, text) {
+		w.t.Errorf("the refusal %q lacks %q", w.tls.Refusal, text)
+	}
+}
+
+func TestPasswordFollowsItsSecret(t *testing.T) {
+	w := newWorld(t)
+	hashOf := func(secret Data) string {
+		w.Own["shop"] = secret
+		if secret == nil {
+			delete(w.Own, "shop")
+		}
+		w.settle()
+		return w.tls.Passwords.Hashes["shop"]
+	}
+
+	w.addUser("shop")
+	if hashOf(nil) != "" {
+		t.Error("a user without its Secret has a password")
+	}
+	w.wantRefusal("cannot use Secret shop: it does not exist")
+
+	first := hashOf(Data{"p": []byte("first")})
+	if bcrypt.CompareHashAndPassword([]byte(first), []byte("first")) != nil || w.tls.Passwords.Problem != "" {
+		t.Errorf("with the Secret: %+v", w.tls.Passwords)
+	}
+
+	for _, unusable := range []Data{nil, {"other": []byte("a")}, {"p": make([]byte, maxPasswordBytes+1)}} {
+		if hashOf(unusable) != first {
+			t.Errorf("the Secret %q has changed the password", unusable)
+		}
+		w.wantRefusal("Secret shop")
+	}
+
+	if bcrypt.CompareHashAndPassword([]byte(hashOf(Data{"p": []byte("second")})), []byte("second")) != nil {
+		t.Error("the new password is not in force")
+	}
+
+	w.Cluster.Spec.Access = nil
+	w.settle()
+	if kept := Decode(w.stored).Passwords; len(kept) > 0 {
+		t.Errorf("the hash of a removed user is still stored: %v", kept)
+	}
+}
+
+func TestManyPasswordsTakeSeveralSteps(t *testing.T) {
+	w := running(t)
+	for i := range hashesPerStep + 1 {
+		w.addUser(fmt.Sprint("u", i))
+		w.Own[fmt.Sprint("u", i)] = Data{"p": []byte("a")}
+	}
+
+	for _, wantPending := range []bool{true, false} {
+		w.reconcile()
+		if pending := w.tls.Pending != ""; pending != wantPending {
+			t.Errorf("pending: %q, want it to be set: %t", w.tls.Pending, wantPending)
+		}
+	}
+}
+
+func TestPasswordsLeaveRequireWithAuthentication(t *testing.T) {
+	w := running(t)
+	w.auth = true
+	w.addUser("root")
+	w.Cluster.Spec.TLS.Clients = api.TLSDisable
+	w.settle()
+	w.wantMode(pki.ModeDisable)
+}
+
+// tenant issues a certificate from the client's Secret as Kamaji does: with the first certificate of ca.crt.
+func (w *world) tenant() Data {
+	w.t.Helper()
+	first := pki.EncodeCertificates(parse(w.client[keyCA])[0])
+	root, err := pki.ParseRoot(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+
+	pair, err := root.Issue(pki.Leaf{CommonName: "tenant", Client: true}, w.Now, 3650*day)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return Data{keyCert: pair.Cert, keyKey: pair.Key}
+}
+
+func (w *world) wantAccepted(what string, client Data, want bool) {
+	w.t.Helper()
+	if err := w.accepts(w.members[0], client); (err == nil) != want {
+		w.t.Errorf("%s: %v, want it to be accepted: %t", what, err, want)
+	}
+}
+
+func TestSharedRoot(t *testing.T) {
+	w := running(t)
+	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
+	w.reconcile()
+	if w.Published[clientName][keyCAKey] != nil {
+		t.Error("the key is published before the members trust the root")
+	}
+
+	w.settle()
+	first := w.tenant()
+	w.wantAccepted("a tenant", first, true)
+
+	w.rotate()
+	w.settle()
+	second := w.tenant()
+	w.wantAccepted("a tenant of the previous root", first, true)
+	w.wantAccepted("a tenant of the new root", second, true)
+
+	w.pass(Lifetime(w.Cluster) + day)
+	w.wantAccepted("a tenant of the retired root", first, false)
+	w.wantAccepted("a tenant of the new root, later", second, true)
+
+	w.Cluster.Spec.TLS.SharedRootSecretName = ""
+	w.settle()
+	w.wantAccepted("a tenant after the removal of the field", second, false)
+}
+
+func TestOtherClientsNeverTrustTheSharedRoot(t *testing.T) {
+	w := newWorld(t)
+	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
+	w.settle()
+	shared := Decode(w.stored).Shared.Root.Cert
+
+	for _, when := range []string{"at first", "after the loss of the roots"} {
+		if bytes.Contains(Decode(w.stored).ClientSecret("other")[keyCA], shared) {
+			t.Errorf("%s, the holder of the shared root can pose as the cluster", when)
+		}
+		w.stored = nil
+		w.reconcile()
+	}
+}
+
+// revoke returns a Secret with a list that revokes the certificate of a client.
+func (w *world) revoke(client Data) Data {
+	w.t.Helper()
+	root := Decode(w.stored).ClientIssuer.Root
+	signer, err := tls.X509KeyPair(root.Cert, root.Key)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	signer.Leaf.KeyUsage |= x509.KeyUsageCRLSign
+
+	entry := x509.RevocationListEntry{SerialNumber: parse(client[keyCert])[0].SerialNumber, RevocationTime: w.Now}
+	list := &x509.RevocationList{
+		Number:                    big.NewInt(1),
+		NextUpdate:                w.Now,
+		RevokedCertificateEntries: []x509.RevocationListEntry{entry},
+	}
+	der, err := x509.CreateRevocationList(rand.Reader, list, signer.Leaf, signer.PrivateKey.(crypto.Signer))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return Data{keyCRL: der}
+}
+
+func TestRevocationList(t *testing.T) {
+	w := running(t)
+	stolen := w.client
+	list := w.revoke(stolen)
+
+	w.Cluster.Spec.TLS.RevocationListSecretName = "crl"
+	w.settle()
+	w.wantRefusal("cannot use Secret crl: it does not exist")
+
+	w.Own["crl"] = list
+	w.settle()
+	if bytes.Equal(w.client[keyKey], stolen[keyKey]) {
+		t.Error("the revoked certificate was not replaced")
+	}
+
+	w.Own["crl"] = Data{keyCRL: []byte("damaged")}
+	w.settle()
+	w.wantRefusal("cannot use Secret crl: ca.crl")
+	if !bytes.Equal(w.members[0][pki.FileClientCRL], list[keyCRL]) {
+		t.Error("the members do not have the last usable list")
+	}
+
+	w.Cluster.Spec.TLS.RevocationListSecretName = ""
+	w.settle()
+	if len(w.members[0][pki.FileClientCRL]) > 0 {
+		t.Error("the members keep the list after the removal of the field")
+	}
+}

@@ -1,0 +1,111 @@
+package authority
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"raftsman.dev/controllers/cluster/plan"
+)
+
+const (
+	// maxPasswordBytes is the limit of bcrypt.
+	maxPasswordBytes = 72
+	// hashesPerStep bounds the time of a reconcile: a hash takes about 0.1 s of a processor.
+	hashesPerStep = 4
+)
+
+// password is the hash of a password. It is stored because its salt is random: another hash of the same password would
+// invalidate the user's tokens.
+type password struct {
+	Hash string `json:"hash"`
+	// Check shows whether the password has changed, without the cost of bcrypt. It does not leave the State, whose
+	// reader has full access anyway.
+	Check []byte `json:"check"`
+}
+
+func checkOf(hash string, text []byte) []byte {
+	sum := sha256.Sum256(append([]byte(hash), text...))
+	return sum[:]
+}
+
+func (p password) matches(text []byte) bool { return bytes.Equal(p.Check, checkOf(p.Hash, text)) }
+
+// passwords returns the usable passwords of spec.access by user, and why the others cannot be used.
+func (in Input) passwords() (map[string][]byte, error) {
+	sources := in.Cluster.Passwords()
+	usable := map[string][]byte{}
+	var errs []error
+
+	for _, user := range slices.Sorted(maps.Keys(sources)) {
+		name, key := string(sources[user].SecretName), string(sources[user].Key)
+		data, exists := in.Own[name]
+		field := fmt.Sprintf("the password of %s from spec.access", user)
+
+		text := data[key]
+		switch {
+		case !exists:
+			errs = append(errs, unusable(name, field, errMissing))
+		case len(text) == 0 || len(text) > maxPasswordBytes:
+			cause := fmt.Errorf("its key %s must hold 1 to %d bytes", key, maxPasswordBytes)
+			errs = append(errs, unusable(name, field, cause))
+		default:
+			usable[user] = text
+		}
+	}
+
+	return usable, errors.Join(errs...)
+}
+
+// outdatedPasswords returns the users whose hash is missing or belongs to another password.
+func (s *State) outdatedPasswords(usable map[string][]byte) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(usable)), func(user string) bool {
+		return s.Passwords[user].matches(usable[user])
+	})
+}
+
+// hashPasswords hashes new and changed passwords. While its Secret is unusable, a user keeps the last password.
+func (s *State) hashPasswords(in Input) error {
+	next := map[string]password{}
+	for user := range in.Cluster.Passwords() {
+		if p, exists := s.Passwords[user]; exists {
+			next[user] = p
+		}
+	}
+
+	usable, _ := in.passwords() // describePasswords reports the others
+	outdated := s.outdatedPasswords(usable)
+	for _, user := range outdated[:min(len(outdated), hashesPerStep)] {
+		hash, err := bcrypt.GenerateFromPassword(usable[user], bcrypt.DefaultCost)
+		if err != nil {
+			return fmt.Errorf("hash the password of %s: %w", user, err)
+		}
+		next[user] = password{Hash: string(hash), Check: checkOf(string(hash), usable[user])}
+	}
+
+	s.Passwords = next
+	return nil
+}
+
+// describePasswords adds the stored hashes, and why they are not those of the spec.
+func (s *State) describePasswords(in Input, t *plan.TLS) {
+	t.Passwords.Hashes = map[string]string{}
+	for user := range in.Cluster.Passwords() {
+		t.Passwords.Hashes[user] = s.Passwords[user].Hash
+	}
+
+	usable, err := in.passwords()
+	if outdated := s.outdatedPasswords(usable); len(outdated) > 0 {
+		t.Pending = fmt.Sprintf("hashing the password of %s", outdated[0])
+		t.Passwords.Problem = t.Pending
+	}
+	if err != nil {
+		t.Refuse(err.Error())
+		t.Passwords.Problem = t.Refusal
+	}
+}

@@ -1,0 +1,275 @@
+package kubestore
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/rsa"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
+	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/recipes"
+	"raftsman.dev/node/server/certs"
+)
+
+// envTenants names the Raftsman binary, and enables TestTenants.
+const envTenants = "RAFTSMAN_KUBESTORE_TENANTS"
+
+// kamaji makes the calls of Kamaji's driver for etcd. It has nothing but the Secret with the shared root.
+type kamaji struct {
+	t      *testing.T
+	group  *members.Group
+	secret map[string][]byte
+	root   *clientv3.Client
+}
+
+// tenant is a control plane. Its user, its role and its prefix have its name.
+type tenant struct {
+	apiServer
+	name string
+	// store has the API server's certificate.
+	store *clientv3.Client
+}
+
+func (x tenant) prefix() string { return "/" + x.name + "/" }
+
+// TestTenants runs two API servers on one cluster, and removes one. The name of one begins with that of the other.
+func TestTenants(t *testing.T) {
+	binary := os.Getenv(envTenants)
+	if binary == "" {
+		t.Skip("NOT RUN: this test starts two API servers: run `make kubestore-tenants`")
+	}
+
+	k := newKamaji(t, binary)
+	stays, leaves := k.add("team-a"), k.add("team-ab")
+	for _, x := range []tenant{stays, leaves} {
+		k.awaitReady(x)
+		k.createAndList(x, "of-"+x.name, "of-"+x.name)
+	}
+
+	k.checkDenied(stays, leaves.prefix())
+	k.checkDenied(leaves, stays.prefix())
+	if k.count(leaves.prefix()) == 0 {
+		t.Error("the tenant has no keys below its prefix")
+	}
+
+	k.remove(leaves)
+	if left := k.count(leaves.prefix()); left != 0 {
+		t.Errorf("the removed tenant still has %d keys", left)
+	}
+	k.checkDenied(leaves, leaves.prefix())
+
+	k.awaitReady(stays)
+	k.createAndList(stays, "second", "of-team-a second")
+}
+
+// newKamaji starts members with the certificates of the client port that the operator computes for the recipe, and
+// with authentication enabled.
+func newKamaji(t *testing.T, binary string) *kamaji {
+	c, err := recipes.Cluster("../../..", "Kamaji")
+	must(t, err)
+	name := string(c.Spec.TLS.SharedRootSecretName)
+	state, err := authority.Next(nil, authority.Input{
+		Cluster: c,
+		Hosts:   []string{"127.0.0.1"},
+		Clients: map[string]pki.Leaf{name: {CommonName: "root", Client: true}},
+		Now:     time.Now(),
+	})
+	must(t, err)
+
+	system := members.Raftsman([]string{binary},
+		"--auto-compaction-retention="+string(c.Spec.AutoCompaction.Retention),
+		"--watch-progress-notify-interval="+string(c.Spec.WatchProgressNotifyInterval))
+	system.TLS = true
+	group, err := members.Start(t.Context(), system, t.TempDir(), 0, nil)
+	must(t, err)
+	t.Cleanup(func() { must(t, group.Close()) })
+
+	tlsDir := filepath.Join(group.Dir, "tls")
+	for _, file := range []string{pki.FileServerCert, pki.FileServerKey, pki.FileClientCA} {
+		must(t, os.WriteFile(filepath.Join(tlsDir, certs.DirMember, file), state.Directory()[file], 0o600))
+	}
+
+	operator, err := certs.OperatorConfig(certs.CredentialFiles(filepath.Join(tlsDir, certs.DirOperator)))
+	must(t, err)
+	adminClient := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: operator}}}
+	must(t, recipes.Grant(t.Context(), adminClient, "https://"+group.Members[0].Admin, c, ""))
+
+	k := &kamaji{t: t, group: group, secret: state.ClientSecret(name)}
+	k.root = k.dial(k.store(pki.KeyPair{Cert: k.secret["tls.crt"], Key: k.secret["tls.key"]}))
+	k.await("the members have loaded the certificates", func(ctx context.Context) error {
+		_, err := k.root.AuthStatus(ctx)
+		return err
+	})
+	return k
+}
+
+func (k *kamaji) await(what string, check func(context.Context) error) {
+	k.t.Helper()
+	ctx, cancel := context.WithTimeout(k.t.Context(), startPatience)
+	defer cancel()
+	if err := k.group.Await(ctx, check); err != nil {
+		k.t.Fatalf("%s: %v", what, err)
+	}
+}
+
+// store writes the files of a client.
+func (k *kamaji) store(pair pki.KeyPair) certs.Files {
+	files := certs.CredentialFiles(k.t.TempDir())
+	must(k.t, errors.Join(
+		os.WriteFile(files.CA, k.secret["ca.crt"], 0o600),
+		os.WriteFile(files.Cert, pair.Cert, 0o600),
+		os.WriteFile(files.Key, pair.Key, 0o600)))
+	return files
+}
+
+func (k *kamaji) dial(files certs.Files) *clientv3.Client {
+	config, err := transport.TLSInfo{TrustedCAFile: files.CA, CertFile: files.Cert, KeyFile: files.Key}.ClientConfig()
+	must(k.t, err)
+
+	c, err := clientv3.New(clientv3.Config{Endpoints: k.group.URLs(), TLS: config, Logger: zap.NewNop()})
+	must(k.t, err)
+	k.t.Cleanup(func() { must(k.t, c.Close()) })
+	return c
+}
+
+// issue signs a tenant's certificate with the first one of ca.crt. Like Kamaji's, it has an RSA key and lasts ten
+// years.
+func (k *kamaji) issue(user string) pki.KeyPair {
+	root, err := tls.X509KeyPair(k.secret["ca.crt"], k.secret["ca.key"])
+	must(k.t, err)
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
+	must(k.t, err)
+
+	template := &x509.Certificate{
+		Subject:     pkix.Name{CommonName: user, Organization: []string{"system:masters"}},
+		NotBefore:   time.Now(),
+		NotAfter:    time.Now().AddDate(10, 0, 0),
+		KeyUsage:    x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, root.Leaf, key.Public(), root.PrivateKey)
+	must(k.t, err)
+
+	return pki.KeyPair{
+		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}),
+		Key:  pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)}),
+	}
+}
+
+// expect returns a function that checks the error of a call.
+func (k *kamaji) expect(want error) func(any, error) {
+	return func(_ any, err error) {
+		k.t.Helper()
+		if !errors.Is(err, want) {
+			k.t.Fatalf("got the error %v, want %v", err, want)
+		}
+	}
+}
+
+// add creates the user and the role of a tenant, and starts its API server.
+func (k *kamaji) add(name string) tenant {
+	ctx, ok := k.t.Context(), k.expect(nil)
+	x := tenant{name: name}
+	readWrite := clientv3.PermissionType(clientv3.PermReadWrite)
+
+	k.expect(rpctypes.ErrUserNotFound)(k.root.UserGet(ctx, name))
+	ok(k.root.UserAddWithOptions(ctx, name, "unused", &clientv3.UserAddOptions{NoPassword: true}))
+	k.expect(rpctypes.ErrRoleNotFound)(k.root.RoleGet(ctx, name))
+	ok(k.root.RoleAdd(ctx, name))
+	ok(k.root.RoleGrantPermission(ctx, name, x.prefix(), clientv3.GetPrefixRangeEnd(x.prefix()), readWrite))
+	ok(k.root.UserGrantRole(ctx, name, name))
+
+	files := k.store(k.issue(name))
+	x.store = k.dial(files)
+	x.apiServer = runAPIServer(k.t, k.group.URLs(), files, "--etcd-prefix=/"+name, "--etcd-compaction-interval=0")
+	return x
+}
+
+// remove deletes the role, the keys and the user of a tenant. Its API server still runs meanwhile.
+func (k *kamaji) remove(x tenant) {
+	ctx, ok := k.t.Context(), k.expect(nil)
+	ok(k.root.RoleDelete(ctx, x.name))
+	ok(k.root.Delete(ctx, x.prefix(), clientv3.WithPrefix()))
+	ok(k.root.UserDelete(ctx, x.name))
+	x.stop()
+}
+
+func (k *kamaji) awaitReady(x tenant) {
+	k.await("the API server of "+x.name+" is ready", func(ctx context.Context) error {
+		_, err := get(ctx, x.web, x.url+"/readyz")
+		return err
+	})
+}
+
+// createAndList creates a ConfigMap, and waits until the API server's cache has exactly the wanted ones. The cache
+// learns of the new one by a watch on the store.
+func (k *kamaji) createAndList(x tenant, name, want string) {
+	configMaps := x.core.ConfigMaps(metav1.NamespacePublic)
+	object := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Name: name}}
+	k.await("the creation of "+name, func(ctx context.Context) error { // the namespace may not exist yet
+		_, err := configMaps.Create(ctx, object, metav1.CreateOptions{})
+		return client.IgnoreAlreadyExists(err)
+	})
+
+	k.await(x.name+" lists "+want, func(ctx context.Context) error {
+		list, err := configMaps.List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+		if err != nil {
+			return err
+		}
+
+		var names []string
+		for _, item := range list.Items {
+			names = append(names, item.Name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			return fmt.Errorf("it lists %q", got)
+		}
+		return nil
+	})
+}
+
+// checkDenied checks that the certificate of a tenant gives no access to a prefix, to all keys, or to the users.
+func (k *kamaji) checkDenied(x tenant, prefix string) {
+	ctx, cancel := context.WithTimeout(k.t.Context(), patience)
+	defer cancel()
+
+	denied := k.expect(rpctypes.ErrPermissionDenied)
+	denied(x.store.Get(ctx, prefix, clientv3.WithPrefix()))
+	denied(x.store.Get(ctx, "", clientv3.WithPrefix()))
+	denied(x.store.Put(ctx, prefix+"key", "value"))
+	denied(x.store.Delete(ctx, prefix, clientv3.WithPrefix()))
+	denied(x.store.UserGrantRole(ctx, x.name, "root"))
+
+	first := <-x.store.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithRev(1))
+	if err := first.Err(); err == nil || !strings.Contains(err.Error(), "permission denied") {
+		k.t.Errorf("a watch of %s on %s: %d events, %v", x.name, prefix, len(first.Events), err)
+	}
+}
+
+func (k *kamaji) count(prefix string) int64 {
+	r, err := k.root.Get(k.t.Context(), prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	must(k.t, err)
+	return r.Count
+}
