@@ -10,6 +10,20 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
+// withDependency returns a copy of a chart of the repository, with charts/raftcluster as its dependency.
+func (s *suite) withDependency(t *testing.T, chart string) (dir string) {
+	t.Helper()
+	dir = t.TempDir()
+	err := errors.Join(
+		os.CopyFS(dir, os.DirFS(filepath.Join(s.repo, chart))),
+		os.CopyFS(filepath.Join(dir, "charts/raftcluster"), os.DirFS(filepath.Join(s.repo, "charts/raftcluster"))),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 // clusterChart installs a chart that depends on charts/raftcluster. Its helm test passes while the members run, and
 // fails without them.
 func (s *suite) clusterChart(t *testing.T) {
@@ -17,21 +31,13 @@ func (s *suite) clusterChart(t *testing.T) {
 	c := s.in(t, "cluster-chart", "shop-etcd")
 	c.documented(t, docCredentials)
 
-	parent, charts := t.TempDir(), filepath.Join(s.repo, "charts")
-	err := errors.Join(
-		os.CopyFS(parent, os.DirFS(filepath.Join(charts, "testdata/parent"))),
-		os.CopyFS(filepath.Join(parent, "charts/raftcluster"), os.DirFS(filepath.Join(charts, "raftcluster"))),
-	)
-	if err != nil {
-		t.Fatal(err)
-	}
-
+	parent := s.withDependency(t, "charts/testdata/parent")
 	helm := func(args ...string) error {
 		_, err := s.k.Run(t.Context(), s.k.Helm, append(args, "--namespace", c.namespace, "--timeout=2m")...)
 		return err
 	}
 	image := s.kubectl(t, "get", "deployment", "-n", system, "-o", "jsonpath={.items[0]..containers[0].image}")
-	err = helm("install", "shop", parent, "--set=etcd.test.image="+image,
+	err := helm("install", "shop", parent, "--set=etcd.test.image="+image,
 		"--set=etcd.spec.backup.target.s3.endpoint="+s3URL, "--set=etcd.spec.backup.target.s3.pathStyle=true")
 	if err != nil {
 		t.Fatal(err)

@@ -104,6 +104,8 @@ func (s *suite) scenarios() []scenario {
 			false,
 		},
 		{"cluster chart: a parent chart installs a cluster with backups, and tests it", s.clusterChart, false},
+		{"chart with password: its Pod writes, also with a new one and without TLS", s.parentWithPassword, false},
+		{"chart with certificate: a renamed Secret works across a renewal", s.parentWithCertificate, false},
 		{"monitoring: a Prometheus set up from the chart answers all dashboards, and alerts", s.monitored, false},
 		{"two operators at once: growing and shrinking", s.twoOperators, false},
 		{"operator upgraded: no Pod restarts", s.operatorUpgraded, false},
