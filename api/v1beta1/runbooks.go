@@ -36,6 +36,7 @@ func Runbooks() []string {
 		ReasonMajorityOnOneNode,
 		ReasonMajorityInOneZone,
 		ReasonLowDiskSpace,
+		ReasonAlarmActive,
 		ReasonVolumeExpansionRefused,
 		ReasonDeadlineExceeded,
 		ReasonRequestRefused,

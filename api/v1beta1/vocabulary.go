@@ -5,7 +5,7 @@ const (
 	ConditionReady       = "Ready"       // all members are healthy and up to date, and no operation is in progress
 	ConditionAvailable   = "Available"   // a quorum answered a linearizable read during the last observation
 	ConditionProgressing = "Progressing" // an operation is in progress
-	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should with its replicas
+	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or refuses writes
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on
 	ConditionEncrypted   = "Encrypted"   // all ports of all members require TLS
 	ConditionReconciling = "Reconciling" // the operator works towards the spec; for helm --wait, Flux and Argo CD
@@ -83,6 +83,8 @@ const (
 	ReasonUpdatingTLS = "UpdatingTLS"
 	// ReasonLowDiskSpace means that the disk of a member is filling up or full.
 	ReasonLowDiskSpace = "LowDiskSpace"
+	// ReasonAlarmActive means that writes are refused, because a client has activated an alarm.
+	ReasonAlarmActive = "AlarmActive"
 	// ReasonNotWatched means that the status is out of date, because the operator may not read the cluster's objects.
 	ReasonNotWatched = "NotWatched"
 )

@@ -40,6 +40,7 @@ type group struct {
 	// changes are the membership changes in short form. transfers counts the requested leadership transfers.
 	changes   []string
 	transfers int
+	alarms    []string
 	// archive is what a leader that archives reports.
 	archive *admin.Archive
 	// recovered is true once a recovery has made a new cluster from one of its disks.
@@ -207,6 +208,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	s.Term = g.term
 	s.Commit = g.commit
 	s.Open = g.open
+	s.Alarms = g.alarms
 	s.Ready = m.servesClients()
 	s.Leader = g.leader
 	s.Access = &admin.AccessStatus{Enabled: g.access.Enabled, UsersDigest: admin.UsersDigest(g.access.Users)}

@@ -102,3 +102,15 @@ func TestRevertedEditIsRecorded(t *testing.T) {
 	c.kubectl(t, "patch", "service/demo", "-p", `{"spec":{"sessionAffinity":"ClientIP"}}`)
 	c.waitEventMessage(t, api.EventEditReverted, "Service demo: kubectl-patch has changed spec.sessionAffinity")
 }
+
+func TestAlarm(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	c.suite.world.withGroup(c.namespace, func(g *group, _ map[string]*process) { g.alarms = []string{"NOSPACE"} })
+	r := c.waitDegraded(t, api.ReasonAlarmActive, "the alarm NOSPACE: end it with etcdctl alarm disarm")
+	if r.Status.Reason != api.ReasonAlarmActive {
+		t.Errorf("the status has the reason %q", r.Status.Reason)
+	}
+}

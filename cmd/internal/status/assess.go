@@ -332,8 +332,9 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 func (c *Cluster) checkAlarms() {
 	for _, r := range c.joined() {
 		if r.Quorate && len(r.Alarms) > 0 {
-			c.Add(TopicAlarms, Failed, "", "writes are refused, because a client has activated the alarm %s: "+
-				"end it with etcdctl alarm disarm", strings.Join(r.Alarms, " and "))
+			c.Add(TopicAlarms, Failed, api.ReasonAlarmActive,
+				"writes are refused, because a client has activated the alarm %s: end it with etcdctl alarm disarm",
+				strings.Join(r.Alarms, " and "))
 			return
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -275,6 +276,14 @@ func conditions(
 			message = where
 		}
 	}
+	if alarms := describeAlarms(seen); alarms != "" {
+		if degraded {
+			alarms += "; " + message
+		}
+		degraded = true
+		reason = api.ReasonAlarmActive
+		message = alarms
+	}
 	set(api.ConditionDegraded, degraded, reason, message)
 
 	encrypted, reason, message := encryption(seen)
@@ -297,6 +306,18 @@ func conditions(
 	setOrRemove(api.ConditionStalled, step.Stalled != "", step.Stalled, cmp.Or(step.Refusal, step.Message))
 	reconciling := !ready && step.Stalled == "" && step.Reason != api.ReasonPaused
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
+}
+
+// describeAlarms returns which alarms block writes, and what to do; empty if none does. Only a member with a quorum is
+// sure to have applied the last change of them.
+func describeAlarms(seen Observation) string {
+	for _, p := range seen.Pods {
+		if seen.isMember(p) && p.Report.Quorate && len(p.Report.Alarms) > 0 {
+			return fmt.Sprintf("writes are refused, because a client has activated the alarm %s: "+
+				"end it with etcdctl alarm disarm", strings.Join(p.Report.Alarms, " and "))
+		}
+	}
+	return ""
 }
 
 // degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
