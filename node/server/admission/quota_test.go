@@ -348,7 +348,8 @@ func TestLargeWritesLeaveSmallOnesTheirLane(t *testing.T) {
 	})
 }
 
-// TestGateBoundsTheNumberOfWrites: tiny writes wait at the gate, in turns, before the log refuses them for their number.
+// TestGateBoundsTheNumberOfWrites: tiny writes wait at the gate, in turns, before the log refuses them for their
+// number.
 func TestGateBoundsTheNumberOfWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := NewGate(16 << 20)
