@@ -74,7 +74,7 @@ type Options struct {
 	MetricsSecurity               ports.MetricsSecurity
 	// WatchNamespaces are the namespaces to watch; empty means all.
 	WatchNamespaces []string
-	// ReadNodes makes the operator read the zones and the readiness of nodes, which needs a ClusterRole.
+	// ReadNodes makes the operator read nodes, PersistentVolumes and StorageClasses, which needs a ClusterRole.
 	ReadNodes bool
 	// Signer makes the operator the signer of Pod certificates, if Kubernetes and its permissions allow it.
 	Signer bool

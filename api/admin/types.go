@@ -61,6 +61,8 @@ type Status struct {
 	LastTerm uint64 `json:"lastTerm,omitempty"`
 	// Revision is the store's revision.
 	Revision int64 `json:"revision,omitempty"`
+	// StoreBytes is the size of the data and its history, as stored.
+	StoreBytes int64 `json:"storeBytes,omitempty"`
 	// StateHash is a checksum of the store's logical state at HashIndex, equal on members with equal state. It is only
 	// set on request (GET /v1/status?hash=1).
 	StateHash string `json:"stateHash,omitempty"`

@@ -134,6 +134,13 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('24h')",message="progressDeadline must be a duration between 30s and 24h"
 	ProgressDeadline Duration `json:"progressDeadline,omitempty"`
 
+	// ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
+	// member and deletes its volume claim. That needs at least two other voters, all of them healthy. Empty means that
+	// the member waits for its node. Choose a time that a reboot or planned maintenance does not reach.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('720h')",message="replaceAfterNodeLoss must be a duration between 30s and 720h"
+	ReplaceAfterNodeLoss Duration `json:"replaceAfterNodeLoss,omitempty"`
+
 	// Paused stops all changes by the operator. It still updates the status, and renews certificates and roots.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
@@ -262,14 +269,20 @@ type AutoCompactionSpec struct {
 // StorageSpec configures the volume of each member.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode == oldSelf.accessMode",message="storage.accessMode is immutable: keep it, or create a new cluster and copy the data"
-// +kubebuilder:validation:XValidation:rule="has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)",message="storage.storageClassName is immutable: keep it, or create a new cluster and copy the data"
+// +kubebuilder:validation:XValidation:rule="!has(self.maxSize) || !has(self.size) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))",message="storage.maxSize must be at least storage.size: raise it, or remove it"
 type StorageSpec struct {
 	// Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
 	// The size can be lowered again as long as no volume claim requests it.
 	// +optional
 	// +kubebuilder:default="1Gi"
 	Size resource.Quantity `json:"size,omitempty"`
-	// StorageClassName names the StorageClass. Empty means the default StorageClass.
+	// MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
+	// of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change
+	// of size expands them.
+	// +optional
+	MaxSize *resource.Quantity `json:"maxSize,omitempty"`
+	// StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
+	// needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	StorageClassName *string `json:"storageClassName,omitempty"`

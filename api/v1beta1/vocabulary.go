@@ -70,9 +70,9 @@ const (
 	ReasonPodBlocked = "PodBlocked"
 	// ReasonRequestRefused means that the API server rejects a step of the operator. The message quotes the API server.
 	ReasonRequestRefused = "RequestRefused"
-	// ReasonExpandingVolumes means that the volumes are being expanded to a larger storage.size.
+	// ReasonExpandingVolumes means that the volumes are being expanded, see storage.size and storage.maxSize.
 	ReasonExpandingVolumes = "ExpandingVolumes"
-	// ReasonVolumeExpansionRefused means that the volumes cannot be expanded to storage.size.
+	// ReasonVolumeExpansionRefused means that the volumes cannot be expanded to the size that they need.
 	ReasonVolumeExpansionRefused = "VolumeExpansionRefused"
 	// ReasonTLSRequired means that no port accepts plain text.
 	ReasonTLSRequired = "TLSRequired"
@@ -205,6 +205,9 @@ const (
 	// AnnotationRemovedInstanceLabel on a PersistentVolumeClaim is the value of LabelInstance that the operator has
 	// removed from it. If an admission policy adds that value again, the operator leaves it.
 	AnnotationRemovedInstanceLabel = "raftsman.dev/removed-instance-label"
+	// AnnotationRequestedClass on a PersistentVolumeClaim is the StorageClass that the operator has asked for. If an
+	// admission policy has chosen another one, the operator keeps the claim.
+	AnnotationRequestedClass = "raftsman.dev/requested-storage-class"
 	// AnnotationReplaceMember on a RaftCluster is the ID of a member to replace. The replacement gets a new ID and a
 	// new volume, which may be on another node. Once the member is replaced, the annotation is ignored.
 	AnnotationReplaceMember = "raftsman.dev/replace-member"

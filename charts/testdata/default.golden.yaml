@@ -210,6 +210,18 @@ rules:
   verbs:
   - get
   - list
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumes
+  verbs:
+  - get
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - storageclasses
+  verbs:
+  - get
 ---
 # Source: raftsman/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1

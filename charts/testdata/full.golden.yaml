@@ -249,6 +249,18 @@ rules:
   verbs:
   - get
   - list
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumes
+  verbs:
+  - get
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - storageclasses
+  verbs:
+  - get
 ---
 # Source: raftsman/templates/signer.yaml
 apiVersion: rbac.authorization.k8s.io/v1

@@ -164,6 +164,9 @@ func (w *simulation) reachableMembers(g *group) map[string]bool {
 // annotationNode on a claim is the only node that reaches its volume.
 const annotationNode = "test.raftsman.dev/node"
 
+// deletedNode is a node on which no Pod is scheduled.
+const deletedNode = "deleted"
+
 // schedule simulates the scheduler with local volumes: a Pod runs on the node of its volumes, by default node-0, and a
 // new volume stays on the node of its first Pod.
 func (w *simulation) schedule(
@@ -190,7 +193,7 @@ func (w *simulation) schedule(
 
 	switch {
 	case p.Spec.NodeName != "" || p.DeletionTimestamp != nil:
-	case len(slices.Compact(nodes)) <= 1:
+	case !slices.Contains(nodes, deletedNode) && len(slices.Compact(nodes)) <= 1:
 		node := cmp.Or(append(nodes, nodeOf(p))...)
 		binding := &corev1.Binding{Target: corev1.ObjectReference{Kind: "Node", Name: node}}
 		_ = w.api.SubResource("binding").Create(ctx, p, binding)

@@ -11,7 +11,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers"
 )
 
 // waitEventMessage waits for an event with a reason, whose message contains a text.
@@ -69,7 +68,7 @@ func TestZonesAndNodes(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north", "south")
 	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
-	c.runOperator(t, func(o *controllers.Options) { o.ReadNodes = true })
+	c.runOperator(t, withClusterRole)
 	c.waitReady(t)
 
 	r := c.waitDegraded(t, api.ReasonMajorityInOneZone, "run in zone north")

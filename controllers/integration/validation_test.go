@@ -31,18 +31,8 @@ func refusals() []refusal {
 			"{storage: {size: 1Gi}}",
 			"storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster",
 		},
-		{
-			"another class",
-			"{storage: {storageClassName: a}}",
-			"{storage: {storageClassName: b}}",
-			"storage.storageClassName is immutable",
-		},
-		{
-			"a class added",
-			"{storage: {size: 1Gi}}",
-			"{storage: {storageClassName: b}}",
-			"storage.storageClassName is immutable",
-		},
+		{"small maxSize", "", "{storage: {size: 2Gi, maxSize: 1Gi}}", "storage.maxSize must be at least storage.size"},
+		{"hasty replacement", "", "{replaceAfterNodeLoss: 5s}", "replaceAfterNodeLoss must be a duration between"},
 		{"another access mode", "{}", "{storage: {accessMode: ReadWriteOncePod}}", "storage.accessMode is immutable"},
 		{"shared access", "", "{storage: {accessMode: ReadWriteMany}}", "supported values"},
 		{

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -17,6 +18,17 @@ func Claim(c *api.RaftCluster, member string) *corev1.PersistentVolumeClaim {
 	template.Namespace = c.Namespace
 	template.Name = ClaimName(member)
 	return WithRetention(c, &template)
+}
+
+// HasClass reports whether a claim or a claim template has the StorageClass of the spec, or was created with it and
+// changed by admission. If the spec names no class, it reports whether the claim was created without one.
+func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
+	want := c.Spec.Storage.StorageClassName
+	requested, hasRequested := claim.Annotations[api.AnnotationRequestedClass]
+	if want == nil {
+		return !hasRequested
+	}
+	return (hasRequested && requested == *want) || ptr.Deref(claim.Spec.StorageClassName, "") == *want
 }
 
 // WithRetention returns a copy of a volume claim with the metadata that determines what may delete it. Only these may

@@ -67,11 +67,16 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 	}
 
 	own := c.Spec.Storage.ClaimTemplate.Metadata
+	annotations := maps.Clone(own.Annotations)
+	if class := c.Spec.Storage.StorageClassName; class != nil {
+		annotations = merged(annotations, map[string]string{api.AnnotationRequestedClass: *class})
+	}
+
 	return corev1.PersistentVolumeClaim{
 		ObjectMeta: metav1.ObjectMeta{
 			Name:        volume,
 			Labels:      merged(own.Labels, ClusterLabel(c)),
-			Annotations: maps.Clone(own.Annotations),
+			Annotations: annotations,
 		},
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{

@@ -141,10 +141,9 @@ spec:
 ---
 `
 
-// diskFull fills the volumes of a cluster. The status must report low disk space before writes are rejected. Then
-// writes are rejected and reads still work. With free space, the cluster recovers. Its StorageClass does not support
-// expansion, which must be reported on a request to grow.
-func (s *suite) diskFull(t *testing.T) {
+// tightCluster creates the cluster tight with its volumes, and waits until it is ready.
+func (s *suite) tightCluster(t *testing.T) cluster {
+	t.Helper()
 	s.client(t)
 	s.restrict(t, "tight")
 	text := ""
@@ -157,15 +156,28 @@ func (s *suite) diskFull(t *testing.T) {
 	t.Cleanup(func() { c.removeTightCluster(t) })
 	s.apply(t, text+tight)
 	c.ready(t, 3)
+	return c
+}
+
+// leaveFree fills the volume of the cluster tight on a node, except for a number of MiB.
+func (s *suite) leaveFree(t *testing.T, node, mib int) {
+	t.Helper()
+	s.onNode(t, node, fmt.Sprintf("cd /var/lib/tight; rm -f ballast; free=$(df --output=avail -m . | tail -1); "+
+		"head -c $(( (free-%d)*1048576 )) /dev/zero > ballast", mib))
+}
+
+// diskFull fills the volumes of a cluster. The status must report low disk space before writes are rejected. Then
+// writes are rejected and reads still work. With free space, the cluster recovers. Its StorageClass does not support
+// expansion, which must be reported on a request to grow.
+func (s *suite) diskFull(t *testing.T) {
+	c := s.tightCluster(t)
 	put := func(key string) string {
 		return c.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
 	}
 
 	leave := func(mib int) { // leaves the given number of free MiB on every volume
 		for n := range 3 {
-			s.onNode(
-				t, n, fmt.Sprintf("cd /var/lib/tight; rm -f ballast; free=$(df --output=avail -m . "+
-					"| tail -1); head -c $(( (free-%d)*1048576 )) /dev/zero > ballast", mib))
+			s.leaveFree(t, n, mib)
 		}
 	}
 

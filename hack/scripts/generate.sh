@@ -52,11 +52,11 @@ rules() {
     inside && /^rules:$/ { rules = 1; next }
     inside && rules { print }' "$out/config/rbac/${2:-role.yaml}"
 }
-# about_nodes 1|0 passes only the rules for nodes, or only the others. A Role must not have the former: an administrator
-# of namespaces could not create it.
-about_nodes() {
+# cluster_scoped 1|0 passes only the rules for kinds without a namespace, or only the others. A Role must not have the
+# former: an administrator of namespaces could not create it.
+cluster_scoped() {
   awk -v wanted="$1" '
-    function flush() { if ((rule ~ /\n  - nodes\n/) == wanted) printf "%s", rule; rule = "" }
+    function flush() { if ((rule ~ /\n  - (nodes|persistentvolumes|storageclasses)\n/) == wanted) printf "%s", rule; rule = "" }
     /^- / { flush() }
     { rule = rule $0 "\n" }
     END { flush() }'
@@ -64,10 +64,10 @@ about_nodes() {
 {
   echo "$notice"
   echo '{{- define "raftsman.clusterRules" -}}'
-  rules ClusterRole | about_nodes 0
+  rules ClusterRole | cluster_scoped 0
   echo '{{- end -}}'
-  echo '{{- define "raftsman.nodeRules" -}}'
-  rules ClusterRole | about_nodes 1
+  echo '{{- define "raftsman.clusterScopedRules" -}}'
+  rules ClusterRole | cluster_scoped 1
   echo '{{- end -}}'
   echo '{{- define "raftsman.signerRules" -}}'
   rules ClusterRole signer_role.yaml
@@ -77,7 +77,7 @@ about_nodes() {
   echo '{{- end -}}'
 } > "$out/charts/raftsman/templates/_rules.tpl"
 
-for part in clusterRules nodeRules signerRules ownRules; do
+for part in clusterRules clusterScopedRules signerRules ownRules; do
   sed -n "/define \"raftsman.$part\"/,/end -/p" "$out/charts/raftsman/templates/_rules.tpl" | grep -q apiGroups || {
     echo "no rules for $part in config/rbac: check the markers in controllers/ and this script" >&2
     exit 1

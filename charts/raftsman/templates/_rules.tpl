@@ -138,7 +138,7 @@
   - list
   - watch
 {{- end -}}
-{{- define "raftsman.nodeRules" -}}
+{{- define "raftsman.clusterScopedRules" -}}
 - apiGroups:
   - ""
   resources:
@@ -146,6 +146,18 @@
   verbs:
   - get
   - list
+- apiGroups:
+  - ""
+  resources:
+  - persistentvolumes
+  verbs:
+  - get
+- apiGroups:
+  - storage.k8s.io
+  resources:
+  - storageclasses
+  verbs:
+  - get
 {{- end -}}
 {{- define "raftsman.signerRules" -}}
 - apiGroups:

@@ -39,7 +39,7 @@ metadata:
     {{- include "raftsman.labels" . | nindent 4 }}
 rules:
 {{ include "raftsman.clusterRules" . }}
-{{ include "raftsman.nodeRules" . }}
+{{ include "raftsman.clusterScopedRules" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

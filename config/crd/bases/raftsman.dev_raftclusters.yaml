@@ -9721,6 +9721,18 @@ spec:
                 - clusterID
                 - survivor
                 type: object
+              replaceAfterNodeLoss:
+                description: |-
+                  ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
+                  member and deletes its volume claim. That needs at least two other voters, all of them healthy. Empty means that
+                  the member waits for its node. Choose a time that a reboot or planned maintenance does not reach.
+                maxLength: 32
+                pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                type: string
+                x-kubernetes-validations:
+                - message: replaceAfterNodeLoss must be a duration between 30s and
+                    720h
+                  rule: duration(self) >= duration('30s') && duration(self) <= duration('720h')
               replicas:
                 default: 3
                 description: |-
@@ -10069,6 +10081,16 @@ spec:
                                 in self))
                         type: object
                     type: object
+                  maxSize:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: |-
+                      MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
+                      of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change
+                      of size expands them.
+                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                    x-kubernetes-int-or-string: true
                   retention:
                     default: {}
                     description: Retention selects what happens to volumes that are
@@ -10102,8 +10124,9 @@ spec:
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                   storageClassName:
-                    description: StorageClassName names the StorageClass. Empty means
-                      the default StorageClass.
+                    description: |-
+                      StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
+                      needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
                     maxLength: 253
                     type: string
                 type: object
@@ -10112,10 +10135,9 @@ spec:
                     new cluster and copy the data'
                   rule: '!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode
                     == oldSelf.accessMode'
-                - message: 'storage.storageClassName is immutable: keep it, or create
-                    a new cluster and copy the data'
-                  rule: has(self.storageClassName) == has(oldSelf.storageClassName)
-                    && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+                - message: 'storage.maxSize must be at least storage.size: raise it,
+                    or remove it'
+                  rule: '!has(self.maxSize) || !has(self.size) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))'
               tls:
                 description: TLS configures encryption and certificates. By default
                   all ports use TLS with certificates from the operator.

@@ -79,15 +79,17 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	case plan.SetClaimOwner:
 		return a.setClaimOwner(ctx, c, s.Claim)
 	case plan.EvictPod:
-		return a.stopPod(ctx, c, s.Pod, s.StatefulSet, true)
+		return a.evictPod(ctx, c, s)
 	case plan.DeletePod:
-		return a.stopPod(ctx, c, s.Pod, s.StatefulSet, false)
+		return a.deletePod(ctx, c, s)
 	case plan.DeleteClaim:
 		return a.deleteClaim(ctx, c, s)
+	case plan.DeleteEmptyClaim:
+		return a.deleteEmptyClaim(ctx, c, s.Claim)
 	case plan.CreateClaim:
 		return a.createClaim(ctx, c, s.Member)
 	case plan.ExpandClaim:
-		return a.expandClaim(ctx, c, s.Claim)
+		return a.expandClaim(ctx, c, s.Claim, s.Size)
 	case plan.RecreateStatefulSet:
 		return a.orphanPods(ctx, c, s.StatefulSet)
 	case plan.RunJob:
@@ -258,25 +260,44 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 	return changed("annotate claim "+step.Claim.Name, err)
 }
 
-// stopPod evicts or deletes the Pod on which a step was planned, and no other.
-func (a Actor) stopPod(
+// podToStop reads the Pod on which a step was planned. It also returns the preconditions that spare any other Pod.
+func (a Actor) podToStop(
 	ctx context.Context,
 	c *api.RaftCluster,
 	planned plan.Pod,
 	set *plan.StatefulSet,
-	evict bool,
-) error {
+) (*corev1.Pod, *metav1.Preconditions, error) {
 	pod, err := a.unchangedPod(ctx, c, planned)
 	if err != nil {
-		return err
+		return nil, nil, err
 	}
 	if err := a.checkTemplate(ctx, c, set); err != nil {
-		return err
+		return nil, nil, err
 	}
 
 	only := metav1.NewUIDPreconditions(planned.UID)
-	if !evict {
-		return changed("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, client.Preconditions(*only)))
+	return pod, only, nil
+}
+
+// deletePod deletes the Pod on which a step was planned, and no other.
+func (a Actor) deletePod(ctx context.Context, c *api.RaftCluster, step plan.DeletePod) error {
+	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
+	if err != nil {
+		return err
+	}
+
+	options := []client.DeleteOption{client.Preconditions(*only)}
+	if step.Force {
+		options = append(options, client.GracePeriodSeconds(0))
+	}
+	return changed("delete Pod "+pod.Name, a.Objects.Delete(ctx, pod, options...))
+}
+
+// evictPod evicts the Pod on which a step was planned, and no other.
+func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.EvictPod) error {
+	pod, only, err := a.podToStop(ctx, c, step.Pod, step.StatefulSet)
+	if err != nil {
+		return err
 	}
 
 	err = a.Objects.SubResource("eviction").Create(ctx, pod, &policyv1.Eviction{
@@ -297,7 +318,9 @@ func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned pla
 	if err := a.Live.Get(ctx, types.NamespacedName{Namespace: c.Namespace, Name: planned.Name}, pod); err != nil {
 		return nil, changed("read Pod "+planned.Name, err)
 	}
-	if string(pod.UID) != planned.UID || pod.Status.PodIP != planned.IP || pod.DeletionTimestamp != nil {
+
+	deletedSince := pod.DeletionTimestamp != nil && !planned.Terminating
+	if string(pod.UID) != planned.UID || pod.Status.PodIP != planned.IP || deletedSince {
 		return nil, fmt.Errorf("%w: Pod %s was recreated, has another address or is being deleted",
 			ErrChanged, planned.Name)
 	}

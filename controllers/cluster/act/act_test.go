@@ -25,7 +25,7 @@ var (
 	deletePod       = plan.DeletePod{Pod: plannedPod(1), StatefulSet: plannedSet()}
 	deleteUsedClaim = plan.DeleteClaim{Claim: plannedClaim(1), Pod: new(plannedPod(1))}
 	deleteFreeClaim = plan.DeleteClaim{Claim: plannedClaim(3)}
-	expandClaim     = plan.ExpandClaim{Claim: plannedClaim(1)}
+	expandClaim     = plan.ExpandClaim{Claim: plannedClaim(1), Size: quantity.MustParse("2Gi")}
 	setClaimOwner   = plan.SetClaimOwner{Claim: plannedClaim(1)}
 	scaleIn         = plan.ScaleStatefulSet{StatefulSet: plannedSet(), Replicas: 2}
 	recreateSet     = plan.RecreateStatefulSet{StatefulSet: plannedSet()}
@@ -129,6 +129,7 @@ func TestNoStepForAChangedObject(t *testing.T) {
 		refused actions
 		apply   func(*fixture)
 	}{
+		{"claim has got a volume", actions{plan.DeleteEmptyClaim{Claim: plannedClaim(1)}}, func(*fixture) {}},
 		{"Pod recreated", needPod, func(f *fixture) { f.recreate("demo-1", &corev1.Pod{}) }},
 		{"Pod deleted", needPod, func(f *fixture) { f.remove("demo-1", &corev1.Pod{}) }},
 		{"Pod terminating", needPod, func(f *fixture) { f.terminate("demo-1", &corev1.Pod{}) }},

@@ -30,10 +30,7 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 
 	c = c.DeepCopy()
 	c.Spec.Image = step.Image
-	sizes := resource.Sizes{Replicas: step.Replicas, MinAvailable: step.MinAvailable}
-	if step.StatefulSet != nil {
-		sizes.Storage = step.StatefulSet.Storage
-	}
+	sizes := resource.Sizes{Replicas: step.Replicas, MinAvailable: step.MinAvailable, Storage: step.Storage}
 	objects, err := resource.All(c, a.Defaults, sizes)
 	if err != nil {
 		return err

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -56,18 +57,17 @@ func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, member strin
 	return rejected("create claim "+claim.Name, err)
 }
 
-// expandClaim raises the requested size of the observed claim to the size in the spec.
-func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
+// expandClaim raises the requested size of the observed claim.
+func (a Actor) expandClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim, size quantity.Quantity) error {
 	claim, err := a.unchangedClaim(ctx, c, planned)
 	if err != nil {
 		return err
 	}
-	if c.Spec.Storage.Size.Cmp(observe.RequestedSize(claim)) <= 0 {
+	if size.Cmp(observe.RequestedSize(claim)) <= 0 {
 		return fmt.Errorf("%w: claim %s is large enough", ErrChanged, planned.Name)
 	}
 
-	err = a.Objects.Patch(ctx, claim, observe.ExpansionPatch(claim, c.Spec.Storage.Size),
-		client.FieldOwner(resource.FieldOwner))
+	err = a.Objects.Patch(ctx, claim, observe.ExpansionPatch(claim, size), client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
 		// A dry run of this request succeeded a moment ago. The next observation finds out why it is rejected now.
 		return fmt.Errorf("%w: expand claim %s: %w", ErrTemporary, planned.Name, err)
@@ -99,6 +99,20 @@ func (a Actor) deleteClaim(ctx context.Context, c *api.RaftCluster, step plan.De
 
 	err = a.Objects.Delete(ctx, claim, client.Preconditions{UID: &claim.UID})
 	return changed("delete claim "+step.Claim.Name, err)
+}
+
+// deleteEmptyClaim deletes the claim on which the step was planned, unless it has got a volume since.
+func (a Actor) deleteEmptyClaim(ctx context.Context, c *api.RaftCluster, planned plan.Claim) error {
+	claim, err := a.unchangedClaim(ctx, c, planned)
+	if err != nil {
+		return err
+	}
+	if !observe.IsEmpty(claim) {
+		return fmt.Errorf("%w: claim %s has got a volume", ErrChanged, planned.Name)
+	}
+
+	only := client.Preconditions{UID: &claim.UID, ResourceVersion: &claim.ResourceVersion}
+	return changed("delete claim "+planned.Name, a.Objects.Delete(ctx, claim, only))
 }
 
 // checkUnused returns an error if a Pod uses a claim or is about to.

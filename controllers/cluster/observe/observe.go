@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
@@ -72,6 +73,8 @@ type Observation struct {
 	// Edits are the changes by others that the next application of the objects reverts.
 	Edits []Edit
 	pods  []corev1.Pod // in the order of Seen.Pods
+	// claims are those of Seen.Claims, by the name of the Pod.
+	claims map[string]*corev1.PersistentVolumeClaim
 	// set is the StatefulSet. It is read only once, because its revision and its template must match.
 	set *appsv1.StatefulSet
 }
@@ -107,6 +110,9 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	}
 	s.Seen.Persisted.BootstrapMember = bootstrapMember(c, s.Seen.Pods)
 	s.Seen.MissingArchiveSecret = o.missingArchiveSecret(ctx, s)
+	s.Want.Storage = s.Seen.NeededStorage(s.Want)
+	o.tryExpansion(ctx, s)
+	s.Seen.ClassProblem = o.classProblem(ctx, s)
 	o.placement(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
@@ -115,20 +121,23 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 
 func desired(c *api.RaftCluster, image string) plan.Spec {
 	return plan.Spec{
-		ElectionTimeout:  c.Spec.ElectionTimeout.Or(0),
-		Archive:          c.Archives(),
-		Recovery:         c.Spec.Recovery,
-		ProgressDeadline: c.Spec.ProgressDeadline.Or(0),
-		Name:             c.Name,
-		Namespace:        c.Namespace,
-		Replicas:         c.DesiredReplicas(),
-		Paused:           c.Spec.Paused,
-		Deleting:         c.DeletionTimestamp != nil,
-		KeepVolumes:      c.Spec.Storage.Retention.WhenScaled == api.Retain,
-		Storage:          c.Spec.Storage.Size,
-		ReplaceMember:    c.Annotations[api.AnnotationReplaceMember],
-		Image:            image,
-		Version:          resource.Tag(image),
+		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
+		Archive:              c.Archives(),
+		Recovery:             c.Spec.Recovery,
+		ProgressDeadline:     c.Spec.ProgressDeadline.Or(0),
+		Name:                 c.Name,
+		Namespace:            c.Namespace,
+		Replicas:             c.DesiredReplicas(),
+		Paused:               c.Spec.Paused,
+		Deleting:             c.DeletionTimestamp != nil,
+		KeepVolumes:          c.Spec.Storage.Retention.WhenScaled == api.Retain,
+		Storage:              c.Spec.Storage.Size,
+		MaxStorage:           ptr.Deref(c.Spec.Storage.MaxSize, quantity.Quantity{}),
+		Class:                ptr.Deref(c.Spec.Storage.StorageClassName, ""),
+		ReplaceAfterNodeLoss: c.Spec.ReplaceAfterNodeLoss.Or(0),
+		ReplaceMember:        c.Annotations[api.AnnotationReplaceMember],
+		Image:                image,
+		Version:              resource.Tag(image),
 	}
 }
 
@@ -193,6 +202,10 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 		CreationRetriedAt: set.Annotations[api.AnnotationCreationRetriedAt],
 		AbandonedClusters: resource.AbandonedClusters(&set.Spec.Template.Spec),
 	}
+	if templates := set.Spec.VolumeClaimTemplates; len(templates) > 0 {
+		seen.OtherClass = !resource.HasClass(s.Cluster, &templates[0])
+	}
+
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
 	if set.Status.ObservedGeneration >= set.Generation {
 		seen.Revision = set.Status.UpdateRevision
@@ -226,6 +239,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		Name:          p.Name,
 		UID:           string(p.UID),
 		IP:            p.Status.PodIP,
+		Unscheduled:   p.Spec.NodeName == "",
 		Revision:      p.Labels[appsv1.ControllerRevisionHashLabelKey],
 		Terminating:   p.DeletionTimestamp != nil,
 		PeerAddress:   resource.PeerAddress(c, p.Name),
@@ -237,6 +251,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	seen.Version = resource.Tag(seen.Image)
 	if seen.Terminating {
 		seen.TerminatingReason = terminatingReason(p)
+		seen.ForceDeleted = ptr.Deref(p.DeletionGracePeriodSeconds, 0) == 0
 	}
 	seen.Ready = slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
 		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
@@ -281,6 +296,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 		return err
 	}
 
+	s.claims = map[string]*corev1.PersistentVolumeClaim{}
 	prefix := resource.ClaimName("")
 	for _, c := range append(list.Items, unlabelled...) {
 		pod, found := strings.CutPrefix(c.Name, prefix)
@@ -295,6 +311,9 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			Pod:           pod,
 			Terminating:   c.DeletionTimestamp != nil,
 			WrongMetadata: !resource.HasRetention(s.Cluster, &c),
+			OtherClass:    !resource.HasClass(s.Cluster, &c),
+			Empty:         IsEmpty(&c),
+			Fresh:         isFresh(s.Cluster, &c),
 		}
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]
@@ -305,7 +324,8 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			label := fmt.Sprintf("the label %s of PersistentVolumeClaim %s", api.LabelInstance, c.Name)
 			s.Seen.ChangedByAdmission = append(s.Seen.ChangedByAdmission, label)
 		}
-		o.volumeSizes(ctx, s, &c, &claim)
+		addSizes(&claim, &c)
+		s.claims[pod] = &c
 		s.Seen.Claims = append(s.Seen.Claims, claim)
 	}
 	slices.SortFunc(s.Seen.Claims, func(a, b plan.Claim) int { return s.Want.Compare(a.Pod, b.Pod) })

@@ -7,40 +7,64 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/api/meta"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/resource"
 )
 
 // VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.
-func VolumeSize(set *appsv1.StatefulSet) resource.Quantity {
+func VolumeSize(set *appsv1.StatefulSet) quantity.Quantity {
 	if len(set.Spec.VolumeClaimTemplates) == 0 {
-		return resource.Quantity{}
+		return quantity.Quantity{}
 	}
 	return RequestedSize(&set.Spec.VolumeClaimTemplates[0])
 }
 
 // RequestedSize returns the size that a claim requests.
-func RequestedSize(claim *corev1.PersistentVolumeClaim) resource.Quantity {
+func RequestedSize(claim *corev1.PersistentVolumeClaim) quantity.Quantity {
 	return claim.Spec.Resources.Requests[corev1.ResourceStorage]
 }
 
 // ExpansionPatch returns the patch that raises the requested size of a claim. It fails for another claim of the same
 // name.
-func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size resource.Quantity) client.Patch {
+func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size quantity.Quantity) client.Patch {
 	patch := fmt.Sprintf(
 		`{"metadata":{"uid":%q,"resourceVersion":%q},"spec":{"resources":{"requests":{"storage":%q}}}}`,
 		claim.UID, claim.ResourceVersion, size.String())
 	return client.RawPatch(types.MergePatchType, json.RawMessage(patch))
 }
 
-// volumeSizes records the size of a claim and, if a larger one is desired, whether the API server accepts it. A dry
-// run finds this out: the API server checks StorageClasses, quotas and policies, which the operator itself need not
-// be allowed to read.
-func (o Observer) volumeSizes(ctx context.Context, s *Observation, c *corev1.PersistentVolumeClaim, claim *plan.Claim) {
+// IsEmpty reports whether a claim cannot have data: it has no volume, and names neither a volume nor a source.
+func IsEmpty(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.Status.Phase == corev1.ClaimPending && claim.Spec.VolumeName == "" && !hasSource(claim)
+}
+
+// isFresh reports whether a claim was created without a source after the cluster was initialized.
+func isFresh(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
+	initialized := meta.FindStatusCondition(c.Status.Conditions, api.ConditionInitialized)
+	if initialized == nil || initialized.Status != metav1.ConditionTrue {
+		return false
+	}
+	return claim.CreationTimestamp.After(initialized.LastTransitionTime.Time) && !hasSource(claim)
+}
+
+// hasSource reports whether a claim asks for existing data, or is the copy of another claim.
+func hasSource(claim *corev1.PersistentVolumeClaim) bool {
+	original, annotated := claim.Annotations[api.AnnotationClaim]
+	copied := annotated && original != string(claim.UID)
+	return copied || claim.Spec.Selector != nil || claim.Spec.DataSource != nil || claim.Spec.DataSourceRef != nil
+}
+
+// addSizes records the requested size of a claim, and the state of its volume.
+func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 	claim.Size, claim.Capacity = RequestedSize(c), c.Status.Capacity[corev1.ResourceStorage]
 	claim.Bound = c.Status.Phase == corev1.ClaimBound
 	for _, cond := range c.Status.Conditions {
@@ -48,12 +72,56 @@ func (o Observer) volumeSizes(ctx context.Context, s *Observation, c *corev1.Per
 			claim.FileSystemResizePending = true
 		}
 	}
+}
 
-	if !s.Seen.Enlarges(s.Want, *claim) {
-		return
+// tryExpansion records for each claim that needs a larger size whether the API server accepts it. A dry run finds this
+// out: the API server checks StorageClasses, quotas and policies, which the operator itself need not be allowed to
+// read.
+func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
+	for i, claim := range s.Seen.Claims {
+		if !s.Seen.Enlarges(s.Want, claim) {
+			continue
+		}
+
+		c := s.claims[claim.Pod]
+		err := o.DryRun.Patch(ctx, c.DeepCopy(), ExpansionPatch(c, s.Want.Storage))
+		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
+			s.Seen.Claims[i].Refusal = err.Error()
+		}
 	}
-	err := o.DryRun.Patch(ctx, c.DeepCopy(), ExpansionPatch(c, s.Want.Storage))
-	if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
-		claim.Refusal = err.Error()
+}
+
+// classProblem returns why a pending change of the StorageClass must not go on; empty if it may.
+func (o Observer) classProblem(ctx context.Context, s *Observation) string {
+	if s.set == nil || !s.Seen.ChangesClass(s.Want) {
+		return ""
 	}
+	if problem := o.missingClass(ctx, s.Want.Class); problem != "" || !s.Seen.StatefulSet.OtherClass {
+		return problem
+	}
+
+	// The old StatefulSet must be deleted first. Admission sees this request before the name is found to be taken.
+	sizes := resource.Sizes{Replicas: s.Seen.StatefulSet.Replicas, Storage: s.Want.Storage}
+	err := o.DryRun.Create(ctx, resource.StatefulSet(s.Cluster, o.Defaults, sizes))
+	if client.IgnoreAlreadyExists(err) != nil {
+		return Truncate("a StatefulSet with the new one cannot be created: "+err.Error(), maxQuote)
+	}
+	return ""
+}
+
+// missingClass returns why a StorageClass is not known to exist. An operator without rights outside its namespaces
+// cannot check that, and assumes it.
+func (o Observer) missingClass(ctx context.Context, name string) string {
+	if name == "" || o.Nodes == nil {
+		return ""
+	}
+
+	err := o.Live.Get(ctx, client.ObjectKey{Name: name}, &storagev1.StorageClass{})
+	switch {
+	case apierrors.IsNotFound(err):
+		return fmt.Sprintf("StorageClass %s does not exist: create it, or correct storage.storageClassName", name)
+	case err != nil:
+		return fmt.Sprintf("cannot read StorageClass %s: %v", name, err)
+	}
+	return ""
 }

@@ -167,14 +167,18 @@ func abandonCluster(want Spec, seen Observation) (Step, bool) {
 // deleteVolumeThenPod returns the next action that deletes the volume claim of a Pod and then the Pod, so that the
 // member restarts with an empty volume.
 func deleteVolumeThenPod(seen Observation, p Pod) Action {
+	// The kubelet of a lost node never confirms a deletion. The process may still run, but it is no member any more,
+	// and the next Pod of this name gets another volume.
+	force := p.NodeLostFor > 0 && p.Report == nil && !p.ForceDeleted
+
 	c, ok := seen.claim(p.Name)
 	switch {
-	case p.Terminating:
+	case p.Terminating && !force:
 		return Wait{}
 	case ok && !c.Terminating:
 		return DeleteClaim{Claim: c, Pod: &p}
 	}
-	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet}
+	return DeletePod{Pod: p, StatefulSet: seen.StatefulSet, Force: force}
 }
 
 // cannotRecover reports whether every Pod has answered and the members of the cluster among them can never form a

@@ -44,7 +44,7 @@ func previous(before []api.MemberStatus, m *api.MemberStatus) api.MemberStatus {
 }
 
 // describeShortage returns which disks are filling up and what to do; empty if none is.
-func describeShortage(list []api.MemberStatus, seen Observation) string {
+func describeShortage(want Spec, list []api.MemberStatus, seen Observation) string {
 	var short []string
 	for _, m := range list {
 		if m.Disk != "" && m.Disk != diskOK {
@@ -67,6 +67,10 @@ func describeShortage(list []api.MemberStatus, seen Observation) string {
 		text += ", and writes are refused"
 	}
 
+	if !want.MaxStorage.IsZero() {
+		return fmt.Sprintf("%s: once the volumes have grown to %s, raise storage.maxSize, or delete and compact data",
+			text, want.MaxStorage.String())
+	}
 	return text + ": raise storage.size, or delete and compact data"
 }
 

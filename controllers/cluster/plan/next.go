@@ -25,9 +25,9 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 // what restores members without a quorum.
 var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
-	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery, continueRestore,
-	restoreBeforePods, deleteDeadPods, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap,
-	restorePods,
+	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery,
+	changeTemplateClass, deleteEmptyClaims, continueRestore, restoreBeforePods, deleteDeadPods, deletePodsWithoutClaim,
+	scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
 // quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of
@@ -36,11 +36,11 @@ var rules = []rule{
 // these annotations.
 var quorumRules = []quorumRule{
 	awaitMembershipChange, initialize, annotateClaims, openToClients,
-	removeLostMembers, replaceCorruptMember, deleteReplacedMember, restartRemovedMember, addLearners,
-	replaceLostMembers,
+	removeLostMembers, replaceCorruptMember, replaceAfterNodeLoss, changeLearnerClass, deleteReplacedMember,
+	restartRemovedMember, addLearners, replaceLostMembers,
 	evictBeforeDataLoss, removeMembers, scaleOut, promoteLearners, scaleIn, deleteVolumes,
 	relaxDisruptionBudget, replaceMember, recreateStatefulSet, rollingUpdate,
-	awaitMembers, pendingReplacement, awaitExpansion,
+	awaitMembers, pendingReplacement, changeMemberClass, awaitExpansion,
 }
 
 // Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.
@@ -57,7 +57,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	step = addAdmissionChanges(seen, step)
 	step = addDeferredSteps(seen, step)
 	step = addCopiedVolumes(want, seen, step)
-	step = addLostNodes(seen, step)
+	step = addLostNodes(want, seen, step)
 	step = addBlockedPod(seen, step)
 	step = addUnsupportedUpgrade(want, seen, step)
 	step = addDeadline(want, seen, step, now)
@@ -239,6 +239,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 			Image:        seen.Image(want),
 			Replicas:     appliedReplicas(want, seen),
 			MinAvailable: appliedMinAvailable(want, seen),
+			Storage:      appliedStorage(want, seen),
 			Outdated:     seen.Outdated,
 		},
 		Reason:    api.ReasonApplyingObjects,

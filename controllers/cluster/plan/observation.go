@@ -28,8 +28,13 @@ type Spec struct {
 	KeepVolumes bool
 	// ReplaceMember is the ID of the member to replace, see api.AnnotationReplaceMember; empty for none.
 	ReplaceMember string
-	// Storage is the size of each member's volume.
-	Storage resource.Quantity
+	// ReplaceAfterNodeLoss is how long a member may be without its node before it is replaced; 0 means for ever.
+	ReplaceAfterNodeLoss time.Duration
+	// Storage is the size of each member's volume, including growth: see Observation.NeededStorage. MaxStorage limits
+	// that growth; zero allows none.
+	Storage, MaxStorage resource.Quantity
+	// Class is the name of the StorageClass; empty if the spec names none.
+	Class string
 	// Image is the members' image. Version is its tag; empty if it has none.
 	Image, Version string
 	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
@@ -93,6 +98,8 @@ type Observation struct {
 	Zones int
 	// Claims by ordinal.
 	Claims []Claim
+	// ClassProblem says why volumes cannot be moved to the StorageClass of the spec; empty if no reason is known.
+	ClassProblem string
 	// Garbage are the objects of a deleted RaftCluster of the same name. Kubernetes' garbage collector is about to
 	// delete them.
 	Garbage []string
@@ -146,6 +153,8 @@ type StatefulSet struct {
 	Generation int64
 	// Storage is the volume size in its template. To change it, the StatefulSet must be recreated.
 	Storage resource.Quantity
+	// OtherClass reports that its template does not request the StorageClass of the spec. That is immutable, too.
+	OtherClass bool
 	// Terminating is true while it is being deleted.
 	Terminating bool
 	// Image is the members' image in its template. Version is the tag of the image; empty if it has none.
@@ -166,8 +175,13 @@ type Pod struct {
 	IP string
 	// Node and Zone say where it runs; each is empty if it is not known.
 	Node, Zone string
+	// Unscheduled reports that it has no node yet.
+	Unscheduled bool
 	// NodeNotReady reports that Kubernetes has lost contact with the node.
 	NodeNotReady bool
+	// NodeLostFor is how long it has had a node that is gone or not ready; 0 if that is not known to be so. The node of
+	// a Pod that is not scheduled is the one that has its local volume.
+	NodeLostFor time.Duration
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
 	// Image is the member's image. Version is its tag; empty if it has none.
@@ -179,6 +193,8 @@ type Pod struct {
 	Running bool
 	// Terminating is true while it is being deleted.
 	Terminating bool
+	// ForceDeleted reports that its deletion does not wait for the kubelet, but only for finalizers.
+	ForceDeleted bool
 	// TerminatingReason says why it still exists after its grace period, and what to do.
 	TerminatingReason string
 	// PeerAddress and ClientURL are the addresses of the member for other members and for clients.
@@ -211,6 +227,13 @@ type Claim struct {
 	// this later, or when the volume is mounted again.
 	Size, Capacity                 resource.Quantity
 	Bound, FileSystemResizePending bool
+	// OtherClass reports that it was not created for the StorageClass of the spec.
+	OtherClass bool
+	// Empty reports that it cannot have data: it has no volume, and names neither a volume nor a source.
+	Empty bool
+	// Fresh reports that it was created without a source after the cluster was initialized, so it has no other data
+	// than the cluster's.
+	Fresh bool
 	// Refusal is why the API server rejects the desired size, quoted; empty if it does not.
 	Refusal string
 }

@@ -20,7 +20,7 @@ func (o Observation) describeLostNodes() string {
 }
 
 // addLostNodes names the nodes that are not ready as the cause of a step that waits for members.
-func addLostNodes(seen Observation, step Step) Step {
+func addLostNodes(want Spec, seen Observation, step Step) Step {
 	lost := seen.describeLostNodes()
 	if lost == "" || !step.Waiting() {
 		return step
@@ -31,6 +31,10 @@ func addLostNodes(seen Observation, step Step) Step {
 	}
 	if !strings.Contains(step.Message, " is not ready") {
 		step.Message = lost + "; " + step.Message
+	}
+	if want.ReplaceAfterNodeLoss > 0 && step.Reason == api.ReasonNodeNotReady {
+		step.Message += fmt.Sprintf("; a member that is down is replaced after %s without its node, "+
+			"if there are at least two other voters and all are healthy", want.ReplaceAfterNodeLoss)
 	}
 	return step
 }

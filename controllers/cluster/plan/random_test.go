@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -38,6 +40,10 @@ func (w *world) runUntilDone() error {
 		}
 		if s.Refusal != "" {
 			w.revertVersion()
+		}
+		if s.Stalled != "" && strings.Contains(s.Message, "set replicas to 3") {
+			w.want.Replicas = 3
+			w.resourceVersion++
 		}
 	}
 	return fmt.Errorf("not at rest after %d turns, broken %v", maxTurns, w.violations)
@@ -83,6 +89,8 @@ func (w *world) checkDone() error {
 		return fmt.Errorf("%s was not replaced", w.want.ReplaceMember)
 	case w.statefulSet.Storage.Cmp(w.want.Storage) < 0:
 		return fmt.Errorf("new volumes would have %s", w.statefulSet.Storage.String())
+	case w.templateClass != w.want.Class:
+		return fmt.Errorf("new volumes would have the class %q", w.templateClass)
 	case *w.minAvailable != requiredAvailable(g.membership):
 		return fmt.Errorf("the budget keeps %d of %d", *w.minAvailable, len(voters))
 	case w.persisted.Operation != nil:
@@ -101,6 +109,9 @@ func (w *world) checkDone() error {
 		if c := w.claims[n]; c.size.Cmp(w.want.Storage) < 0 || c.capacity.Cmp(c.size) < 0 {
 			return fmt.Errorf("volume %d asks for %s and has %s", n, c.size.String(), c.capacity.String())
 		}
+		if class := w.claims[n].class; w.want.Class != "" && class != w.want.Class {
+			return fmt.Errorf("volume %d has the class %q", n, class)
+		}
 		if w.claims[n].wrongMetadata {
 			return fmt.Errorf("claim %d may be deleted by others", n)
 		}
@@ -118,6 +129,11 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 	rng := rand.New(rand.NewPCG(seed, 7))
 	sizes := []int32{1, 3, 3, 5, 5, 7, 11}
 	w := newWorld(rng, Spec{Name: "db", Replicas: sizes[rng.IntN(len(sizes))], KeepVolumes: rng.IntN(4) == 0})
+	if rng.IntN(2) == 0 {
+		w.want.ReplaceAfterNodeLoss = 3 * time.Second
+		w.want.MaxStorage = resource.MustParse("4Gi")
+	}
+
 	w.delays = true
 	w.verbose = story
 	w.tally = into
@@ -220,7 +236,7 @@ func TestRandomWorlds(t *testing.T) {
 		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{},
 		ChangeMembership{}, TransferLeadership{},
 		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
-		RecreateStatefulSet{},
+		RecreateStatefulSet{}, DeleteEmptyClaim{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))

@@ -2,28 +2,70 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
-// replaceMember removes the member that a person wants to replace, while all others are healthy. If it is the leader,
-// it transfers leadership first. After that its volume claim is deleted, and a new member with its name joins in the
-// usual way.
+// A member whose data is not lost is replaced on request, after the loss of its node, or for another StorageClass. The
+// steps are the same: beginReplacement removes it from the membership, deleteReplacedMember deletes its volume claim
+// and its Pod, and a new member with its name joins in the usual way.
+
+// Causes of a replacement, for messages.
+const (
+	causeRequest  = "as requested by the annotation raftsman.dev/replace-member"
+	causeNodeLoss = "after the loss of its node"
+	causeClass    = "for a volume of another StorageClass"
+)
+
+// replaceMember begins to replace the member that a person has named.
 func replaceMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	e, member := m.Find(want.ReplaceMember)
-	if !seen.Persisted.Initialized || !member || !want.isDesired(e.Name) || !canReplace(seen, leader, e) {
+	if !member {
+		return Step{}, false
+	}
+	return beginReplacement(want, seen, leader, e, causeRequest)
+}
+
+// replaceAfterNodeLoss begins to replace a member whose node has been lost for longer than the spec tolerates. A member
+// that still answers the leader stays: its node may have lost only its kubelet, or the way to the control plane.
+func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
+	if want.ReplaceAfterNodeLoss == 0 {
 		return Step{}, false
 	}
 
+	for _, e := range m.Members {
+		p, _ := seen.pod(e.Name)
+		if !want.givesUpNode(p) || progress(leader, e.ID).Active {
+			continue
+		}
+		if s, ok := beginReplacement(want, seen, leader, e, causeNodeLoss); ok {
+			return s, true
+		}
+	}
+	return Step{}, false
+}
+
+// givesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
+func (s Spec) givesUpNode(p Pod) bool {
+	return s.ReplaceAfterNodeLoss > 0 && p.NodeLostFor >= s.ReplaceAfterNodeLoss && p.Report == nil
+}
+
+// beginReplacement removes a desired member while all others are healthy. If it is the leader, it transfers leadership
+// first.
+func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, cause string) (Step, bool) {
+	if !seen.Persisted.Initialized || !want.isDesired(e.Name) || !canReplace(seen, leader, e) {
+		return Step{}, false
+	}
+
+	m := leader.membership()
 	s := Step{
 		Action:    ChangeMembership{Leader: leader, Index: m.Index, Remove: []string{e.ID}},
 		Reason:    api.ReasonReplacingMember,
 		Operation: api.OperationReplaceMember,
 		Event:     api.EventMemberRemoved,
-		Message: fmt.Sprintf(
-			"replacing %s as requested by the annotation raftsman.dev/replace-member: removing member %s",
-			e.Name, e.ID),
+		Message:   fmt.Sprintf("replacing %s %s: removing member %s", e.Name, cause, e.ID),
 	}
 	if e.ID == leader.Report.MemberID {
 		return transferLeadership(seen, leader, without(m.Voters(), []string{e.ID}), s), true
@@ -42,28 +84,83 @@ func canReplace(seen Observation, leader Pod, e admin.Member) bool {
 	return len(rest) > 1 && countHealthy(leader, rest, seen.membersBeingDeleted()) == int32(len(rest))
 }
 
-// deleteReplacedMember deletes the volume claim and then the Pod of the member that was replaced on request, after
-// its removal from the membership.
-func deleteReplacedMember(want Spec, seen Observation, _ Pod, m *Membership) (Step, bool) {
-	if want.ReplaceMember == "" || m.has(want.ReplaceMember) || !seen.Persisted.Initialized {
+// deleteReplacedMember deletes the volume claim and then the Pod of a member that is being replaced, after its removal
+// from the membership.
+func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
+	if !seen.Persisted.Initialized {
 		return Step{}, false
 	}
+
 	for _, c := range seen.Claims {
 		p, exists := seen.pod(c.Pod)
-		if c.MemberID != want.ReplaceMember || !want.isDesired(c.Pod) || !exists {
+		if !exists || !want.isDesired(c.Pod) {
 			continue
 		}
-		if p.Report != nil && m.has(p.Report.MemberID) {
-			continue // the volume already belongs to the new member
+		cause := replacementCause(want, seen, leader, p, c)
+		if cause == "" {
+			continue
 		}
 
 		return Step{
 			Action:    deleteVolumeThenPod(seen, p),
 			Reason:    api.ReasonDeletingVolume,
 			Operation: api.OperationReplaceMember,
-			Message: fmt.Sprintf("member %s was removed as requested by the annotation "+
-				"raftsman.dev/replace-member: deleting its volume claim %s, then its Pod", want.ReplaceMember, c.Name),
+			Message:   fmt.Sprintf("replacing %s %s: deleting volume claim %s, then the Pod", p.Name, cause, c.Name),
 		}, true
+	}
+	return Step{}, false
+}
+
+// replacementCause returns why a Pod needs a new volume. It is empty if the Pod needs none, or if the volume may still
+// belong to a member.
+func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) string {
+	m := leader.membership()
+	mayBeMember := slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Name == p.Name })
+	switch {
+	case mayBeMember:
+		return ""
+	case want.ReplaceMember != "" && c.MemberID == want.ReplaceMember:
+		return causeRequest
+	case !hasSpareCopy(leader):
+		return ""
+	case want.givesUpNode(p) && (c.MemberID != "" || c.Fresh):
+		return causeNodeLoss
+	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
+		return causeClass
+	}
+	return ""
+}
+
+// hasSpareCopy reports whether at least two healthy voters have the data. With fewer, as after a recovery, the volume
+// of a former member may still be needed.
+func hasSpareCopy(leader Pod) bool {
+	return countHealthy(leader, leader.membership().Voters(), nil) >= 2
+}
+
+// hasNoOtherData reports whether a Pod's volume is known to be empty, or to hold data of this cluster. Only a person
+// may delete a copy, or the data of another cluster.
+func (o Observation) hasNoOtherData(p Pod, c Claim) bool {
+	if p.Report == nil {
+		return c.Fresh
+	}
+	return p.Report.State == admin.StateUnjoined || p.Report.State == admin.StateRemoved || o.isMember(p)
+}
+
+// deletePodsWithoutClaim deletes Pods that are not scheduled and have lost their claim. Such a Pod does not delay the
+// deletion of its claim, and the StatefulSet controller does not notice that until the Pod changes.
+func deletePodsWithoutClaim(_ Spec, seen Observation) (Step, bool) {
+	for _, p := range seen.Pods {
+		if !p.Unscheduled || p.Terminating {
+			continue
+		}
+		if _, hasClaim := seen.claim(p.Name); !hasClaim {
+			return Step{
+				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Reason:    api.ReasonReplacingMember,
+				Operation: bootstrapOr(seen, api.OperationReplaceMember),
+				Message:   fmt.Sprintf("Pod %s has no volume claim: deleting it, so that both are created", p.Name),
+			}, true
+		}
 	}
 	return Step{}, false
 }

@@ -19,7 +19,7 @@ import (
 // TestScripts runs the scenarios in testdata against a simulated world and compares the steps of the planner. To update
 // the expected output: go test ./controllers/cluster/plan -args -rewrite.
 //
-//	world replicas=N seed=N [keep]   a new, empty world
+//	world replicas=N seed=N [keep]   a new, empty world; with started, one with a running cluster
 //	settle [turns=N]                 run until the planner returns None, at most N turns; prints each new step
 //	step [half]                      run one turn; with half the operator crashes after announcing
 //	want replicas=N [paused]         change the spec
@@ -37,6 +37,11 @@ import (
 //	restore disk=N                   restore a snapshot of another cluster's member, on the claim if there is one
 //	storage size=N                   change the volume size
 //	disk at=N free=N                 set the free space of a disk whose limit is 100
+//	max-storage SIZE                 let the volumes grow
+//	fill disk=N                      leave a fifth of a disk free
+//	class [NAME]                     change the StorageClass; see missingClass for those that do not work
+//	replace-after seconds=N          set replaceAfterNodeLoss
+//	power pod=N                      power the node of a Pod off, or on again
 //	volumes fixed|expandable         whether volumes can be expanded
 //	copy disk=N from=N               copy the data of one disk to another
 //	replace disk=N                   request the replacement of the member of a disk
@@ -58,6 +63,9 @@ func TestScripts(t *testing.T) {
 					KeepVolumes: d.HasArg("keep"),
 				})
 				w.verbose = true
+				if d.HasArg("started") {
+					w.startCluster()
+				}
 				return ""
 			}
 
@@ -160,6 +168,21 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		var size string
 		d.ScanArgs(t, "size", &size)
 		w.want.Storage = quantity.MustParse(size)
+	case "max-storage":
+		w.want.MaxStorage = quantity.MustParse(d.CmdArgs[0].Key)
+	case "fill":
+		w.fillDisk(at)
+	case "class":
+		w.want.Class = ""
+		if len(d.CmdArgs) > 0 {
+			w.want.Class = d.CmdArgs[0].Key
+		}
+	case "replace-after":
+		seconds := 0
+		d.ScanArgs(t, "seconds", &seconds)
+		w.want.ReplaceAfterNodeLoss = time.Duration(seconds) * time.Second
+	case "power":
+		w.togglePower(at)
 	case "volumes":
 		w.expansionRejected = d.HasArg("fixed")
 	case "copy":
@@ -190,7 +213,7 @@ func (w *world) status() string {
 	step := w.next(at)
 	seen := at.seen
 	s := &api.RaftClusterStatus{Operation: w.persisted.Operation, Members: w.members}
-	Describe(s, 1, w.want, seen, step, w.now)
+	Describe(s, 1, at.want, seen, step, w.now)
 	w.members = s.Members
 	var b strings.Builder
 	fmt.Fprintf(&b, "pods %d ready %d updated %d voters %d learners %d leader %q version %q\n",

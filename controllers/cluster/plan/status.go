@@ -261,7 +261,7 @@ func conditions(
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
 	degraded, reason, message := degradation(want, seen)
-	short := describeShortage(status.Members, seen)
+	short := describeShortage(want, status.Members, seen)
 	switch {
 	case short != "" && degraded:
 		message += "; " + short

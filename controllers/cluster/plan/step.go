@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
@@ -38,11 +40,12 @@ type None struct{}
 type Wait struct{ Member string }
 
 // ApplyObjects applies all objects of the RaftCluster with the given image and sizes. StatefulSet is nil if there is
-// none. Outdated are the objects that need it, each with the reason.
+// none. Outdated are the objects that need it, each with the reason. Storage is the volume size in the template.
 type ApplyObjects struct {
 	StatefulSet            *StatefulSet
 	Image                  string
 	Replicas, MinAvailable int32
+	Storage                resource.Quantity
 	Outdated               []string
 }
 
@@ -136,10 +139,12 @@ type EvictPod struct {
 	StatefulSet *StatefulSet
 }
 
-// DeletePod deletes a Pod that has no healthy member, or whose disruption no budget could allow.
+// DeletePod deletes a Pod that has no healthy member, or whose disruption no budget could allow. With Force it does
+// not wait for the kubelet to confirm that the Pod has stopped.
 type DeletePod struct {
 	Pod         Pod
 	StatefulSet *StatefulSet
+	Force       bool
 }
 
 // DeleteClaim deletes a claim and the data on it. Pod is the Pod that still uses it; nil if no Pod may use it any more.
@@ -148,11 +153,17 @@ type DeleteClaim struct {
 	Pod   *Pod
 }
 
+// DeleteEmptyClaim deletes a claim as long as it has no volume.
+type DeleteEmptyClaim struct{ Claim Claim }
+
 // CreateClaim creates the claim of a member that has no Pod, for a Job.
 type CreateClaim struct{ Member string }
 
-// ExpandClaim raises the requested size of a claim to the size in the spec.
-type ExpandClaim struct{ Claim Claim }
+// ExpandClaim raises the requested size of a claim.
+type ExpandClaim struct {
+	Claim Claim
+	Size  resource.Quantity
+}
 
 // RecreateStatefulSet deletes the StatefulSet without its Pods and claims. A later ApplyObjects creates the new one.
 type RecreateStatefulSet struct{ StatefulSet *StatefulSet }
@@ -218,6 +229,8 @@ func (s Step) Member() string {
 		return a.Pod.Name
 	case DeleteClaim:
 		return a.Claim.Pod
+	case DeleteEmptyClaim:
+		return a.Claim.Pod
 	case ExpandClaim:
 		return a.Claim.Pod
 	}
@@ -241,6 +254,11 @@ func (s Step) String() string {
 		b.WriteString(a.describe())
 	case TransferLeadership:
 		fmt.Fprintf(&b, " leader=%s to=%s", a.Leader.Name, a.To.Name)
+	case DeletePod:
+		fmt.Fprintf(&b, " member=%s", a.Pod.Name)
+		if a.Force {
+			b.WriteString(" force")
+		}
 	case OpenToClients:
 		fmt.Fprintf(&b, " leader=%s", a.Leader.Name)
 	default:

@@ -60,7 +60,7 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
 		if seen.Enlarges(want, c) {
 			return Step{
-				Action:    ExpandClaim{c},
+				Action:    ExpandClaim{Claim: c, Size: want.Storage},
 				Reason:    api.ReasonExpandingVolumes,
 				Operation: bootstrapOr(seen, api.OperationExpandVolumes),
 				Message: fmt.Sprintf("expanding volume %s from %s to %s",
@@ -72,12 +72,11 @@ func expandVolumes(want Spec, seen Observation) (Step, bool) {
 }
 
 // recreateStatefulSet recreates the StatefulSet after all volumes have been expanded, because the volume size in its
-// template is immutable. Its Pods keep running, and the new StatefulSet adopts them. It waits while the version in
-// the spec is refused: only the old StatefulSet has the image that the members keep.
+// template is immutable. Its Pods keep running, and the new StatefulSet adopts them.
 func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := !set.Terminating && set.Storage.Cmp(want.Storage) < 0
-	if !seen.Persisted.Initialized || !tooSmall || UnsupportedUpgrade(want.Version, seen) != "" {
+	if !seen.Persisted.Initialized || !tooSmall || !seen.canApplyStatefulSet(want) {
 		return Step{}, false
 	}
 
@@ -102,6 +101,32 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 	}, true
 }
 
+// canApplyStatefulSet reports whether a StatefulSet from the spec could take the place of the present one. Only the
+// present one has a usable template while the version, the StorageClass or an object of the spec is refused.
+func (o Observation) canApplyStatefulSet(want Spec) bool {
+	rejected := slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool {
+		_, applies := d.Step.Action.(ApplyObjects)
+		return applies && d.Refusal != ""
+	})
+	return !rejected && o.ClassProblem == "" && UnsupportedUpgrade(want.Version, o) == ""
+}
+
+// appliedStorage returns the volume size with which the StatefulSet is applied. The volume of a new member must hold
+// the data of the others, also if theirs have grown beyond the size in the spec.
+func appliedStorage(want Spec, seen Observation) resource.Quantity {
+	if seen.StatefulSet != nil {
+		return seen.StatefulSet.Storage
+	}
+
+	size := want.Storage
+	for _, c := range seen.Claims {
+		if want.isDesired(c.Pod) && !c.Terminating && !c.Empty {
+			size = larger(size, c.Size)
+		}
+	}
+	return size
+}
+
 // finishExpansion marks the step that applies the StatefulSet which recreateStatefulSet has deleted as the end of the
 // expansion.
 func finishExpansion(want Spec, seen Observation, s Step) Step {
@@ -120,14 +145,18 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if c, refused := seen.rejectedExpansion(want); refused {
 		has := seen.volumeSize(want)
+		revert := fmt.Sprintf("set storage.size to %s again", has.String())
+		if !want.MaxStorage.IsZero() {
+			revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
+		}
+
 		return Step{
 			Action:  None{},
 			Reason:  api.ReasonVolumeExpansionRefused,
 			Stalled: api.ReasonVolumeExpansionRefused,
 			Message: fmt.Sprintf("the volumes stay at %s because %s cannot be expanded to %s: set "+
-				"allowVolumeExpansion: true in its StorageClass if the driver supports it, "+
-				"or set storage.size to %s again (%s)",
-				has.String(), c.Name, want.Storage.String(), has.String(), c.Refusal),
+				"allowVolumeExpansion: true in its StorageClass if the driver supports it, or %s (%s)",
+				has.String(), c.Name, want.Storage.String(), revert, c.Refusal),
 		}, true
 	}
 
@@ -144,19 +173,19 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 	}
 
 	s.Message = "waiting for the deletion of the old StatefulSet before recreating it; its Pods keep running"
-	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // another client has deleted it
+	if seen.StatefulSet.Storage.Cmp(want.Storage) >= 0 { // it is not deleted for an expansion
 		s.Reason, s.Operation = api.ReasonApplyingObjects, ""
 		return s, seen.StatefulSet.Terminating
 	}
 	return s, true
 }
 
-// volumeSize returns the largest size that a claim in use requests; zero if there is none.
+// volumeSize returns the largest size that a claim in use requests; zero if none has a volume.
 func (o Observation) volumeSize(want Spec) resource.Quantity {
 	var largest resource.Quantity
 	for _, c := range o.claimsInUse(want) {
-		if c.Size.Cmp(largest) > 0 {
-			largest = c.Size
+		if !c.Empty {
+			largest = larger(largest, c.Size)
 		}
 	}
 	return largest

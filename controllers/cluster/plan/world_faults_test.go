@@ -3,6 +3,7 @@ package plan
 import (
 	"slices"
 	"strconv"
+	"time"
 
 	"raftsman.dev/api/admin"
 )
@@ -26,6 +27,9 @@ func faults() []fault {
 			"volumes cannot be expanded, or can again",
 			func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true },
 		},
+		{"a disk fills", (*world).fillDisk},
+		{"another StorageClass", (*world).changeClass},
+		{"a node is powered off, or on again", (*world).togglePower},
 		{"a member is to be replaced", (*world).requestReplacement},
 		{"a Pod is deleted", (*world).deletePod},
 		{"a disk is lost", (*world).loseDisk}, {"a disk is lost", (*world).loseDisk},
@@ -223,6 +227,15 @@ func (w *world) heal() {
 	w.unreachable, w.expansionRejected = [slots]bool{}, false
 	if slices.Contains(w.badRevisions, w.revision) {
 		w.template(w.id("r"), false)
+	}
+
+	for _, c := range w.claims {
+		if c != nil {
+			c.nodeLostAt = time.Time{}
+		}
+	}
+	if !providesVolumes(w.want.Class) {
+		w.want.Class = "fast"
 	}
 
 	w.want.Paused = false

@@ -44,6 +44,7 @@ func (w *world) observe() *snapshot {
 
 	if w.statefulSet != nil {
 		s.statefulSet = *w.statefulSet
+		s.statefulSet.OtherClass = w.templateClass != w.want.Class
 		s.seen.StatefulSet = &s.statefulSet
 	}
 
@@ -62,11 +63,7 @@ func (w *world) observe() *snapshot {
 		s.seen.Outdated = []string{"everything"}
 	}
 
-	for n := range w.claims {
-		if w.claims[n] != nil {
-			s.seen.Claims = append(s.seen.Claims, w.volume(n, &s.seen))
-		}
-	}
+	w.observeVolumes(s)
 
 	if w.garbageTurns > 0 {
 		s.seen.Garbage = []string{"StatefulSet db"}
@@ -91,6 +88,13 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		Terminating: p.terminating,
 		Running:     p.running,
 		Ready:       w.ready(n),
+	}
+
+	if c.isLost() {
+		seen.Node = "of-" + c.uid
+		seen.NodeNotReady = true
+		seen.NodeLostFor = w.now.Sub(c.nodeLostAt)
+		seen.ForceDeleted = p.forceDeleted
 	}
 
 	g := w.group(c.cluster)

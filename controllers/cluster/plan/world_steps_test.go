@@ -125,13 +125,20 @@ func (w *world) perform(at *snapshot, s Step) {
 			c.wrongMetadata = false
 		}
 	case ExpandClaim:
-		w.expand(at, s, a.Claim)
+		w.expand(at, s, a)
 	case RecreateStatefulSet:
 		w.orphan(at, s, a.StatefulSet)
 	case EvictPod:
 		w.terminatePod(s, a.Pod, a.StatefulSet, true)
 	case DeletePod:
 		w.terminatePod(s, a.Pod, a.StatefulSet, false)
+		if a.Force {
+			w.forceDelete(s, a.Pod)
+		}
+	case DeleteEmptyClaim:
+		if c := w.claim(a.Claim); c != nil && c.isEmpty() {
+			c.terminating = true
+		}
 	case DeleteClaim:
 		w.deleteClaim(s, a)
 	case BootstrapCluster:
@@ -176,12 +183,13 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 		return false
 	}
 
-	storage := at.want.Storage
-	if planned != nil {
-		storage = planned.Storage
+	storage := at.statefulSet.Storage
+	if apply, ok := s.Action.(ApplyObjects); ok {
+		storage = apply.Storage
 	}
 	if w.statefulSet == nil {
 		w.sets++
+		w.templateClass = at.want.Class
 		w.statefulSet = &StatefulSet{UID: "set" + strconv.Itoa(w.sets), Storage: storage}
 	}
 	if at.seen.StatefulSet != nil && at.statefulSet.Storage.Cmp(storage) != 0 {
@@ -344,7 +352,7 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 
 	p := w.pods[n]
 	if (a.Pod == nil && (p != nil || w.statefulSet == nil || int32(n) < w.statefulSet.Replicas)) ||
-		(a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating)) {
+		(a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating != a.Pod.Terminating)) {
 		return // package act rejects this, too
 	}
 	if g := w.serving; g != nil {
@@ -483,10 +491,7 @@ func (w *world) checkRemovals(at *snapshot, g *group, change ChangeMembership) {
 			continue
 		}
 
-		if id == at.want.ReplaceMember { // a person requested it
-			if votes(e) && len(g.membership.Voters()) < 3 {
-				w.violation("change%s removes %s although fewer than three members vote", change.describe(), id)
-			}
+		if mayReplace(at, e) && (!votes(e) || len(g.membership.Voters()) >= 3) {
 			continue
 		}
 

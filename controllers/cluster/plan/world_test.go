@@ -32,6 +32,8 @@ type world struct {
 	minAvailable    *int32
 	// sets counts the StatefulSets that were created.
 	sets int
+	// templateClass is the StorageClass in the StatefulSet's template.
+	templateClass string
 	// expansionRejected is true while volumes cannot be expanded.
 	expansionRejected bool
 	// members is the list in the last status.
@@ -108,6 +110,7 @@ type podState struct {
 	minor         int
 	running       bool
 	terminating   bool
+	forceDeleted  bool
 }
 
 // claimState is a claim and the disk behind it.
@@ -120,6 +123,10 @@ type claimState struct {
 	cluster       string
 	corrupt       bool
 	copied        bool // of another member's disk
+	class         string
+	fresh         bool
+	// nodeLostAt is when the node of the volume was powered off; zero while it runs.
+	nodeLostAt time.Time
 	// size is the requested size, capacity that of the volume.
 	size, capacity resource.Quantity
 	boot           uint64
@@ -291,14 +298,14 @@ func (w *world) runCollector() {
 
 func (w *world) runStatefulSet() {
 	for n, p := range w.pods {
-		if p != nil && p.terminating {
+		if p != nil && p.terminating && (p.forceDeleted || !w.claims[n].isLost()) {
 			w.pods[n] = nil
 		}
 	}
 
 	for n, c := range w.claims {
-		if c != nil && c.terminating && w.pods[n] == nil {
-			w.claims[n] = nil
+		if c != nil && c.terminating && (w.pods[n] == nil || c.isEmpty()) {
+			w.claims[n], w.pods[n] = nil, nil
 		}
 	}
 
@@ -309,7 +316,13 @@ func (w *world) runStatefulSet() {
 
 	for n := range w.statefulSet.Replicas {
 		if w.claims[n] == nil {
-			w.claims[n] = &claimState{uid: w.id("claim"), size: w.statefulSet.Storage, capacity: w.statefulSet.Storage}
+			w.claims[n] = &claimState{
+				uid:      w.id("claim"),
+				class:    w.templateClass,
+				fresh:    w.persisted.Initialized,
+				size:     w.statefulSet.Storage,
+				capacity: w.statefulSet.Storage,
+			}
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] {
 			w.pods[n] = &podState{
@@ -330,7 +343,8 @@ func (w *world) runStatefulSet() {
 // runMember starts the member of a Pod. It chooses an ID if it has none.
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
-	if p.terminating || slices.Contains(w.badRevisions, p.revision) {
+	noVolume := c.isLost() || c.isEmpty() || c.class == unmountableClass
+	if p.terminating || slices.Contains(w.badRevisions, p.revision) || noVolume {
 		p.running = false
 		return
 	}
@@ -360,6 +374,8 @@ func (w *world) runMember(n int32) {
 				annotated:   c.annotated,
 				terminating: c.terminating,
 				member:      w.id("m"),
+				class:       c.class,
+				fresh:       c.fresh,
 				size:        c.size,
 				capacity:    c.capacity,
 				boot:        c.boot,
@@ -464,7 +480,7 @@ func (w *world) runGroup(g *group) {
 			c.cluster = g.id
 		}
 		if c.cluster == g.id && !c.corrupt && !p.terminating && w.rng.IntN(2) == 0 {
-			c.caughtUp = true
+			c.caughtUp = c.class != tinyClass
 		}
 	}
 }

@@ -1,6 +1,30 @@
 package plan
 
-import "k8s.io/apimachinery/pkg/api/resource"
+import (
+	"time"
+
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"raftsman.dev/api/admin"
+)
+
+// These StorageClasses provide no volumes. The operator can know that only of the first one.
+const (
+	missingClass = "missing"
+	brokenClass  = "broken"
+)
+
+// On the volumes of these classes a member does not start, or never catches up.
+const (
+	unmountableClass = "unmountable"
+	tinyClass        = "tiny"
+)
+
+func providesVolumes(class string) bool { return class != missingClass && class != brokenClass }
+
+func (c *claimState) isEmpty() bool { return !providesVolumes(c.class) }
+
+func (c *claimState) isLost() bool { return !c.nodeLostAt.IsZero() }
 
 // runVolumes expands volumes whose claims request it, and completes the deletion of a StatefulSet.
 func (w *world) runVolumes() {
@@ -14,43 +38,61 @@ func (w *world) runVolumes() {
 	}
 }
 
-// volume returns the observation of a claim.
-func (w *world) volume(n int, seen *Observation) Claim {
-	c := w.claims[n]
-	claim := Claim{
-		Name:          "data-" + w.names[n],
-		UID:           c.uid,
-		Pod:           w.names[n],
-		MemberID:      c.annotated,
-		Terminating:   c.terminating,
-		WrongMetadata: c.wrongMetadata,
-		Size:          c.size,
-		Capacity:      c.capacity,
-		Bound:         true,
-	}
-	if w.expansionRejected && seen.Enlarges(w.want, claim) {
-		claim.Refusal = "forbidden"
+// observeVolumes adds the claims to a snapshot, and what package observe derives from them.
+func (w *world) observeVolumes(s *snapshot) {
+	for n, c := range w.claims {
+		if c == nil {
+			continue
+		}
+		s.seen.Claims = append(s.seen.Claims, Claim{
+			Name:          "data-" + w.names[n],
+			UID:           c.uid,
+			Pod:           w.names[n],
+			MemberID:      c.annotated,
+			Terminating:   c.terminating,
+			WrongMetadata: c.wrongMetadata,
+			Size:          c.size,
+			Capacity:      c.capacity,
+			Bound:         !c.isEmpty(),
+			Empty:         c.isEmpty(),
+			Fresh:         c.fresh,
+			OtherClass:    c.class != w.want.Class,
+		})
 	}
 
-	return claim
+	s.want.Storage = s.seen.NeededStorage(s.want)
+	for i, c := range s.seen.Claims {
+		if w.expansionRejected && s.seen.Enlarges(s.want, c) {
+			s.seen.Claims[i].Refusal = "forbidden"
+		}
+	}
+
+	if w.want.Class == missingClass && s.seen.ChangesClass(s.want) {
+		s.seen.ClassProblem = "StorageClass missing does not exist"
+	}
 }
 
 // expand raises the requested size of a claim, unless the claim was replaced, is large enough or cannot be expanded.
-func (w *world) expand(at *snapshot, s Step, planned Claim) {
+func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
+	if a.Size.Cmp(w.want.Storage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
+		w.violation("%s exceeds the sizes in the spec", s)
+	}
+
 	for _, c := range at.seen.Claims {
 		if c.Refusal != "" && at.seen.Enlarges(at.want, c) {
 			w.violation("%s, but %s cannot be expanded", s, c.Name)
 		}
 	}
-	if c := w.claim(planned); c != nil && !w.expansionRejected && c.size.Cmp(w.want.Storage) < 0 {
-		c.size = w.want.Storage
+	if c := w.claim(a.Claim); c != nil && !w.expansionRejected && c.size.Cmp(a.Size) < 0 {
+		c.size = a.Size
 	}
 }
 
-// orphan deletes the observed StatefulSet without its Pods, so that it can be recreated with another volume size.
+// orphan deletes the observed StatefulSet without its Pods, so that it can be recreated with another size or class.
 func (w *world) orphan(at *snapshot, s Step, planned *StatefulSet) {
 	for _, c := range at.seen.Claims {
-		if n := w.ordinal(c.Pod); int32(n) < at.statefulSet.Replicas && c.Capacity.Cmp(at.want.Storage) < 0 {
+		inUse := int32(w.ordinal(c.Pod)) < at.statefulSet.Replicas
+		if inUse && c.Capacity.Cmp(at.want.Storage) < 0 && !at.seen.ChangesClass(at.want) {
 			w.violation("%s before %s has been expanded", s, c.Name)
 		}
 	}
@@ -74,4 +116,61 @@ func (w *world) requestReplacement(n int) bool {
 	w.want.ReplaceMember = c.member
 	w.resourceVersion++
 	return true
+}
+
+// fillDisk leaves a fifth of a disk free. Its member keeps this report after an expansion, as if it were late.
+func (w *world) fillDisk(n int) bool {
+	c := w.claims[n]
+	if c == nil {
+		return false
+	}
+
+	size := c.capacity.Value()
+	c.disk = admin.Disk{FreeBytes: size / 5, SizeBytes: size, LowBytes: size / 8}
+	return true
+}
+
+func (w *world) changeClass(int) bool {
+	classes := []string{"", "fast", "slow", missingClass, brokenClass}
+	w.want.Class = classes[w.rng.IntN(len(classes))]
+	w.resourceVersion++
+	return true
+}
+
+// togglePower powers the node of a Pod off, or on again.
+func (w *world) togglePower(n int) bool {
+	switch {
+	case w.pods[n] == nil || w.serving == nil:
+		return false
+	case w.claims[n].isLost():
+		w.claims[n].nodeLostAt = time.Time{}
+	default:
+		w.claims[n].nodeLostAt = w.now
+		w.pods[n].running = false
+	}
+	return true
+}
+
+// mayReplace reports whether the spec calls for the replacement of a member whose data is intact.
+func mayReplace(at *snapshot, e admin.Member) bool {
+	p, _ := at.seen.pod(e.Name)
+	c, _ := at.seen.claim(e.Name)
+
+	nodeLost := at.want.ReplaceAfterNodeLoss > 0 && p.NodeLostFor >= at.want.ReplaceAfterNodeLoss
+	otherClass := c.OtherClass && (at.want.Class != "" || !votes(e)) && at.want.Class != missingClass
+	return e.ID == at.want.ReplaceMember || nodeLost || otherClass
+}
+
+// forceDelete removes a Pod without its kubelet. Its process may still run, so it must not be a member.
+func (w *world) forceDelete(s Step, planned Pod) {
+	n := w.ordinal(planned.Name)
+	p := w.pods[n]
+	if p == nil || p.uid != planned.UID {
+		return
+	}
+
+	if _, member := w.serving.membership.Find(w.claims[n].member); member || !w.claims[n].terminating {
+		w.violation("%s, whose volume is still in use", s)
+	}
+	p.terminating, p.forceDeleted = true, true
 }

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: ad1540da88c101c7
+    raftsman.dev/applied: a11b40e82f6deb45
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -314,6 +314,8 @@ spec:
     type: OnDelete
   volumeClaimTemplates:
   - metadata:
+      annotations:
+        raftsman.dev/requested-storage-class: fast
       labels:
         raftsman.dev/cluster: full
         snapshots: daily

@@ -100,6 +100,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 func (m Member) fillLocalStatus(st *admin.Status) {
 	store := m.Disk.Store
 	st.Revision = int64(store.Revision())
+	st.StoreBytes = store.UsedBytes()
 	st.Open = store.OpenToClients()
 	st.Access = accessStatus(store.Auth())
 	st.Archive = m.Archive()

@@ -1,0 +1,54 @@
+package plan
+
+import (
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"raftsman.dev/api/admin"
+)
+
+// growthUnit is the unit to which grown sizes are rounded up. Most storage systems allocate whole GiB.
+const growthUnit = 1 << 30
+
+// NeededStorage returns the size that all volumes should have: want.Storage, or up to want.MaxStorage if a volume fills
+// or has grown already. All members hold the same data, so the volumes grow together. The claims are the only record
+// of the growth.
+func (o Observation) NeededStorage(want Spec) resource.Quantity {
+	var needed resource.Quantity
+	for _, c := range o.Claims {
+		if !want.isDesired(c.Pod) || c.Terminating || c.Empty {
+			continue
+		}
+		needed = larger(needed, c.Size)
+
+		p, _ := o.pod(c.Pod)
+		expanding := c.Capacity.Cmp(c.Size) < 0
+		if !expanding && o.isMember(p) && p.Report.Disk != nil {
+			needed = larger(needed, grownSize(p.Report.Disk, want.MaxStorage))
+		}
+	}
+
+	if needed.Cmp(want.MaxStorage) > 0 {
+		needed = want.MaxStorage
+	}
+	return larger(want.Storage, needed)
+}
+
+// grownSize returns the size that a disk needs; zero if a quarter of it is free, or if it has reached the limit. It
+// starts from the size of the file system, not that of the claim: a report from before an expansion then does not
+// cause another one.
+func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
+	if d.FreeBytes >= d.SizeBytes/4 || d.SizeBytes >= limit.Value() {
+		return resource.Quantity{}
+	}
+
+	units := (d.SizeBytes + d.SizeBytes/2 + growthUnit - 1) / growthUnit
+	return *resource.NewQuantity(units*growthUnit, resource.BinarySI)
+}
+
+// larger returns the larger of two sizes, and the first if they are equal.
+func larger(a, b resource.Quantity) resource.Quantity {
+	if b.Cmp(a) > 0 {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,66 @@
+package plan
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+// TestNoAutomaticReplacement begins with a replacement that is due, and adds one reason against it at a time.
+func TestNoAutomaticReplacement(t *testing.T) {
+	loseNode := func(w *world) {
+		w.want.ReplaceAfterNodeLoss = time.Second
+		w.togglePower(2)
+	}
+	changeClass := func(w *world) { w.want.Class = "fast" }
+
+	for _, c := range []struct {
+		name   string
+		cause  func(*world)
+		step   string
+		forbid func(seen *Observation, leader Pod)
+	}{
+		{"the member answers the leader", loseNode, "ChangeMembership", func(_ *Observation, leader Pod) {
+			for i := range leader.Report.Progress {
+				leader.Report.Progress[i].Active = true
+			}
+		}},
+		{"only the leader has the data", loseNode, "DeleteClaim", func(_ *Observation, leader Pod) {
+			leader.Report.Progress = nil
+		}},
+		{"the owner of the volume is unknown", loseNode, "DeleteClaim", func(seen *Observation, _ Pod) {
+			seen.Claims[2].MemberID = ""
+		}},
+		{"the data does not fit", changeClass, "ChangeMembership", func(_ *Observation, leader Pod) {
+			leader.Report.StoreBytes = 2 << 30
+		}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+			w.startCluster()
+			c.cause(w)
+			at := w.runUntilDue(t, c.step)
+
+			leader, _ := at.seen.Leader()
+			c.forbid(&at.seen, leader)
+			if step := w.next(at); step.Acts() {
+				t.Errorf("got the step %s", step)
+			}
+		})
+	}
+}
+
+// runUntilDue runs the world, and returns the first observation for which a kind of step is planned.
+func (w *world) runUntilDue(t *testing.T, kind string) *snapshot {
+	t.Helper()
+	for range maxTurns {
+		w.tick()
+		if at := w.observe(); w.next(at).Kind() == kind {
+			return at
+		}
+		w.operate(false)
+	}
+
+	t.Fatalf("no step %s was planned", kind)
+	return nil
+}

@@ -1,0 +1,102 @@
+package integration
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers"
+)
+
+func withClusterRole(o *controllers.Options) { o.ReadNodes = true }
+
+// TestVolumesGrow fills one disk. All volumes grow up to the limit, and no Pod is restarted.
+func TestVolumesGrow(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, maxSize: 1536Mi}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	before := c.podUIDs(t)
+
+	c.suite.world.withGroup(c.namespace, func(_ *group, members map[string]*process) {
+		members["demo-1"].member.disk.space = &admin.Disk{FreeBytes: 200 << 20, SizeBytes: 1 << 30, LowBytes: 128 << 20}
+	})
+	c.waitEventMessage(t, api.EventVolumeExpanded, "expanded to 1536Mi")
+	c.waitReady(t)
+
+	c.checkExpansion(t, 3, "1536Mi", before)
+	if size := c.templateVolumeSize(t); size != "1536Mi" {
+		t.Errorf("new members would get a volume of %s", size)
+	}
+}
+
+// TestClassChange names a class that does not exist, which changes nothing. It then leaves a class that cannot expand
+// volumes, and raises the size in the same edit.
+func TestClassChange(t *testing.T) {
+	const spec = "{replicas: 3, storage: {storageClassName: %s, size: %s}}"
+	c := newCluster(t, fmt.Sprintf(spec, "fixed-size", "1Gi"))
+	c.runOperator(t, withClusterRole)
+	c.waitReady(t)
+	pods, set := c.podUIDs(t), c.statefulSet(t).UID
+
+	c.setSpec(t, fmt.Sprintf(spec, "elstic", "1Gi"))
+	c.waitFor(t, "the class is reported", func(r *api.RaftCluster) bool {
+		return strings.Contains(condition(r, api.ConditionStalled).Message, "StorageClass elstic does not exist")
+	})
+	if !maps.Equal(c.podUIDs(t), pods) || c.statefulSet(t).UID != set {
+		t.Error("a Pod or the StatefulSet was replaced for a class that does not exist")
+	}
+
+	c.setSpec(t, fmt.Sprintf(spec, "elastic", "2Gi"))
+	c.waitReady(t)
+	c.checkMembers(t, 3)
+	c.checkExpansion(t, 3, "2Gi", c.podUIDs(t))
+	for _, claim := range c.claims(t) {
+		if class := *claim.Spec.StorageClassName; class != "elastic" {
+			t.Errorf("%s has the class %s", claim.Name, class)
+		}
+	}
+}
+
+const volumeOnDeletedNode = `
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: /data}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms:
+      - matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [` + deletedNode + `]}]
+`
+
+// TestNodeDeleted has a Pod that cannot be scheduled, because its local volume was on a node that no longer exists.
+func TestNodeDeleted(t *testing.T) {
+	c := newCluster(t, "")
+	c.createNodes(t, "north", "north", "north")
+	c.setSpec(t, "{replaceAfterNodeLoss: 30s, podTemplate: {spec: {nodeSelector: {pool: "+c.namespace+"}}}}")
+	c.runOperator(t, withClusterRole)
+	c.waitReady(t)
+	before := c.suite.world.ids(c.namespace)
+
+	volume := &corev1.PersistentVolume{}
+	if err := yaml.Unmarshal([]byte(volumeOnDeletedNode), volume); err != nil {
+		t.Fatal(err)
+	}
+	volume.Name = c.namespace
+	if err := c.suite.api.Create(t.Context(), volume); err != nil {
+		t.Fatal(err)
+	}
+
+	const patch = `{"metadata":{"annotations":{%q:%q}},"spec":{"volumeName":%q}}`
+	c.kubectl(t, "patch", "pvc/data-demo-1", "-p", fmt.Sprintf(patch, annotationNode, deletedNode, volume.Name))
+	c.kubectl(t, "delete", "pod/demo-1")
+
+	c.waitEventMessage(t, api.EventMemberRemoved, "replacing demo-1 after the loss of its node")
+	c.waitReplaced(t, "demo-1", before["demo-1"])
+	c.checkMembers(t, 3)
+}
