@@ -9,6 +9,7 @@
 //	applier      applies committed entries to the store and wakes the requests that wait for them
 //	disk watch   measures the free space of the volume
 //	reclaimer    frees the space of purged history while the volume is low on space
+//	flusher      flushes the store if applying its newest entries again would take long
 //
 // The other goroutines put their input for the main loop into the inbox and wake the loop. The main loop never waits
 // for a disk or a peer.

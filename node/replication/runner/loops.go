@@ -165,10 +165,13 @@ func (r *Runner) runApplier() {
 // applyAll runs the replica's applier until nothing is left to apply.
 func (r *Runner) applyAll() error {
 	for {
+		began := time.Now()
 		turn, err := watched(&r.applierWatch, r.replica.Applier().Run)
 		if err != nil || turn.Index == 0 {
 			return err
 		}
+
+		r.noteApplyTime(time.Since(began))
 		r.storeChanged.Notify() // each turn purges, too, and the applier may never become idle
 		if turn.Installed {
 			r.counters.installed.Add(1)

@@ -75,8 +75,10 @@ type Runner struct {
 	wakeWriter    chan struct{}
 	wakeApplier   chan struct{}
 	wakeReclaimer chan struct{}
-	logJobs       chan func() // for the log writer
-	reclaiming    atomic.Bool // the reclaimer is working
+	wakeFlusher   chan struct{}
+	logJobs       chan func()   // for the log writer
+	reclaiming    atomic.Bool   // the reclaimer is working
+	uncheckedWork time.Duration // see noteApplyTime
 
 	running   context.Context // ends at Stop
 	stop      context.CancelFunc
@@ -116,6 +118,7 @@ func New(cfg Config, disk *storage.Disk, restored raft.Restored, env Env) (*Runn
 		endLeaderContext: func() {},
 		wakeWriter:       make(chan struct{}, 1),
 		wakeApplier:      make(chan struct{}, 1),
+		wakeFlusher:      make(chan struct{}, 1),
 		wakeReclaimer:    make(chan struct{}, 1),
 		logJobs:          make(chan func()),
 	}
@@ -156,6 +159,7 @@ func (r *Runner) Start() {
 	r.loops.Go(r.runDiskWatch)
 	r.storeWork.Go(r.runApplier)
 	r.storeWork.Go(r.runReclaimer)
+	r.storeWork.Go(r.runFlusher)
 }
 
 // Stop makes the goroutines end and returns at once. Waiting requests fail with outcome.ErrStopped.

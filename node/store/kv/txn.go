@@ -70,6 +70,9 @@ func (p *planner) holds(c *Compare) (bool, error) {
 	all := holdsFor(c, KeyValue{}, false) // an empty range is compared like a missing key
 	err := src.scan(lo, hi, func(kv KeyValue) (err error) {
 		if needsValue {
+			if err := p.addCompared(kv.ValueBytes()); err != nil {
+				return err
+			}
 			if kv, err = src.complete(kv); err != nil {
 				return err
 			}

@@ -61,6 +61,15 @@ func (w *work) add(keys int) error {
 // addBytes counts a visit of a key with that many bytes.
 func (w *work) addBytes(bytes int) error { return w.add(1 + bytes/bytesPerKey) }
 
+// addCompared counts a value in the range of a compare. In a write even the first pass counts: every member must read
+// the value, and unlike that of a range no response bounds it.
+func (w *work) addCompared(bytes int) error {
+	if !w.writing {
+		return nil
+	}
+	return w.add(bytes / bytesPerKey)
+}
+
 // addScan counts a scan of some keys at a revision, 0 for the newest, and adds it to the earlier scans of its kind.
 func (w *work) addScan(earlier *coverage, at Revision, keys span, values bool) error {
 	repeated := earlier.add(keys)

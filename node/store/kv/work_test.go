@@ -117,6 +117,20 @@ func TestFirstPassIsFree(t *testing.T) {
 	}
 }
 
+// TestComparedValuesCount: values are compressed, so a small volume holds more than a write may compare.
+func TestComparedValuesCount(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*bytesPerKey))...))
+	v := s.View()
+	defer v.Close()
+
+	txn := comparesOn("p", 1)
+	txn.Compares[0].Target = CompareValue
+	if got, err := workOf(v, &txn); err != nil || got != seekWork+10*100 {
+		t.Errorf("one pass over the values: %d, %v", got, err)
+	}
+}
+
 // TestMissingKeyIsLookedUpOnce: reads of a missing key count as no work, although each lookup passes the removed
 // versions of the key. So a write must not repeat the lookup.
 func TestMissingKeyIsLookedUpOnce(t *testing.T) {
