@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 
 	"raftsman.dev/hack/e2e/internal/members"
@@ -52,6 +53,28 @@ func (d draw) rawConnections() attack {
 // pageRequests returns many requests of HTTP/1.1 for one connection.
 func pageRequests(path string) []byte {
 	return bytes.Repeat([]byte("GET "+path+" HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n"), 100)
+}
+
+// growingRequests sends HTTP requests that take many times their size before a service sees them.
+func (d draw) growingRequests() attack {
+	headers := []byte("GET /version HTTP/1.1\r\n")
+	for field := range pick(d, 3800, 11_000) {
+		headers = fmt.Appendf(headers, "%x:\n", field)
+	}
+
+	const post = "POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: %d\r\n\r\n%s"
+	body := strings.Repeat(`{"create_request":{}}`, 300) + strings.Repeat(`{}`, 600)
+
+	var actions []action
+	for _, a := range []raw{
+		{what: "unfinished headers with many fields", connections: 900, payload: headers},
+		{what: "tiny messages in JSON", connections: 60, payload: fmt.Appendf(nil, post, len(body), body)},
+	} {
+		a.member, a.port = d.IntN(members.Size), "client"
+		a.alpn = "http/1.1"
+		actions = append(actions, a)
+	}
+	return inOrder(during(attackFor, actions...))
 }
 
 // The types of HTTP/2 frames, and the flag that ends headers (RFC 9113, section 6).

@@ -37,6 +37,7 @@ func scenarios() []card {
 		{"WebSockets", draw.webSockets},
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
+		{"growing HTTP requests", draw.growingRequests},
 	}
 }
 
@@ -169,7 +170,8 @@ func (d draw) massRemoval() attack {
 
 	remove := &pb.DeleteRangeRequest{Key: key, RangeEnd: end, PrevKv: d.oneIn(2)}
 	watch := createWatch(&pb.WatchCreateRequest{Key: key, RangeEnd: end, PrevKv: true, Fragment: d.oneIn(2)})
-	watchers := d.same(reader, pb.Watch_Watch_FullMethodName, watch).times(10, 10)
+	count := pick(d, 10, 500)
+	watchers := d.same(reader, pb.Watch_Watch_FullMethodName, watch).times(count, count)
 	watchers.manner = pick(d, patient, deaf)
 
 	grant := d.same(writer, pb.Lease_LeaseGrant_FullMethodName, &pb.LeaseGrantRequest{ID: lease, TTL: 600})

@@ -9,12 +9,14 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/wait"
 )
 
 // tenantCluster is a cluster with authentication on small volumes. The user u is the tenant.
@@ -134,6 +136,18 @@ func (c *tenantCluster) awaitFree(part float64) {
 	})
 }
 
+// checkAcceptsPuts checks that root can write a quarter of a volume.
+func (c *tenantCluster) checkAcceptsPuts(kv pb.KVClient) {
+	c.t.Helper()
+	for i := range 250 {
+		put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: nodetest.Incompressible(64 << 10)}
+		nodetest.Eventually(c.t, "a put after the compaction", func() error {
+			_, err := kv.Put(c.Root, put)
+			return err
+		})
+	}
+}
+
 // checkServesData checks that a member serves a linearizable read and a snapshot.
 func (c *tenantCluster) checkServesData(name string) {
 	c.t.Helper()
@@ -187,14 +201,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 				t.Fatalf("root deletes %d keys: %v", n, err)
 			}
 			c.compact(kv)
-
-			for i := range 250 { // a quarter of the volume
-				put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: nodetest.Incompressible(64 << 10)}
-				nodetest.Eventually(t, "a put after the compaction", func() error {
-					_, err := kv.Put(c.Root, put)
-					return err
-				})
-			}
+			c.checkAcceptsPuts(kv)
 		})
 	}
 }
@@ -226,6 +233,33 @@ func TestRootRepairsFullDisk(t *testing.T) {
 	nodetest.NoError(t, err)
 	c.compact(kv) // at the revision of the deletion, and no write follows
 	c.awaitFree(0.45)
+}
+
+// TestSlowReaderDoesNotKeepDiskFull: the tenant streams its keys, and reads just fast enough not to count as stalled.
+// Root's deletion and compaction free the space nevertheless.
+func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
+	c := startTenantCluster(t, 64)
+	c.fillWithValues()
+
+	ctx, cancel := context.WithCancel(context.WithoutCancel(c.User))
+	defer cancel()
+	all := &pb.RangeRequest{Key: []byte("a/"), RangeEnd: []byte("a0")}
+	stream, err := pb.NewKVClient(c.Dial("m0")).RangeStream(ctx, all)
+	nodetest.NoError(t, err)
+	_, err = stream.Recv()
+	nodetest.NoError(t, err)
+
+	go func() {
+		for wait.Sleep(ctx, time.Second) == nil {
+			_, _ = stream.Recv() // it fails once the member has disconnected
+		}
+	}()
+
+	kv := c.KV("m0")
+	_, err = deleteRange(c.Root, kv, "a/", "a0")
+	nodetest.NoError(t, err)
+	c.compact(kv)
+	c.checkAcceptsPuts(kv)
 }
 
 // TestDeletionLargerThanFreeSpace: the keys are long and the values empty, so their deletion writes more than the

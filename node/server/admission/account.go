@@ -240,5 +240,13 @@ func (a *Account) Quota() *Quota { return a.quota }
 // Turns returns the share of the account's identity in the processors.
 func (a *Account) Turns() *turn.Share { return a.share.Load().work }
 
+// Disconnect closes the connection of a client that reads too slowly.
+func (a *Account) Disconnect() {
+	if a.disconnect != nil {
+		a.CountStall()
+		a.disconnect()
+	}
+}
+
 // CountStall records that the connection is closed because its client makes no progress.
 func (a *Account) CountStall() { a.quota.stalled.Add(1) }

@@ -104,6 +104,17 @@ func TestLargeWritesWait(t *testing.T) {
 	all.Wait()
 }
 
+// TestNoRoomForJSON: a body that finds no room gets the error after which clients retry.
+func TestNoRoomForJSON(t *testing.T) {
+	cluster := nodetest.StartCluster(t, withQuota(2<<20), "a")
+	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
+
+	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, `{"compare":[`+strings.Repeat(`{},`, 20_000)+`{}]}`)
+	if !strings.Contains(page.Text, "too many requests") {
+		t.Errorf("got %+v", page)
+	}
+}
+
 // allocated returns how many bytes the process allocates while f runs.
 func allocated(f func()) uint64 {
 	var before, after runtime.MemStats

@@ -3,9 +3,11 @@ package admission
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
+	"sync/atomic"
 	"time"
 )
 
@@ -19,6 +21,8 @@ const (
 	MessageBytes = 192
 	// ElementBytes is charged for each string or number in a list.
 	ElementBytes = 32
+	// HeaderFieldBytes is charged for each field of an HTTP header.
+	HeaderFieldBytes = 128
 	// jsonListBytes is the JSON decoder's stack for a list, which may nest another transaction.
 	jsonListBytes = 4 << 10
 )
@@ -38,9 +42,11 @@ type (
 type Relay struct {
 	Account  *Account      // of the request's connection
 	received chan struct{} // see NoteReceived
+	refused  atomic.Bool
 	// Under the quota's lock:
 	responseBytes int64 // bytes of the response taken last
 	bodyBytes     int64 // bytes charged for the request's body
+	bufferBytes   int64 // see ChargeMessages
 	ended         bool
 }
 
@@ -73,11 +79,10 @@ func Handler(h http.Handler) http.Handler {
 }
 
 func requestCost(r *http.Request) int64 {
-	const fieldOverhead = 64
 	cost := httpOverhead + len(r.RequestURI)
 	for key, values := range r.Header {
 		for _, value := range values {
-			cost += len(key) + len(value) + fieldOverhead
+			cost += len(key) + len(value) + HeaderFieldBytes
 		}
 	}
 	return int64(cost)
@@ -112,9 +117,13 @@ func (r *Relay) TakeOver(bytes int64) {
 	r.responseBytes = bytes
 }
 
-// chargeBody charges more bytes of the body. It waits for room.
-func (r *Relay) chargeBody(ctx context.Context, bytes int64) error {
+// Refused reports whether the quota had no room for a part of the request. It is false for a nil relay.
+func (r *Relay) Refused() bool { return r != nil && r.refused.Load() }
+
+// charge charges more bytes, and adds them to one of the relay's counts. It waits for room.
+func (r *Relay) charge(ctx context.Context, part *int64, bytes int64) error {
 	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
+		r.refused.Store(errors.Is(err, ErrFull))
 		return err
 	}
 	r.Account.quota.mu.Lock()
@@ -123,14 +132,14 @@ func (r *Relay) chargeBody(ctx context.Context, bytes int64) error {
 		r.Account.addLocked(-bytes)
 		return http.ErrBodyReadAfterClose
 	}
-	r.bodyBytes += bytes
+	*part += bytes
 	return nil
 }
 
 func (r *Relay) release() {
 	r.Account.quota.mu.Lock()
 	defer r.Account.quota.mu.Unlock()
-	r.Account.addLocked(-r.responseBytes - r.bodyBytes)
+	r.Account.addLocked(-r.responseBytes - r.bodyBytes - r.bufferBytes)
 	r.ended = true
 }
 
@@ -158,7 +167,8 @@ func (b *body) decodedGrowth(p []byte) int64 {
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if n > 0 {
-		if full := b.relay.chargeBody(b.ctx, bodyCopies*int64(n)+b.decodedGrowth(p[:n])); full != nil {
+		cost := bodyCopies*int64(n) + b.decodedGrowth(p[:n])
+		if full := b.relay.charge(b.ctx, &b.relay.bodyBytes, cost); full != nil {
 			return 0, full
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/iotest"
 	"testing/synctest"
 )
 
@@ -57,6 +58,39 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 				httptest.NewRecorder(), r)
 			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
 				t.Errorf("%.30s: %v, want %v; %d bytes stay charged", body, err, want, q.Used())
+			}
+		}
+	})
+}
+
+// TestBufferedMessagesAreCharged reads ahead as gRPC does, from a client that sends one byte at a time.
+func TestBufferedMessagesAreCharged(t *testing.T) {
+	const message, messages = "\x00\x00\x00\x00\x03abc", 1000
+
+	synctest.Test(t, func(t *testing.T) {
+		for handlerKeepsUp, want := range map[bool]error{true: io.EOF, false: ErrFull} {
+			q := New(4<<20, 1)
+			ctx := context.WithValue(t.Context(), accountKey{}, open(t, q, alice))
+			body := iotest.OneByteReader(strings.NewReader(strings.Repeat(message, messages)))
+
+			var err error
+			server := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				buffer := make([]byte, readBufferBytes)
+				for err == nil {
+					var n int
+					if n, err = r.Body.Read(buffer); err == nil && string(buffer[:n]) != message {
+						t.Fatalf("read %q", buffer[:n])
+					}
+					if handlerKeepsUp {
+						RelayOf(r.Context()).NoteReceived()
+					}
+				}
+			})
+
+			request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", body)
+			Handler(ChargeMessages(server)).ServeHTTP(httptest.NewRecorder(), request)
+			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
+				t.Errorf("got %v, want %v; %d bytes stay charged", err, want, q.Used())
 			}
 		}
 	})

@@ -2,8 +2,57 @@ package admission
 
 import (
 	"context"
+	"encoding/binary"
 	"io"
+	"math"
+	"net/http"
 )
+
+const (
+	// prefixBytes is the length of the prefix of a gRPC message: a flag, and the message's length.
+	prefixBytes = 5
+	// readBufferBytes is the buffer that gRPC's ServeHTTP takes for each read of a body, however little that returns.
+	readBufferBytes = 16 << 10
+)
+
+// ChargeMessages wraps the ServeHTTP of a gRPC server, which reads ahead of its handlers without a bound. It charges a
+// buffer for each message of a Relay until the handler has received it.
+func ChargeMessages(server http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if relay := RelayOf(r.Context()); relay != nil {
+			r = r.WithContext(r.Context())
+			r.Body = &messageBody{ReadCloser: r.Body, ctx: r.Context(), relay: relay}
+		}
+		server.ServeHTTP(w, r)
+	})
+}
+
+// messageBody is a body of gRPC messages. A read fills its buffer unless the message ends, so each message wastes at
+// most one buffer.
+type messageBody struct {
+	io.ReadCloser
+	ctx   context.Context
+	relay *Relay
+	left  int64 // bytes of the current message that are not read yet
+}
+
+// Read implements io.Reader for buffers of at least prefixBytes. The error is ErrFull if there is no room.
+func (b *messageBody) Read(p []byte) (n int, err error) {
+	if b.left == 0 {
+		if n, err = io.ReadFull(b.ReadCloser, p[:prefixBytes]); err != nil {
+			return n, err
+		}
+		if err := b.relay.charge(b.ctx, &b.relay.bufferBytes, readBufferBytes); err != nil {
+			return 0, err
+		}
+		b.left = int64(binary.BigEndian.Uint32(p[1:]))
+	}
+
+	rest := p[n:]
+	read, err := io.ReadFull(b.ReadCloser, rest[:min(int64(len(rest)), b.left)])
+	b.left -= int64(read)
+	return n + read, err
+}
 
 // ForwardMessage reads one message of a WebSocket, and passes it to send, which makes it one message of the relay's
 // gRPC stream. It returns when the stream's handler has received that: gRPC would buffer any number of them.
@@ -11,7 +60,7 @@ import (
 // The message is charged like a request's body, but only until then, so a WebSocket may stay open for any time. The
 // error is ErrFull, or that of message, send or the context.
 func (r *Relay) ForwardMessage(ctx context.Context, message io.Reader, send func([]byte) error) error {
-	defer r.releaseBody()
+	defer r.releasePart(&r.bodyBytes, math.MaxInt64)
 
 	content, err := io.ReadAll(&body{ReadCloser: io.NopCloser(message), ctx: ctx, relay: r})
 	if err != nil {
@@ -35,17 +84,20 @@ func (r *Relay) NoteReceived() {
 		return
 	}
 
+	r.releasePart(&r.bufferBytes, readBufferBytes)
 	select {
 	case r.received <- struct{}{}:
 	default: // the request is no WebSocket
 	}
 }
 
-func (r *Relay) releaseBody() {
+// releasePart undoes charge for at most that many bytes.
+func (r *Relay) releasePart(part *int64, bytes int64) {
 	r.Account.quota.mu.Lock()
 	defer r.Account.quota.mu.Unlock()
 	if !r.ended {
-		r.Account.addLocked(-r.bodyBytes)
-		r.bodyBytes = 0
+		bytes = min(bytes, *part)
+		r.Account.addLocked(-bytes)
+		*part -= bytes
 	}
 }

@@ -36,7 +36,7 @@ const (
 	streamWorkers = 128
 	streamWindow  = 1 << 20
 	connWindow    = 4 << 20
-	// maxHeaderBytes bounds the headers of a request; gRPC's default is 16 MiB.
+	// maxHeaderBytes bounds the headers of a gRPC request; gRPC's default is 16 MiB.
 	maxHeaderBytes = 64 << 10
 	// handshakeTimeout is how long a client may take for the handshake of HTTP/2 before it is disconnected,
 	// as in etcd.
@@ -183,7 +183,6 @@ func (p *Port) createHTTPServer() error {
 		ConnContext:       admission.ConnContext,
 		ReadHeaderTimeout: handshakeTimeout,
 		IdleTimeout:       2 * time.Minute,
-		MaxHeaderBytes:    maxHeaderBytes,
 		HTTP2: &http.HTTP2Config{
 			MaxConcurrentStreams:          httpStreams,
 			MaxReadFrameSize:              httpFrameBytes,

@@ -120,6 +120,11 @@ func (b Backend) Measure(ctx context.Context, txn kv.Txn, add func(bytes int) er
 // View implements etcdapi.KV.
 func (b Backend) View() *kv.View { return b.Disk.Store.View() }
 
+// Purges implements etcdapi.KV.
+func (b Backend) Purges() (count int64, lowOnSpace bool) {
+	return b.Disk.Store.PurgeSteps(), b.Disk.Space.State().Low
+}
+
 // AwaitPurged implements etcdapi.KV.
 func (b Backend) AwaitPurged(ctx context.Context) error {
 	waiting, cancel := context.WithTimeout(ctx, requestTimeout)

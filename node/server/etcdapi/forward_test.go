@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -73,6 +74,29 @@ func TestForwardingOverPeerPort(t *testing.T) {
 		err := peerPort.Invoke(ctx, method, &pb.RangeRequest{}, &pb.RangeResponse{})
 		if status.Code(err) != codes.Unimplemented {
 			t.Errorf("%s on the peer port returns %v", method, err)
+		}
+	}
+}
+
+// TestIdleKeepAlivesDoNotBlockOthers: clients of a follower keep more streams open than the leader allows on the one
+// connection between them.
+func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		if cfg.Name == "a" { // the leader
+			cfg.Sizes = config.SizesFor(config.MinMemory)
+		}
+	}, "a", "b")
+	leases := pb.NewLeaseClient(cluster.Dial("b"))
+	ctx := nodetest.Context(t)
+
+	for i := range 2000 {
+		stream, err := leases.LeaseKeepAlive(ctx)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		if _, err := stream.Recv(); err != nil {
+			t.Fatalf("stream %d: %v", i, err)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -104,6 +105,8 @@ func remoteCall[Q, R, C any](
 // leaderConn is the connection over which this member forwards requests to the leader.
 type leaderConn struct {
 	member Member
+	// renewing counts the open streams of keep-alives, see leaderStream.
+	renewing atomic.Int64
 
 	mu        sync.Mutex
 	leaderCtx context.Context // ends when conn's leader no longer leads

@@ -324,7 +324,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	l := &leaderConn{member: f}
 	defer l.close()
 	s := &leaseServer{services: Services{Member: f, Leases: f, Auth: authDisabled()}, leader: l}
-	toLeader := &leaderStream{}
+	toLeader := &leaderStream{open: &l.renewing}
 	defer toLeader.close()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -221,7 +222,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	}
 
 	ctx := stream.Context()
-	toLeader := &leaderStream{}
+	toLeader := &leaderStream{open: &s.leader.renewing}
 	defer toLeader.close()
 
 	requests := make(chan *pb.LeaseKeepAliveRequest)
@@ -296,8 +297,13 @@ func (s *leaseServer) keepAlive(
 	return out, err
 }
 
+// maxKeptStreams is how many streams to the leader stay open between renewals. Others are opened for each renewal. All
+// forwarded requests share one connection, on which the leader allows as few as 1,500 streams.
+const maxKeptStreams = 512
+
 // leaderStream is a stream of keep-alives to the leader, opened for a client of a member that does not lead.
 type leaderStream struct {
+	open   *atomic.Int64    // how many this member has
 	conn   *grpc.ClientConn // nil before the first renewal, and after an error
 	ctx    context.Context  // of the stream, which outlives the individual requests
 	cancel context.CancelFunc
@@ -312,12 +318,13 @@ func (l *leaderStream) renew(
 ) (ttl int64, err error) {
 	if l.conn != conn {
 		l.close()
+		l.open.Add(1)
 		l.conn = conn
 		l.ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	}
 	defer context.AfterFunc(ctx, l.cancel)()
 	defer func() {
-		if err != nil {
+		if err != nil || l.open.Load() > maxKeptStreams {
 			l.close()
 		}
 	}()
@@ -340,6 +347,7 @@ func (l *leaderStream) renew(
 func (l *leaderStream) close() {
 	if l.conn != nil {
 		l.cancel()
+		l.open.Add(-1)
 	}
-	*l = leaderStream{}
+	*l = leaderStream{open: l.open}
 }

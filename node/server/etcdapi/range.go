@@ -2,11 +2,13 @@ package etcdapi
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
@@ -17,7 +19,8 @@ import (
 // chunk in memory.
 const streamChunk = 256 << 10
 
-// RangeStream returns a range in chunks, all from the same snapshot: a compaction cannot interrupt it.
+// RangeStream returns a range in chunks, all from the same snapshot: a compaction interrupts it only on a member that is
+// low on disk space.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) error {
 	q, err := fromStreamedRange(r)
 	if err != nil {
@@ -39,6 +42,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	defer memory.release()
 	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
 
+	defer s.services.limitView(ctx)()
 	v := s.services.View()
 	defer v.Close()
 	return v.Stream(ctx, q, min(s.limits.RequestBytes, streamChunk), reserve, func(c kv.Chunk) error {
@@ -55,6 +59,27 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		}
 		return out.Send(&pb.RangeStreamResponse{RangeResponse: part})
 	})
+}
+
+// viewGrace is how long a client may keep disk space from being freed although the member needs it.
+const viewGrace = 5 * time.Second
+
+// limitView precedes the opening of a view that stays open while the client reads. The view keeps compacted versions on
+// disk, so a client that reads a byte now and then could keep a full disk full. Such a client is disconnected: nothing
+// else ends a Send that waits for it. The caller calls stop when the view is closed.
+func (s *Services) limitView(ctx context.Context) (stop func()) {
+	before, _ := s.Purges()
+	ctx, stop = context.WithCancel(ctx)
+
+	go func() {
+		for wait.Sleep(ctx, viewGrace) == nil {
+			if count, lowOnSpace := s.Purges(); lowOnSpace && count != before {
+				grpclimit.Account(ctx).Disconnect()
+				return
+			}
+		}
+	}()
+	return stop
 }
 
 // chunkMemory is the memory that is reserved for the chunks of a kv.View.Stream.

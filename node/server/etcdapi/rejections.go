@@ -60,7 +60,7 @@ func denialReasons() []reason {
 		{"no_user", anyOf(auth.ErrNoUser)},
 		{"invalid_token", anyOf(auth.ErrInvalidToken)},
 		{"wrong_password", anyOf(login.ErrFailed)},
-		{"permission_denied", anyOf(auth.ErrDenied)},
+		{"permission_denied", anyOf(auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied)}, // see serveOrForward
 	}
 }
 

@@ -114,6 +114,9 @@ type KV interface {
 	Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
+	// Purges returns a number that rises whenever this member deletes compacted versions, and whether it is low on disk
+	// space.
+	Purges() (count int64, lowOnSpace bool)
 	// AwaitPurged waits, for a limited time, until this member has deleted the compacted versions.
 	AwaitPurged(ctx context.Context) error
 }

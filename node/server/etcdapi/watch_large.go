@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -64,10 +65,37 @@ func readLarge(ctx context.Context, w *watch.Stream, r *watch.Response, f func(*
 	})
 }
 
+// reserveReader reserves what readLarge and its caller hold while they wait for the client or for a turn: an event of
+// the largest size, and a fragment with another one. It waits for any time, because thousands of watchers may have the
+// same revision to read, and those whose clients do not read are disconnected. The error is the context's.
+func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (release func(), err error) {
+	bytes := int64(max(s.limits.RequestBytes, largeFragmentBytes))
+	if r.PrevKV {
+		bytes *= 2
+	}
+	if r.Fragment {
+		bytes *= 2
+	}
+
+	account := grpclimit.Account(ctx)
+	bytes = min(bytes, account.Quota().MaxEventBytes())
+	if err := account.Keep(ctx, bytes, math.MaxInt64); err != nil {
+		return nil, err
+	}
+	return func() { account.Release(bytes) }, nil
+}
+
 // sendFragments sends a large revision in fragments. All but the last say that more follow.
 func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
+	release, err := s.reserveReader(stream.Context(), r.Request)
+	if err != nil {
+		return err
+	}
+	defer release()
+	defer s.services.limitView(stream.Context())()
+
 	var events []byte
-	err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+	err = readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 		event := toEvent(e, prev)
 		full := len(events) > 0 && len(events)+eventBytes(event) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
@@ -91,11 +119,17 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 
 // sendWhole sends a large revision in one message. It measures the message first, and creates it when there is room.
 func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
+	release, err := s.reserveReader(stream.Context(), r.Request)
+	if err != nil {
+		return err
+	}
+
 	size := 0
-	err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
+	err = readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 		size += eventBytes(toEvent(e, prev))
 		return nil
 	})
+	release()
 	if err != nil {
 		return err
 	}

@@ -32,8 +32,11 @@ func (s *Splitter) byFirstRequest(c *tls.Conn) (*subListener, net.Conn, error) {
 		return nil, nil, err
 	}
 
+	metered := meter(c)
+	defer metered.release()
+
 	var read bytes.Buffer
-	isGRPC, err := peekRequest(c, &read)
+	isGRPC, err := peekRequest(metered, &read)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		// The client has connected in advance. This tells it to send its first request on a new connection.
 		_ = c.SetWriteDeadline(time.Now().Add(time.Second))
@@ -57,7 +60,7 @@ func peekRequest(c io.ReadWriter, read *bytes.Buffer) (isGRPC bool, err error) {
 	in := io.TeeReader(io.LimitReader(c, maxPeekBytes), read)
 	frames := http2.NewFramer(c, in)
 	frames.SetMaxReadFrameSize(initialFrameBytes)
-	frames.MaxHeaderListSize = maxPeekBytes
+	frames.MaxHeaderListSize = maxHeaderBytes
 	frames.ReadMetaHeaders = hpack.NewDecoder(initialTableBytes, nil)
 
 	if err := frames.WriteSettings(); err != nil {
@@ -116,9 +119,11 @@ func (c peekedGRPCConn) ConnectionState() tls.ConnectionState { return c.secure.
 // tlsStateKey is the context key of the *tls.ConnectionState of a peekedConn.
 type tlsStateKey struct{}
 
-// Prepare lets a server serve HTTP/2 on the connections of Splitter.HTTP, with their TLS state in its requests. Call it
-// after Handler and ConnContext are set.
+// Prepare lets a server serve HTTP/2 on the connections of Splitter.HTTP, with their TLS state in its requests, and
+// bounds their headers. Call it after Handler and ConnContext are set.
 func Prepare(server *http.Server) {
+	server.MaxHeaderBytes = maxHeaderBytes
+	server.ConnState = followState
 	server.Protocols = new(http.Protocols)
 	server.Protocols.SetHTTP1(true)
 	server.Protocols.SetUnencryptedHTTP2(true) // a peekedConn is decrypted already

@@ -16,8 +16,10 @@ import (
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
@@ -41,7 +43,8 @@ type Options struct {
 
 // Handler returns the HTTP handler of a client port. It fails only if it cannot register etcd's services.
 func Handler(o Options) (http.Handler, error) {
-	jsonHandler, err := newJSONHandler(inProcessConn{o.GRPC})
+	server := admission.ChargeMessages(o.GRPC) // a WebSocket does not need it: it sends one message at a time
+	jsonHandler, err := newJSONHandler(inProcessConn{server})
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +61,7 @@ func Handler(o Options) (http.Handler, error) {
 
 	route := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			o.GRPC.ServeHTTP(&deadlineWriter{ResponseWriter: w, timeout: o.WriteTimeout}, r)
+			server.ServeHTTP(&deadlineWriter{ResponseWriter: w, timeout: o.WriteTimeout}, r)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -90,7 +93,10 @@ func newMarshaler() runtime.Marshaler {
 
 // newJSONHandler returns a handler that translates JSON requests to calls over c.
 func newJSONHandler(c inProcessConn) (http.Handler, error) {
-	mux := runtime.NewServeMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()))
+	mux := runtime.NewServeMux(
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
+		runtime.WithErrorHandler(writeError),
+	)
 
 	ctx := context.Background() // not used: the connection exists already
 	err := errors.Join(
@@ -110,6 +116,22 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		mux.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, r)))
 	}), nil
+}
+
+// writeError is a runtime.ErrorHandlerFunc. The generated handlers report every body that they cannot read as invalid,
+// but a client should retry one for which the member had no memory.
+func writeError(
+	ctx context.Context,
+	mux *runtime.ServeMux,
+	m runtime.Marshaler,
+	w http.ResponseWriter,
+	r *http.Request,
+	err error,
+) {
+	if admission.RelayOf(ctx).Refused() {
+		err = rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }
 
 const watchPath = "/v3/watch"

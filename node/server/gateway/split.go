@@ -93,14 +93,14 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 	if string(first) == preface {
 		return s.grpc, conn, nil
 	}
-	return s.http, conn, nil
+	return s.http, meter(conn), nil
 }
 
 // byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below
 // it provides them.
 func (s *Splitter) byALPN(c *tls.Conn) (*subListener, net.Conn, error) {
 	if c.ConnectionState().NegotiatedProtocol != "h2" {
-		return s.http, c, nil
+		return s.http, meteredTLSConn{meter(c), c}, nil
 	}
 
 	hello, ok := c.NetConn().(interface{ OfferedProtocols() []string })

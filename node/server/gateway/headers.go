@@ -1,0 +1,114 @@
+package gateway
+
+import (
+	"bytes"
+	"crypto/tls"
+	"net"
+	"net/http"
+	"sync"
+
+	"raftsman.dev/node/server/admission"
+)
+
+const (
+	// maxHeaderBytes bounds the headers of a request to the HTTP server.
+	maxHeaderBytes = 16 << 10
+	// includedBytes of unfinished headers are part of the charge for a connection.
+	includedBytes = 12 << 10
+	// readAheadBytes is how much net/http may have read beyond the end of a request.
+	readAheadBytes = 4 << 10
+)
+
+// meteredConn charges what it reads until a handler takes the request over. Parsed headers take up to twenty times
+// their size, and admission.Handler sees them only if the client completes them.
+type meteredConn struct {
+	net.Conn
+	account *admission.Account // nil charges nothing
+
+	mu       sync.Mutex
+	handling bool
+	held     int64 // estimated memory, in bytes
+	lastRead int64 // the part of held that may belong to the next request
+}
+
+func meter(c net.Conn) *meteredConn {
+	return &meteredConn{Conn: c, account: admission.AccountOf(c.RemoteAddr())}
+}
+
+// headerCost estimates the memory of bytes that are parsed as headers.
+func headerCost(b []byte) int64 {
+	return int64(2*len(b) + admission.HeaderFieldBytes*bytes.Count(b, []byte{'\n'}))
+}
+
+// Read implements net.Conn. The error is admission.ErrFull if there is no room.
+func (c *meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.lastRead = headerCost(b[max(0, n-readAheadBytes):n])
+	needed := max(c.held, c.lastRead)
+	if !c.handling {
+		needed = c.held + headerCost(b[:n])
+	}
+	if full := c.holdLocked(needed); full != nil {
+		_ = c.Close() // the bytes are lost, and net/http would report the request as invalid
+		return 0, full
+	}
+	return n, err
+}
+
+// holdLocked changes the charge. Only a larger one can fail.
+func (c *meteredConn) holdLocked(needed int64) error {
+	more := max(needed, includedBytes) - max(c.held, includedBytes)
+	switch {
+	case c.account == nil:
+	case more <= 0:
+		c.account.Release(-more)
+	default:
+		if err := c.account.Reserve(more); err != nil {
+			return err
+		}
+	}
+
+	c.held = needed
+	return nil
+}
+
+// setState follows the states of an HTTP/1.1 connection. It becomes active when the headers of a request are complete.
+func (c *meteredConn) setState(state http.ConnState) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	c.handling = state == http.StateActive || state == http.StateHijacked
+	if c.handling {
+		_ = c.holdLocked(min(c.held, c.lastRead))
+	}
+}
+
+// release ends the charge. The connection must not be read through c afterwards.
+func (c *meteredConn) release() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	_ = c.holdLocked(0)
+}
+
+// meteredTLSConn is a meteredConn above TLS.
+type meteredTLSConn struct {
+	*meteredConn
+	secure *tls.Conn
+}
+
+// ConnectionState returns the state of the TLS connection, which net/http adds to its requests.
+func (c meteredTLSConn) ConnectionState() tls.ConnectionState { return c.secure.ConnectionState() }
+
+// CloseWrite lets net/http end a response cleanly while the client still sends.
+func (c meteredTLSConn) CloseWrite() error { return c.secure.CloseWrite() }
+
+// followState is an http.Server.ConnState.
+func followState(c net.Conn, state http.ConnState) {
+	if metered, ok := c.(interface{ setState(http.ConnState) }); ok {
+		metered.setState(state)
+	}
+}
