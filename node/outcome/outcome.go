@@ -78,7 +78,8 @@ type DeletionError struct {
 // Error says how to proceed.
 func (e *DeletionError) Error() string {
 	return fmt.Sprintf("database space exceeded: a deletion is kept in the history until the next compaction, and the "+
-		"disk has space for about %d deleted keys: delete a smaller range and compact, or enlarge the volumes", e.Keys)
+		"disk has space for about %d deleted keys: delete a smaller range and compact (as root), "+
+		"or enlarge the volumes", e.Keys)
 }
 
 // Unwrap returns ErrNoSpace.
