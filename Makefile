@@ -279,4 +279,4 @@ bench-growth: build ## measure one member with up to 20 GB and 10 million keys (
 .PHONY: scale-test
 scale-test: ## measure one operator with 100 RaftClusters and simulated members
 	go test ./controllers/integration -count=1 -v -timeout 0 -run 'TestManyClusters$$' \
-		-scale.p99 1s -scale.clusters $(or $(CLUSTERS),100) -scale.idle $(or $(IDLE),10m)
+		-scale.p99 1s -scale.pod-monitors -scale.clusters $(or $(CLUSTERS),100) -scale.idle $(or $(IDLE),10m)

@@ -7,6 +7,7 @@
 //   - monitor keeps a PodMonitor for each RaftCluster.
 //   - signer issues the client certificates of Pods.
 //   - resource builds the Kubernetes objects, as pure functions.
+//   - readcache caches the objects that are read by name, such as Secrets.
 //   - ports serves the operator's own probes and metrics.
 //   - integration tests all of them on a real API server.
 //
@@ -24,10 +25,10 @@
 // +kubebuilder:rbac:groups=apps,resources=statefulsets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=services;serviceaccounts,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete
-// +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;create;patch;delete
+// +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=policy,resources=poddisruptionbudgets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;patch;delete
-// +kubebuilder:rbac:groups="",resources=secrets,verbs=get;create;update;delete
+// +kubebuilder:rbac:groups="",resources=secrets,verbs=get;list;watch;create;update;delete
 // +kubebuilder:rbac:groups="",resources=pods/eviction,verbs=create
 // +kubebuilder:rbac:groups="",resources=persistentvolumeclaims,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="";events.k8s.io,resources=events,verbs=create;patch;update
@@ -35,7 +36,7 @@
 // +kubebuilder:rbac:groups="",resources=nodes,verbs=get;list
 // +kubebuilder:rbac:groups="",resources=persistentvolumes,verbs=get
 // +kubebuilder:rbac:groups=storage.k8s.io,resources=storageclasses,verbs=get
-// +kubebuilder:rbac:groups="",resources=secrets,namespace=raftsman-system,verbs=get;list;create;update;delete
+// +kubebuilder:rbac:groups="",resources=secrets,namespace=raftsman-system,verbs=get;list;watch;create;update;delete
 // +kubebuilder:rbac:groups=coordination.k8s.io,resources=leases,namespace=raftsman-system,verbs=get;create;update
 // +kubebuilder:rbac:groups="";events.k8s.io,resources=events,namespace=raftsman-system,verbs=create;patch;update
 package controllers

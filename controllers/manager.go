@@ -10,6 +10,7 @@ import (
 
 	"github.com/go-logr/logr"
 	appsv1 "k8s.io/api/apps/v1"
+	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -20,6 +21,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -43,6 +45,7 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/monitor"
 	"raftsman.dev/controllers/ports"
+	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/signer"
 )
@@ -210,14 +213,20 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		OperatorNamespace: o.Namespace,
 	}
 
+	reads, err := addReadCache(m, namespace, o)
+	if err != nil {
+		return fmt.Errorf("add the cache of Secrets: %w", err)
+	}
+
 	store := &secrets.Store{
 		Objects:   m.GetClient(),
 		Live:      m.GetAPIReader(),
+		Cache:     reads,
 		Namespace: o.Namespace,
 		Signer:    o.noSigner == "",
 	}
 
-	if err := m.Add(releaseRoots(store, namespace, o.Log)); err != nil {
+	if err := m.Add(releaseRoots(store, m.GetClient(), namespace, o.Log)); err != nil {
 		return fmt.Errorf("add the deletion of unused roots: %w", err)
 	}
 
@@ -255,6 +264,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 	monitors := &monitor.Controller{
 		Objects:  m.GetClient(),
 		Live:     m.GetAPIReader(),
+		Cache:    reads,
 		Events:   r.Events,
 		Enabled:  o.PodMonitors,
 		Scraping: o.Scraping,
@@ -274,6 +284,38 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		Defaults: defaults,
 	}
 	return backups.AddTo(m)
+}
+
+// addReadCache returns the cache for the objects that are read by name, and adds its watches to a namespace's manager.
+func addReadCache(m manager.Manager, namespace string, o Options) (*readcache.Cache, error) {
+	server, err := metadata.NewForConfigAndClient(m.GetConfig(), m.GetHTTPClient())
+	if err != nil {
+		return nil, err
+	}
+
+	secret := corev1.SchemeGroupVersion.WithKind("Secret")
+	scopes := []readcache.Scope{{Kind: secret, Namespace: namespace}}
+	if namespace != "" && namespace != o.Namespace {
+		scopes = append(scopes, readcache.Scope{Kind: secret, Namespace: o.Namespace})
+	}
+	if o.noSigner == "" {
+		scopes = append(scopes, readcache.Scope{Kind: certificatesv1.SchemeGroupVersion.WithKind("ClusterTrustBundle")})
+	}
+	if o.PodMonitors {
+		scopes = append(scopes, readcache.Scope{Kind: monitor.Kind(), Namespace: namespace})
+	}
+
+	reads := readcache.New(m.GetScheme())
+	for _, scope := range scopes {
+		watch := manager.RunnableFunc(func(ctx context.Context) error {
+			reads.Watch(logr.NewContext(ctx, o.Log), server, scope, o.Poll)
+			return nil
+		})
+		if err := m.Add(watch); err != nil {
+			return nil, err
+		}
+	}
+	return reads, nil
 }
 
 // watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes.
@@ -305,10 +347,11 @@ func watchClusters(m manager.Manager, r *cluster.Reconciler, concurrency int) er
 }
 
 // releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
-func releaseRoots(store *secrets.Store, namespace string, log logr.Logger) manager.RunnableFunc {
+func releaseRoots(store *secrets.Store, cached client.Reader, namespace string, log logr.Logger) manager.RunnableFunc {
 	return func(ctx context.Context) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			if err := store.ReleaseAll(ctx, namespace); err != nil && ctx.Err() == nil {
+			exists := func(key client.ObjectKey) bool { return cached.Get(ctx, key, observe.Raw()) == nil }
+			if err := store.ReleaseAll(ctx, namespace, exists); err != nil && ctx.Err() == nil {
 				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
 			}
 		}, releaseInterval)

@@ -109,7 +109,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -146,7 +148,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -284,7 +288,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - certificates.k8s.io
   resources:
@@ -399,6 +405,7 @@ rules:
   - get
   - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -148,7 +148,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -185,7 +187,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -284,7 +288,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - certificates.k8s.io
   resources:
@@ -421,6 +427,7 @@ rules:
   - get
   - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -111,7 +111,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -148,7 +150,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -264,7 +268,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -301,7 +307,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -384,6 +392,7 @@ rules:
   - get
   - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io

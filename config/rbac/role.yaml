@@ -60,7 +60,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -97,7 +99,9 @@ rules:
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -177,6 +181,7 @@ rules:
   - get
   - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io

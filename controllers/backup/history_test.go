@@ -7,6 +7,7 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	api "raftsman.dev/api/v1beta1"
@@ -66,5 +67,35 @@ func TestHistory(t *testing.T) {
 
 	if !slices.Equal(got, want) {
 		t.Errorf("%v are left, want %v", got, want)
+	}
+}
+
+// TestIdleSchedule checks that a schedule uses the API server only if it has something to write.
+func TestIdleSchedule(t *testing.T) {
+	scheme := runtime.NewScheme()
+	if err := api.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+
+	s := &api.RaftBackupSchedule{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "daily", CreationTimestamp: metav1.Now()},
+		Spec:       api.RaftBackupScheduleSpec{Schedule: "@every 24h", Backup: api.RaftBackupSpec{ClusterName: "demo"}},
+	}
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(s).WithStatusSubresource(s).Build()
+	key := client.ObjectKeyFromObject(s)
+
+	c := &Controller{Objects: objects}
+	for _, live := range []client.Reader{objects, nil} { // only the first reconcile changes the status
+		c.Live = live
+		if after, err := c.reconcileSchedule(t.Context(), key); err != nil || after != scheduleInterval {
+			t.Fatalf("the next reconcile is after %s: %v", after, err)
+		}
+	}
+
+	if err := objects.Get(t.Context(), key, s); err != nil {
+		t.Fatal(err)
+	}
+	if c.isIdle(t.Context(), s, s.Status.NextScheduleTime.Time) {
+		t.Error("the schedule is idle although a backup is due")
 	}
 }

@@ -42,6 +42,10 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 		return 0, nil
 	}
 
+	if now := time.Now(); c.isIdle(ctx, s, now) {
+		return nextReconcile(s, now), nil
+	}
+
 	backups, err := c.history(ctx, s)
 	if err != nil {
 		return 0, err
@@ -51,20 +55,52 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 	}
 
 	before, now := s.Status.DeepCopy(), time.Now()
-	recordHistory(&s.Status, backups)
-	ready := c.run(ctx, s, backups, now)
-	ready.ObservedGeneration = s.Generation
-	meta.SetStatusCondition(&s.Status.Conditions, ready)
+	c.advanceSchedule(ctx, s, backups, now)
 	if !equality.Semantic.DeepEqual(*before, s.Status) {
 		if err := c.Objects.Status().Update(ctx, s); err != nil {
 			return 0, err
 		}
 	}
 
+	return nextReconcile(s, now), nil
+}
+
+func nextReconcile(s *api.RaftBackupSchedule, now time.Time) time.Duration {
 	if next := s.Status.NextScheduleTime; next != nil {
-		return min(next.Sub(now), scheduleInterval), nil
+		return min(next.Sub(now), scheduleInterval)
 	}
-	return scheduleInterval, nil
+	return scheduleInterval
+}
+
+// isIdle reports whether a reconcile would write nothing, according to the cache. If the cache is outdated, its update
+// triggers another reconcile.
+func (c *Controller) isIdle(ctx context.Context, s *api.RaftBackupSchedule, now time.Time) bool {
+	if due, _, _ := runs(s.Spec, lastRun(s), now); !due.IsZero() && !s.Spec.Suspend {
+		return false
+	}
+	backups, expired, err := listBackups(ctx, c.Objects, s)
+	if err != nil || len(expired) > 0 || slices.ContainsFunc(backups, isUnfinished) {
+		return false
+	}
+
+	next := s.DeepCopy()
+	c.advanceSchedule(ctx, next, backups, now) // creates no backup, because none is due or pending
+	return equality.Semantic.DeepEqual(s.Status, next.Status)
+}
+
+// advanceSchedule creates a RaftBackup if one is needed, and computes the status.
+func (c *Controller) advanceSchedule(
+	ctx context.Context, s *api.RaftBackupSchedule, newestFirst []api.RaftBackup, now time.Time,
+) {
+	recordHistory(&s.Status, newestFirst)
+	ready := c.run(ctx, s, newestFirst, now)
+	ready.ObservedGeneration = s.Generation
+	meta.SetStatusCondition(&s.Status.Conditions, ready)
+}
+
+// lastRun returns the time after which the next backup is scheduled.
+func lastRun(s *api.RaftBackupSchedule) time.Time {
+	return cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 }
 
 // run creates a RaftBackup if one is due, sets the times in the status, and returns the condition Ready.
@@ -75,8 +111,7 @@ func (c *Controller) run(
 	now time.Time,
 ) metav1.Condition {
 	s.Status.NextScheduleTime = nil
-	last := cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
-	due, next, err := runs(s.Spec, last, now)
+	due, next, err := runs(s.Spec, lastRun(s), now)
 	if err != nil {
 		return notReady(api.ScheduleReasonInvalid, err.Error())
 	}
@@ -210,11 +245,28 @@ func notReady(reason, message string) metav1.Condition {
 
 // history returns the RaftBackups of a schedule, the newest first. It deletes those that were pruned, and those beyond
 // the limits. It reads from the API server, because the cache may lack a backup that was just created.
-func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule) (kept []api.RaftBackup, err error) {
+func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule) ([]api.RaftBackup, error) {
+	kept, expired, err := listBackups(ctx, c.Live, owner)
+	if err != nil {
+		return nil, err
+	}
+
+	for _, b := range expired {
+		if err := c.Objects.Delete(ctx, &b); client.IgnoreNotFound(err) != nil {
+			return nil, err
+		}
+	}
+	return kept, nil
+}
+
+// listBackups returns the RaftBackups of a schedule that stay and those to delete, the newest first.
+func listBackups(
+	ctx context.Context, from client.Reader, owner *api.RaftBackupSchedule,
+) (kept, expired []api.RaftBackup, err error) {
 	list := &api.RaftBackupList{}
 	labelled := client.MatchingLabels{api.LabelSchedule: owner.Name}
-	if err := c.Live.List(ctx, list, client.InNamespace(owner.Namespace), labelled); err != nil {
-		return nil, err
+	if err := from.List(ctx, list, client.InNamespace(owner.Namespace), labelled); err != nil {
+		return nil, nil, err
 	}
 	slices.SortFunc(list.Items, func(a, b api.RaftBackup) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), strings.Compare(b.Name, a.Name))
@@ -238,10 +290,8 @@ func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule)
 			failed++
 			kept = append(kept, b)
 		default:
-			if err := c.Objects.Delete(ctx, &b); client.IgnoreNotFound(err) != nil {
-				return nil, err
-			}
+			expired = append(expired, b)
 		}
 	}
-	return kept, nil
+	return kept, expired, nil
 }

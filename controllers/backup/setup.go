@@ -56,7 +56,10 @@ func (c *Controller) AddTo(m manager.Manager) error {
 		})
 	}
 	return errors.Join(
-		named("raftbackup").For(&api.RaftBackup{}).Complete(quiet(c.reconcileBackup)),
+		named("raftbackup").
+			// The periodic resync of the cache would cause requests for every finished backup.
+			For(&api.RaftBackup{}, builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
+			Complete(quiet(c.reconcileBackup)),
 		named("raftbackupschedule").
 			For(&api.RaftBackupSchedule{}).
 			Owns(&api.RaftBackup{}).

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -88,6 +89,12 @@ func writesStatus(step plan.Step) bool {
 
 // perform performs a step with the cluster's credentials, and records its success.
 func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step plan.Step) error {
+	if _, sendsPasswords := step.Action.(plan.SetAccess); sendsPasswords {
+		if err := observed.Secrets.Confirm(ctx); err != nil {
+			return fmt.Errorf("%w: %w", act.ErrChanged, err)
+		}
+	}
+
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
 	if err := actor.Perform(ctx, observed.Cluster, step); err != nil {

@@ -27,6 +27,9 @@ type requests struct {
 	renewals int
 	// reads counts by verb and resource. A watch counts when it ends.
 	reads map[string]int
+	// clusterReads lists the reads that can concern a single cluster: those of one object other than the Lease, and
+	// those within a namespace other than the operator's.
+	clusterReads []string
 }
 
 // maxAuditLine is the longest line of the audit log, in bytes.
@@ -93,6 +96,10 @@ func (r *requests) add(line []byte) error {
 	switch {
 	case slices.Contains([]string{"get", "list", "watch"}, e.Verb):
 		r.reads[what]++
+		ofOneObject := o.Name != "" && o.Resource != "leases"
+		if ofOneObject || (o.Namespace != "" && o.Namespace != "raftsman-system") {
+			r.clusterReads = append(r.clusterReads, e.RequestReceived+" "+e.Verb+" "+e.RequestURI)
+		}
 	case o.Resource == "leases" && e.Verb == "update":
 		r.renewals++
 	default:
@@ -288,7 +295,7 @@ func TestAuditedRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(seen.writes) != 4 || seen.renewals != 1 || seen.reads["get pods"] != 1 || seen.reads["watch pods"] != 1 ||
-		len(seen.reads) != 2 {
+		len(seen.reads) != 2 || len(seen.clusterReads) != 2 {
 		t.Errorf("read %+v", seen)
 	}
 

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -23,14 +26,19 @@ var (
 		"scale.p99", 10*time.Second, "limit for the 99th percentile of the reconcile duration; "+
 			"the default is higher than the documented limit, because other tests run at the same time")
 	scaleIdle = flag.Duration("scale.idle", 15*time.Second,
-		"duration of the idle phase, in which the operator must write nothing")
+		"duration of the idle phase, in which the operator must send no request for a cluster")
+	scalePodMonitors = flag.Bool("scale.pod-monitors", false,
+		"give each cluster a PodMonitor; this installs their CRD, so TestPodMonitor cannot run afterwards")
 )
 
 const (
 	// together is the number of RaftClusters per namespace.
 	together = 10
-	// settled is how long the operator must have written nothing to count as idle: longer than its poll interval.
+	// settled is how long the operator must have sent no request for a cluster to count as idle: longer than its poll
+	// interval.
 	settled = 12 * time.Second
+	// sharedInterval is the shortest interval at which the operator repeats a read that serves all clusters.
+	sharedInterval = 10 * time.Second
 )
 
 // manyClusters is a set of RaftClusters that are managed by one operator in its own process.
@@ -42,7 +50,8 @@ type manyClusters struct {
 }
 
 // TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited
-// at the same time, and while nothing happens. In the idle phase it must write nothing except its Lease.
+// at the same time, and while nothing happens. In the idle phase it must send no request for any cluster. Its
+// memory must always stay within the limit in the chart.
 func TestManyClusters(t *testing.T) {
 	if *scaleClusters < 1 || *scaleIdle < settled {
 		t.Fatalf("-scale.clusters is %d and -scale.idle %s: they must be at least 1 and %s",
@@ -50,7 +59,15 @@ func TestManyClusters(t *testing.T) {
 	}
 
 	w := &manyClusters{suite: shared.suite, patience: time.Minute + time.Duration(*scaleClusters)*6*time.Second}
-	operator, err := w.suite.startProgram(t.Context())
+	if *scalePodMonitors {
+		const crds = "--filename=testdata/monitoring-crds.yaml"
+		c := &cluster{suite: w.suite, namespace: "default"}
+		c.kubectl(t, "create", crds)
+		c.kubectl(t, "wait", "--for=condition=Established", crds)
+		c.kubectl(t, "get", "podmonitors") // the first request starts the API server's watch cache
+	}
+
+	operator, err := w.suite.startProgram(t.Context(), fmt.Sprintf("--pod-monitors=%t", *scalePodMonitors))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,9 +87,9 @@ func TestManyClusters(t *testing.T) {
 	w.phase(t, "start", func() {})
 	w.phase(t, "bootstrap", func() { w.create(t) })
 	busy := w.phase(t, "edits", func() { w.edit(t) })
-	if len(busy.writes) == 0 {
-		t.Fatal("the audit log shows no write while RaftClusters were edited, " +
-			"so it cannot prove that an idle operator writes nothing")
+	if len(busy.writes) == 0 || len(busy.clusterReads) == 0 {
+		t.Fatal("the audit log shows no write or no read while RaftClusters were edited, " +
+			"so it cannot prove that an idle operator sends none")
 	}
 
 	w.phase(t, "settling", func() { w.waitIdle(t) })
@@ -85,7 +102,45 @@ func TestManyClusters(t *testing.T) {
 			n, *scaleIdle, exactQuantile(idle.own, 1), strings.Join(idle.writes, "\n"))
 	}
 
-	t.Logf("idle: %d writes, %d renewals of the lease, reads: %v", len(idle.writes), idle.renewals, idle.reads)
+	checkIdleReads(t, idle)
+	if limit := memoryLimitMiB(t); idle.most > limit {
+		t.Errorf("the operator has used up to %.0f MiB, and the chart limits it to %.0f MiB", idle.most, limit)
+	}
+
+	t.Logf("idle: %d writes, %d reads for clusters, %d renewals of the lease, all reads: %v",
+		len(idle.writes), len(idle.clusterReads), idle.renewals, idle.reads)
+}
+
+// checkIdleReads allows only the reads that serve all clusters: the check of the permissions, the lists of nodes and
+// roots, and renewed watches. Their limit does not depend on the number of clusters.
+func checkIdleReads(t *testing.T, idle cost) {
+	t.Helper()
+	if n := len(idle.clusterReads); n > 0 {
+		t.Errorf("%d reads for idle clusters in %s, beginning with:\n%s",
+			n, *scaleIdle, strings.Join(idle.clusterReads[:min(n, 30)], "\n"))
+	}
+
+	limit := 2 + int(idle.took/sharedInterval)
+	for request, n := range idle.reads {
+		if n > limit && request != "get leases" {
+			t.Errorf("%d requests %q in %s, want at most %d for any number of clusters", n, request, *scaleIdle, limit)
+		}
+	}
+}
+
+// memoryLimitMiB returns the operator's default memory limit.
+func memoryLimitMiB(t *testing.T) float64 {
+	t.Helper()
+	text, err := os.ReadFile("../../charts/raftsman/values.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var values struct{ Resources corev1.ResourceRequirements }
+	if err := yaml.Unmarshal(text, &values); err != nil {
+		t.Fatal(err)
+	}
+	return values.Resources.Limits.Memory().AsApproximateFloat64() / (1 << 20)
 }
 
 // phase runs one phase, logs its cost and checks the duration of its reconciles.
@@ -136,11 +191,28 @@ func (w *manyClusters) create(t *testing.T) {
 			}
 		}
 		w.clusters = append(w.clusters, c)
-		if err := c.apply(t.Context(), "replicas: 3"); err != nil {
-			t.Fatal(err)
+		if i%5 == 2 { // edit leaves these alone
+			c.createWithUserAndSchedule(t)
+		} else {
+			c.setSpec(t, "replicas: 3")
 		}
 	}
 	w.waitReady(t)
+}
+
+// createWithUserAndSchedule creates a RaftCluster that depends on a Secret of the user, and a schedule that is not due.
+func (c *cluster) createWithUserAndSchedule(t *testing.T) {
+	t.Helper()
+	c.create(t, &corev1.Secret{
+		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: c.name + "-login"},
+		StringData: map[string]string{"password": "secret"},
+	})
+	c.setSpec(t, fmt.Sprintf("{replicas: 3, tls: {clients: Allow}, access: [{user: shop, prefixes: [shop/], "+
+		"password: {secretName: %[1]s-login}, certificate: {secretName: %[1]s-shop}}]}", c.name))
+
+	month := time.Now().AddDate(0, 6, 0).Month()
+	c.setKind(t, api.KindBackupSchedule, c.name,
+		fmt.Sprintf("{schedule: '0 0 1 %d *', backup: {clusterName: %s, target: %s}}", month, c.name, bucketOne))
 }
 
 // edit edits two of five RaftClusters at the same time: one is scaled out to five members and later in again, the other
@@ -207,7 +279,7 @@ func (w *manyClusters) waitReady(t *testing.T) {
 	t.Logf("  all %d Ready after %.1f s", len(w.clusters), time.Since(began).Seconds())
 }
 
-// waitIdle waits until the operator has written nothing for longer than its poll interval.
+// waitIdle waits until the operator has sent no request for a cluster for longer than its poll interval.
 func (w *manyClusters) waitIdle(t *testing.T) {
 	t.Helper()
 	from := w.suite.plane.auditLogSize()
@@ -222,12 +294,12 @@ func (w *manyClusters) waitIdle(t *testing.T) {
 		}
 
 		from = to
-		if len(seen.writes) > 0 {
-			since, newest = time.Now(), seen.writes[len(seen.writes)-1]
+		if sent := slices.Concat(seen.clusterReads, seen.writes); len(sent) > 0 {
+			since, newest = time.Now(), sent[len(sent)-1]
 		}
 		if rest := time.Since(since); rest < settled {
 			return fmt.Errorf(
-				"it has written nothing for only %.1f s: find out why it still writes; the last write: %s",
+				"it has sent no request for a cluster for only %.1f s: find out why it has sent this one: %s",
 				rest.Seconds(), newest)
 		}
 
@@ -271,7 +343,9 @@ func (w *manyClusters) deleteAll(t *testing.T) {
 	for _, c := range w.clusters {
 		if !spaces[c.namespace] {
 			spaces[c.namespace] = true
-			err = errors.Join(err, w.suite.api.DeleteAllOf(ctx, &api.RaftCluster{}, client.InNamespace(c.namespace)))
+			for _, kind := range []client.Object{&api.RaftBackupSchedule{}, &api.RaftCluster{}} {
+				err = errors.Join(err, w.suite.api.DeleteAllOf(ctx, kind, client.InNamespace(c.namespace)))
+			}
 		}
 	}
 

@@ -31,7 +31,7 @@ type service struct {
 
 // startProgram builds the program, starts it as the operator of all namespaces, and waits until it is elected and
 // ready.
-func (s *suite) startProgram(ctx context.Context) (*service, error) {
+func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, error) {
 	path := filepath.Join(s.plane.dir, "raftsman")
 	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make build does, also under the race detector
@@ -53,6 +53,7 @@ func (s *suite) startProgram(ctx context.Context) (*service, error) {
 	// The reviews of a token would count as requests of an idle operator.
 	cmd := exec.Command(path, "operator", "--leader-elect", "--network-policies", "--metrics-insecure",
 		"--health-address="+health, "--metrics-address="+metrics)
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "RAFTSMAN_MEMBER_IMAGE="+image,
 		"POD_NAMESPACE=raftsman-system")
 	process, err := s.plane.launch("operator", cmd)

@@ -1,19 +1,22 @@
 // Package monitor keeps a PodMonitor for each RaftCluster, so that the Prometheus operator scrapes its members.
 //
-// It is a controller of its own, and does not watch PodMonitors: a missing CRD or permission must not keep the operator
-// from managing the clusters. It reverts edits at its next periodic check.
+// It is a controller of its own, without an informer for PodMonitors: a missing CRD or permission must not keep the
+// operator from managing the clusters. It reverts edits at its next periodic check.
 package monitor
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
@@ -24,6 +27,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/observe"
+	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -35,12 +39,22 @@ type Controller struct {
 	// Objects reads from the cache, and writes. Live reads from the API server.
 	Objects client.Client
 	Live    client.Reader
-	Events  events.EventRecorder
+	// Cache saves the reads of unchanged PodMonitors. It may be nil.
+	Cache  *readcache.Cache
+	Events events.EventRecorder
 	// Enabled is false if the clusters must not have PodMonitors. Those of an earlier operator are then deleted.
 	Enabled  bool
 	Scraping resource.Scraping
 	// Interval is the time between two checks of a PodMonitor.
 	Interval time.Duration
+
+	// applied maps the key of a RaftCluster to the resource version of its PodMonitor after the last apply.
+	applied sync.Map
+}
+
+// Kind returns the kind of PodMonitors.
+func Kind() schema.GroupVersionKind {
+	return schema.GroupVersionKind{Group: "monitoring.coreos.com", Version: "v1", Kind: "PodMonitor"}
 }
 
 // AddTo adds the controller to a manager. It returns an error if the manager rejects it.
@@ -56,6 +70,7 @@ func (m *Controller) AddTo(to manager.Manager) error {
 func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	raw := observe.Raw()
 	if err := m.Objects.Get(ctx, request.NamespacedName, raw); err != nil {
+		m.applied.Delete(request.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if raw.GetDeletionTimestamp() != nil {
@@ -71,6 +86,9 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if !m.Enabled {
 		return ctrl.Result{}, m.remove(ctx, c, want)
 	}
+	if m.isUnchanged(ctx, c, want) {
+		return ctrl.Result{RequeueAfter: m.Interval}, nil
+	}
 	if err := m.apply(ctx, c, want); err != nil && ctx.Err() == nil {
 		m.Events.Eventf(raw, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
 			"the members may not be scraped: PodMonitor %s: %.800v", want.GetName(), err)
@@ -78,9 +96,20 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	return ctrl.Result{RequeueAfter: m.Interval}, nil
 }
 
+// isUnchanged reports whether the PodMonitor is still the one that this process has applied for the cluster.
+func (m *Controller) isUnchanged(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) bool {
+	version, applied := m.applied.Load(client.ObjectKeyFromObject(c))
+	if !applied {
+		return false
+	}
+
+	found, err := read(ctx, m.Cache.Session(m.Live, m.Objects), want)
+	return err == nil && found.GetResourceVersion() == version && metav1.IsControlledBy(found, c)
+}
+
 // apply creates or updates the PodMonitor, unless its name is taken.
 func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) error {
-	found, err := m.read(ctx, want)
+	found, err := read(ctx, m.Live, want)
 	switch {
 	case meta.IsNoMatchError(err):
 		return fmt.Errorf("install the Prometheus operator, or disable metrics.podMonitor in the chart: %w", err)
@@ -91,13 +120,23 @@ func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstru
 		return errors.New("it exists and does not belong to this RaftCluster: rename or delete it")
 	}
 
-	return m.Objects.Apply(ctx, client.ApplyConfigurationFromUnstructured(want),
+	err = m.Objects.Apply(ctx, client.ApplyConfigurationFromUnstructured(want),
 		client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
+	m.Cache.Forget(want)
+	if err != nil {
+		return err
+	}
+
+	m.applied.Store(client.ObjectKeyFromObject(c), want.GetResourceVersion()) // want now holds the response
+
+	// This fills the cache, so that the next check needs no request. After an error, that check reads again.
+	_, _ = read(ctx, m.Cache.Session(m.Live, m.Objects), want)
+	return nil
 }
 
 // remove deletes the PodMonitor if it belongs to the cluster.
 func (m *Controller) remove(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) error {
-	found, err := m.read(ctx, want)
+	found, err := read(ctx, m.Live, want)
 	switch {
 	case meta.IsNoMatchError(err), apierrors.IsNotFound(err), apierrors.IsForbidden(err):
 		return nil // an operator that does not use PodMonitors needs neither their CRD nor a permission
@@ -113,8 +152,10 @@ func (m *Controller) remove(ctx context.Context, c *api.RaftCluster, want *unstr
 	return nil
 }
 
-func (m *Controller) read(ctx context.Context, want *unstructured.Unstructured) (*unstructured.Unstructured, error) {
+func read(
+	ctx context.Context, from client.Reader, want *unstructured.Unstructured,
+) (*unstructured.Unstructured, error) {
 	found := &unstructured.Unstructured{}
 	found.SetGroupVersionKind(want.GroupVersionKind())
-	return found, m.Live.Get(ctx, client.ObjectKeyFromObject(want), found)
+	return found, from.Get(ctx, client.ObjectKeyFromObject(want), found)
 }

@@ -10,7 +10,7 @@
 //
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests,verbs=list;watch
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests/status,verbs=update
-// +kubebuilder:rbac:groups=certificates.k8s.io,resources=clustertrustbundles,verbs=get;create;update;delete
+// +kubebuilder:rbac:groups=certificates.k8s.io,resources=clustertrustbundles,verbs=get;list;watch;create;update;delete
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=signers,resourceNames=raftsman.dev/client,verbs=sign;attest
 package signer
 

@@ -35,6 +35,7 @@ var stacks = [][]string{
 		"controllers/signer",
 		"controllers/cluster",
 		"controllers/resource",
+		"controllers/readcache",
 		"controllers/ports",
 		"api",
 	},

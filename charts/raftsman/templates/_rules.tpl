@@ -43,7 +43,9 @@
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io
@@ -80,7 +82,9 @@
   - create
   - delete
   - get
+  - list
   - patch
+  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -168,7 +172,9 @@
   - create
   - delete
   - get
+  - list
   - update
+  - watch
 - apiGroups:
   - certificates.k8s.io
   resources:
@@ -203,6 +209,7 @@
   - get
   - list
   - update
+  - watch
 - apiGroups:
   - ""
   - events.k8s.io

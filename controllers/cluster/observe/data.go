@@ -12,7 +12,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -158,8 +157,7 @@ func (o Observer) missingArchiveSecret(ctx context.Context, s *Observation) stri
 	}
 
 	for _, name := range names {
-		key := types.NamespacedName{Namespace: c.Namespace, Name: name}
-		if name != "" && apierrors.IsNotFound(o.Live.Get(ctx, key, &corev1.Secret{})) {
+		if name != "" && s.Secrets.IsMissing(ctx, name) {
 			return name
 		}
 	}

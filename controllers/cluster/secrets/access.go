@@ -78,12 +78,12 @@ func emptyTrustBundle(cluster client.ObjectKey) *certificatesv1.ClusterTrustBund
 	}
 }
 
-func (s *Store) readTrustBundle(ctx context.Context, c *api.RaftCluster) trustBundle {
-	if !s.Signer {
+func (s *Set) readTrustBundle(ctx context.Context) trustBundle {
+	if !s.store.Signer {
 		return trustBundle{}
 	}
-	b := emptyTrustBundle(client.ObjectKeyFromObject(c))
-	return trustBundle{object: b, err: client.IgnoreNotFound(s.Live.Get(ctx, client.ObjectKeyFromObject(b), b))}
+	b := emptyTrustBundle(client.ObjectKeyFromObject(s.cluster))
+	return trustBundle{object: b, err: client.IgnoreNotFound(s.session.Get(ctx, client.ObjectKeyFromObject(b), b))}
 }
 
 // trustBundleOutdated reports whether the trust bundle should have other roots than it is known to have.
@@ -105,9 +105,9 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 	b.Spec.TrustBundle = string(s.state.ServerCA.PEM())
 	var err error
 	if b.UID == "" {
-		err = s.store.Objects.Create(ctx, b, client.FieldOwner(resource.FieldOwner))
+		err = s.session.Create(ctx, b, client.FieldOwner(resource.FieldOwner))
 	} else {
-		err = s.store.Objects.Update(ctx, b, client.FieldOwner(resource.FieldOwner))
+		err = s.session.Update(ctx, b, client.FieldOwner(resource.FieldOwner))
 	}
 	if err != nil {
 		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, err)
@@ -123,6 +123,7 @@ func (s *Store) deleteTrustBundle(ctx context.Context, cluster client.ObjectKey)
 		return nil
 	}
 	b := emptyTrustBundle(cluster)
+	defer s.Cache.Forget(b)
 	if err := s.Objects.Delete(ctx, b); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("delete ClusterTrustBundle %s: %w", b.Name, err)
 	}

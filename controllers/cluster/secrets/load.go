@@ -1,6 +1,6 @@
 // Package secrets reads and writes the Secrets of a RaftCluster for package authority, creates the key that signs its
-// backups, and holds the operator's own certificates. Outside the operator's namespace it reads Secrets only by name,
-// so it has no cache. Its errors are part of the observation: they never stop a reconcile.
+// backups, and holds the operator's own certificates. It reads the contents of Secrets only by name, through package
+// readcache. Its errors are part of the observation: they never stop a reconcile.
 package secrets
 
 import (
@@ -21,6 +21,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -41,6 +42,8 @@ type Store struct {
 	// Objects writes objects. Live reads from the API server, never from a cache.
 	Objects client.Writer
 	Live    client.Reader
+	// Cache saves the reads of unchanged objects. It may be nil.
+	Cache *readcache.Cache
 	// Namespace is the operator's own, which holds the roots.
 	Namespace string
 	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
@@ -55,6 +58,8 @@ type Set struct {
 	// HTTP sends requests to the members, as the operator of this cluster.
 	HTTP *http.Client
 
+	// session performs all reads and writes of the Secrets. It writes nothing after an outdated read.
+	session *readcache.Session
 	store   *Store
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
@@ -79,6 +84,7 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	defer cancel()
 
 	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
+	set.session = s.Cache.Session(s.Live, s.Objects)
 	set.clients = map[string]pki.Leaf{
 		resource.ClientSecretName(c.Name): userLeaf(api.RootUser),
 		c.Name + "-metrics":               userLeaf("raftsman-metrics"),
@@ -90,7 +96,7 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
 	// keep this one from publishing an older state after it.
 	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
-	set.bundle = s.readTrustBundle(ctx, c)
+	set.bundle = set.readTrustBundle(ctx)
 	rootsErr := set.readRoots(ctx)
 	unwantedErr := set.read(ctx, set.unwanted())
 	set.addAccessClients() // now those that a signer keeps
@@ -102,9 +108,22 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	return set
 }
 
+// Confirm returns a conflict if a Secret was outdated in the cache, or the error of reading it again.
+func (s *Set) Confirm(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return s.session.Confirm(ctx)
+}
+
+// IsMissing reports whether a Secret in the cluster's namespace is known not to exist.
+func (s *Set) IsMissing(ctx context.Context, name string) bool {
+	secret, err := get(ctx, s.session, s.cluster.Namespace, name)
+	return secret == nil && err == nil
+}
+
 func (s *Set) read(ctx context.Context, names []string) (err error) {
 	for _, name := range names {
-		if s.found[name], err = get(ctx, s.store.Live, s.cluster.Namespace, name); err != nil {
+		if s.found[name], err = get(ctx, s.session, s.cluster.Namespace, name); err != nil {
 			return err
 		}
 	}
@@ -114,7 +133,7 @@ func (s *Set) read(ctx context.Context, names []string) (err error) {
 // readOwn reads the user's Secrets that the spec names. Package authority reports those that are missing.
 func (s *Set) readOwn(ctx context.Context) {
 	for _, name := range authority.OwnSecretNames(s.cluster) {
-		if secret, _ := get(ctx, s.store.Live, s.cluster.Namespace, name); secret != nil {
+		if secret, _ := get(ctx, s.session, s.cluster.Namespace, name); secret != nil {
 			s.own[name] = secret.Data
 		}
 	}
@@ -125,7 +144,7 @@ func (s *Set) readOwn(ctx context.Context) {
 // one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
 // of the previous one.
 func (s *Set) readRoots(ctx context.Context) (err error) {
-	s.roots, err = getRoots(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
+	s.roots, err = getRoots(ctx, s.session, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
 	if s.roots == nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -105,13 +106,13 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the roots
 		return err
 	}
-	return s.delete(ctx, roots)
+	return deleteSecret(ctx, s.Cache.Session(s.Live, s.Objects), roots)
 }
 
 // ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those
 // that were deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error,
-// and returns all of them.
-func (s *Store) ReleaseAll(ctx context.Context, namespace string) error {
+// and returns all of them. It skips the RaftClusters for which exists returns true, without a request.
+func (s *Store) ReleaseAll(ctx context.Context, namespace string, exists func(client.ObjectKey) bool) error {
 	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
 	err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster})
 	if err != nil {
@@ -120,8 +121,10 @@ func (s *Store) ReleaseAll(ctx context.Context, namespace string) error {
 
 	var errs []error
 	for _, secret := range list.Items {
-		if of := secret.Labels[labelNamespace]; namespace == "" || of == namespace {
-			errs = append(errs, s.Release(ctx, client.ObjectKey{Namespace: of, Name: secret.Labels[api.LabelCluster]}))
+		cluster := client.ObjectKey{Namespace: secret.Labels[labelNamespace], Name: secret.Labels[api.LabelCluster]}
+		watched := namespace == "" || cluster.Namespace == namespace
+		if watched && !exists(cluster) {
+			errs = append(errs, s.Release(ctx, cluster))
 		}
 	}
 
@@ -139,9 +142,9 @@ func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.P
 	return live, nil
 }
 
-// delete deletes a Secret unless it has changed since it was read.
-func (s *Store) delete(ctx context.Context, secret *corev1.Secret) error {
-	err := s.Objects.Delete(ctx, secret, client.Preconditions{
+// deleteSecret deletes a Secret unless it has changed since it was read.
+func deleteSecret(ctx context.Context, session *readcache.Session, secret *corev1.Secret) error {
+	err := session.Delete(ctx, secret, client.Preconditions{
 		UID:             &secret.UID,
 		ResourceVersion: &secret.ResourceVersion,
 	})

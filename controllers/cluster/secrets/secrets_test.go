@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -30,6 +31,7 @@ type server struct {
 	secrets                map[string]*corev1.Secret
 	unreadable, unwritable string
 	writes                 int
+	version                int
 }
 
 func (s *server) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
@@ -55,6 +57,8 @@ func (s *server) Update(_ context.Context, o client.Object, _ ...client.UpdateOp
 	if o.GetName() == s.unwritable {
 		return errors.New("rejected")
 	}
+	s.version++
+	o.SetResourceVersion(strconv.Itoa(s.version))
 	s.secrets[o.GetName()], s.writes = o.(*corev1.Secret).DeepCopy(), s.writes+1
 	return nil
 }

@@ -23,7 +23,7 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
-	secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
+	secret, err := get(ctx, s.session, s.cluster.Namespace, name)
 	missing := secret == nil && err == nil
 	switch {
 	case missing && resource.HasOwnSigningKey(s.cluster):
@@ -31,7 +31,7 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus
 	case missing && create:
 		secret, err = s.createSigningKey(ctx)
 	}
-	if err != nil && !apierrors.IsAlreadyExists(err) {
+	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {
 		status.Problem = err.Error()
 	}
 	if secret == nil {
@@ -57,7 +57,7 @@ func (s *Set) createSigningKey(ctx context.Context) (*corev1.Secret, error) {
 	}
 
 	secret := resource.SigningSecret(s.cluster, private, public)
-	if err := s.store.Objects.Create(ctx, secret, client.FieldOwner(resource.FieldOwner)); err != nil {
+	if err := s.session.Create(ctx, secret, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return nil, fmt.Errorf("create Secret %s/%s: %w", secret.Namespace, secret.Name, err)
 	}
 	return secret, nil

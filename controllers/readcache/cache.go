@@ -1,0 +1,157 @@
+// Package readcache caches objects that the operator reads by name, so that an idle cluster causes no requests.
+//
+// An informer does not fit these objects. The user's Secrets have no label to select them by, so it would hold all
+// Secrets, and a missing permission or CRD would stop its manager. This cache holds only the objects that were read,
+// and the names that were not found. A watch of metadata invalidates them; its events about other objects are dropped.
+// While that watch is not permitted, not started or broken, every read goes to the API server.
+//
+// A cached object may be outdated by the delay of the watch. A Session therefore checks its reads before it writes.
+package readcache
+
+import (
+	"context"
+	"maps"
+	"reflect"
+	"sync"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
+)
+
+// absent stands for the resource version of an object that does not exist.
+const absent = "absent"
+
+// Cache is safe for concurrent use. A nil Cache holds nothing. Each kind must always be read into the same Go type.
+type Cache struct {
+	scheme *runtime.Scheme
+
+	mu sync.Mutex
+	// watched has the entries of each scope whose watch works.
+	watched map[Scope]map[client.ObjectKey]*entry
+}
+
+// entry is the result of one read. It is added before the request, so that it receives the events during the request.
+type entry struct {
+	// object is nil if notFound is set.
+	object   runtime.Object
+	notFound error
+	// version is the resource version that was read; empty until the response has arrived.
+	version string
+	// eventVersion is that of the latest event; empty if there was none.
+	eventVersion string
+	usedAt       time.Time
+}
+
+func (e *entry) isValid() bool {
+	return e.version != "" && (e.eventVersion == "" || e.eventVersion == e.version)
+}
+
+// New returns a cache for the types of a scheme, and for unstructured objects. It holds nothing until Watch runs.
+func New(scheme *runtime.Scheme) *Cache {
+	return &Cache{scheme: scheme, watched: map[Scope]map[client.ObjectKey]*entry{}}
+}
+
+// get reads an object from the cache, or else from live. hit reports the former.
+func (c *Cache) get(
+	ctx context.Context, live client.Reader, key client.ObjectKey, into client.Object,
+) (hit bool, err error) {
+	if c == nil {
+		return false, live.Get(ctx, key, into)
+	}
+
+	e, valid := c.lookUp(key, into)
+	if valid { // its result no longer changes
+		if e.object != nil {
+			reflect.ValueOf(into).Elem().Set(reflect.ValueOf(e.object.DeepCopyObject()).Elem())
+		}
+		return true, e.notFound
+	}
+
+	err = live.Get(ctx, key, into)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case err == nil:
+		e.object, e.version = into.DeepCopyObject(), into.GetResourceVersion()
+	case apierrors.IsNotFound(err):
+		e.notFound, e.version = err, absent
+	}
+	return false, err
+}
+
+// lookUp returns the valid entry of an object, or else a new one for the caller to fill.
+func (c *Cache) lookUp(key client.ObjectKey, kind client.Object) (e *entry, valid bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	entries := c.entriesLocked(key, kind)
+	if e := entries[key]; e != nil && e.isValid() {
+		e.usedAt = time.Now()
+		return e, true
+	}
+
+	e = &entry{usedAt: time.Now()}
+	if entries != nil {
+		entries[key] = e
+	}
+	return e, false
+}
+
+// entriesLocked returns the entries of the scope that contains an object; nil if no working watch covers it.
+func (c *Cache) entriesLocked(key client.ObjectKey, kind client.Object) map[client.ObjectKey]*entry {
+	gvk, err := apiutil.GVKForObject(kind, c.scheme)
+	if err != nil {
+		return nil // the read from the API server reports it
+	}
+	if entries := c.watched[Scope{Kind: gvk, Namespace: key.Namespace}]; entries != nil {
+		return entries
+	}
+	return c.watched[Scope{Kind: gvk}]
+}
+
+// Forget makes the next read of an object go to the API server. Call it after a write outside a Session.
+func (c *Cache) Forget(o client.Object) {
+	if c == nil {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	key := client.ObjectKeyFromObject(o)
+	delete(c.entriesLocked(key, o), key)
+}
+
+// enable begins to cache a scope. The caller must pass every later change to record, or call disable.
+func (c *Cache) enable(scope Scope) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watched[scope] == nil {
+		c.watched[scope] = map[client.ObjectKey]*entry{}
+	}
+}
+
+func (c *Cache) disable(scope Scope) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.watched, scope)
+}
+
+// record records the resource version of an event.
+func (c *Cache) record(scope Scope, key client.ObjectKey, version string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.watched[scope][key]; e != nil {
+		e.eventVersion = version
+	}
+}
+
+// evict drops the entries that were last read before a time, such as those of deleted clusters.
+func (c *Cache) evict(scope Scope, before time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.watched[scope], func(_ client.ObjectKey, e *entry) bool { return e.usedAt.Before(before) })
+}
