@@ -116,10 +116,11 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 // archiveRPO returns the age of the newest archived state in seconds. Without one it is infinite, so that an alert on
 // the age fires.
 func archiveRPO(a *api.ArchiveStatus) float64 {
-	if a == nil || a.Until == nil {
+	lag, known := a.Lag(time.Now())
+	if !known {
 		return math.Inf(1)
 	}
-	return max(time.Since(a.Until.Time).Seconds(), 0)
+	return lag.Seconds()
 }
 
 func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometheus.Metric) {

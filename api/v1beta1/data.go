@@ -1,6 +1,10 @@
 package v1beta1
 
-import metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
 
 // ID is the ID of a cluster or a member.
 //
@@ -113,10 +117,25 @@ type ArchiveStatus struct {
 	// Revision is the newest archived revision.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Until is the time of the newest state that can be restored. Its age is the recovery point. It is absent
-	// while the leader knows of no such state.
+	// Idle is true while the archive works and has every write. Until does not advance meanwhile.
+	// +optional
+	Idle bool `json:"idle,omitempty"`
+	// Until is the time of the newest state that can be restored. Its age is the recovery point, unless idle is true.
+	// It is absent while the leader knows of no such state.
 	// +optional
 	Until *metav1.Time `json:"until,omitempty"`
+}
+
+// Lag returns the age of the oldest writes that a restore could lose. known is false if a is nil, or if no state can be
+// restored.
+func (a *ArchiveStatus) Lag(now time.Time) (lag time.Duration, known bool) {
+	switch {
+	case a == nil || a.Until == nil:
+		return 0, false
+	case a.Idle:
+		return 0, true
+	}
+	return max(now.Sub(a.Until.Time), 0), true
 }
 
 // BootstrapSpec selects the data with which a new cluster begins. At most one field is set.

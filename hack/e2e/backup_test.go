@@ -168,9 +168,17 @@ func (c cluster) pruned(t *testing.T, schedule string) {
 func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 	t.Helper()
 	c.reaches(t, "the archive is up to date", func(live *api.RaftCluster) error {
-		is, a := condition(live, api.ConditionArchiving), live.Status.Archive
-		if is.Status != "True" || a == nil || !a.Until.After(at) {
+		is := condition(live, api.ConditionArchiving)
+		if is.Status != "True" {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
+		}
+
+		leader, err := c.findLeader(t.Context()) // the time in the status does not advance without writes
+		if err != nil {
+			return err
+		}
+		if a := leader.Archive; a == nil || !a.Until.Truncate(time.Second).After(at) {
+			return fmt.Errorf("the leader reports %+v", a)
 		}
 		return nil
 	})

@@ -89,8 +89,8 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		Operation: c.describeOperation(now),
 	}
 
-	if a := c.Status.Archive; a != nil && a.Until != nil {
-		s.Archive = status.DescribeArchive(a.Revision, now.Sub(a.Until.Time))
+	if lag, known := c.Status.Archive.Lag(now); known {
+		s.Archive = status.DescribeArchive(c.Status.Archive.Revision, lag)
 	}
 
 	tls := c.Status.TLS

@@ -10332,6 +10332,10 @@ spec:
                       Branch is the ID of the history that the leader archives. It changes if the target holds another history of this
                       cluster, for example after the volumes of all members were restored from snapshots.
                     type: string
+                  idle:
+                    description: Idle is true while the archive works and has every
+                      write. Until does not advance meanwhile.
+                    type: boolean
                   notice:
                     description: Notice says that the current leader has begun a new
                       branch, or has found a gap in the archive.
@@ -10342,8 +10346,8 @@ spec:
                     type: integer
                   until:
                     description: |-
-                      Until is the time of the newest state that can be restored. Its age is the recovery point. It is absent
-                      while the leader knows of no such state.
+                      Until is the time of the newest state that can be restored. Its age is the recovery point, unless idle is true.
+                      It is absent while the leader knows of no such state.
                     format: date-time
                     type: string
                 type: object

@@ -120,9 +120,11 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 }
 
 func desired(c *api.RaftCluster, image string) plan.Spec {
+	backup := ptr.Deref(c.Spec.Backup, api.BackupSpec{})
 	return plan.Spec{
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
+		ArchiveInterval:      backup.Archive.Interval.Or(0),
 		Recovery:             c.Spec.Recovery,
 		ProgressDeadline:     c.Spec.ProgressDeadline.Or(0),
 		Name:                 c.Name,

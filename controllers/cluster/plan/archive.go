@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -19,12 +20,9 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 	}
 
 	if leader, ok := seen.Leader(); ok && leader.Report.Archive != nil {
-		reported := leader.Report.Archive
-		status.Archive = &api.ArchiveStatus{Branch: reported.Branch, Notice: reported.Notice}
-		if !reported.Until.IsZero() {
-			status.Archive.Revision = reported.Revision
-			status.Archive.Until = new(statusTime(reported.Until))
-		}
+		status.Archive = archiveStatus(want, status.Archive, leader.Report, now)
+	} else if status.Archive != nil {
+		status.Archive.Idle = false
 	}
 
 	c := metav1.Condition{
@@ -34,6 +32,32 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 	}
 	c.Status, c.Reason, c.Message = archiving(seen)
 	meta.SetStatusCondition(&status.Conditions, c)
+}
+
+// uploadSlack is how long an upload may be overdue before the archive no longer counts as working. The leader records
+// the time also without writes.
+const uploadSlack = 2 * time.Minute
+
+// archiveStatus returns status.archive for the leader's report. It stays the same while the cluster is idle, so that
+// the status need not be written.
+func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, now time.Time) *api.ArchiveStatus {
+	reported := leader.Archive
+	a := &api.ArchiveStatus{Branch: reported.Branch, Notice: reported.Notice}
+	if reported.Until.IsZero() {
+		return a
+	}
+
+	a.Revision = reported.Revision
+	a.Until = new(statusTime(reported.Until))
+
+	punctual := now.Sub(reported.Until) < want.ArchiveInterval+uploadSlack
+	works := reported.Problem == "" && !reported.NeedsBackup && punctual
+	unchanged := before != nil && before.Branch == a.Branch && before.Revision == a.Revision
+	a.Idle = works && unchanged && reported.Revision == leader.Revision
+	if a.Idle && before.Idle {
+		a.Until = before.Until
+	}
+	return a
 }
 
 // archiving returns the condition Archiving.

@@ -47,8 +47,9 @@ type Spec struct {
 	HasPasswords bool
 	// ElectionTimeout is that of the members.
 	ElectionTimeout time.Duration
-	// Archive reports that the members archive their changes.
-	Archive bool
+	// Archive reports that the members archive their changes, with ArchiveInterval between two uploads.
+	Archive         bool
+	ArchiveInterval time.Duration
 	// Restore and Migration are nil once the cluster is initialized.
 	Restore   *Restore
 	Migration *Migration
