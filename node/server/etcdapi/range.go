@@ -19,8 +19,8 @@ import (
 // chunk in memory.
 const streamChunk = 256 << 10
 
-// RangeStream returns a range in chunks, all from the same snapshot: a compaction interrupts it only on a member that is
-// low on disk space.
+// RangeStream returns a range in chunks, all from the same snapshot: a compaction interrupts it only on a member
+// that is low on disk space.
 func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) error {
 	q, err := fromStreamedRange(r)
 	if err != nil {
