@@ -88,7 +88,10 @@ func needPatroni(t *testing.T) {
 	missing := func() error {
 		_, err := exec.LookPath("patroni")
 		_, postgres := os.Stat(filepath.Join(postgresBin, "initdb"))
-		return errors.Join(err, postgres)
+
+		// With TLS, Debian's Patroni imports this module, although its package does not depend on it.
+		idna := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", "import idna").Run()
+		return errors.Join(err, postgres, idna)
 	}
 
 	err := missing()

@@ -22,7 +22,7 @@ if [ ! -x /usr/lib/postgresql/15/bin/initdb ]; then
 	mv $conf.kept $conf
 	[ -z "${failed:-}" ]
 fi
-$install patroni
+$install patroni python3-idna
 links | while read -r link; do
 	echo "$before" | grep -qxF "$link" || rm "$link"
 done
