@@ -20,7 +20,7 @@ func TestWatchersAreCharged(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ctx, cancel := context.WithCancel(nodetest.Context(t))
+	ctx, cancel := context.WithTimeout(t.Context(), 5*nodetest.Timeout) // for about 14,000 round trips
 	defer cancel()
 
 	w, err := pb.NewWatchClient(cluster.Dial("a")).Watch(ctx)
