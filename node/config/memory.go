@@ -52,16 +52,11 @@ func MeasureMemory() (ProcessMemory, error) {
 	return selectLimit(cgroup, machine), nil
 }
 
-// gcPercent is how much garbage may accumulate, in percent of the memory in use (Go's default is 100). Most of a
-// member's memory is tables and buffers without pointers, which the garbage collector does not scan. More frequent
-// collections therefore have no measurable cost, and save a quarter of the memory (hack/e2e/bench/findings.md).
-const gcPercent = 35
-
-// Apply sets Go's memory limit, and the GC percentage unless GOGC sets it.
+// Apply sets Go's memory limit. Unless GOGC is set, it also sets the GC percentage, now and after each collection.
 func (p ProcessMemory) Apply() {
 	debug.SetMemoryLimit(p.GoLimit)
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
+		adaptGCPercent(0)
 	}
 }
 

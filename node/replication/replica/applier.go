@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Applier applies committed entries to the store: everything that was queued since its last turn in one store batch, up
-// to a limit in bytes. The owner of the Replica queues entries, and the applier's own goroutine calls Run.
+// Applier applies committed entries to the store: in each turn as many of the queued ones as fit into one store batch.
+// The owner of the Replica queues entries, and the applier's own goroutine calls Run.
 type Applier struct {
 	store     *kv.Store
 	proposals *proposalTracker
@@ -19,7 +19,15 @@ type Applier struct {
 		work  []applyWork
 		bytes int
 	}
-	entries []kv.Entry // of the last turn, reused
+	taken  takenEntries
+	buffer []kv.Entry // of taken, reused
+}
+
+// takenEntries have left the queue and are not applied yet. The fields are the arguments of kv.Store.Apply.
+type takenEntries struct {
+	entries    []kv.Entry
+	config     uint64
+	membership []byte
 }
 
 // applyWork is a run of committed entries, or a switch to a received snapshot.
@@ -55,32 +63,38 @@ func (a *Applier) backlog() int {
 // Run takes one turn. It returns a zero Index if there was nothing to do. It returns the errors of the store, after
 // which the member must stop.
 func (a *Applier) Run() (ApplyResult, error) {
-	install, entries, config, membership := a.take()
-	if install != nil {
-		if err := a.store.Switch(install); err != nil {
-			return ApplyResult{}, fmt.Errorf("switch the store to a received snapshot: %w", err)
+	if len(a.taken.entries) == 0 {
+		if install := a.take(); install != nil {
+			return a.install(install)
 		}
-		return ApplyResult{
-			Index:       raft.Index(a.store.Applied().Index),
-			Installed:   true,
-			StateHashes: stateHashes(a.store),
-		}, nil
-	}
-
-	if len(entries) == 0 {
-		return ApplyResult{}, nil
-	}
-
-	a.proposals.answers(entries)
-	for rest := entries; len(rest) > 0; {
-		n, err := a.apply(rest, config, membership)
-		if err != nil {
-			return ApplyResult{}, err
+		if len(a.taken.entries) == 0 {
+			return ApplyResult{}, nil
 		}
-		rest = rest[n:]
+		a.proposals.answers(a.taken.entries)
 	}
 
-	return ApplyResult{Index: raft.Index(entries[len(entries)-1].Index), StateHashes: stateHashes(a.store)}, nil
+	// The turn ends with the store's batch, so that reads do not wait for entries after their read index.
+	n, err := a.apply(a.taken.entries, a.taken.config, a.taken.membership)
+	if err != nil {
+		return ApplyResult{}, err
+	}
+
+	last := a.taken.entries[n-1].Index
+	a.taken.entries = a.taken.entries[n:]
+	return ApplyResult{Index: raft.Index(last), StateHashes: stateHashes(a.store)}, nil
+}
+
+// install switches the store to a received snapshot.
+func (a *Applier) install(snapshot *kv.Import) (ApplyResult, error) {
+	if err := a.store.Switch(snapshot); err != nil {
+		return ApplyResult{}, fmt.Errorf("switch the store to a received snapshot: %w", err)
+	}
+
+	return ApplyResult{
+		Index:       raft.Index(a.store.Applied().Index),
+		Installed:   true,
+		StateHashes: stateHashes(a.store),
+	}, nil
 }
 
 // apply applies as many entries as the store accepts at once, and delivers their results to the waiting proposals.
@@ -129,8 +143,8 @@ func stateHashes(store *kv.Store) []raft.StateHash {
 	return all
 }
 
-// take removes the work of the next turn from the queue: one switch to a snapshot, or as many entries as fit.
-func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64, membership []byte) {
+// take removes the next work from the queue. It returns a snapshot, or else sets taken to as many entries as fit.
+func (a *Applier) take() (install *kv.Import) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
@@ -138,10 +152,10 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 	if len(work) > 0 && work[0].install != nil {
 		install = work[0].install
 		a.mu.work = slices.Delete(work, 0, 1)
-		return install, nil, 0, nil
+		return install
 	}
 
-	entries = a.entries[:0]
+	a.taken = takenEntries{entries: a.buffer[:0]}
 	used, bytes := 0, 0
 	for used < len(work) && work[used].install == nil && bytes <= maxApplyBytes {
 		for _, e := range work[used].entries {
@@ -150,9 +164,10 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 			case raft.EntryCommand:
 				entry.Command = e.Payload
 			case raft.EntryMembership:
-				config, membership = uint64(e.Index), e.Payload
+				a.taken.config = uint64(e.Index)
+				a.taken.membership = e.Payload
 			}
-			entries = append(entries, entry)
+			a.taken.entries = append(a.taken.entries, entry)
 		}
 		bytes += raft.PayloadBytes(work[used].entries)
 		used++
@@ -160,6 +175,6 @@ func (a *Applier) take() (install *kv.Import, entries []kv.Entry, config uint64,
 
 	a.mu.work = slices.Delete(work, 0, used)
 	a.mu.bytes -= bytes
-	a.entries = entries
-	return nil, entries, config, membership
+	a.buffer = a.taken.entries
+	return nil
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"testing"
 
 	"raftsman.dev/node/raft"
@@ -40,7 +41,9 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		first, last uint64
 		left        int
 	}{{1, 3, 5 + 2*maxApplyBytes + 1}, {4, 5, 1}, {6, 6, 0}} {
-		install, entries, config, membership := a.take()
+		install := a.take()
+		entries := a.taken.entries
+		config, membership := a.taken.config, a.taken.membership
 		if install != nil || config != 0 || membership != nil {
 			t.Fatalf("turn %d: %v, %d, %v beside commands", i, install, config, membership)
 		}
@@ -52,7 +55,8 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		}
 	}
 
-	if _, entries, _, _ := a.take(); len(entries) != 0 || len(a.mu.work) != 0 {
+	a.take()
+	if entries := a.taken.entries; len(entries) != 0 || len(a.mu.work) != 0 {
 		t.Fatalf("%d entries out of nothing, %d runs kept", len(entries), len(a.mu.work))
 	}
 	if turn, err := a.Run(); err != nil || turn.Index != 0 || turn.Installed || turn.StateHashes != nil {
@@ -71,11 +75,10 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	var got []any
 
 	for range 4 {
-		install, entries, _, _ := a.take()
-		if install != nil {
+		if install := a.take(); install != nil {
 			got = append(got, install)
 		} else {
-			got = append(got, len(entries))
+			got = append(got, len(a.taken.entries))
 		}
 	}
 
@@ -95,7 +98,9 @@ func TestEntriesForTheStore(t *testing.T) {
 		{Index: 7, Term: 3, Kind: raft.EntryMembership, Payload: []byte("new")},
 	}})
 
-	_, entries, config, membership := a.take()
+	a.take()
+	entries := a.taken.entries
+	config, membership := a.taken.config, a.taken.membership
 	if len(entries) != 4 || config != 7 || string(membership) != "new" {
 		t.Fatalf("%d entries, membership %q of %d; want 4 and \"new\" of 7", len(entries), membership, config)
 	}
@@ -108,6 +113,34 @@ func TestEntriesForTheStore(t *testing.T) {
 
 	if entries[3].Term != 3 || string(entries[2].Command) != "c" {
 		t.Errorf("the entries reach the store as %+v", entries)
+	}
+}
+
+// TestTurnEndsWithTheBatch: if small entries fill several batches of the store, each batch is reported by itself.
+func TestTurnEndsWithTheBatch(t *testing.T) {
+	store, err := kv.Open("store", kv.Options{Engine: memory.New()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+
+	var puts kv.Txn
+	for key := range 8000 {
+		puts.Success = append(puts.Success, kv.Op{Put: &kv.PutRequest{Key: fmt.Append(nil, key)}})
+	}
+
+	run := payloads(0, 0, 0, 0)
+	for i := range run.entries {
+		c := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, Txn: puts}
+		run.entries[i].Payload = c.AppendTo(nil)
+	}
+
+	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
+	a.queue(run)
+	for _, want := range []raft.Index{1, 2, 3, 0} {
+		if turn, err := a.Run(); err != nil || turn.Index != want {
+			t.Fatalf("a turn ends at index %d with error %v, want index %d", turn.Index, err, want)
+		}
 	}
 }
 

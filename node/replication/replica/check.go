@@ -34,14 +34,15 @@ func CheckMessage(m *raft.Message) error {
 
 // checkForwarded verifies that the proposals of a message are commands of its sender.
 func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
+	var commands kv.CommandChecker
 	for i := range proposals {
-		c, err := kv.DecodeCommand(proposals[i].Payload)
+		id, err := commands.Check(proposals[i].Payload)
 		if err != nil {
 			return fmt.Errorf("forwarded proposal: %w", err)
 		}
 
 		// After a command with a later boot, the store would drop the commands of that origin as duplicates.
-		if c.ID.Origin != uint64(m.From) || c.ID.Boot != uint64(m.FromBoot) {
+		if id.Origin != uint64(m.From) || id.Boot != uint64(m.FromBoot) {
 			return fmt.Errorf("forwarded proposal is of another member or boot than its sender: %w", raft.ErrMalformed)
 		}
 	}
@@ -49,9 +50,10 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
 }
 
 func checkCommands(entries []raft.Entry) error {
+	var commands kv.CommandChecker
 	for i := range entries {
 		if e := &entries[i]; e.Kind == raft.EntryCommand {
-			if _, err := kv.DecodeCommand(e.Payload); err != nil {
+			if _, err := commands.Check(e.Payload); err != nil {
 				return fmt.Errorf("entry %v: %w", e.Position(), err)
 			}
 		}

@@ -3,7 +3,6 @@ package runner
 import (
 	"errors"
 	"fmt"
-	"runtime"
 	"time"
 
 	"raftsman.dev/node/disk/wal"
@@ -29,7 +28,6 @@ func (r *Runner) runReplica() {
 			r.recordTick(time.Now())
 			r.watchApplier()
 		case <-r.inbox.wake:
-			runtime.Gosched() // lets other goroutines add their input to this turn
 		}
 
 		in = r.inbox.take(in)

@@ -81,7 +81,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		return n, err
 	}
 
-	a.paceBytes(n)
+	a.PaceBytes(n)
 	if n >= bytesPerStep {
 		a.delayRead(n)
 	}
@@ -90,19 +90,19 @@ func (c *conn) Read(b []byte) (int, error) {
 
 func (c *conn) Write(b []byte) (int, error) {
 	if a := c.account.Load(); a != nil {
-		a.paceBytes(len(b))
+		a.PaceBytes(len(b))
 	}
 	return c.Conn.Write(b)
 }
 
-// paceBytes paces one read or write of that many bytes.
-func (a *Account) paceBytes(bytes int) { a.Turns().Pace(1 + bytes/bytesPerStep) }
+// PaceBytes precedes the reading, writing or encoding of that many bytes: see turn.Share.Pace.
+func (a *Account) PaceBytes(bytes int) { a.Turns().Pace(1 + bytes/bytesPerStep) }
 
 // PaceDecompression precedes the decompression of that many bytes. It paces and delays them as if they were read.
 func (a *Account) PaceDecompression(bytes int) {
 	const readBytes = 16 << 10 // a frame of HTTP/2
 	for rest := bytes; rest > 0; rest -= readBytes {
-		a.paceBytes(min(rest, readBytes))
+		a.PaceBytes(min(rest, readBytes))
 	}
 	a.delayRead(bytes)
 }

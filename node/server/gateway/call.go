@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/server/admission"
 )
 
 // callerKey is the context key of the HTTP request for which a call is made.
@@ -161,6 +163,12 @@ func (c *call) RecvMsg(m any) error {
 	if _, err := io.ReadFull(c.responses, data); err != nil {
 		return err
 	}
+
+	// One event may wake hundreds of calls, and each encodes it as JSON.
+	if relay := admission.RelayOf(c.ctx); relay != nil {
+		relay.Account.PaceBytes(len(data))
+	}
+
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "decode the answer: %v", err)
 	}

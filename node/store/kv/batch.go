@@ -216,6 +216,8 @@ func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, e
 
 func (b *batch) complete(kv KeyValue) (KeyValue, error) { return b.stored().complete(kv) }
 
+func (b *batch) fetchAll(kvs []KeyValue) error { return b.stored().fetchAll(kvs) }
+
 // scan merges the batch's writes with the database.
 func (b *batch) scan(lo, hi []byte, f func(KeyValue) error) error {
 	own := b.writes.within(lo, hi)
@@ -397,12 +399,14 @@ func (h *history) add(e *Event) {
 		h.storedPlain = len(h.plain.list)
 	}
 	if bare || firstBare {
-		h.bare.add(e, h.last, false)
+		h.bare.add(e, h.last)
 	}
 
-	plain := *e
-	plain.KV.ref = valueRef{}
-	h.plain.add(&plain, h.last, firstBare)
+	if e.KV.separated() {
+		h.plain.addWithValue(*e, h.last)
+	} else {
+		h.plain.add(e, h.last)
+	}
 }
 
 // stored returns the blocks to be stored.
@@ -436,6 +440,7 @@ func (h *history) clear() {
 type block struct {
 	events []byte
 	last   eventPosition // of the last event
+	single bool          // it was allocated for one event, and takes no other
 }
 
 // blocks collects events in one of the two forms.
@@ -445,16 +450,30 @@ type blocks struct {
 	hint  int     // expected size of a block: the largest of the previous batch
 }
 
-// add appends the event at a position. It begins a new block if the open one is full or if fresh is set.
-func (b *blocks) add(e *Event, at eventPosition, fresh bool) {
-	size := len(e.KV.Key) + 64
+// eventOverhead is about how many bytes an event takes in a block besides its key and value.
+const eventOverhead = 64
+
+// addWithValue appends an event with its separated value, in a block of its own. In a block that grows, the value would
+// be copied several times.
+func (b *blocks) addWithValue(e Event, at eventPosition) {
+	e.KV.ref = valueRef{}
+	room := make([]byte, 0, len(e.KV.Key)+len(e.KV.Value)+eventOverhead)
+	b.list = append(b.list, block{events: AppendEvent(room, 0, &e), last: at, single: true})
+}
+
+// add appends the event at a position. It begins a new block if the open one is full.
+func (b *blocks) add(e *Event, at eventPosition) {
+	size := len(e.KV.Key) + eventOverhead
 	if !e.KV.separated() {
 		size += len(e.KV.Value)
 	}
 
 	n := len(b.list)
-	fits := n > 0 && len(b.list[n-1].events)+size <= blockBytes
-	if fresh || !fits {
+	fits := n > 0 && !b.list[n-1].single && len(b.list[n-1].events)+size <= blockBytes
+	if !fits {
+		if n > 0 && b.list[n-1].single { // the next large value may follow at once
+			b.hint = 0
+		}
 		if b.spare == nil {
 			b.spare = make([]byte, 0, max(b.hint, size))
 		}
@@ -478,7 +497,9 @@ func (b *blocks) clear(handedOver bool) {
 
 	b.hint = 0
 	for i := range b.list {
-		b.hint = min(max(b.hint, len(b.list[i].events)), blockBytes)
+		if !b.list[i].single {
+			b.hint = min(max(b.hint, len(b.list[i].events)), blockBytes)
+		}
 	}
 
 	clear(b.list)

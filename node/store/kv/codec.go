@@ -363,6 +363,27 @@ func decodeID(d *codec.Decoder) CommandID {
 // DecodeCommand decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match
 // ErrMalformed.
 func DecodeCommand(b []byte) (Command, error) {
+	return decodeCommand(b, func(p *PutRequest) (ok bool) {
+		p.Value, ok = decompress(nil, p.compressed, maxExpansion*len(p.compressed))
+		return ok
+	})
+}
+
+// CommandChecker validates encoded commands. It decompresses all their values into one buffer. The zero value is ready
+// for use.
+type CommandChecker struct{ value []byte }
+
+// Check returns the ID of a command, or the error of DecodeCommand.
+func (k *CommandChecker) Check(b []byte) (CommandID, error) {
+	c, err := decodeCommand(b, func(p *PutRequest) (ok bool) {
+		k.value, ok = decompress(k.value, p.compressed, maxExpansion*len(p.compressed))
+		return ok
+	})
+	return c.ID, err
+}
+
+// decodeCommand calls expand for each put with a compressed value. expand reports whether the value is valid.
+func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	d := codec.NewDecoder(b)
 	if version := d.Byte(); version != commandVersion && !d.Failed() {
 		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w",
@@ -375,7 +396,9 @@ func DecodeCommand(b []byte) (Command, error) {
 		Caller: auth.Caller{Name: d.Text(), Number: d.Uvarint()},
 	}
 	c.decodeBody(&d)
-	if !d.Done() {
+
+	valid := func(op *Op) bool { return op.Put == nil || op.Put.compressed == nil || expand(op.Put) }
+	if !d.Done() || !c.Txn.all(valid) {
 		return Command{}, fmt.Errorf("command of %d bytes: %w", len(b), ErrMalformed)
 	}
 	return c, nil
@@ -488,9 +511,8 @@ func decodePut(d *codec.Decoder) *PutRequest {
 	}
 
 	if f&flagCompressed != 0 {
-		value, ok := decompress(nil, p.Value, maxExpansion*len(p.Value))
-		d.Require(ok)
-		p.compressed, p.Value = p.Value, value
+		d.Require(len(p.Value) > 0)
+		p.compressed, p.Value = p.Value, nil
 	}
 	return p
 }

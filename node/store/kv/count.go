@@ -2,6 +2,8 @@ package kv
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 
@@ -102,13 +104,16 @@ func (c *rangeCount) countView(lo, hi []byte) (n int64, err error) {
 	if c.it != nil {
 		c.it.close()
 	}
-	if err != nil {
-		return 0, err
-	}
-	if c.scan != nil {
+
+	// After a request that has run out of time, the next one continues the work.
+	requestEnded := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	if c.scan != nil && (err == nil || requestEnded) {
 		c.view.s.published.learn(c.scan)
 	}
 
+	if err != nil {
+		return 0, err
+	}
 	return n, nil
 }
 
@@ -118,6 +123,7 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 		if c.it, err = newVersionIter(c.view.snap, p.Lo, hi, latest); err != nil {
 			return 0, err
 		}
+		c.it.ctx = c.view.ctx
 	}
 
 	// The memory may belong to the client.

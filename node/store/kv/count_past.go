@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"math"
 	"sync"
 )
 
@@ -18,13 +19,8 @@ func (c *rangeCount) countPast(keys span) (int64, error) {
 		return 0, nil
 	}
 
-	lost, few, err := c.past.lostKeys(keys, fewEvents)
-	if err != nil {
-		return 0, err
-	}
-	if few {
-		now, err := c.countView(keys.lo, keys.hi)
-		return now + lost, err
+	if n, ok, err := c.countByEvents(keys, fewEvents); ok || err != nil {
+		return n, err
 	}
 
 	n, err := c.countDistantPast(keys)
@@ -40,8 +36,7 @@ func (c *rangeCount) countDistantPast(keys span) (int64, error) {
 		if bytes.Equal(earlier.lo, keys.lo) { // also if both are nil, which would be no upper bound
 			return earlier.n, nil
 		}
-		passed, err := c.past.countKeys(earlier.lo, keys.lo)
-		return earlier.n - passed, err
+		return c.countAfter(earlier, keys)
 	}
 
 	now, err := c.countView(keys.lo, keys.hi)
@@ -52,7 +47,38 @@ func (c *rangeCount) countDistantPast(keys span) (int64, error) {
 	if ok || err != nil {
 		return now + lost, err
 	}
-	return c.past.countKeys(keys.lo, keys.hi)
+
+	n, _, err := c.past.countKeys(keys, math.MaxInt64)
+	return n, err
+}
+
+// pageKeys is a number of keys that the pages of a list rarely exceed.
+const pageKeys = 1 << 14
+
+// countAfter counts a span that is the end of an earlier one. It reads the keys between their beginnings or the events
+// since the revision, whichever are fewer. Neither number is known, so it tries both with a growing limit.
+func (c *rangeCount) countAfter(earlier pastCount, keys span) (int64, error) {
+	for most := int64(pageKeys); ; most *= 2 {
+		passed, ok, err := c.past.countKeys(span{earlier.lo, keys.lo}, most)
+		if ok || err != nil {
+			return earlier.n - passed, err
+		}
+
+		if n, ok, err := c.countByEvents(keys, most); ok || err != nil {
+			return n, err
+		}
+	}
+}
+
+// countByEvents corrects the present count by the events since the revision. ok is that of lostKeys.
+func (c *rangeCount) countByEvents(keys span, maxEvents int64) (n int64, ok bool, err error) {
+	lost, ok, err := c.past.lostKeys(keys, maxEvents)
+	if !ok {
+		return 0, false, err
+	}
+
+	now, err := c.countView(keys.lo, keys.hi)
+	return now + lost, true, err
 }
 
 // lostKeys returns how many more keys of a span were deleted than created after the state's revision. ok is false if
@@ -70,18 +96,25 @@ func (s storedState) lostKeys(keys span, maxEvents int64) (n int64, ok bool, err
 		case e.replaced.revision == 0: // a replayed put of version 1 may replace a version; see Loader.writeEvents
 			n--
 		}
+
+		if events%rowsPerCheck == 0 {
+			return checkScan(s.view.ctx)
+		}
 		return nil
 	})
 	return n, err == nil, withoutStop(err)
 }
 
-// countKeys counts the keys in [lo, hi) by a scan.
-func (s storedState) countKeys(lo, hi []byte) (n int64, err error) {
-	err = s.scan(lo, hi, func(KeyValue) error {
+// countKeys counts the keys of a span by a scan. ok is false if there are more than maxKeys.
+func (s storedState) countKeys(keys span, maxKeys int64) (n int64, ok bool, err error) {
+	err = s.scan(keys.lo, keys.hi, func(KeyValue) error {
 		n++
+		if n > maxKeys {
+			return errStop
+		}
 		return nil
 	})
-	return n, err
+	return n, err == nil, withoutStop(err)
 }
 
 const (

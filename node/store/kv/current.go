@@ -46,10 +46,10 @@ func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
 // If that is too little for all keys, they are scanned repeatedly, and each scan selects the next ones. The scans call
 // pace for every key. It may pause them briefly, or end them with an error.
 func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyValue) error) error {
-	visit := v.withValues(f)
+	pass := valuePass{r: v.snap, visit: f, maxBytes: min(sortBytes/4, maxPassBytes)}
 	var after versionRef
 	for {
-		s := selection{after: after, maxBytes: sortBytes}
+		s := selection{after: after, maxBytes: sortBytes - pass.maxBytes}
 		err := v.Current(func(kv KeyValue) error {
 			s.offer(kv)
 			return pace()
@@ -64,13 +64,13 @@ func (v *View) CurrentByRevision(sortBytes int, pace func() error, f func(KeyVal
 			if err != nil {
 				return err
 			}
-			if err := visit(kv); err != nil {
+			if err := pass.add(kv); err != nil {
 				return err
 			}
 		}
 
 		if !s.cut {
-			return nil
+			return pass.flush()
 		}
 
 		after = s.last

@@ -66,10 +66,11 @@
 // # Separated values
 //
 // Values of Options.ValueSeparationThreshold and more are stored in rows of their own (v), to which their row k and
-// their event refer. They are written in order of revisions, so compactions of the database, which sort the other rows
-// by key, rarely rewrite them. A read costs a second lookup. Counts, lists of keys and the measuring of responses need
-// only the reference. A missing row, or a value with another checksum, is corruption. Members may separate different
-// values; checksums do not depend on it.
+// their event refer. They are written in order of revisions, so compactions of the database need not sort them. They
+// still rewrite a value when GC has removed its neighbours: two to five times under updates of random keys. A read
+// costs a second lookup. Counts, lists of keys and the measuring of responses need only the reference. A missing row,
+// or a value with another checksum, is corruption. Members may separate different values; checksums do not depend on
+// it.
 //
 // The member that receives a large value compresses it (Command.Compress). It has that form in the log, between the
 // members, in the store and in snapshots to members. The store compresses values that reach it in another way. No

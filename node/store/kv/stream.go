@@ -40,7 +40,7 @@ func (v *View) Stream(
 		return err
 	}
 
-	src, err := stateFor(v, r.Revision)
+	src, err := stateFor(v.withContext(ctx), r.Revision)
 	if err != nil {
 		return err
 	}
@@ -61,7 +61,7 @@ func (v *View) Stream(
 // must not keep the key. It runs in one turn.Run, so f must not wait. The errors are ErrCorrupt and that of ctx.
 func (v *View) EachKey(ctx context.Context, key, end []byte, f func(key []byte, created Revision)) error {
 	return turn.Run(ctx, func() error {
-		return v.scan(key, end, func(kv KeyValue) error {
+		return v.withContext(ctx).scan(key, end, func(kv KeyValue) error {
 			f(kv.Key, kv.CreateRevision)
 			return ctx.Err()
 		})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/store/turn"
@@ -58,6 +59,26 @@ func TestWritesTakeTurns(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestLongScanGivesWay: a scan pauses within its turn while the applier lags, and only then.
+func TestLongScanGivesWay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newLimitStore(t)
+		s.want(nil, commandOf(numberedPuts("p", 5000, nil)...))
+
+		var shares turn.Shares[string]
+		for _, lagging := range []bool{false, true} {
+			shares.SetLagging(lagging)
+			began := time.Now()
+			_, err := s.Read(turn.NewContext(t.Context(), shares.Of("user")), everything())
+			must(t, err)
+
+			if paused := time.Since(began); (paused > 0) != lagging {
+				t.Errorf("lagging %v: the scan has paused for %v", lagging, paused)
+			}
+		}
+	})
 }
 
 // TestWriteBeyondTheLimitIsNotProposed: it does not keep its turn either.

@@ -21,6 +21,8 @@ type state interface {
 	scan(lo, hi []byte, f func(KeyValue) error) error
 	// complete returns a copy of a version that scan has found, with its value. The caller owns the result.
 	complete(kv KeyValue) (KeyValue, error)
+	// fetchAll reads the missing values of versions that scan has found, and that KeyValue.clone has copied.
+	fetchAll(kvs []KeyValue) error
 	// beginCount begins a count, which must be ended. nil means that keys can only be counted by a scan.
 	beginCount() *rangeCount
 }
@@ -269,6 +271,10 @@ func readRange(src source, r *RangeRequest, charge func(bytes int) error) (*Rang
 		return nil, err
 	}
 
+	if err := then.fetchAll(res.KVs); err != nil {
+		return nil, err
+	}
+
 	res.finish(r)
 	return res, nil
 }
@@ -279,7 +285,7 @@ func answerBytes(kv *KeyValue) int {
 	return len(kv.Key) + kv.ValueBytes() + overhead
 }
 
-// scanInto reads the keys of a range up to its limit and counts the rest.
+// scanInto reads the keys of a range up to its limit, without separated values, and counts the rest.
 func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charge func(bytes int) error) (err error) {
 	var rest *rangeCount
 	if r.CountOnly || !r.fetchesAll() {
@@ -300,12 +306,7 @@ func scanInto(src state, r *RangeRequest, res *RangeResult, lo, hi []byte, charg
 			if err := charge(answerBytes(&kv)); err != nil {
 				return err
 			}
-
-			kv, err := src.complete(kv)
-			if err != nil {
-				return err
-			}
-			res.KVs = append(res.KVs, kv)
+			res.KVs = append(res.KVs, kv.clone())
 		}
 
 		if rest != nil && res.Count > r.Limit {

@@ -17,7 +17,7 @@ import (
 
 // A large value is separated: it is compressed and stored in a row of its own, whose key is the revision and the key of
 // the write. The version's row and the event in the history refer to it and contain everything else. The value is
-// written once instead of twice, in order of revisions, so compactions rarely rewrite it, and the rows that the
+// written once instead of twice, in order of revisions, so compactions need not sort it, and the rows that the
 // database sorts by key are small.
 
 // valueRef describes a separated value. It is zero if the value is not separated.
@@ -175,18 +175,24 @@ func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
 
 	var name [128]byte
 	stored, closer, err := r.Get(rowValue(name[:0], kv.ModRevision, kv.Key))
-	switch {
-	case err != nil:
-		return readError(fmt.Sprintf("the value of key %q of revision %d", kv.Key, kv.ModRevision), err)
-	case closer == nil:
-		return fmt.Errorf("the value of key %q of revision %d is not in the store: %w",
-			kv.Key, kv.ModRevision, ErrCorrupt)
+	if closer == nil {
+		return kv.valueNotFound(err)
 	}
 
 	if buf == nil {
 		buf = new([]byte)
 	}
 	return cmp.Or(kv.setValue(stored, buf), closer.Close())
+}
+
+// valueNotFound returns the error for a lookup of a separated value that has found no row. err is that of the engine,
+// and may be nil.
+func (kv *KeyValue) valueNotFound(err error) error {
+	what := fmt.Sprintf("the value of key %q of revision %d", kv.Key, kv.ModRevision)
+	if err != nil {
+		return readError(what, err)
+	}
+	return fmt.Errorf("%s is not in the store: %w", what, ErrCorrupt)
 }
 
 // setValue sets a separated value from its row, using buf as fetch does.
@@ -209,15 +215,19 @@ func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
 
 // complete returns a copy of a scanned version, with its value. The caller owns it.
 func (kv KeyValue) complete(r engine.Reader) (KeyValue, error) {
-	kv.Key = bytes.Clone(kv.Key)
-	if kv.separated() && len(kv.Value) == 0 { // a batch has the values of its own writes
-		err := kv.fetch(r, nil)
-		return kv, err
-	}
+	kv = kv.clone()
+	err := kv.fetch(r, nil)
+	return kv, err
+}
 
+// clone returns a copy of a scanned version, which the caller owns. If the value is missing, it still refers to it.
+func (kv KeyValue) clone() KeyValue {
+	kv.Key = bytes.Clone(kv.Key)
 	kv.Value = bytes.Clone(kv.Value)
-	kv.ref = valueRef{}
-	return kv, nil
+	if len(kv.Value) > 0 { // a batch has the separated values of its own writes
+		kv.ref = valueRef{}
+	}
+	return kv
 }
 
 // withoutValue returns a version with an empty value.

@@ -153,6 +153,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 			"a range": all,
 			"events":  v.Events(0, func(Event) bool { return true }),
 			"hash":    hash,
+			"backup":  v.CurrentByRevision(1<<20, t.Context().Err, func(KeyValue) error { return nil }),
 		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {
 				t.Errorf("%s: %v", how, err)
@@ -244,6 +245,9 @@ func TestInvalidCompressedValues(t *testing.T) {
 		"empty":     {},
 	} {
 		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
+		if _, err := new(CommandChecker).Check(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s passes the check: %v", name, err)
+		}
 		if _, err := DecodeCommand(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}

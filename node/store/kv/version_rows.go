@@ -9,6 +9,7 @@ import (
 	"math"
 
 	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/turn"
 )
 
 // Every version of a key is a row k. The versions of a key are neighbours, the newest first, so one seek finds the
@@ -180,16 +181,26 @@ func (it *versionIter) settle(found bool) bool {
 	return false
 }
 
-// rowsPerCheck is the number of rows between two checks whether the request of a scan has ended.
-const rowsPerCheck = 256
+const (
+	// rowsPerCheck is the number of rows between two checks whether the request of a scan has ended.
+	rowsPerCheck = 256
+	// rowsPerStep is how many rows cost about as much as a step of package turn.
+	rowsPerStep = 32
+)
 
-// checkContext counts a visited row, and from time to time returns the error of the context.
+// checkContext counts a visited row, and from time to time calls checkScan.
 func (it *versionIter) checkContext() error {
 	it.visited++
 	if it.ctx == nil || it.visited%rowsPerCheck != 1 {
 		return nil
 	}
-	return it.ctx.Err()
+	return checkScan(it.ctx)
+}
+
+// checkScan precedes the next rowsPerCheck rows of a scan. It gives way to the applier, and returns the error of ctx.
+func checkScan(ctx context.Context) error {
+	turn.GiveWay(ctx, rowsPerCheck/rowsPerStep)
+	return ctx.Err()
 }
 
 // close releases the iterator. The error of Close is ignored, because the moves have already reported it.

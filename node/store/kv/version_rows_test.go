@@ -195,3 +195,51 @@ func TestPurgeOfLongKeys(t *testing.T) {
 		}
 	})
 }
+
+// TestDistantPastPage: a page does not pass all keys since an earlier page if the events are fewer.
+func TestDistantPastPage(t *testing.T) {
+	const keys = 2 * pageKeys
+	w, s := &entryBuilder{}, openCounted(t)
+	for from := 0; from < keys; from += 1024 {
+		mustApply(t, s, w.keys(from, from+1024))
+	}
+	at := s.Revision()
+	mustApply(t, s, w.keys(keys, keys+2*fewEvents))
+
+	readCounted(t, s, &RangeRequest{Key: numbered(0), End: []byte{0}, Revision: at, Limit: 1})
+	res, steps := readCounted(t, s, &RangeRequest{Key: numbered(keys - 10), End: []byte{0}, Revision: at, Limit: 1})
+	if res.Count != 10 || steps > keys*3/4 {
+		t.Errorf("%d keys are counted in %d steps, want 10 in little more than %d", res.Count, steps, pageKeys)
+	}
+}
+
+// endingContext ends after a number of checks.
+type endingContext struct {
+	context.Context
+	checks int
+}
+
+func (c *endingContext) Err() error {
+	c.checks--
+	if c.checks < 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// TestCountContinues: a count ends with its request, and the next one does not begin anew.
+func TestCountContinues(t *testing.T) {
+	const keys = 20 * rowsPerCheck
+	w, s := &entryBuilder{}, openCounted(t)
+	mustApply(t, s, w.keys(0, keys))
+
+	count := Txn{Success: []Op{{Range: &RangeRequest{Key: numbered(0), End: []byte{0}, CountOnly: true}}}}
+	if _, err := s.Read(&endingContext{t.Context(), 16}, count); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("the first count ends with %v", err)
+	}
+
+	res, err := s.Read(&endingContext{t.Context(), 16}, count)
+	if err != nil || res.Responses[0].Range.Count != keys {
+		t.Errorf("the second count returns %v, %v; want %d keys", res, err, keys)
+	}
+}

@@ -90,6 +90,13 @@ func (v *View) Close() error {
 	return errors.Join(err, v.gen.release())
 }
 
+// withContext returns the same state for the scans of a request. The result must not be closed.
+func (v *View) withContext(ctx context.Context) *View {
+	same := *v
+	same.ctx = ctx
+	return &same
+}
+
 // Applied returns the view's position in the log.
 func (v *View) Applied() Applied { return v.meta.Applied }
 
@@ -209,6 +216,8 @@ func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
 }
 
 func (v *View) complete(kv KeyValue) (KeyValue, error) { return kv.complete(v.snap) }
+
+func (v *View) fetchAll(kvs []KeyValue) error { return v.stateAt(latest).fetchAll(kvs) }
 
 // withValues returns a function that reads the value of a version and passes both to f, which must not keep them.
 func (v *View) withValues(f func(KeyValue) error) func(KeyValue) error {

@@ -16,6 +16,7 @@
 package turn
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"sync"
@@ -23,6 +24,7 @@ import (
 	"time"
 	"weak"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 )
 
@@ -87,6 +89,21 @@ func (s *Share) Pace(steps int) {
 	default:
 		runtime.Gosched()
 	}
+}
+
+// beginTurn waits for a turn on a processor. The error is the context's.
+func (s *Share) beginTurn(ctx context.Context) error {
+	if s.processors.TryAcquire(1) {
+		return nil
+	}
+	if err := s.processors.Acquire(ctx, 1); err != nil {
+		return err
+	}
+
+	// Go runs a goroutine that another one has woken before those that it has preempted. Requests that pass a turn on
+	// to each other would keep the applier from its next time slice.
+	runtime.Gosched()
+	return nil
 }
 
 // endTurn ends a turn on a processor that began at a time.
@@ -158,11 +175,50 @@ func Run(ctx context.Context, work func() error) error {
 		return work()
 	}
 
-	if err := s.processors.Acquire(ctx, 1); err != nil {
+	if err := s.beginTurn(ctx); err != nil {
 		return err
 	}
 	defer s.endTurn(time.Now())
 	return work()
+}
+
+// GiveWay precedes some steps of long work in a turn, and paces them while the applier lags. The pause after the turn
+// would come too late for the applier.
+func GiveWay(ctx context.Context, steps int) {
+	if s, ok := ctx.Value(shareKey{}).(*Share); ok && s.lagging.Load() {
+		s.Pace(steps)
+	}
+}
+
+// Spread calls step until it reports that no more work is left, on up to n goroutines at once: in the turn of the Run
+// that calls it, and in other turns of the user. It keeps those only while no request waits for them and the applier
+// does not lag. A step should take about a millisecond. Spread waits for all calls, and returns the first error.
+func Spread(ctx context.Context, n int, step func() (more bool, err error)) (err error) {
+	var others errgroup.Group
+	if s, ok := ctx.Value(shareKey{}).(*Share); ok {
+		for range n - 1 {
+			others.Go(func() error { return s.runWhileFree(step) })
+		}
+	}
+
+	for more := true; more && err == nil; {
+		if more, err = step(); more {
+			GiveWay(ctx, stepsPerRound)
+		}
+	}
+	return cmp.Or(err, others.Wait())
+}
+
+// runWhileFree runs each step in a turn of its own, for as long as it gets one without waiting.
+func (s *Share) runWhileFree(step func() (more bool, err error)) error {
+	for !s.lagging.Load() && s.processors.TryAcquire(1) {
+		more, err := step()
+		s.processors.Release(1)
+		if !more || err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Pause ends the turn of the Run that calls it, runs wait, and waits for a new turn. It returns the error of wait.
@@ -174,7 +230,7 @@ func Pause(ctx context.Context, wait func() error) error {
 
 	s.processors.Release(1)
 	err := wait()
-	_ = s.processors.Acquire(context.Background(), 1) // also after ctx has ended, because Run releases it
+	_ = s.beginTurn(context.Background()) // also after ctx has ended, because Run releases it
 	return err
 }
 

@@ -61,6 +61,40 @@ func TestRun(t *testing.T) {
 	})
 }
 
+// TestSpread: work uses the free turns of its user, but another request waits only for one step.
+func TestSpread(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		turns := max(runtime.GOMAXPROCS(0), 2)
+		ctx := NewContext(t.Context(), NewShare())
+		failure := errors.New("the last step has failed")
+
+		var steps atomic.Int64
+		step := func() (bool, error) {
+			number := int(steps.Add(1))
+			<-time.After(time.Millisecond)
+			if number == 10*turns {
+				return false, failure
+			}
+			return number < 10*turns, nil
+		}
+
+		done := make(chan error)
+		go func() { done <- Run(ctx, func() error { return Spread(ctx, turns+3, step) }) }()
+		synctest.Wait()
+		if int(steps.Load()) != turns {
+			t.Errorf("%d steps run at once, want %d", steps.Load(), turns)
+		}
+
+		began := time.Now()
+		if err := Run(ctx, ctx.Err); err != nil || time.Since(began) != time.Millisecond {
+			t.Errorf("another request has waited for %v, with error %v", time.Since(began), err)
+		}
+		if err := <-done; !errors.Is(err, failure) {
+			t.Errorf("got %v, want %v", err, failure)
+		}
+	})
+}
+
 // TestLaggingApplier: while the applier lags, a user with many steps or long turns gets a small part of the time. One
 // with few steps does not wait, and no user does afterwards.
 func TestLaggingApplier(t *testing.T) {

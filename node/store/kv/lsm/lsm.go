@@ -96,9 +96,9 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		}},
 	}
 
-	// A bloom filter avoids most reads of tables that do not contain the key. A single-level index saves one block per
-	// read.
-	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 256 << 10}
+	// A bloom filter avoids most reads of tables that do not contain the key. An index that fits into one block saves a
+	// lookup for each read. With long keys it does not fit, and Pebble allocates 16 such blocks to write a table.
+	options.Levels[0] = pebble.LevelOptions{FilterPolicy: bloom.FilterPolicy(10), IndexBlockSize: 64 << 10}
 	// The store compresses large values itself, once. Pebble would do that again at every compaction.
 	options.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	options.Experimental.SpanPolicyFunc = splitByKind

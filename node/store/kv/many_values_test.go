@@ -1,0 +1,59 @@
+package kv
+
+import (
+	"fmt"
+	"testing"
+
+	"raftsman.dev/node/store/turn"
+)
+
+// TestManyValues: a range on several goroutines, and a pass in one or many parts, give each key its newest value. The
+// values are small, compressed or uncompressed, and their revisions are not in the order of the keys.
+func TestManyValues(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, g testEngine) {
+		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
+		defer mustClose(t, s)
+
+		const keys = 2 * maxFetchers * valuesPerStep
+		tails := []string{"", value("x"), string(noise(700))}
+		want := map[string]string{}
+		for n := range keys * 3 / 2 {
+			key := fmt.Sprint(n * 37 % keys)
+			want[key] = fmt.Sprint(n, tails[n%len(tails)])
+			mustApply(t, s, []Entry{w.put(key, want[key])})
+		}
+
+		res, err := s.Read(turn.NewContext(t.Context(), turn.NewShare()), everything())
+		must(t, err)
+		_, inOnePart := contentsOf(t, s, 64<<20)
+		_, inManyParts := contentsOf(t, s, 16<<10)
+
+		for how, got := range map[string][]KeyValue{
+			"a range":              res.Responses[0].Range.KVs,
+			"a pass in one part":   inOnePart,
+			"a pass in many parts": inManyParts,
+		} {
+			if len(got) != keys {
+				t.Errorf("%s has %d keys, want %d", how, len(got), keys)
+			}
+			for _, kv := range got {
+				if string(kv.Value) != want[string(kv.Key)] {
+					t.Fatalf("%s: key %s has the value %.20q, want %.20q", how, kv.Key, kv.Value, want[string(kv.Key)])
+				}
+			}
+		}
+	})
+}
+
+// TestPassCountsKeys: long keys count towards the memory of a pass.
+func TestPassCountsKeys(t *testing.T) {
+	s := openCounted(t)
+	pass := valuePass{r: s.gen.db, visit: func(KeyValue) error { return nil }, maxBytes: 16_000}
+	for range 10 {
+		must(t, pass.add(KeyValue{Key: make([]byte, 8000)}))
+	}
+
+	if len(pass.versions) > 2 {
+		t.Errorf("the pass holds %d keys of 8000 bytes, with a limit of %d", len(pass.versions), pass.maxBytes)
+	}
+}
