@@ -19,6 +19,7 @@ import (
 	bolterrors "go.etcd.io/bbolt/errors"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/store/auth"
@@ -340,7 +341,7 @@ func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, c
 }
 
 // eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record
-// that only marks a revision has no key. visit owns the version.
+// that only marks a revision has no key. visit owns the key. The value is valid only during the transaction.
 func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) error {
 	number := 0
 	message := &mvccpb.KeyValue{}
@@ -360,15 +361,38 @@ func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) 
 	if !ok {
 		return kv.KeyValue{}, false
 	}
-	if err := proto.Unmarshal(r.value, message); err != nil {
+	value, others, ok := cutValue(r.value)
+	if !ok || proto.Unmarshal(others, message) != nil {
 		return kv.KeyValue{}, false
 	}
+	message.Value = value
 
 	if deletion || len(r.value) == 0 {
 		return kv.KeyValue{Key: message.GetKey(), ModRevision: revision}, true
 	}
 	v = FromMessage(message)
 	return v, len(v.Key) > 0 && v.Version >= 1 && v.ModRevision == revision
+}
+
+// cutValue splits an encoded mvccpb.KeyValue into its value, which it does not copy, and its other fields. Two of the
+// three passes over a file do not need the values.
+func cutValue(encoded []byte) (value, others []byte, ok bool) {
+	others = make([]byte, 0, 128)
+	for len(encoded) > 0 {
+		number, kind, n := protowire.ConsumeField(encoded)
+		if n < 0 {
+			return nil, nil, false
+		}
+
+		if number == valueField && kind == protowire.BytesType {
+			_, _, tagBytes := protowire.ConsumeTag(encoded)
+			value, _ = protowire.ConsumeBytes(encoded[tagBytes:])
+		} else {
+			others = append(others, encoded[:n]...)
+		}
+		encoded = encoded[n:]
+	}
+	return value, others, true
 }
 
 // findNewest finds the revision of the file, and for each key its record in Contents.
@@ -434,11 +458,19 @@ func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
 	})
 }
 
-// sequence yields what each visits. It needs no catchDamage, because Open has read the same pages.
+// sequence yields what each visits. Open has read the same pages, apart from the values.
 func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		stopped := errors.New("stopped")
 		visit := func(v kv.KeyValue) error {
+			err := catchDamage(func() error {
+				v.Value = bytes.Clone(v.Value)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+
 			if !yield(v, nil) {
 				return stopped
 			}

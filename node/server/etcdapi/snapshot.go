@@ -21,6 +21,10 @@ import (
 // scan.
 const maxSortBytes = 64 << 20
 
+// snapshotChunk is the size of a snapshot's blobs, in bytes. With its header a message stays below 32 KiB. For a larger
+// one, a client in Go takes and clears a buffer of 1 MiB.
+const snapshotChunk = 31 << 10
+
 // SnapshotMemory returns how many bytes a snapshot reserves of a quota, and how many of them it uses for
 // sorting. The others are for the copies of the value that is being written.
 func SnapshotMemory(q *admission.Quota) (reserved int64, sortBytes int) {
@@ -57,7 +61,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 		return err
 	}
 
-	buffered := bufio.NewWriterSize(stream, streamChunk)
+	buffered := bufio.NewWriterSize(stream, snapshotChunk)
 	sum, err := export.Write(buffered)
 	if err != nil {
 		return err
@@ -69,7 +73,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	return stream.send(sum)
 }
 
-// snapshotStream sends a file in messages of at most streamChunk bytes.
+// snapshotStream sends a file in messages of at most snapshotChunk bytes.
 type snapshotStream struct {
 	out       pb.Maintenance_SnapshotServer
 	header    *pb.ResponseHeader
@@ -101,7 +105,7 @@ func (s *snapshotStream) describe(v *kv.View, export *etcdfile.Export) error {
 
 // Write implements io.Writer. Send has encoded a message when it returns, so p is not kept.
 func (s *snapshotStream) Write(p []byte) (int, error) {
-	for blob := range slices.Chunk(p, streamChunk) {
+	for blob := range slices.Chunk(p, snapshotChunk) {
 		s.remaining -= int64(len(blob))
 		if err := s.send(blob); err != nil {
 			return 0, err
