@@ -24,8 +24,8 @@ const (
 	// waiterBytes is the memory of a call that waits in a queue or observes it: its deeper stack and its watch stream.
 	waiterBytes = 32 << 10
 	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
-	// and in that of its predecessor.
-	waiterKeyCopies = 4
+	// and in those of its predecessor and the holder.
+	waiterKeyCopies = 5
 	// smallValueBytes is reserved to read the first key of a queue. A larger value is measured first.
 	smallValueBytes = 4 << 10
 	// withdrawTimeout bounds the deletion of the key of a call that has failed.
@@ -147,67 +147,95 @@ func putOps(key, value []byte, lease int64) []*pb.RequestOp {
 	return []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}}
 }
 
-// leave deletes the key of a ticket, unless it was created again.
-func (s *kvServer) leave(ctx context.Context, t ticket) (*pb.TxnResponse, error) {
+// leave deletes the key of a ticket, unless it was created again or one of the conditions fails.
+func (s *kvServer) leave(ctx context.Context, t ticket, conditions ...*pb.Compare) (*pb.TxnResponse, error) {
 	remove := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: t.key}}
-	return s.Txn(ctx, &pb.TxnRequest{Compare: t.isCurrent(), Success: []*pb.RequestOp{{Request: remove}}})
+	return s.Txn(ctx, &pb.TxnRequest{
+		Compare: append(t.isCurrent(), conditions...),
+		Success: []*pb.RequestOp{{Request: remove}},
+	})
 }
 
 // withdraw deletes the key of a call that has failed, also after the client has left. Otherwise the key would become
 // the first one, and block the queue for as long as the client renews its lease.
-func (q *queue) withdraw(ctx context.Context, t ticket) {
+//
+// A key that is the first one already stays: another call with the same lease may have got the lock with it, such as a
+// retry on another member. holder is the first key as far as it is known. Errors are dropped, because the client gets
+// that of its call, and the key ends with its lease at the latest.
+func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
 
-	_, _ = q.leave(ctx, t) // the client gets the first error, and the key ends with its lease at the latest
+	for {
+		if holder.key != nil {
+			if r, err := q.leave(ctx, own, holder.isCurrent()...); err != nil || r.GetSucceeded() {
+				return
+			}
+		}
+
+		p, err := q.placeOf(ctx, own)
+		if err != nil || p.isFirst() {
+			return
+		}
+		holder = p.holder
+	}
 }
 
 // awaitFirst waits until a key is the first of the queue, and returns the revision at which it has seen that. After an
-// error it withdraws the key, unless that is gone (errTicketGone), or an earlier call may have got the lock with it.
+// error it withdraws the key, unless that is gone (errTicketGone).
 func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error) {
-	mayBeHeld := own.existed
 	for {
-		previous, revision, err := q.predecessor(ctx, own.ticket)
-		if errors.Is(err, errTicketGone) || (err == nil && previous == nil) {
-			return revision, err
+		p, err := q.placeOf(ctx, own.ticket)
+		if errors.Is(err, errTicketGone) || (err == nil && p.isFirst()) {
+			return p.revision, err
 		}
 
-		if err == nil {
-			mayBeHeld = false
-			err = q.awaitDeletion(ctx, revision, previous, own.key)
+		if err == nil { // each call waits only for its predecessor, so a release wakes one of them
+			err = q.awaitDeletion(ctx, p.revision, p.previous.key, own.key)
 		}
 		if err == nil { // a member that lags may not know yet that the caller's lease has ended
 			err = q.services.awaitReadable(ctx, false)
 		}
-		if err == nil {
-			continue
+		if err != nil {
+			q.withdraw(ctx, own.ticket, p.holder)
+			return 0, err
 		}
-
-		if !mayBeHeld {
-			q.withdraw(ctx, own.ticket)
-		}
-		return 0, err
 	}
 }
 
-// predecessor returns the key before a ticket, nil if there is none, and the revision of that state. Each call waits
-// only for its predecessor, so a release wakes one of them.
-func (q *queue) predecessor(ctx context.Context, own ticket) ([]byte, kv.Revision, error) {
+// place is where a ticket is in the queue at a revision.
+type place struct {
+	// holder is the first of the keys before the ticket, and previous the last. Both are zero if there is none.
+	holder, previous ticket
+	revision         kv.Revision
+}
+
+func (p place) isFirst() bool { return p.holder.key == nil }
+
+// placeOf returns the place of a ticket in the newest state. The error is errTicketGone if it has none.
+func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
 	v := q.services.View()
 	defer v.Close()
 
-	var previous ticket
+	p := place{revision: v.Revision()}
 	exists := false
 	err := q.eachTicket(ctx, v, func(key []byte, created kv.Revision) {
 		exists = exists || (created == own.created && bytes.Equal(key, own.key))
-		if previous.created < created && created < own.created {
-			previous = ticket{append(previous.key[:0], key...), created}
+		if created >= own.created {
+			return
+		}
+
+		if p.isFirst() || created < p.holder.created {
+			p.holder = ticket{append(p.holder.key[:0], key...), created}
+		}
+		if created > p.previous.created {
+			p.previous = ticket{append(p.previous.key[:0], key...), created}
 		}
 	})
 	if err == nil && !exists {
 		err = errTicketGone
 	}
-	return previous.key, v.Revision(), err
+	return p, err
 }
 
 // first passes the first key of the queue to f, with its value, unless the queue is empty. It returns the key, or nil,

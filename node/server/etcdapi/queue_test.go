@@ -124,6 +124,35 @@ func TestWaitersThatLeave(t *testing.T) {
 	}
 }
 
+// TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from
+// a retry with the same lease.
+func TestFirstKeyIsNotWithdrawn(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn, keys := cluster.Dial("a"), cluster.KV("a")
+	grantLeases(ctx, t, conn, 1, 2)
+
+	for range 30 {
+		nodetest.NoError(t, (<-startLock(ctx, conn, 1)).err)
+		impatient, cancel := context.WithCancel(ctx)
+		startLock(impatient, conn, 2)
+		awaitQueue(ctx, t, conn, "a/1 a/2")
+
+		go cancel()
+		released, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/1")})
+		nodetest.NoError(t, err)
+		then, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("a/2"), Revision: released.Header.Revision})
+		nodetest.NoError(t, err)
+
+		nodetest.NoError(t, (<-startLock(ctx, conn, 2)).err)
+		held, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/2"), PrevKv: true})
+		nodetest.NoError(t, err)
+		if held.Deleted == 0 || (then.Count == 1 && then.Kvs[0].CreateRevision != held.PrevKvs[0].CreateRevision) {
+			t.Fatalf("the first key was %v, but the retry ends with %v", then.Kvs, held.PrevKvs)
+		}
+	}
+}
+
 func TestLockLeases(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
