@@ -175,6 +175,9 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 		if leader.NoSpace {
 			v.Why = "only for reads and deletes, because disk space is low"
 		}
+		if leader.NoSpace && (!hasSpace(leader) || c.spare(leader, hasSpace) < 0) {
+			v.Why = "only for reads and for deletes by root, because disks are full"
+		}
 		if len(leader.Alarms) > 0 {
 			v.Why = "an alarm blocks writes"
 		}
@@ -185,10 +188,12 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 // canAcknowledge reports whether a member can write its log. It answers heartbeats even if it cannot.
 func canAcknowledge(r *admin.Status) bool { return !r.DiskHangs }
 
+// hasSpace reports whether a member's disk is not full.
+func hasSpace(r *admin.Status) bool { return r.Disk == nil || !r.Disk.Out }
+
 // canLead reports whether a member could take the place of a failed leader.
 func canLead(r *admin.Status) bool {
-	isFull := r.Disk != nil && r.Disk.Out
-	return canAcknowledge(r) && !isFull && r.Diverged == nil && !r.Rebuilding && r.Lost == 0
+	return canAcknowledge(r) && hasSpace(r) && r.Diverged == nil && !r.Rebuilding && r.Lost == 0
 }
 
 // spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It

@@ -47,6 +47,10 @@ func TestAssess(t *testing.T) {
 		{"c: it has not caught up", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Progress[1].Caught = false }},
 		{"puts are refused", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
+		{"for deletes by root", ExitFailed, func(_ *Cluster, l *admin.Status) {
+			l.NoSpace = true
+			l.Disk = &admin.Disk{Out: true}
+		}},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 		{"c: its disk hangs", ExitWarning, func(c *Cluster, _ *admin.Status) { c.Members[2].Report.DiskHangs = true }},
 		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) {
