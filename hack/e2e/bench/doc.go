@@ -92,8 +92,9 @@
 //
 // This fills one member of Raftsman that is limited to 2 GiB, including its page cache, with 1, 5 and 20 GB of Pods,
 // and then another with 0.5, 2.5 and 10 million keys of 256 bytes. At each size it measures reads of a random key,
-// pages of 500 keys from a random key on, updates of a random key, and the time from the start of the killed member to
-// its first read. The bar for each cost is twice that at the smallest size.
+// pages of 500 keys from a random key on, updates of a random key with compactions of their history, the time from the
+// start of the killed member to its first read, and its first page then. The bar for each cost is twice that at the
+// smallest size.
 //
 // # Leases that expire together
 //

@@ -33,6 +33,7 @@ type growthOptions struct {
 	raftsman  string
 	gigabytes float64
 	mebibytes int64
+	writing   time.Duration
 }
 
 // dataset is a set of keys that grows.
@@ -55,7 +56,8 @@ func parseGrowth(args []string) (*growthOptions, error) {
 	f.IntVar((*int)(&o.keys), "keys", 10*million, "largest number of small keys; 0 leaves them out")
 	f.Int64Var(&o.mebibytes, "memory", 2048, "memory limit of the member in MiB; 0 for none, which does not need root")
 	f.IntVar(&o.clients, "clients", 8, "number of clients")
-	f.DurationVar(&o.measured, "measure", 5*time.Second, "measured time of each operation at each size")
+	f.DurationVar(&o.measured, "measure", 5*time.Second, "measured time of reads and of pages at each size")
+	f.DurationVar(&o.writing, "writes", 30*time.Second, "measured time of writes at each size")
 	f.DurationVar(&o.settling, "settle", time.Minute, "maximum time to wait until the member is idle after a load")
 	f.StringVar(&o.profiles, "profiles", "", "existing directory for a CPU profile of each operation at each size")
 	f.StringVar(&o.root, "data-dir", "", dataDirUsage)
@@ -66,8 +68,8 @@ func parseGrowth(args []string) (*growthOptions, error) {
 	switch {
 	case f.NArg() > 0:
 		return nil, fmt.Errorf("unknown argument %q", f.Arg(0))
-	case o.clients < 1 || o.measured <= 0:
-		return nil, errors.New("--clients and --measure must be positive")
+	case o.clients < 1 || min(o.measured, o.writing) <= 0:
+		return nil, errors.New("--clients, --measure and --writes must be positive")
 	case o.gigabytes > 200:
 		return nil, errors.New("--gigabytes is at most 200: there are no more different names of Pods")
 	}
@@ -201,13 +203,23 @@ func (s *growingStore) step(ctx context.Context, size int) (costs measurement, e
 	}
 	s.progress("  %s", settled)
 
+	// The keys that were added have not been counted yet. That cost is measured after the start.
+	if _, err := s.timeFirstPage(ctx); err != nil {
+		return costs, err
+	}
+
 	// The writes come last, so that no read shares the member with the background work that they cause.
 	for _, op := range []struct {
 		name string
 		do   operation
-	}{{"read", s.read(1)}, {"page", s.read(listPage)}, {"write", s.write}} {
+		time time.Duration
+	}{
+		{"read", s.read(1), s.measured},
+		{"page", s.read(listPage), s.measured},
+		{"write", s.write, s.writing},
+	} {
 		wl := workload{name: fmt.Sprintf("%d %s %s", size, s.name, op.name), clients: s.clients, do: op.do}
-		got, err := g.run(ctx, wl, uint64(size), s.warm, s.measured)
+		got, err := g.run(ctx, wl, uint64(size), s.warm, op.time)
 		if err := errors.Join(err, got.lastError); err != nil {
 			return costs, fmt.Errorf("%s: %w", op.name, err)
 		}
@@ -217,8 +229,31 @@ func (s *growingStore) step(ctx context.Context, size int) (costs measurement, e
 	}
 
 	took, err := s.timeStart(ctx)
+	if err != nil {
+		return costs, err
+	}
 	costs.add(figure{"", "start", "s", 2, bar{}}, took)
+
+	took, err = s.timeFirstPage(ctx)
+	costs.add(figure{"", "first page after the start", "s", 2, bar{}}, took)
 	return costs, err
+}
+
+// timeFirstPage returns the seconds that the first page of all keys takes, on a new connection. It counts all keys.
+func (s *growingStore) timeFirstPage(ctx context.Context) (float64, error) {
+	conn, err := grpc.NewClient(s.member.Members[0].Client, grpc.WithTransportCredentials(s.member.Credentials))
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+
+	began := time.Now()
+	_, err = readPage(ctx, conn, &pb.RangeRequest{
+		Key:      []byte(s.prefix),
+		RangeEnd: []byte(clientv3.GetPrefixRangeEnd(s.prefix)),
+		Limit:    listPage,
+	})
+	return time.Since(began).Seconds(), err
 }
 
 // fill adds keys in large transactions until there are size of them, and compacts the history.
@@ -287,16 +322,25 @@ func (s *growingStore) read(limit int64) operation {
 	}
 }
 
+// writesPerCompaction is the number of writes after which the history is compacted.
+const writesPerCompaction = 5000
+
 // write updates a random key. It compares only that the key exists, which needs the same lookup as its exact revision.
+// Some writes also compact the history, because removing the replaced versions is a part of their cost.
 func (s *growingStore) write(ctx context.Context, c *clientv3.Client, w *worker) error {
 	key, value := s.object(&w.value, w.rng.IntN(s.stored), w.rng.Int64())
 	request := guardedTxn(key, pb.Compare_GREATER, 0, putOp(key, value, 0))
 
 	response, err := pb.NewKVClient(c.ActiveConnection()).Txn(ctx, request)
-	if err == nil && !response.Succeeded {
-		err = fmt.Errorf("key %s is missing", key)
+	switch {
+	case err != nil:
+		return err
+	case !response.Succeeded:
+		return fmt.Errorf("key %s is missing", key)
+	case response.Header.Revision%writesPerCompaction == 0:
+		return compactTo(ctx, c.ActiveConnection(), &pb.CompactionRequest{Revision: response.Header.Revision})
 	}
-	return err
+	return nil
 }
 
 // timeStart kills the member three times, and returns the median of the seconds from its start to its first read.
