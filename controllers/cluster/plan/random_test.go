@@ -270,6 +270,15 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	}
 }
 
+// TestEarlierFailures repeats the worlds that once failed.
+func TestEarlierFailures(t *testing.T) {
+	for name, seed := range map[string]uint64{"a learner is evicted while the budget is used up": 167779554} {
+		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
+		}
+	}
+}
+
 func TestStalledAfterDeadline(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

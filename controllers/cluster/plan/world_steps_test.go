@@ -306,7 +306,7 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	if w.statefulSet == nil || set.UID != w.statefulSet.UID || set.Revision != w.statefulSet.Revision {
 		return // the Pod would be recreated from another template than the planned one
 	}
-	if evict && !w.evictionAllowed() {
+	if evict && !w.evictionAllowed(n) {
 		return
 	}
 
@@ -329,18 +329,19 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 	}
 }
 
-// evictionAllowed reports whether the PodDisruptionBudget allows an eviction.
-func (w *world) evictionAllowed() bool {
+// evictionAllowed reports whether the PodDisruptionBudget allows the eviction of a Pod. One that is not ready may go
+// while the others meet the budget: that is Kubernetes' default, IfHealthyBudget (KEP-3017).
+func (w *world) evictionAllowed(ordinal int) bool {
 	var ready int32
 	for n, p := range w.pods {
 		if p == nil || p.terminating {
 			continue
 		}
-		if w.ready(n) {
+		if w.ready(n) && n != ordinal {
 			ready++
 		}
 	}
-	return w.minAvailable == nil || ready > *w.minAvailable
+	return w.minAvailable == nil || ready >= *w.minAvailable
 }
 
 func (w *world) deleteClaim(s Step, a DeleteClaim) {
