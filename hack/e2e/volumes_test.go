@@ -230,6 +230,21 @@ func (s *suite) diskFull(t *testing.T) {
 	if e := put("with/space"); e != "" {
 		t.Errorf("a put with space: %s", e)
 	}
+	c.checkAlarm(t)
+}
+
+// checkAlarm checks that the status reports an alarm that a client has activated.
+func (c cluster) checkAlarm(t *testing.T) {
+	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Alarm: true}); a.Error != "" {
+		t.Fatalf("activate an alarm: %s", a.Error)
+	}
+
+	c.reaches(t, "the alarm is reported", func(live *api.RaftCluster) error {
+		if is := condition(live, api.ConditionDegraded); is.Reason != api.ReasonAlarmActive {
+			return fmt.Errorf("%s: %s", is.Reason, is.Message)
+		}
+		return nil
+	})
 }
 
 // removeTightCluster removes the cluster tight with its volumes.

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 // Server controls a load over HTTP. It runs one load at a time, and also single operations.
@@ -28,6 +30,7 @@ type One struct {
 	TLS       *Credentials  `json:"tls,omitempty"`
 	Key       string        `json:"key"`
 	Value     string        `json:"value"` // value to write; if empty, the key is read
+	Alarm     bool          `json:"alarm"` // activates NOSPACE instead, which etcdctl cannot do
 	Timeout   time.Duration `json:"timeout"`
 }
 
@@ -181,6 +184,14 @@ func (o One) perform(ctx context.Context) Answer {
 		return Answer{Error: err.Error()}
 	}
 	defer client.Close()
+
+	if o.Alarm {
+		request := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, Alarm: pb.AlarmType_NOSPACE, MemberID: 1}
+		if _, err = pb.NewMaintenanceClient(client.ActiveConnection()).Alarm(ctx, request); err != nil {
+			return Answer{Error: err.Error()}
+		}
+		return Answer{}
+	}
 
 	if o.Value != "" {
 		if _, err = client.Put(ctx, o.Key, o.Value); err != nil {
