@@ -123,6 +123,8 @@ type JobResult struct {
 	Error string `json:"error,omitempty"`
 	// Unreachable says that a restore has failed because it could not list the backups, and has changed nothing.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// FullVolumeBytes is the size of the member's file system, if a restore has failed because that is too small.
+	FullVolumeBytes int64 `json:"fullVolumeBytes,omitempty"`
 	// Empty says that a restore has found no backups, and has created an empty cluster as requested.
 	Empty bool `json:"empty,omitempty"`
 	// Location is the snapshot that was written or restored, and Revision that of the state.

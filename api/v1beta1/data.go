@@ -158,6 +158,12 @@ func (c *RaftCluster) RestoresByDefault() bool {
 	return c.Spec.Backup != nil && c.Spec.Bootstrap == BootstrapSpec{}
 }
 
+// ContinuesBackups reports whether a new RaftCluster with this spec would restore the newest state of its own backups.
+func (c *RaftCluster) ContinuesBackups() bool {
+	r := c.InitialRestore()
+	return r != nil && r.From == nil && r.BackupName == "" && r.Branch == "" && r.Time == "" && r.Revision == 0
+}
+
 // InitialRestore returns a copy of the restore with which a new cluster begins; nil if it begins otherwise.
 func (c *RaftCluster) InitialRestore() *RestoreSpec {
 	if c.RestoresByDefault() {

@@ -249,6 +249,10 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 		}
 		if err != nil {
 			result = admin.JobResult{Unreachable: errors.Is(err, backup.ErrUnreachable)}
+			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {
+				result.FullVolumeBytes = full.SizeBytes
+			}
+
 			err = outcome.OneLine(err)
 			result.Error = fmt.Sprintf("%.*s", maxResultError, err)
 		}

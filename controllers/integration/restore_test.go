@@ -87,6 +87,23 @@ func TestRestore(t *testing.T) {
 	}
 }
 
+// TestRestoreGrowsVolumes checks that a restore that does not fit is repeated on larger volumes, up to maxSize.
+func TestRestoreGrowsVolumes(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, maxSize: 3Gi}, backup: {target: "+bucketOne+"}}")
+	c.runOperator(t)
+
+	for _, size := range []int64{1 << 30, 2 << 30} {
+		p := c.waitJob(t, "demo-restore")
+		c.endJob(t, p, admin.JobResult{Error: "no space left on device", FullVolumeBytes: size})
+		c.waitGone(t, p.Name, &corev1.Pod{})
+	}
+
+	c.endJob(t, c.waitJob(t, "demo-restore"), restored(7))
+	if r := c.waitReady(t); r.Status.VolumeSize.String() != "3Gi" {
+		t.Errorf("the restored cluster has volumes of %s, want 3Gi", r.Status.VolumeSize)
+	}
+}
+
 // TestRestoreChanged checks that a running Job is replaced when the restore changes. Once it is complete, it can be
 // removed, but cannot select another state.
 func TestRestoreChanged(t *testing.T) {
@@ -167,6 +184,13 @@ func TestDefaultBootstrap(t *testing.T) {
 	if !slices.ContainsFunc(c.suite.seen.statusesOf(c), explains) {
 		t.Error("no status has said why the cluster waits")
 	}
+
+	// From now on the manifest may rule out an empty start, but it cannot select another state.
+	if err := c.apply(t.Context(), "{"+backup+", bootstrap: {restore: {revision: 7}}}"); err == nil {
+		t.Error("a restore of a revision was added to a running cluster")
+	}
+	c.setSpec(t, "{"+backup+", bootstrap: {restore: {}}}")
+	c.waitReady(t)
 
 	c.delete(t)
 	c.waitGone(t, "demo-0", &corev1.Pod{})

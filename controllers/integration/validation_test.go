@@ -292,6 +292,7 @@ func accessRefusals() []refusal {
 		{"access without root", "", with("clients: Disable", password), "user: root and a password"},
 		{"access without TLS", "", with("clients: Disable", certificate), "set it to Allow"},
 		{"access in the shared root", "", with("sharedRootSecretName: p", certificate), "choose another name"},
+		{"access for all tenants", "", with("clients: Allow, sharedRootSecretName: p", ""), "set it to Require"},
 		{"access with one key twice", "", secret("secretName: a, caKey: tls.crt"), "choose three names"},
 		{"access in an account's Secret", "", secret("secretName: a-client.b.c"), "choose another"},
 		{"access in the members' Secret", "", secret("secretName: NAME-member"), "already writes"},

@@ -10310,6 +10310,12 @@ spec:
               rule: '!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName)
                 || self.access.all(e, !has(e.certificate) || e.certificate.secretName
                 != self.tls.sharedRootSecretName)'
+            - message: 'without a password, tls.clients: Allow gives every client
+                full access, also to the keys of the shared root''s users: set it
+                to Require, or add an entry of access with a password'
+              rule: '!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients)
+                && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
+                has(e.password)))'
           status:
             description: |-
               RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
@@ -10849,8 +10855,10 @@ spec:
             with them'
           rule: has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
-            || (has(self.spec.bootstrap.restore) && (has(oldSelf.status) && has(oldSelf.status.restore)
-            && oldSelf.status.restore.phase == 'Running'))
+            || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)
+            && (oldSelf.status.restore.phase == 'Running' || !(has(self.spec.bootstrap.restore.from)
+            || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch)
+            || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))
         - message: 'a restore has begun: correct spec.backup or set bootstrap.restore;
             to start empty, delete the RaftCluster and its volume claims, and apply
             it with bootstrap.empty'

@@ -134,6 +134,7 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	var result admin.JobResult
 	err := json.Unmarshal([]byte(end.Message), &result)
 	seen.Unreachable = result.Unreachable
+	seen.FullVolumeBytes = result.FullVolumeBytes
 	if err == nil && result.Error != "" {
 		seen.Problem = result.Error
 		return

@@ -125,6 +125,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 		ElectionTimeout:      c.Spec.ElectionTimeout.Or(0),
 		Archive:              c.Archives(),
 		ArchiveInterval:      backup.Archive.Interval.Or(0),
+		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,
 		ProgressDeadline:     c.Spec.ProgressDeadline.Or(0),
 		Name:                 c.Name,

@@ -166,6 +166,10 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 		deferred, _ := seen.deferredAccess()
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
 			"the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
+	case seen.TLS.PublishedClients == api.TLSDisable && !want.HasPasswords:
+		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
+			"authentication is enabled, but backups and the clients of the spec cannot log in while tls.clients is " +
+				"Disable: add an entry of access with user: root and a password, or set tls.clients to Allow"
 	}
 
 	return metav1.ConditionTrue, reason, message

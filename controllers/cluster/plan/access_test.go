@@ -56,7 +56,8 @@ func TestAuthenticationFollowsTheClientMode(t *testing.T) {
 		{api.TLSDisable, api.TLSRequire, true, false, api.ReasonUpdatingAccess},
 		{api.TLSAllow, api.TLSAllow, false, false, api.ReasonNotEnforced},
 		{api.TLSAllow, api.TLSAllow, true, true, api.ReasonPodCertificates}, // a user has enabled it
-		{"", "", true, true, api.ReasonPodCertificates},                     // the Secrets cannot be read
+		{api.TLSDisable, api.TLSDisable, true, true, api.ReasonUpdatingAccess},
+		{"", "", true, true, api.ReasonPodCertificates}, // the Secrets cannot be read
 	} {
 		for _, users := range [][]admin.User{nil, {{Name: "removed"}}} {
 			seen := w.observeAccess(c.before, users...)

@@ -31,6 +31,9 @@ func describeArchive(status *api.RaftClusterStatus, generation int64, want Spec,
 		LastTransitionTime: statusTime(now),
 	}
 	c.Status, c.Reason, c.Message = archiving(seen)
+	if c.Status == metav1.ConditionTrue && !want.ContinuesBackups {
+		c.Message += "; after a disaster, spec.bootstrap would not restore the newest of them: remove it"
+	}
 	meta.SetStatusCondition(&status.Conditions, c)
 }
 

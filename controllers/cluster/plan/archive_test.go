@@ -1,12 +1,16 @@
 package plan
 
 import (
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/api/meta"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestIdleArchive: the status of an idle archive stays the same for hours, and shows a lag as soon as there is one.
@@ -33,5 +37,26 @@ func TestIdleArchive(t *testing.T) {
 		if lag, _ := archiveStatus(Spec{}, idle, changed, now).Lag(now); lag != now.Sub(changed.Archive.Until) {
 			t.Errorf("after %s the lag is %s", name, lag)
 		}
+	}
+}
+
+// TestArchivingCondition: it names a bootstrap that would bypass the archive, and is unknown for an unwatched cluster.
+func TestArchivingCondition(t *testing.T) {
+	w := readyWorld(t)
+	seen := w.observe().seen
+	leader, _ := seen.Leader()
+	leader.Report.Archive = &admin.Archive{Revision: leader.Report.Revision, Until: w.now}
+
+	var status api.RaftClusterStatus
+	for _, continues := range []bool{false, true} {
+		describeArchive(&status, 1, Spec{Archive: true, ContinuesBackups: continues}, seen, w.now)
+		if message := status.Conditions[0].Message; strings.Contains(message, "spec.bootstrap") == continues {
+			t.Errorf("the spec continues its backups: %v; the message is %q", continues, message)
+		}
+	}
+
+	DescribeUnwatched(&status, errors.New("forbidden"), w.now)
+	if status.Archive.Idle || meta.IsStatusConditionTrue(status.Conditions, api.ConditionArchiving) {
+		t.Errorf("an unwatched cluster has the archive %+v and the conditions %v", status.Archive, status.Conditions)
 	}
 }

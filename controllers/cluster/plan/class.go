@@ -103,7 +103,8 @@ func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (
 	case len(m.Voters()) < 3:
 		return keepClass("only a cluster of at least three members can replace one: " +
 			"set replicas to 3 for this change, or set storage.storageClassName back"), true
-	case leader.Report.StoreBytes > seen.StatefulSet.Storage.Value(): // some classes do not enforce the requested size
+	case leader.Report.StoreBytes > seen.StatefulSet.Storage.Value()/4*3:
+		// Some classes do not enforce the requested size. The last quarter is for the log and the reserve.
 		return keepClass(fmt.Sprintf("the data does not fit on a new volume of %s: raise storage.size",
 			seen.StatefulSet.Storage.String())), true
 	}

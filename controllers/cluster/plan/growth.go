@@ -9,9 +9,9 @@ import (
 // growthUnit is the unit to which grown sizes are rounded up. Most storage systems allocate whole GiB.
 const growthUnit = 1 << 30
 
-// NeededStorage returns the size that all volumes should have: want.Storage, or up to want.MaxStorage if a volume fills
-// or has grown already. All members hold the same data, so the volumes grow together. The claims are the only record
-// of the growth.
+// NeededStorage returns the size that all volumes should have: want.Storage, or up to want.MaxStorage if a volume
+// fills, is too small for a restore, or has grown already. All members hold the same data, so the volumes grow
+// together. The claims are the only record of the growth.
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
@@ -27,6 +27,11 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 		}
 	}
 
+	// How much a restore needs is not known before it ends, and each attempt begins anew. So it takes larger steps.
+	if o.Job != nil && !o.Job.Succeeded {
+		needed = larger(needed, inGrowthUnits(2*o.Job.FullVolumeBytes))
+	}
+
 	if needed.Cmp(want.MaxStorage) > 0 {
 		needed = want.MaxStorage
 	}
@@ -40,8 +45,12 @@ func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
 	if d.FreeBytes >= d.SizeBytes/4 || d.SizeBytes >= limit.Value() {
 		return resource.Quantity{}
 	}
+	return inGrowthUnits(d.SizeBytes + d.SizeBytes/2)
+}
 
-	units := (d.SizeBytes + d.SizeBytes/2 + growthUnit - 1) / growthUnit
+// inGrowthUnits rounds a size up.
+func inGrowthUnits(bytes int64) resource.Quantity {
+	units := (bytes + growthUnit - 1) / growthUnit
 	return *resource.NewQuantity(units*growthUnit, resource.BinarySI)
 }
 

@@ -23,6 +23,8 @@ type Job struct {
 	Problem string
 	// Unreachable reports that the last attempt could not list the backups.
 	Unreachable bool
+	// FullVolumeBytes is the size of a file system that was too small for the last attempt; otherwise 0.
+	FullVolumeBytes int64
 	// Blocked says why Kubernetes does not run a Pod of the unfinished Job; empty if one runs or is about to.
 	Blocked string
 	Result  admin.JobResult

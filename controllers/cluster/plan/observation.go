@@ -30,6 +30,8 @@ type Spec struct {
 	ReplaceMember string
 	// ReplaceAfterNodeLoss is how long a member may be without its node before it is replaced; 0 means for ever.
 	ReplaceAfterNodeLoss time.Duration
+	// ContinuesBackups is api.RaftCluster.ContinuesBackups.
+	ContinuesBackups bool
 	// Storage is the size of each member's volume, including growth: see Observation.NeededStorage. MaxStorage limits
 	// that growth; zero allows none.
 	Storage, MaxStorage resource.Quantity

@@ -138,12 +138,30 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		Restore: &want.Restore.Spec,
 	}
 	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
-	if _, hasClaim := seen.claim(run.Member); stopped && !hasClaim {
+	claim, hasClaim := seen.claim(run.Member)
+	if stopped && !hasClaim {
 		s.Action = CreateClaim{Member: run.Member}
 		s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
 		return s
 	}
 
+	if !want.MaxStorage.IsZero() { // a volume that has grown gets a new Job
+		run.Key += "-" + claim.Size.String()
+		if stopped && seen.Job == nil && claim.awaitsExpansion() {
+			s, _ = s.wait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
+			return s
+		}
+	}
+	return followRestoreJob(want, seen, s, run)
+}
+
+// awaitsExpansion reports whether a Pod that starts now would get less than the requested size.
+func (c Claim) awaitsExpansion() bool {
+	return c.Bound && c.Capacity.Cmp(c.Size) < 0 && !c.FileSystemResizePending
+}
+
+// followRestoreJob is runRestore once the volume is ready.
+func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
 	j := seen.Job
 	unreachable := j != nil && j.Key == run.Key && j.Unreachable && !j.Succeeded
 	if unreachable {
@@ -156,6 +174,11 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 	if unreachable { // the next Job tries again; the delays between a Job's attempts limit the rate
 		s.Message += ": " + j.Problem
 		return deleteJob(j, s)
+	}
+	if c, refused := seen.rejectedExpansion(want); refused && j.Failed && j.FullVolumeBytes > 0 {
+		return failedRestore(s, fmt.Sprintf("%s; %s cannot be expanded (%s): "+
+			"delete the RaftCluster and its volume claims, and apply it with a larger storage.size",
+			j.Problem, c.Name, c.Refusal))
 	}
 	if j.Failed {
 		return failedRestore(s, fmt.Sprintf("%s; to try again, correct the spec or delete Job %s",

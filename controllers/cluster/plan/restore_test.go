@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -40,6 +42,48 @@ func TestRestoreJobs(t *testing.T) {
 		s := Next(Spec{Name: "db", Replicas: 3, Restore: &Restore{Digest: "new"}}, seen, time.Time{}).String()
 		if !strings.HasPrefix(s, r.want) {
 			t.Errorf("%s: the step is %q, want %q", r.name, s, r.want)
+		}
+	}
+}
+
+// TestRestoreOnFullVolume checks the steps after a restore has not fit on 1Gi.
+func TestRestoreOnFullVolume(t *testing.T) {
+	small, large := resource.MustParse("1Gi"), resource.MustParse("2Gi")
+	full := &Job{Key: "c--1Gi", Failed: true, FullVolumeBytes: small.Value()}
+
+	for _, r := range []struct {
+		want    string
+		maxSize resource.Quantity
+		claim   Claim
+		job     *Job
+	}{
+		{"ExpandClaim", large, Claim{Size: small}, full},
+		{"DeleteJob", large, Claim{Size: large}, full},
+		{"waiting for the expansion", large, Claim{Size: large}, nil},
+		{"RunJob", large, Claim{Size: large, FileSystemResizePending: true}, nil},
+		{"cannot be expanded (forbidden)", large, Claim{Size: small, Refusal: "forbidden"}, full},
+		{"stalled=RestoreFailed", small, Claim{Size: small}, full},
+	} {
+		r.claim.Pod = "db-0"
+		r.claim.Bound = true
+		r.claim.Capacity = small
+		seen := Observation{
+			Persisted:   PersistedState{ClusterID: "c", Restore: &api.RestoreStatus{Phase: api.PhaseRunning}},
+			StatefulSet: &StatefulSet{Revision: "r"},
+			Claims:      []Claim{r.claim},
+			Job:         r.job,
+		}
+
+		want := Spec{
+			Name:       "db",
+			Replicas:   1,
+			Restore:    &Restore{},
+			Storage:    small,
+			MaxStorage: r.maxSize,
+		}
+		want.Storage = seen.NeededStorage(want)
+		if s := Next(want, seen, time.Time{}).String(); !strings.Contains(s, r.want) {
+			t.Errorf("the step is %q, want %q", s, r.want)
 		}
 	}
 }

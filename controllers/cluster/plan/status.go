@@ -82,6 +82,10 @@ func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time
 		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
 		api.ConditionAccessControlled,
 	}
+	if status.Archive != nil {
+		kinds = append(kinds, api.ConditionArchiving)
+		status.Archive.Idle = false
+	}
 
 	for _, kind := range kinds {
 		unknown := metav1.Condition{

@@ -52,13 +52,15 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 
 // expandVolumes raises the requested size of the claims, one after the other, or of none if the API server rejects
 // one. It does not wait for the volumes: lost members are replaced while volumes grow, and a full disk may be the
-// cause of the problem.
+// cause of the problem. A claim that gives way to another StorageClass does not hold back the others.
 func expandVolumes(want Spec, seen Observation) (Step, bool) {
-	if _, refused := seen.rejectedExpansion(want); refused {
+	staysSmall := func(c Claim) bool { return c.Refusal != "" && !want.changesClassOf(c) }
+	if slices.ContainsFunc(seen.claimsInUse(want), staysSmall) {
 		return Step{}, false
 	}
+
 	for _, c := range seen.Claims {
-		if seen.Enlarges(want, c) {
+		if seen.Enlarges(want, c) && c.Refusal == "" {
 			return Step{
 				Action:    ExpandClaim{Claim: c, Size: want.Storage},
 				Reason:    api.ReasonExpandingVolumes,

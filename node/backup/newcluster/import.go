@@ -183,7 +183,7 @@ func (in *Importer) checkSpace(v kv.KeyValue) error {
 	return in.Require(0)
 }
 
-// Require returns an error that matches syscall.ENOSPC unless the volume has room for that many bytes, and a reserve.
+// Require returns a *SpaceError unless the volume has room for that many bytes, and a reserve.
 // Another error says that the free space cannot be measured.
 func (in *Importer) Require(bytes int64) error {
 	free, size, err := vfs.OS().Free(in.target.DataDir)
@@ -195,10 +195,26 @@ func (in *Importer) Require(bytes int64) error {
 	if free >= needed {
 		return nil
 	}
-	missingMiB := (needed-free)>>20 + 1
-	return fmt.Errorf("the volume of %s has %d MiB free, and the import needs at least %d MiB more: "+
-		"use a larger volume: %w", in.target.DataDir, free>>20, missingMiB, syscall.ENOSPC)
+	return &SpaceError{DataDir: in.target.DataDir, SizeBytes: size, FreeBytes: free, NeededBytes: needed}
 }
+
+// SpaceError says that the volume of the data directory is too small for an import. It matches syscall.ENOSPC.
+type SpaceError struct {
+	DataDir              string
+	SizeBytes, FreeBytes int64
+	// NeededBytes is the free space that the next step needs. The whole import may need more.
+	NeededBytes int64
+}
+
+// Error returns the message.
+func (e *SpaceError) Error() string {
+	missingMiB := (e.NeededBytes-e.FreeBytes)>>20 + 1
+	return fmt.Sprintf("the volume of %s has %d MiB free, and the import needs at least %d MiB more: "+
+		"use a larger volume: %v", e.DataDir, e.FreeBytes>>20, missingMiB, syscall.ENOSPC)
+}
+
+// Unwrap returns syscall.ENOSPC.
+func (e *SpaceError) Unwrap() error { return syscall.ENOSPC }
 
 // appliedAt returns the position of a store that holds everything before the start of a log.
 func appliedAt(start raft.LogStart) kv.Applied {
