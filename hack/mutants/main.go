@@ -51,8 +51,8 @@ type suite struct {
 }
 
 // suites returns the suites in the order in which they run: the tests of the changed package, those of its
-// importers, and the simulator. For bugs of the operator these are the planner's tests, and the operator's tests on a
-// real API server. The simulator does not run node/backup, so bugs there get the tests of backups and the archive.
+// importers, and the simulator. For bugs of the operator, its tests on a real API server follow instead. The simulator
+// runs neither node/server nor node/backup. Bugs in the latter get the tests of backups and the archive.
 func suites(o options, b bug) []suite {
 	sim := suite{
 		"node/sim",
@@ -71,11 +71,7 @@ func suites(o options, b bug) []suite {
 	home := filepath.Dir(b.pieces[0].file)
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
-			unit("controllers/resource", "./controllers/resource"),
-			unit("controllers/ports", "./controllers/ports"),
-			unit("controllers/cluster/authority", "./controllers/cluster/authority"),
-			unit("controllers/cluster/plan", "./controllers/cluster/plan"),
-			unit("controllers/signer", "./controllers/signer"),
+			unit(home, "./"+home),
 			// These catch the known bugs in a small part of the time of the whole package.
 			unit("controllers/integration", "./controllers/integration", "-run",
 				"^Test(StaleStepsAreRejected|Signer)$"),
@@ -99,16 +95,23 @@ func suites(o options, b bug) []suite {
 	for _, pkg := range importers[home] {
 		all = append(all, unit(pkg, "./"+pkg))
 	}
+	if strings.HasPrefix(home, "node/server/") {
+		return all
+	}
 	return append(all, sim)
 }
 
-// importers lists for a package the core packages that depend on it.
+// importers lists for a package the packages that depend on it and test it.
 var importers = map[string][]string{
 	"node/raft/quorum":  {"node/raft", "node/replication/replica"},
 	"node/raft":         {"node/replication/replica", "node/disk/wal"},
 	"node/disk/wal":     {"node/replication/replica"},
 	"node/store/kv":     {"node/replication/replica"},
 	"node/store/kv/lsm": {"node/store/kv", "node/replication/replica"},
+
+	"node/server/admission/grpclimit": {"node/server/admission"},
+	"node/server/admission/grpcmeter": {"node/server/admission/grpclimit", "node/server/admission"},
+	"node/server/etcdapi":             {"node/server/admission"},
 }
 
 func run(o options) error {

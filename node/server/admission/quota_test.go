@@ -91,8 +91,22 @@ func TestSharesOfMemory(t *testing.T) {
 	}
 }
 
-// TestSharesOfConnections: the same for the number of connections. Only root and callers without a user displace their
-// own, beginning with the oldest.
+// TestLargeRequestDisplacesNoSmallerShare: what an identity asks for counts as its share already.
+func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
+	q := New(limit, 10)
+	first := open(t, q, alice)
+	if err := first.Reserve(limit / 10 * 4); err != nil {
+		t.Fatal(err)
+	}
+
+	err := open(t, q, bob).Reserve(limit / 10 * 7)
+	if !errors.Is(err, ErrFull) || first.closed {
+		t.Errorf("a request for 70 %%: %v; displaced the holder of 40 %%: %v", err, first.closed)
+	}
+}
+
+// TestSharesOfConnections: the same as TestSharesOfMemory for the number of connections. Only root and callers without
+// a user displace their own, beginning with the oldest.
 func TestSharesOfConnections(t *testing.T) {
 	const places = 90
 	for _, test := range []struct {
