@@ -39,10 +39,10 @@ func (c inProcessConn) Invoke(
 	defer cancel()
 
 	call := c.start(ctx, method)
-	// If the request cannot be sent, the call has ended, and RecvMsg returns its status.
-	if call.SendMsg(request) == nil {
-		_ = call.CloseSend()
+	if err := call.SendMsg(request); err != nil {
+		return err
 	}
+	_ = call.CloseSend() // it never fails
 
 	err := call.RecvMsg(response)
 	for _, o := range options {
@@ -57,11 +57,13 @@ func (c inProcessConn) Invoke(
 // NewStream implements grpc.ClientConnInterface. The stream ends with its context at the latest.
 func (c inProcessConn) NewStream(
 	ctx context.Context,
-	_ *grpc.StreamDesc,
+	stream *grpc.StreamDesc,
 	method string,
 	_ ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	return c.start(ctx, method), nil
+	call := c.start(ctx, method)
+	call.manyRequests = stream.ClientStreams
+	return call, nil
 }
 
 func (c inProcessConn) start(ctx context.Context, method string) *call {
@@ -129,13 +131,16 @@ type call struct {
 	requests  *io.PipeWriter
 	responses *io.PipeReader
 	writer    *responseWriter
+
+	manyRequests bool
 }
 
 // prefixBytes is the length of a message's prefix: a flag for compression, which is not used here, and the message's
 // length.
 const prefixBytes = 5
 
-// SendMsg implements grpc.ClientStream. io.EOF means that the call has ended; RecvMsg returns its status.
+// SendMsg implements grpc.ClientStream. io.EOF means that the call has ended; RecvMsg returns its status. As in
+// gRPC, a call with a single request reports its end only there: generated clients would return io.EOF as the status.
 func (c *call) SendMsg(m any) error {
 	message := m.(proto.Message)
 	prefix := make([]byte, prefixBytes, prefixBytes+proto.Size(message))
@@ -145,7 +150,7 @@ func (c *call) SendMsg(m any) error {
 	}
 
 	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-prefixBytes))
-	if _, err := c.requests.Write(frame); err != nil {
+	if _, err := c.requests.Write(frame); err != nil && c.manyRequests {
 		return io.EOF
 	}
 	return nil

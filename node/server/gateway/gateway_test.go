@@ -11,6 +11,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -334,5 +335,25 @@ func TestSplitClosesConnections(t *testing.T) {
 	}
 	if _, err := s.HTTP().Accept(); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("accept after the port was closed: %v", err)
+	}
+}
+
+// TestRefusalBeforeTheRequest: a call that ends before its request is read has the server's status.
+func TestRefusalBeforeTheRequest(t *testing.T) {
+	refuse := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Grpc-Status", strconv.Itoa(int(codes.PermissionDenied)))
+	})
+	client := pb.NewMaintenanceClient(inProcessConn{refuse})
+
+	if _, err := client.Status(t.Context(), &pb.StatusRequest{}); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a call with one response: %v", err)
+	}
+
+	stream, err := client.Snapshot(t.Context(), &pb.SnapshotRequest{})
+	if err == nil {
+		_, err = stream.Recv()
+	}
+	if status.Code(err) != codes.PermissionDenied {
+		t.Errorf("a stream of responses: %v", err)
 	}
 }
