@@ -53,9 +53,32 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 			why = notRunningReason(&s.pods[i])
 		}
 		if why != "" {
+			why = o.volumeAdvice(ctx, s, name, started) + why
 			s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: why})
 		}
 	}
+}
+
+// volumeAdvice returns the beginning of the reason of a blocked Pod, if a volume is a likely cause that Kubernetes does
+// not name; otherwise an empty string.
+func (o Observer) volumeAdvice(ctx context.Context, s *Observation, pod string, started bool) string {
+	if slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
+		return fmt.Sprintf("claim %s existed before; if it belongs to another program, such as etcd, "+
+			"give the RaftCluster another name; ", resource.ClaimName(pod))
+	}
+
+	c := s.Cluster
+	if started || s.Want.Replicas < 2 || !c.Archives() || c.Spec.Backup.Target.Volume == nil {
+		return ""
+	}
+
+	target := &corev1.PersistentVolumeClaim{}
+	key := client.ObjectKey{Namespace: c.Namespace, Name: string(c.Spec.Backup.Target.Volume.ClaimName)}
+	if o.Live.Get(ctx, key, target) != nil || slices.Contains(target.Spec.AccessModes, corev1.ReadWriteMany) {
+		return ""
+	}
+	return fmt.Sprintf("all members mount claim %s for the archive: use one that is ReadWriteMany, "+
+		"or set backup.archive.enabled to false; ", key.Name)
 }
 
 // terminatingReason returns why a Pod that is being deleted still exists after its grace period; empty before that.

@@ -314,6 +314,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			Pod:           pod,
 			Terminating:   c.DeletionTimestamp != nil,
 			WrongMetadata: !resource.HasRetention(s.Cluster, &c),
+			Foreign:       s.isForeign(&c, pod),
 			OtherClass:    !resource.HasClass(s.Cluster, &c),
 			Empty:         IsEmpty(&c),
 			Fresh:         isFresh(s.Cluster, &c),
@@ -336,7 +337,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 }
 
 // unlabelled returns the claims of Pods that were not found by their label, because it was removed or because the claim
-// was created before the cluster. The operator adds the label in the next steps.
+// was created before the cluster. The operator adds the label in the next steps, unless the claim is foreign.
 func (o Observer) unlabelled(
 	ctx context.Context,
 	s *Observation,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -45,6 +46,14 @@ func ExpansionPatch(claim *corev1.PersistentVolumeClaim, size quantity.Quantity)
 // IsEmpty reports whether a claim cannot have data: it has no volume, and names neither a volume nor a source.
 func IsEmpty(claim *corev1.PersistentVolumeClaim) bool {
 	return claim.Status.Phase == corev1.ClaimPending && claim.Spec.VolumeName == "" && !hasSource(claim)
+}
+
+// isForeign reports whether the claim of a Pod may hold the data of another program. The chart of an etcd with the same
+// name leaves such claims behind. A member does not start on a volume with files of others.
+func (s *Observation) isForeign(claim *corev1.PersistentVolumeClaim, pod string) bool {
+	marked := claim.Labels[api.LabelCluster] != "" || claim.Annotations[api.AnnotationClaim] != ""
+	accepted := slices.ContainsFunc(s.Seen.Pods, func(p plan.Pod) bool { return p.Name == pod && p.Report != nil })
+	return !marked && !accepted && !IsEmpty(claim)
 }
 
 // isFresh reports whether a claim was created without a source after the cluster was initialized.

@@ -225,6 +225,9 @@ type Claim struct {
 	// WrongMetadata reports that its labels or owner references are wrong: something may delete the claim that must
 	// not, or it is not deleted with the RaftCluster although it should be.
 	WrongMetadata bool
+	// Foreign reports that it may hold the data of another program: it was not created for this cluster, and no member
+	// has started on it. The operator does not change it.
+	Foreign bool
 	// Size is the requested size and Capacity the size of the volume. Bound reports that a volume exists.
 	// FileSystemResizePending reports that the volume has been expanded and its file system has not: the kubelet does
 	// this later, or when the volume is mounted again.

@@ -26,7 +26,7 @@ func (o Observation) isInUse(want Spec, c Claim) bool {
 // setClaimOwners makes sure that nothing can delete a volume claim by mistake, before any other change to the claim.
 func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	for _, c := range seen.Claims {
-		if c.WrongMetadata && !c.Terminating {
+		if c.WrongMetadata && !c.Terminating && !c.Foreign {
 			return Step{
 				Action:    SetClaimOwner{c},
 				Reason:    api.ReasonApplyingObjects,
@@ -42,7 +42,8 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 // Enlarges reports whether a claim is in use and must request a larger size. A claim without a volume cannot be
 // expanded yet.
 func (o Observation) Enlarges(want Spec, c Claim) bool {
-	return !want.Paused && !want.Deleting && o.isInUse(want, c) && c.Bound && c.Size.Cmp(want.Storage) < 0
+	mayChange := !want.Paused && !want.Deleting && !c.Foreign
+	return mayChange && o.isInUse(want, c) && c.Bound && c.Size.Cmp(want.Storage) < 0
 }
 
 // rejectedExpansion returns the first claim in use for which the API server rejects the desired size.

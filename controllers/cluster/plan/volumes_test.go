@@ -24,3 +24,20 @@ func TestRefusalOfAnEarlierClass(t *testing.T) {
 		}
 	}
 }
+
+// TestForeignClaimStaysAsItIs: a claim that may belong to another program gets neither an owner nor another size.
+func TestForeignClaimStaysAsItIs(t *testing.T) {
+	want := Spec{Name: "db", Replicas: 1, Storage: resource.MustParse("1Gi")}
+	for _, foreign := range []bool{false, true} {
+		seen := Observation{
+			StatefulSet: &StatefulSet{Replicas: 1},
+			Claims:      []Claim{{Pod: "db-0", Bound: true, WrongMetadata: true, Foreign: foreign}},
+		}
+
+		for _, r := range []rule{setClaimOwners, expandVolumes} {
+			if step, changes := r(want, seen); changes == foreign {
+				t.Errorf("foreign is %v, and the step is %q", foreign, step.Message)
+			}
+		}
+	}
+}

@@ -1,0 +1,73 @@
+package observe
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// claimReader returns one claim for every name. Its lists are empty.
+type claimReader struct{ claim corev1.PersistentVolumeClaim }
+
+func (r claimReader) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	r.claim.DeepCopyInto(into.(*corev1.PersistentVolumeClaim))
+	into.SetName(key.Name)
+	return nil
+}
+
+func (claimReader) List(context.Context, client.ObjectList, ...client.ListOption) error { return nil }
+
+// TestForeignClaim: a claim without the cluster's label is foreign until a member has started on it.
+func TestForeignClaim(t *testing.T) {
+	for name, test := range map[string]struct {
+		annotations map[string]string
+		report      *admin.Status
+		foreign     bool
+	}{
+		"left by etcd":   {foreign: true},
+		"a member runs":  {report: &admin.Status{}},
+		"lost its label": {annotations: map[string]string{api.AnnotationClaim: "uid"}},
+	} {
+		s := observationOf([]corev1.Pod{podWith("demo-0", waitingFor("CrashLoopBackOff", ""))}, true)
+		s.Seen.Claims = nil
+		s.Seen.Pods[0].Report = test.report
+
+		var reader claimReader
+		reader.claim.Annotations = test.annotations
+		o := Observer{Objects: reader, Live: reader}
+		if err := o.claims(t.Context(), s); err != nil {
+			t.Fatal(err)
+		}
+		o.blockedPods(t.Context(), s)
+
+		advised := len(s.Seen.Blocked) > 0 && strings.Contains(s.Seen.Blocked[0].Reason, "another name")
+		if s.Seen.Claims[0].Foreign != test.foreign || advised != test.foreign {
+			t.Errorf("%s: foreign is %v, and blocked are %v", name, s.Seen.Claims[0].Foreign, s.Seen.Blocked)
+		}
+	}
+}
+
+// TestArchiveOnUnsharedVolume: the reason of a Pod without a node names a target that only one node can mount.
+func TestArchiveOnUnsharedVolume(t *testing.T) {
+	for _, mode := range []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce, corev1.ReadWriteMany} {
+		s := observationOf([]corev1.Pod{podWith("demo-0", unscheduled)}, true)
+		s.Want.Replicas = 3
+		s.Cluster.Spec.Backup = &api.BackupSpec{}
+		s.Cluster.Spec.Backup.Target.Volume = &api.VolumeLocation{ClaimName: "backups"}
+
+		var reader claimReader
+		reader.claim.Spec.AccessModes = []corev1.PersistentVolumeAccessMode{mode}
+		Observer{Live: reader}.blockedPods(t.Context(), s)
+
+		reason := s.Seen.Blocked[0].Reason
+		if strings.Contains(reason, "claim backups") != (mode == corev1.ReadWriteOnce) {
+			t.Errorf("%s: the reason is %q", mode, reason)
+		}
+	}
+}
