@@ -156,6 +156,7 @@ type S3Location struct {
 	// Bucket must exist.
 	// +kubebuilder:validation:MaxLength=222
 	// +kubebuilder:validation:Pattern=`^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$`
+	// +kubebuilder:validation:XValidation:rule="!self.contains('/')",message="bucket is only a name: remove s3://, and write the rest of the path as prefix"
 	Bucket string `json:"bucket"`
 	// Prefix of all objects.
 	// +optional
@@ -164,6 +165,7 @@ type S3Location struct {
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	// +kubebuilder:validation:Pattern=`^https?://[^/@?#\s]+/?$`
+	// +kubebuilder:validation:XValidation:rule="self.startsWith('http://') || self.startsWith('https://')",message="endpoint is a URL: write for example https://minio:9000"
 	Endpoint string `json:"endpoint,omitempty"`
 	// Region of the bucket. Empty means that the server is asked.
 	// +optional

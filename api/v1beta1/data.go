@@ -299,6 +299,7 @@ type MigrationSpec struct {
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=512
 	// +kubebuilder:validation:items:Pattern=`^https?://[^/@?#\s]+$`
+	// +kubebuilder:validation:XValidation:rule="self.all(e, e.startsWith('http://') || e.startsWith('https://'))",message="endpoints are URLs: write for example https://etcd-0.etcd:2379"
 	// +listType=atomic
 	Endpoints []string `json:"endpoints"`
 	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as

@@ -42,7 +42,9 @@ type RaftCluster struct {
 	// +optional
 	// +kubebuilder:default={}
 	Spec RaftClusterSpec `json:"spec,omitempty"`
+	// Status has a default, because Helm and Flux take an object without a status for ready.
 	// +optional
+	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftClusterStatus `json:"status,omitempty"`
 }
 
@@ -95,6 +97,7 @@ type RaftClusterSpec struct {
 	// Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
 	// and 256Mi. A member sizes its caches and queues from its memory limit.
 	// +optional
+	// +kubebuilder:validation:XValidation:rule="!has(self.limits) || !('memory' in self.limits) || !quantity(string(self.limits['memory'])).isLessThan(quantity('96Mi'))",message="a member needs a memory limit of at least 96Mi: write for example 512Mi or 2Gi"
 	Resources corev1.ResourceRequirements `json:"resources,omitempty"`
 
 	// ElectionTimeout is the time without contact to the leader after which a member starts an election.
@@ -211,6 +214,7 @@ type RaftClusterSpec struct {
 // +kubebuilder:validation:Type=string
 // +kubebuilder:validation:MaxLength=32
 // +kubebuilder:validation:Pattern=`^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$`
+// +kubebuilder:validation:XValidation:rule="!self.contains('d')",message="a duration has the units ms, s, m and h: write 24h for a day"
 type Duration string
 
 // Or returns the length of time, or fallback if it is not set. The API server rejects values that cannot be parsed.
@@ -276,6 +280,7 @@ type StorageSpec struct {
 	// The size can be lowered again as long as no volume claim requests it.
 	// +optional
 	// +kubebuilder:default="1Gi"
+	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))",message="storage.size needs a unit such as Mi or Gi: write for example 8Gi"
 	Size resource.Quantity `json:"size,omitempty"`
 	// MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
 	// of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change
@@ -286,6 +291,7 @@ type StorageSpec struct {
 	// needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
+	// +kubebuilder:validation:XValidation:rule="self != '-'",message="for volumes without a StorageClass, write an empty string instead of a dash"
 	StorageClassName *string `json:"storageClassName,omitempty"`
 	// AccessMode of the volume. ReadWriteOncePod, if the storage driver supports it, prevents a second Pod from using
 	// the volume.

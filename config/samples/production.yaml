@@ -5,7 +5,7 @@ metadata:
   name: production
 spec:
   replicas: 3
-  # With a fixed image, an upgrade of the operator does not restart the members.
+  # With a fixed image, an upgrade of the operator does not restart the members. Name your own registry.
   image: raftsman.dev/raftsman:0.2.0
   storage:
     size: 20Gi

@@ -33,6 +33,14 @@ func refusals() []refusal {
 		},
 		{"small maxSize", "", "{storage: {size: 2Gi, maxSize: 1Gi}}", "storage.maxSize must be at least storage.size"},
 		{"hasty replacement", "", "{replaceAfterNodeLoss: 5s}", "replaceAfterNodeLoss must be a duration between"},
+		{"days", "", "{replaceAfterNodeLoss: 1d}", "write 24h for a day"},
+		{"a size without a unit", "", "{storage: {size: 8}}", "write for example 8Gi"},
+		{"a size in GB", "", "{storage: {size: 8GB}}", "write for example 8Gi"},
+		{"a dash as class", "", `{storage: {storageClassName: "-"}}`, "write an empty string"},
+		{"little memory", "", "{resources: {limits: {memory: 64Mi}}}", "at least 96Mi"},
+		{"a URL as bucket", "", `{backup: {target: {s3: {bucket: "s3://abc/d"}}}}`, "remove s3://"},
+		{"no URL of S3", "", "{backup: {target: {s3: {bucket: abc, endpoint: minio}}}}", "endpoint is a URL"},
+		{"no URL of etcd", "", "{bootstrap: {migration: {endpoints: [etcd]}}}", "endpoints are URLs"},
 		{"another access mode", "{}", "{storage: {accessMode: ReadWriteOncePod}}", "storage.accessMode is immutable"},
 		{"shared access", "", "{storage: {accessMode: ReadWriteMany}}", "supported values"},
 		{
@@ -340,6 +348,11 @@ func TestDefaults(t *testing.T) {
 		s.Storage.Retention.WhenDeleted != api.Retain ||
 		s.Storage.Retention.WhenScaled != api.Delete {
 		t.Errorf("defaults: %+v", s)
+	}
+
+	// Without this field, helm --wait returns before the operator has seen the object.
+	if got := c.kubectl(t, "get", "raft/demo", "-o", "jsonpath={.status.observedGeneration}"); got != "0" {
+		t.Errorf("the observed generation of a new RaftCluster is %q, want 0", got)
 	}
 }
 

@@ -187,6 +187,10 @@ spec:
                         maxLength: 222
                         pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                         type: string
+                        x-kubernetes-validations:
+                        - message: 'bucket is only a name: remove s3://, and write
+                            the rest of the path as prefix'
+                          rule: '!self.contains(''/'')'
                       caSecretName:
                         description: CASecretName names a Secret whose ca.crt holds
                           the roots of the server. Empty means the public roots.
@@ -206,6 +210,9 @@ spec:
                         maxLength: 512
                         pattern: ^https?://[^/@?#\s]+/?$
                         type: string
+                        x-kubernetes-validations:
+                        - message: 'endpoint is a URL: write for example https://minio:9000'
+                          rule: self.startsWith('http://') || self.startsWith('https://')
                       objectLock:
                         description: ObjectLock protects new objects from deletion.
                           The bucket must have Object Lock enabled.
@@ -229,6 +236,9 @@ spec:
                               rule: duration(self) >= duration('24h') && duration(self)
                                 <= duration('876000h') && duration(self).getSeconds()
                                 % 86400 == 0
+                            - message: 'a duration has the units ms, s, m and h: write
+                                24h for a day'
+                              rule: '!self.contains(''d'')'
                         required:
                         - mode
                         - retention
@@ -282,6 +292,9 @@ spec:
                 x-kubernetes-validations:
                 - message: timeout must be a duration between 10s and 720h
                   rule: duration(self) >= duration('10s') && duration(self) <= duration('720h')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
               verify:
                 description: |-
                   Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
@@ -417,6 +430,10 @@ spec:
                         maxLength: 222
                         pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                         type: string
+                        x-kubernetes-validations:
+                        - message: 'bucket is only a name: remove s3://, and write
+                            the rest of the path as prefix'
+                          rule: '!self.contains(''/'')'
                       caSecretName:
                         description: CASecretName names a Secret whose ca.crt holds
                           the roots of the server. Empty means the public roots.
@@ -436,6 +453,9 @@ spec:
                         maxLength: 512
                         pattern: ^https?://[^/@?#\s]+/?$
                         type: string
+                        x-kubernetes-validations:
+                        - message: 'endpoint is a URL: write for example https://minio:9000'
+                          rule: self.startsWith('http://') || self.startsWith('https://')
                       objectLock:
                         description: ObjectLock protects new objects from deletion.
                           The bucket must have Object Lock enabled.
@@ -459,6 +479,9 @@ spec:
                               rule: duration(self) >= duration('24h') && duration(self)
                                 <= duration('876000h') && duration(self).getSeconds()
                                 % 86400 == 0
+                            - message: 'a duration has the units ms, s, m and h: write
+                                24h for a day'
+                              rule: '!self.contains(''d'')'
                         required:
                         - mode
                         - retention

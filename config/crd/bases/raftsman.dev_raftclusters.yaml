@@ -250,6 +250,9 @@ spec:
                         1s and 87600h
                       rule: duration(self) >= duration('1s') && duration(self) <=
                         duration('87600h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                   revisions:
                     description: Revisions is how many revisions are kept.
                     format: int64
@@ -291,6 +294,9 @@ spec:
                             1s and 1h
                           rule: duration(self) >= duration('1s') && duration(self)
                             <= duration('1h')
+                        - message: 'a duration has the units ms, s, m and h: write
+                            24h for a day'
+                          rule: '!self.contains(''d'')'
                     type: object
                   encryption:
                     description: Encryption encrypts backups and the archive. Without
@@ -358,6 +364,10 @@ spec:
                             maxLength: 222
                             pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                             type: string
+                            x-kubernetes-validations:
+                            - message: 'bucket is only a name: remove s3://, and write
+                                the rest of the path as prefix'
+                              rule: '!self.contains(''/'')'
                           caSecretName:
                             description: CASecretName names a Secret whose ca.crt
                               holds the roots of the server. Empty means the public
@@ -378,6 +388,9 @@ spec:
                             maxLength: 512
                             pattern: ^https?://[^/@?#\s]+/?$
                             type: string
+                            x-kubernetes-validations:
+                            - message: 'endpoint is a URL: write for example https://minio:9000'
+                              rule: self.startsWith('http://') || self.startsWith('https://')
                           objectLock:
                             description: ObjectLock protects new objects from deletion.
                               The bucket must have Object Lock enabled.
@@ -401,6 +414,9 @@ spec:
                                   rule: duration(self) >= duration('24h') && duration(self)
                                     <= duration('876000h') && duration(self).getSeconds()
                                     % 86400 == 0
+                                - message: 'a duration has the units ms, s, m and
+                                    h: write 24h for a day'
+                                  rule: '!self.contains(''d'')'
                             required:
                             - mode
                             - retention
@@ -485,6 +501,9 @@ spec:
                         minItems: 1
                         type: array
                         x-kubernetes-list-type: atomic
+                        x-kubernetes-validations:
+                        - message: 'endpoints are URLs: write for example https://etcd-0.etcd:2379'
+                          rule: self.all(e, e.startsWith('http://') || e.startsWith('https://'))
                       secretName:
                         description: |-
                           SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
@@ -539,6 +558,10 @@ spec:
                                 maxLength: 222
                                 pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
+                                x-kubernetes-validations:
+                                - message: 'bucket is only a name: remove s3://, and
+                                    write the rest of the path as prefix'
+                                  rule: '!self.contains(''/'')'
                               caSecretName:
                                 description: CASecretName names a Secret whose ca.crt
                                   holds the roots of the server. Empty means the public
@@ -559,6 +582,9 @@ spec:
                                 maxLength: 512
                                 pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
+                                x-kubernetes-validations:
+                                - message: 'endpoint is a URL: write for example https://minio:9000'
+                                  rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
                                 description: ObjectLock protects new objects from
                                   deletion. The bucket must have Object Lock enabled.
@@ -582,6 +608,9 @@ spec:
                                       rule: duration(self) >= duration('24h') && duration(self)
                                         <= duration('876000h') && duration(self).getSeconds()
                                         % 86400 == 0
+                                    - message: 'a duration has the units ms, s, m
+                                        and h: write 24h for a day'
+                                      rule: '!self.contains(''d'')'
                                 required:
                                 - mode
                                 - retention
@@ -680,6 +709,9 @@ spec:
                             720h
                           rule: duration(self) >= duration('1s') && duration(self)
                             <= duration('720h')
+                        - message: 'a duration has the units ms, s, m and h: write
+                            24h for a day'
+                          rule: '!self.contains(''d'')'
                     type: object
                     x-kubernetes-validations:
                     - message: 'restore.time and restore.revision exclude each other:
@@ -724,6 +756,9 @@ spec:
                 x-kubernetes-validations:
                 - message: electionTimeout must be between 100ms and 60s
                   rule: duration(self) >= duration('100ms') && duration(self) <= duration('60s')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
               heartbeatInterval:
                 default: 100ms
                 description: HeartbeatInterval is the interval between leader heartbeats.
@@ -733,6 +768,9 @@ spec:
                 x-kubernetes-validations:
                 - message: heartbeatInterval must be between 10ms and 10s
                   rule: duration(self) >= duration('10ms') && duration(self) <= duration('10s')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
               image:
                 description: |-
                   Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
@@ -5029,8 +5067,8 @@ spec:
                       rule: '!has(self.volumes) || self.volumes.all(v, v.name != ''data''
                         && !v.name.startsWith(''raftsman-''))'
                     - message: 'remove image, command and args of the container member
-                        or raftsman: set spec.image instead, which the operator checks
-                        before an upgrade'
+                        or raftsman: the operator derives the flags from the spec;
+                        for another image, set spec.image instead'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
@@ -9638,8 +9676,8 @@ spec:
                       rule: '!has(self.volumes) || self.volumes.all(v, v.name != ''data''
                         && !v.name.startsWith(''raftsman-''))'
                     - message: 'remove image, command and args of the container member
-                        or raftsman: set spec.image instead, which the operator checks
-                        before an upgrade'
+                        or raftsman: the operator derives the flags from the spec;
+                        for another image, set spec.image instead'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
@@ -9682,6 +9720,9 @@ spec:
                 x-kubernetes-validations:
                 - message: progressDeadline must be a duration between 30s and 24h
                   rule: duration(self) >= duration('30s') && duration(self) <= duration('24h')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
               recovery:
                 description: |-
                   Recovery makes a new cluster from one surviving member after a majority has permanently lost its data.
@@ -9733,6 +9774,9 @@ spec:
                 - message: replaceAfterNodeLoss must be a duration between 30s and
                     720h
                   rule: duration(self) >= duration('30s') && duration(self) <= duration('720h')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
               replicas:
                 default: 3
                 description: |-
@@ -9827,6 +9871,10 @@ spec:
                       More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/
                     type: object
                 type: object
+                x-kubernetes-validations:
+                - message: 'a member needs a memory limit of at least 96Mi: write
+                    for example 512Mi or 2Gi'
+                  rule: '!has(self.limits) || !(''memory'' in self.limits) || !quantity(string(self.limits[''memory''])).isLessThan(quantity(''96Mi''))'
               serviceAccountName:
                 description: |-
                   ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
@@ -10013,7 +10061,8 @@ spec:
                     x-kubernetes-validations:
                     - message: 'remove selector, ports and publishNotReadyAddresses:
                         the Service must lead to the client port of the members that
-                        serve'
+                        serve; for other ports, create a Service of your own that
+                        selects the label raftsman.dev/cluster'
                       rule: '!has(self.selector) && !has(self.ports) && !(has(self.publishNotReadyAddresses)
                         && self.publishNotReadyAddresses)'
                     - message: 'the Service must lead to the members: set type to
@@ -10123,12 +10172,20 @@ spec:
                       The size can be lowered again as long as no volume claim requests it.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: 'storage.size needs a unit such as Mi or Gi: write
+                        for example 8Gi'
+                      rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))
                   storageClassName:
                     description: |-
                       StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
                       needs at least three replicas. Without this field, new volumes get the default class and existing ones stay.
                     maxLength: 253
                     type: string
+                    x-kubernetes-validations:
+                    - message: for volumes without a StorageClass, write an empty
+                        string instead of a dash
+                      rule: self != '-'
                 type: object
                 x-kubernetes-validations:
                 - message: 'storage.accessMode is immutable: keep it, or create a
@@ -10153,6 +10210,9 @@ spec:
                     - message: tls.certificateLifetime must be between 1m and 21900h
                       rule: duration(self) >= duration('1m') && duration(self) <=
                         duration('21900h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                   clientCASecretName:
                     description: |-
                       ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a
@@ -10216,6 +10276,9 @@ spec:
                     - message: tls.rootLifetime must be between 10m and 876000h
                       rule: duration(self) >= duration('10m') && duration(self) <=
                         duration('876000h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                   serverSecretName:
                     description: |-
                       ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics
@@ -10246,6 +10309,9 @@ spec:
                     - message: tls.trustDelay must be between 0s and 21900h
                       rule: duration(self) >= duration('0s') && duration(self) <=
                         duration('21900h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
                 type: object
                 x-kubernetes-validations:
                 - message: tls.rootLifetime must be at least 4 times tls.certificateLifetime
@@ -10264,6 +10330,9 @@ spec:
                 x-kubernetes-validations:
                 - message: watchProgressNotifyInterval must be between 1s and 1h
                   rule: duration(self) >= duration('1s') && duration(self) <= duration('1h')
+                - message: 'a duration has the units ms, s, m and h: write 24h for
+                    a day'
+                  rule: '!self.contains(''d'')'
             type: object
             x-kubernetes-validations:
             - message: 'replicas must be odd (or 0 to hibernate): an even number of
@@ -10317,10 +10386,10 @@ spec:
                 && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
                 has(e.password)))'
           status:
-            description: |-
-              RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-              operation, restore, recovery, abandonedClusterIDs and the condition Initialized as persisted state. It computes all
-              other fields from scratch.
+            default:
+              observedGeneration: 0
+            description: Status has a default, because Helm and Flux take an object
+              without a status for ready.
             properties:
               abandonedClusterIDs:
                 description: |-

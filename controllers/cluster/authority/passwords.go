@@ -47,10 +47,12 @@ func (in Input) passwords() (map[string][]byte, error) {
 		data, exists := in.Own[name]
 		field := fmt.Sprintf("the password of %s from spec.access", user)
 
-		text := data[key]
+		text, hasKey := data[key]
 		switch {
 		case !exists:
 			errs = append(errs, unusable(name, field, errMissing))
+		case !hasKey:
+			errs = append(errs, unusable(name, field, fmt.Errorf("it has no key %s: add it, or set password.key", key)))
 		case len(text) == 0 || len(text) > maxPasswordBytes:
 			cause := fmt.Errorf("its key %s must hold 1 to %d bytes", key, maxPasswordBytes)
 			errs = append(errs, unusable(name, field, cause))
