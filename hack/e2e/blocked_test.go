@@ -77,6 +77,8 @@ const (
 // contain the message of Kubernetes, and the RaftCluster must become Ready once the obstacle is gone. Each obstacle is
 // removed as soon as it is reported, because the StatefulSet controller doubles its delay after each failed attempt.
 func (s *suite) blocked(t *testing.T) {
+	s.needKubernetes(t, "1.37", "the admission policies of this scenario")
+
 	s.applyForScenario(t, userIDs+"---\n"+membersClass)
 	c := s.fresh(t, "blocked", "members",
 		"{replicas: 3, paused: true, resources: {requests: {memory: 64Mi}}, "+

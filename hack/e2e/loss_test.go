@@ -39,6 +39,9 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 	t.Helper()
 	boots := map[string]uint64{}
 	for _, p := range pods {
+		// A member can lead before the kubelet has reported the container that the signal is sent to.
+		c.kubectl(t, "wait", "-n", c.namespace, "pod/"+p, "--timeout=2m", "--for=jsonpath={.status.phase}=Running")
+
 		before, err := c.k.Member(t.Context(), c.named(p), admin.StatusOptions{})
 		if err != nil {
 			t.Fatal(err)

@@ -44,6 +44,8 @@ spec: {policyName: e2e-requests}
 // admission policy. It reverts edits of the StatefulSet, before they affect a Pod, and of the disruption budget.
 // Neither a GitOps tool that prunes by label nor deleting the StatefulSet loses data.
 func (s *suite) changesByOthers(t *testing.T) {
+	s.needKubernetes(t, "1.37", "the admission policies of this scenario")
+
 	c := s.fresh(t, "others", "kept",
 		"{replicas: 3, resources: {requests: {cpu: 10m}}, storage: {retention: {whenDeleted: Delete}}}")
 	id := c.ready(t, 3).Status.ClusterID

@@ -46,6 +46,8 @@ const platformSpec = `{replicas: 1, paused: true, watchProgressNotifyInterval: 5
 // platform runs a cluster of one member with an injected sidecar and with platformSpec. The settings take effect, the
 // member's node can be drained, and a GitOps tool that prunes by label leaves the retained volume alone.
 func (s *suite) platform(t *testing.T) {
+	s.needKubernetes(t, "1.37", "the admission policies of this scenario")
+
 	s.client(t)
 	policy := fmt.Sprintf(sidecarPolicy,
 		s.kubectl(t, "get", "pod", "-n", elsewhere, "client", "-o", "jsonpath={.spec.containers[0].image}"))
