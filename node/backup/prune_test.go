@@ -262,3 +262,17 @@ func TestPruneBesideTheOriginal(t *testing.T) {
 	staging.wantBackups("y")
 	original.wantBackups("a b")
 }
+
+// TestPruneBesideAnOriginalWithoutSchedule: the same if only its archive has gone on.
+func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, 9*day)
+	original.add("b", "own", 20, 8*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, 2*day)
+	original.segment(21, 30)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	original.wantBackups("a b")
+	original.wantSegments(30)
+}

@@ -160,3 +160,20 @@ func TestCommandVersion5IsFrozen(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyRootRepairs: with authentication, the last disk space is for root's commands that do not add data.
+func TestOnlyRootRepairs(t *testing.T) {
+	s := mustOpen(t, "s", small(vfs.NewMem()))
+	defer s.Close()
+	mustApply(t, s, authEntries()[:2])
+
+	for _, name := range []string{"root", "u", "unknown", ""} {
+		for _, op := range []Op{{Delete: &DeleteRequest{Key: []byte("w")}}, {Put: &PutRequest{Key: []byte("w")}}} {
+			c := &Command{Caller: auth.Caller{Name: name}, Txn: Txn{Success: []Op{op}}}
+			deletes := op.Delete != nil
+			if got, want := s.Repairs(c), name == "root" && deletes; got != want {
+				t.Errorf("caller %q, deletes %v: repairs is %v, want %v", name, deletes, got, want)
+			}
+		}
+	}
+}
