@@ -27,7 +27,7 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 		}
 	}
 
-	// How much a restore needs is not known before it ends, and each attempt begins anew. So it takes larger steps.
+	// The size of a restore is unknown in advance, and each attempt starts from the beginning. Doubling saves attempts.
 	if o.Job != nil && !o.Job.Succeeded {
 		needed = larger(needed, inGrowthUnits(2*o.Job.FullVolumeBytes))
 	}

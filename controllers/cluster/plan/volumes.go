@@ -53,7 +53,7 @@ func (o Observation) rejectedExpansion(want Spec) (Claim, bool) {
 
 // expandVolumes raises the requested size of the claims, one after the other, or of none if the API server rejects
 // one. It does not wait for the volumes: lost members are replaced while volumes grow, and a full disk may be the
-// cause of the problem. A claim that gives way to another StorageClass does not hold back the others.
+// cause of the problem. A claim that a change of StorageClass will replace does not block the others.
 func expandVolumes(want Spec, seen Observation) (Step, bool) {
 	staysSmall := func(c Claim) bool { return c.Refusal != "" && !want.changesClassOf(c) }
 	if slices.ContainsFunc(seen.claimsInUse(want), staysSmall) {
