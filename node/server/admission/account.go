@@ -51,7 +51,8 @@ type Account struct {
 	quota      *Quota
 	number     uint64 // ascends with the time of Open
 	disconnect func()
-	share      atomic.Pointer[share] // written under the quota's lock
+	cancel     atomic.Pointer[func()] // see CancelOnDisconnect
+	share      atomic.Pointer[share]  // written under the quota's lock
 
 	// Under the quota's lock:
 	used   int64
@@ -244,7 +245,20 @@ func (a *Account) Turns() *turn.Share { return a.share.Load().work }
 func (a *Account) Disconnect() {
 	if a.disconnect != nil {
 		a.CountStall()
-		a.disconnect()
+		a.cutOff()
+	}
+}
+
+// CancelOnDisconnect sets the function that cancels the requests of the connection after the quota has closed it. Their
+// memory counts as free from then on, so they must not continue until their server reads from the connection again.
+func (a *Account) CancelOnDisconnect(cancel func()) { a.cancel.Store(&cancel) }
+
+// cutOff closes the connection, and then cancels its requests. In this order the client sees a broken connection, after
+// which it may retry.
+func (a *Account) cutOff() {
+	a.disconnect()
+	if cancel := a.cancel.Load(); cancel != nil {
+		(*cancel)()
 	}
 }
 

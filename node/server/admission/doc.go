@@ -41,8 +41,8 @@
 // Charges are estimates, and log and store take more memory at times than is planned for them. So the quota also
 // follows the memory of the process (FollowHeap). This affects only identities that hold much:
 //
-//   - The live memory that each garbage collection finds beyond the plan counts as used. A reservation that is large by
-//     itself waits for a recent measurement.
+//   - The live memory that each garbage collection finds beyond the plan counts as used. So does what is reserved and
+//     not allocated yet. A reservation that is large by itself waits for a recent measurement.
 //   - While the process exceeds Go's memory limit, their responses and their reading wait for the collector.
 //   - They lose connections if the live memory is close to the limit, or if the collector starves the applier.
 //

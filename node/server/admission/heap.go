@@ -141,7 +141,7 @@ func (q *Quota) observeHeap(live, goLimit int64) {
 	h := &q.mu.heap
 	excess := live - goLimit/100*ceilingPercent
 	free := q.limit - q.Used()
-	unallocated := min(h.sudden.current(), q.Used())
+	unallocated := min(max(h.sudden.current(), q.planned.Load()), q.Used())
 
 	h.shortage = expiring{bytes: max(0, excess+unallocated+free), until: time.Now().Add(shortageLasts)}
 	h.headroom = goLimit / 100 * (fullPercent - ceilingPercent)
@@ -198,6 +198,14 @@ func (q *Quota) noteReservedLocked(bytes int64) {
 	if q.isSudden(bytes) {
 		*sudden = expiring{bytes: sudden.current() + bytes, until: time.Now().Add(allocationTakes)}
 	}
+}
+
+// PlanAllocation records that reserved bytes are allocated only later, because their request waits for a turn. The
+// caller calls done when they are allocated or not needed any more. Until then they are missing in each measurement of
+// the heap, which would give the same room to further requests.
+func (q *Quota) PlanAllocation(bytes int64) (done func()) {
+	q.planned.Add(bytes)
+	return func() { q.planned.Add(-bytes) }
 }
 
 // needsCollection reports whether the account must wait for a garbage collection before it takes more bytes, and starts

@@ -82,6 +82,36 @@ func TestSuddenReservations(t *testing.T) {
 	})
 }
 
+// TestPlannedAllocations: requests that wait for a turn with their reservations get the room of the heap once, and not
+// again after each collection.
+func TestPlannedAllocations(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const room, size = limit / 4, limit / 128
+		const live = goLimit/100*ceilingPercent - room
+		q := New(limit, 10)
+		a := open(t, q, alice)
+
+		var waiting []func()
+		for range 5 {
+			q.observeHeap(live, goLimit)
+			for a.Reserve(size) == nil {
+				waiting = append(waiting, q.PlanAllocation(size))
+			}
+		}
+		if reserved := len(waiting) * size; reserved < room/2 || reserved > room {
+			t.Errorf("%d bytes are reserved, want nearly %d", reserved, room)
+		}
+
+		for _, done := range waiting {
+			done()
+		}
+		q.observeHeap(live, goLimit)
+		if err := a.Reserve(size); err != nil {
+			t.Errorf("after the requests have needed less than they reserved: %v", err)
+		}
+	})
+}
+
 // TestExceededLimit: while the process exceeds its limit, an identity that holds much gets no memory for responses and
 // reads slowly, although the quota has room. Others do not wait.
 func TestExceededLimit(t *testing.T) {

@@ -50,9 +50,13 @@ type Relay struct {
 	ended         bool
 }
 
-// ConnContext adds the connection's account to the context of its requests. Use it as http.Server.ConnContext.
+// ConnContext adds the connection's account to the context of its requests, which ends if the quota closes the
+// connection. Use it as ConnContext of an http.Server without a BaseContext, which would keep every such context.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
-	return context.WithValue(ctx, accountKey{}, AccountOf(c.RemoteAddr()))
+	account := AccountOf(c.RemoteAddr())
+	ctx, cancel := context.WithCancel(ctx)
+	account.CancelOnDisconnect(cancel)
+	return context.WithValue(ctx, accountKey{}, account)
 }
 
 // httpSteps is the work of an HTTP request, in the steps of turn.Share.Pace.

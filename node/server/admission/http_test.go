@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -92,6 +93,28 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 			if !errors.Is(err, want) || q.Used() != ConnectionBytes {
 				t.Errorf("got %v, want %v; %d bytes stay charged", err, want, q.Used())
 			}
+		}
+	})
+}
+
+// TestDisplacementCancelsRequests: the requests of a displaced connection end although nobody reads from it.
+func TestDisplacementCancelsRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(limit, 1)
+		account, err := q.Open(Identity{Rank: RankAnonymous}, func() {})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		pipe, _ := net.Pipe()
+		c := Conn(pipe).(*conn)
+		c.account.Store(account)
+		ctx := ConnContext(t.Context(), c)
+
+		open(t, q, alice)
+		synctest.Wait()
+		if ctx.Err() == nil {
+			t.Error("the requests continue")
 		}
 	})
 }

@@ -54,6 +54,7 @@ type Quota struct {
 
 	reserved atomic.Int64 // by all accounts; written under the lock
 	events   atomic.Int64
+	planned  atomic.Int64  // reserved, but not allocated yet
 	stalled  atomic.Uint64 // connections that were closed for lack of progress
 	dropped  atomic.Uint64 // connections that were refused or displaced
 
@@ -165,7 +166,7 @@ func (q *Quota) dropLocked(victim *Account) bool {
 
 	victim.closeLocked()
 	q.dropped.Add(1)
-	go victim.disconnect() // it may take locks that the caller holds
+	go victim.cutOff() // it may take locks that the caller holds
 	return true
 }
 

@@ -93,6 +93,7 @@ func (p payer) decode(ctx context.Context, request proto.Message, maxBytes int) 
 		if reserved, err = p.reserveContent(ctx, encoded, maxBytes); err != nil {
 			return 0, err
 		}
+		defer p.account.Quota().PlanAllocation(reserved)()
 	}
 
 	err = turn.Run(ctx, func() (err error) {
@@ -105,14 +106,33 @@ func (p payer) decode(ctx context.Context, request proto.Message, maxBytes int) 
 
 		if growth := decodedGrowth(encoded, request.ProtoReflect().Descriptor()); growth > includedGrowth {
 			bytes := growth + int64(len(encoded)) // both forms exist for a moment
-			if err := turn.Pause(ctx, func() error { return p.account.AwaitRequest(ctx, bytes) }); err != nil {
+			if err := p.reserveInTurn(ctx, bytes); err != nil {
 				return err
 			}
 			reserved += bytes
 		}
+		if err := ctx.Err(); err != nil { // the reservation may have ended with the connection
+			return err
+		}
 		return decodeDeferred(request)
 	})
 	return reserved, err
+}
+
+// reserveInTurn reserves memory that the current turn allocates next. It pauses the turn meanwhile.
+func (p payer) reserveInTurn(ctx context.Context, bytes int64) error {
+	var done func()
+	err := turn.Pause(ctx, func() error {
+		err := p.account.AwaitRequest(ctx, bytes)
+		if err == nil {
+			done = p.account.Quota().PlanAllocation(bytes)
+		}
+		return err
+	})
+	if err == nil {
+		done()
+	}
+	return err
 }
 
 // interceptUnary charges the response to a request, from the first reservation of its handler until it is written.
@@ -185,7 +205,9 @@ const reserveAttempts = 4
 func WithReservation(ctx context.Context, build, measure func(reserve func(bytes int) error) error) error {
 	c := ctx.Value(requestContextKey{}).(*requestContext)
 	for attempt := 1; ; attempt++ {
+		done := c.reservation.Account.Quota().PlanAllocation(c.reservation.Bytes)
 		err := build(c.reservation.Add)
+		done()
 		if !errors.Is(err, admission.ErrFull) || attempt == reserveAttempts {
 			return err
 		}

@@ -48,7 +48,16 @@ func newConn(inner net.Conn, account *admission.Account, reject func(error) erro
 		unread:  prefaceBytes,
 	}
 	c.mu.streams = map[uint32]*Stream{}
+	account.CancelOnDisconnect(c.cancelStreams)
 	return c
+}
+
+func (c *conn) cancelStreams() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.mu.streams {
+		s.cancel()
+	}
 }
 
 // localAddr leads from a stream to its connection. The addresses are all that gRPC passes on about a connection.

@@ -310,3 +310,26 @@ func FuzzFrames(f *testing.F) {
 		})
 	})
 }
+
+// TestDisconnectCancelsStreams: the streams of a connection that the quota has closed end although gRPC does not read
+// from it.
+func TestDisconnectCancelsStreams(t *testing.T) {
+	account, err := admission.New(testLimit, 1).Open(user, func() {})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	pipe, _ := net.Pipe()
+	c := newConn(pipe, account, nil)
+	defer c.Close()
+
+	stream, err := c.open(t.Context(), RequestOverhead)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	account.Disconnect()
+	if stream.Err() == nil {
+		t.Error("the stream continues")
+	}
+}
