@@ -157,7 +157,7 @@ func (g *generator) permission() *authpb.Permission {
 	return p
 }
 
-// maxPermissions is the maximum number of permissions of a role. With more than 12, etcd's sort may reorder those that
+// maxPermissions is the maximum number of permissions of a role. Beyond maxStableSort, etcd may reorder those that
 // have the same key, and grantedTwice depends on their order.
 const maxPermissions = 8
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
@@ -208,7 +209,7 @@ func plain(q, m proto.Message) {
 	forgetIdentity(m)
 	switch r := m.(type) {
 	case *pb.RangeResponse:
-		plainKeys(q.(*pb.RangeRequest), r)
+		plainRange(q.(*pb.RangeRequest), r)
 	case *pb.TxnResponse:
 		plainTxn(q.(*pb.TxnRequest), r)
 	case *pb.LeaseGrantResponse:
@@ -235,6 +236,37 @@ func plain(q, m proto.Message) {
 	}
 }
 
+// plainRange removes everything from the keys of a range that may differ between the two sides.
+func plainRange(q *pb.RangeRequest, r *pb.RangeResponse) {
+	plainKeys(q, r)
+	plainTies(q, r)
+}
+
+// maxStableSort is the largest number of elements for which etcd's sort keeps equal elements in their order.
+const maxStableSort = 12
+
+// plainTies reduces the keys of a large range to the field by which they are sorted. etcd returns keys that are equal
+// in that field in any order, and so a limit may also select other keys. See node/server/etcdapi/differences.md.
+func plainTies(q *pb.RangeRequest, r *pb.RangeResponse) {
+	if r.GetCount() <= maxStableSort {
+		return
+	}
+
+	for i, x := range r.GetKvs() {
+		switch q.GetSortTarget() {
+		case pb.RangeRequest_VERSION:
+			r.Kvs[i] = &mvccpb.KeyValue{Version: x.GetVersion()}
+		case pb.RangeRequest_CREATE:
+			r.Kvs[i] = &mvccpb.KeyValue{CreateRevision: x.GetCreateRevision()}
+		case pb.RangeRequest_MOD:
+			r.Kvs[i] = &mvccpb.KeyValue{ModRevision: x.GetModRevision()}
+		case pb.RangeRequest_VALUE:
+			r.Kvs[i] = &mvccpb.KeyValue{Value: x.GetValue()}
+		case pb.RangeRequest_KEY: // no two keys are equal
+		}
+	}
+}
+
 // plainKeys removes the lease IDs from keys that were read without their values. etcd 3.7 omits them unless it sorts by
 // value. See node/server/etcdapi/differences.md.
 func plainKeys(q *pb.RangeRequest, r *pb.RangeResponse) {
@@ -253,7 +285,7 @@ func plainTxn(q *pb.TxnRequest, r *pb.TxnResponse) {
 	}
 	for i, x := range r.GetResponses() {
 		if x.GetResponseRange() != nil {
-			plainKeys(asked[i].GetRequestRange(), x.GetResponseRange())
+			plainRange(asked[i].GetRequestRange(), x.GetResponseRange())
 		} else if x.GetResponseTxn() != nil {
 			plainTxn(asked[i].GetRequestTxn(), x.GetResponseTxn())
 		}
