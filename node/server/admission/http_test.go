@@ -97,7 +97,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 	})
 }
 
-// TestDisplacementCancelsRequests: the requests of a displaced connection end although nobody reads from it.
+// TestDisplacementCancelsRequests: the requests of a displaced connection end although it is not being read.
 func TestDisplacementCancelsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New(limit, 1)
