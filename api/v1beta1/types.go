@@ -127,6 +127,12 @@ type RaftClusterSpec struct {
 	// +optional
 	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
+	// LogLevel is the lowest level that the members log. Empty means Info. Error also turns the audit log off. A change
+	// replaces the Pods one by one.
+	// +optional
+	// +kubebuilder:validation:Enum=Debug;Info;Error
+	LogLevel string `json:"logLevel,omitempty"`
+
 	// DisruptionBudget protects the members when nodes are drained.
 	// +optional
 	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`

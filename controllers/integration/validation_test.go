@@ -102,6 +102,12 @@ func refusals() []refusal {
 			"watchProgressNotifyInterval must be between 1s and 1h",
 		},
 		{
+			"unknown log level",
+			"",
+			"{logLevel: verbose}",
+			`supported values: "Debug", "Info", "Error"`,
+		},
+		{
 			"ranges without a load balancer",
 			"",
 			"{serviceTemplate: {spec: {loadBalancerSourceRanges: [10.0.0.0/8]}}}",

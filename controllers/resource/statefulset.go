@@ -178,6 +178,9 @@ func args(c *api.RaftCluster) []string {
 	if version := c.Spec.TLS.MinVersion; version != "" {
 		all = append(all, "--tls-min-version="+version)
 	}
+	if level := c.Spec.LogLevel; level != "" {
+		all = append(all, "--log-level="+strings.ToLower(level))
+	}
 
 	return all
 }

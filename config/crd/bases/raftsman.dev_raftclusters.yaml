@@ -5096,6 +5096,15 @@ spec:
                     with restartPolicy Always'
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name == ''raftsman'')'
+              logLevel:
+                description: |-
+                  LogLevel is the lowest level that the members log. Empty means Info. Error also turns the audit log off. A change
+                  replaces the Pods one by one.
+                enum:
+                - Debug
+                - Info
+                - Error
+                type: string
               networkPolicy:
                 description: NetworkPolicy selects who may connect to the members.
                 properties:

@@ -57,6 +57,7 @@ spec:
   requestLimits: {maxSize: 10Mi, maxTxnOperations: 1024}
   tls: {minVersion: TLS1.2}
   watchProgressNotifyInterval: 5s
+  logLevel: Debug
   disruptionBudget: {enabled: false}
   serviceTemplate:
     metadata:

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: a11b40e82f6deb45
+    raftsman.dev/applied: f921e6aa7d003054
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -213,6 +213,7 @@ spec:
         - --max-request-bytes=10485760
         - --max-txn-ops=1024
         - --tls-min-version=TLS1.2
+        - --log-level=debug
         - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME
