@@ -78,6 +78,7 @@ func (s *suite) scenarios() []scenario {
 		{"paused: nothing is changed", s.paused, false},
 		{"created again, volumes kept: it is the same cluster", s.recreatedWithVolumes, false},
 		{"created again, volumes deleted: it is a new cluster", s.recreatedEmpty, false},
+		{"claim of an etcd: it is reported, and neither changed nor deleted", s.claimOfEtcd, false},
 		{"changes by others: a policy, an edit and a deleted StatefulSet lose no data", s.changesByOthers, false},
 		{"Pods blocked: the status contains the message of Kubernetes, and the cluster recovers", s.blocked, false},
 		{"platform: a sidecar, settings for Pod and Service, and the drain of an only member", s.platform, false},
@@ -134,7 +135,7 @@ func (s *suite) scenarios() []scenario {
 //	RAFTSMAN_E2E=1 RAFTSMAN_E2E_KEEP=1 go test -v -count=1 -run 'TestEndToEnd/(install:|scale)' -timeout 30m .
 func TestEndToEnd(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
-		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 75 for all of them: " +
+		t.Skip("NOT RUN: the end-to-end tests need root, Linux and ten minutes, or 95 for all of them: " +
 			"`make e2e` runs them")
 	}
 

@@ -3,6 +3,8 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -147,5 +149,43 @@ func (s *suite) recreatedEmpty(t *testing.T) {
 	c.oneCluster(t, 3, now)
 	if got := c.read(t, "from/before"); got != "" {
 		t.Errorf("the key of the deleted cluster holds %q", got)
+	}
+}
+
+// claimOfEtcd creates a RaftCluster with the name of an etcd whose chart has left a claim behind. The status names the
+// claim, which outlives the RaftCluster although its spec deletes volumes.
+func (s *suite) claimOfEtcd(t *testing.T) {
+	// A first cluster provides a bound claim of that name. Its metadata and its files are then removed.
+	c := s.fresh(t, "claim-of-etcd", "etcd", "{replicas: 1}")
+	c.ready(t, 1)
+	c.deleteAndWait(t, 1)
+
+	const claim = "pvc/data-etcd-0"
+	s.kubectl(t, "label", "-n", c.namespace, claim, api.LabelCluster+"-")
+	s.kubectl(t, "annotate", "-n", c.namespace, claim, api.AnnotationClaim+"-", api.AnnotationMember+"-")
+
+	dir := c.disk(t, 0)
+	for _, name := range entries(t, dir) {
+		if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.MkdirAll(filepath.Join(dir, "data", "member"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+
+	describe := func() string {
+		const fields = "jsonpath={.metadata.labels} {.metadata.ownerReferences} {.spec.resources}"
+		return fmt.Sprint(s.kubectl(t, "get", "-n", c.namespace, claim, "-o", fields), entries(t, dir))
+	}
+	before := describe()
+
+	const spec = "{replicas: 1, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}"
+	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
+	c.quotes(t, api.ReasonPodBlocked, "claim data-etcd-0 existed before")
+	c.deleteAndWait(t, 0)
+
+	if after := describe(); after != before {
+		t.Errorf("the claim and its files are %s, and were %s", after, before)
 	}
 }

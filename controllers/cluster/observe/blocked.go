@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -33,6 +34,7 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		return
 	}
 
+	archiveAdvice := sync.OnceValue(func() string { return o.archiveClaimAdvice(ctx, s) })
 	queried := false
 	for n := range s.Seen.StatefulSet.Replicas {
 		name := s.Want.Pod(n)
@@ -52,23 +54,33 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		case exists:
 			why = notRunningReason(&s.pods[i])
 		}
-		if why != "" {
-			why = o.volumeAdvice(ctx, s, name, started) + why
-			s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: why})
+		if why == "" {
+			continue
 		}
+
+		advice := s.foreignClaimAdvice(name)
+		if advice == "" && !started {
+			advice = archiveAdvice()
+		}
+		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: advice + why})
 	}
 }
 
-// volumeAdvice returns the beginning of the reason of a blocked Pod, if a volume is a likely cause that Kubernetes does
-// not name; otherwise an empty string.
-func (o Observer) volumeAdvice(ctx context.Context, s *Observation, pod string, started bool) string {
-	if slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
-		return fmt.Sprintf("claim %s existed before; if it belongs to another program, such as etcd, "+
-			"give the RaftCluster another name; ", resource.ClaimName(pod))
+// foreignClaimAdvice returns the beginning of the reason of a blocked Pod whose claim may belong to another program;
+// otherwise an empty string.
+func (s *Observation) foreignClaimAdvice(pod string) string {
+	if !slices.ContainsFunc(s.Seen.Claims, func(c plan.Claim) bool { return c.Pod == pod && c.Foreign }) {
+		return ""
 	}
+	return fmt.Sprintf("claim %s existed before; if it belongs to another program, such as etcd, "+
+		"give the RaftCluster another name; ", resource.ClaimName(pod))
+}
 
+// archiveClaimAdvice returns the beginning of the reason of a Pod that has not started, if the members cannot share the
+// claim of their archive; otherwise an empty string. Kubernetes does not name that cause.
+func (o Observer) archiveClaimAdvice(ctx context.Context, s *Observation) string {
 	c := s.Cluster
-	if started || s.Want.Replicas < 2 || !c.Archives() || c.Spec.Backup.Target.Volume == nil {
+	if s.Want.Replicas < 2 || !c.Archives() || c.Spec.Backup.Target.Volume == nil {
 		return ""
 	}
 

@@ -196,7 +196,7 @@ func deleteVolumes(want Spec, seen Observation, _ Pod, m *Membership) (Step, boo
 			s.Reason, s.Message = api.ReasonRemovingMember, fmt.Sprintf("waiting for the deletion of Pod %s", c.Pod)
 			return s, true
 		}
-		if want.KeepVolumes || m.has(c.MemberID) {
+		if c.Foreign || want.KeepVolumes || m.has(c.MemberID) {
 			continue
 		}
 

@@ -112,12 +112,12 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 }
 
 // replacementCause returns why a Pod needs a new volume. It is empty if the Pod needs none, or if the volume may still
-// belong to a member.
+// belong to a member or to another program.
 func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) string {
 	m := leader.membership()
 	mayBeMember := slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Name == p.Name })
 	switch {
-	case mayBeMember:
+	case mayBeMember, c.Foreign:
 		return ""
 	case want.ReplaceMember != "" && c.MemberID == want.ReplaceMember:
 		return causeRequest

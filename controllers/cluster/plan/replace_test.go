@@ -31,6 +31,11 @@ func TestNoAutomaticReplacement(t *testing.T) {
 		{"the owner of the volume is unknown", loseNode, "DeleteClaim", func(seen *Observation, _ Pod) {
 			seen.Claims[2].MemberID = ""
 		}},
+		{"a later claim may belong to another program", loseNode, "DeleteClaim", func(seen *Observation, _ Pod) {
+			seen.Claims[2].MemberID = ""
+			seen.Claims[2].Fresh = true
+			seen.Claims[2].Foreign = true
+		}},
 		{"the data does not fit", changeClass, "ChangeMembership", func(_ *Observation, leader Pod) {
 			leader.Report.StoreBytes = 2 << 30
 		}},

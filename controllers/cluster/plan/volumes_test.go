@@ -41,3 +41,18 @@ func TestForeignClaimStaysAsItIs(t *testing.T) {
 		}
 	}
 }
+
+// TestScalingInKeepsForeignClaim: scaling in deletes no claim that may belong to another program.
+func TestScalingInKeepsForeignClaim(t *testing.T) {
+	want := Spec{Name: "db", Replicas: 1}
+	for _, foreign := range []bool{false, true} {
+		seen := Observation{
+			StatefulSet: &StatefulSet{Replicas: 1},
+			Claims:      []Claim{{Pod: "db-1", Bound: true, Foreign: foreign}},
+		}
+
+		if step, deletes := deleteVolumes(want, seen, Pod{}, &Membership{}); deletes == foreign {
+			t.Errorf("foreign is %v, and the step is %q", foreign, step.Message)
+		}
+	}
+}
