@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -32,26 +33,49 @@ func queueKinds() map[string]kind {
 	}
 
 	for name, k := range all {
-		all[name] = k.withCodesOfRefusals()
+		all[name] = k.withQueueErrors()
 	}
 	return all
 }
 
-// withCodesOfRefusals gives etcd's refusals the codes that they have in its other services, and in Raftsman.
-func (k kind) withCodesOfRefusals() kind {
-	refusals := []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken}
+// withQueueErrors passes the errors of etcd, and not those of Raftsman, through queueError.
+func (k kind) withQueueErrors() kind {
 	do := k.do
-
 	k.do = func(ctx context.Context, s *side, o op) (proto.Message, error) {
 		m, err := do(ctx, s, o)
-		for _, refusal := range refusals {
-			if s.oracle && errors.Is(err, status.Error(codes.Unknown, status.Convert(refusal).Message())) {
-				return nil, refusal
-			}
+		if s.oracle {
+			err = queueError(err)
 		}
 		return m, err
 	}
 	return k
+}
+
+// errSharedWatch ends a sequence without a result. In etcd all calls of a service wait on one watch stream, which keeps
+// the token of the call that opened it. Whether that stream is still open for the next call depends on timing. See
+// node/server/etcdapi/differences.md.
+var errSharedWatch = status.Error(codes.Unavailable, "the call waited with the token of an earlier call")
+
+// queueError gives etcd's refusal of a caller the code that it has in the other services, and in Raftsman. It returns
+// errSharedWatch if etcd refused only the watch on keys that the caller had just read.
+func queueError(err error) error {
+	if errors.Is(err, io.EOF) { // Observe ends without the error of its watch
+		return errSharedWatch
+	}
+
+	refusals := []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCInvalidAuthToken}
+	for _, refusal := range refusals {
+		ofCall := status.Error(codes.Unknown, status.Convert(refusal).Message())
+		ofWatch := status.Error(codes.Unknown, refusal.Error())
+
+		switch {
+		case errors.Is(err, ofCall):
+			return refusal
+		case errors.Is(err, ofWatch):
+			return errSharedWatch
+		}
+	}
+	return err
 }
 
 // queueRequest is a request that waits in a queue.
