@@ -35,6 +35,10 @@
 // for example to a proxy or a new certificate. The connection in the other direction is not used for this: messages
 // that arrive after the report would make a follower wait for its dead leader again.
 //
+// When a machine loses power, nothing closes its connections, and its member may return at another IP address. Writes
+// to the old connection succeed until the buffers of the kernel or of a proxy are full, which takes an idle cluster
+// many minutes. So a dialer closes a connection after ten pings without a pong, about 20 s, and dials again.
+//
 // # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the

@@ -23,9 +23,10 @@ type peer struct {
 	wake   chan struct{}
 	dialed chan struct{} // the peer has connected to this member
 
-	boot           atomic.Uint64 // see verifiedBoot
-	unansweredPing atomic.Uint64 // the body of the peer's newest ping, 0 for none
-	metrics        peerMetrics
+	boot             atomic.Uint64 // see verifiedBoot
+	unansweredPing   atomic.Uint64 // the body of the peer's newest ping, 0 for none
+	pingsWithoutPong atomic.Int32  // pings sent since the last pong
+	metrics          peerMetrics
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -227,9 +228,10 @@ func (p *peer) write(c net.Conn, answer hello) error {
 	var spare []raft.Message
 	keepAlive := time.NewTicker(p.t.cfg.idleTimeout / 3)
 	defer keepAlive.Stop()
-	ping := time.NewTicker(pingInterval)
+	ping := time.NewTicker(p.t.cfg.pingInterval)
 	defer ping.Stop()
 	p.unansweredPing.Store(0) // its pong would report the time without a connection
+	p.pingsWithoutPong.Store(0)
 
 	for {
 		select {
@@ -243,7 +245,7 @@ func (p *peer) write(c net.Conn, answer hello) error {
 				return err
 			}
 		case <-ping.C:
-			if err := writeFrames(c, pingFrame(framePing, uint64(p.t.clock()))); err != nil {
+			if err := p.sendPing(c); err != nil {
 				return err
 			}
 		case <-p.wake:

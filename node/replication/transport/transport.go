@@ -65,8 +65,12 @@ type Config struct {
 	// Log receives debug messages, and Warn those about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
 
-	supported                 versions      // zero for all versions that this program supports
-	idleTimeout, frameTimeout time.Duration // zero for the constants of these names
+	supported versions // zero for all versions that this program supports
+
+	// Zero for the constants of these names.
+	idleTimeout  time.Duration
+	frameTimeout time.Duration
+	pingInterval time.Duration
 }
 
 // The limits of the transport.
@@ -166,6 +170,7 @@ func (c *Config) setDefaults() {
 	c.supported = cmp.Or(c.supported, supportedVersions())
 	c.idleTimeout = cmp.Or(c.idleTimeout, idleTimeout)
 	c.frameTimeout = cmp.Or(c.frameTimeout, frameTimeout)
+	c.pingInterval = cmp.Or(c.pingInterval, pingInterval)
 }
 
 func (t *Transport) isPeer(id raft.MemberID) bool {
