@@ -45,39 +45,52 @@ func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
 	return c
 }
 
-// fill sends numbered requests until they fail with NOSPACE, and a compaction of the log of m0 does not end that.
-func (c *tenantCluster) fill(send func(i int) error) {
+// fill sends numbered requests of the tenant until they fail with NOSPACE, and a compaction of the log of m0 does not
+// end that. The members free space several times on the way, so each request has a deadline of its own.
+func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 	c.t.Helper()
-	sent := 0
-	nodetest.Eventually(c.t, "a full disk", func() error {
-		err := send(sent)
-		for ; err == nil; err = send(sent) {
-			sent++
-		}
-		if !isNoSpace(err) {
-			c.t.Fatalf("request %d: %v", sent, err)
-		}
+	full := false
+	for i := 0; !full; i++ {
+		nodetest.Eventually(c.t, "free space or a full disk", func() error {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.User), nodetest.Timeout)
+			defer cancel()
 
-		disk := c.Member("m0").Disk
-		segments := disk.Log.Stats().Segments
-		dir := c.volumes["m0"].Dir
-		free, size, err := vfs.OS().Free(dir)
-		unreleased := size - free - fileBytes(dir)
-		if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
-			return fmt.Errorf("%d bytes are free, and the log has %d segments: %v", free, segments, err)
-		}
-		return nil
-	})
+			err := send(ctx, i)
+			if err == nil {
+				return nil
+			}
+			if !isNoSpace(err) {
+				c.t.Fatalf("request %d: %v", i, err)
+			}
+
+			err = c.staysFull()
+			full = err == nil
+			return err
+		})
+	}
+
+	c.User, c.Root = c.Login("u"), c.Login("root") // with new deadlines
+}
+
+// staysFull returns an error if m0 has free space, or can still free some by itself.
+func (c *tenantCluster) staysFull() error {
+	disk := c.Member("m0").Disk
+	segments := disk.Log.Stats().Segments
+	dir := c.volumes["m0"].Dir
+	free, size, err := vfs.OS().Free(dir)
+	unreleased := size - free - fileBytes(dir)
+	if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
+		return fmt.Errorf("%d bytes are free, and the log has %d segments: %v", free, segments, err)
+	}
+	return nil
 }
 
 // fillWithValues fills the disks with large values. Three of four are under a/, and the others in between under b/.
 func (c *tenantCluster) fillWithValues() {
 	kv, value := c.KV("m0"), nodetest.Incompressible(64<<10)
-	defer func() { c.User, c.Root = c.Login("u"), c.Login("root") }() // with new deadlines
-
-	c.fill(func(i int) error {
+	c.fill(func(ctx context.Context, i int) error {
 		key := fmt.Appendf(nil, "%c/%d", "aaab"[i%4], i)
-		_, err := kv.Put(c.User, &pb.PutRequest{Key: key, Value: value})
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
 		return err
 	})
 }
@@ -273,9 +286,9 @@ func TestDeletionLargerThanFreeSpace(t *testing.T) {
 	const keysPerTxn = 100
 	key := func(i int) string { return fmt.Sprintf("a/%06d/%s", i, strings.Repeat("x", 1000)) }
 	txns := 0
-	c.fill(func(i int) error {
+	c.fill(func(ctx context.Context, i int) error {
 		txns = i
-		_, err := kv.Txn(c.User, &pb.TxnRequest{Success: nodetest.Ops(keysPerTxn, func(j int) *pb.RequestOp {
+		_, err := kv.Txn(ctx, &pb.TxnRequest{Success: nodetest.Ops(keysPerTxn, func(j int) *pb.RequestOp {
 			op := nodetest.OpPut(key(i*keysPerTxn+j), "")
 			op.GetRequestPut().Lease = 1
 			return op
