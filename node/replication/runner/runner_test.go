@@ -128,7 +128,13 @@ func TestRunner(t *testing.T) {
 	if err := r.Barrier(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if s := r.Status(); s.Name(s.Self) != "a" || s.LeaderTerm() == 0 || s.OtherLeader() != 0 || s.Applied < s.Commit {
+
+	applied := raft.Index(r.disk.Store.Applied().Index)
+	s, err := r.AwaitStatus(ctx, func(s *Status) bool { return s.Applied >= applied })
+	if err != nil {
+		t.Fatalf("the store has applied entry %d, and the status is %+v: %v", applied, s, err)
+	}
+	if s.Name(s.Self) != "a" || s.LeaderTerm() == 0 || s.OtherLeader() != 0 || s.Commit < applied {
 		t.Errorf("status %+v", s)
 	}
 

@@ -67,7 +67,8 @@ func (s *Status) Name(id raft.MemberID) string {
 	return id.String()
 }
 
-// Status returns the newest status.
+// Status returns the newest status. The result of a request can arrive before the status that shows its effect: a
+// caller that needs that status uses AwaitStatus.
 func (r *Runner) Status() *Status { return r.status.Load() }
 
 // AwaitStatus waits until the status meets a condition, and returns that status. A status that is replaced soon may be
