@@ -129,6 +129,12 @@ func progressOf(leader *admin.Status, id string) (admin.Progress, bool) {
 	return leader.Progress[i], true
 }
 
+// repliesToLeader reports whether the leader has had a reply from a member within the last election timeout.
+func repliesToLeader(leader *admin.Status, id string) bool {
+	p, _ := progressOf(leader, id)
+	return id == leader.MemberID || p.Active
+}
+
 // keepsUp reports whether a member would count for a quorum now.
 func keepsUp(leader *admin.Status, id string) bool {
 	p, _ := progressOf(leader, id)
@@ -326,6 +332,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "it cannot reach the leader"
 	case m.Role == RoleLearner:
 		return "it is a learner, and does not vote yet"
+	case !repliesToLeader(leader, m.ID):
+		return "the leader gets no replies from it"
 	case !keepsUp(leader, m.ID):
 		return "it has not caught up with the leader"
 	case !r.Ready:

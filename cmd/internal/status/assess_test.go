@@ -45,6 +45,9 @@ func TestAssess(t *testing.T) {
 	}{
 		{"survives 1 failure", nil, func(*Cluster, *admin.Status) {}},
 		{"c: it has not caught up", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Progress[1].Caught = false }},
+		{"c: the leader gets no replies", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Progress[1].Active = false
+		}},
 		{"puts are refused", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"Available: only for reads", ExitFailed, func(_ *Cluster, l *admin.Status) { l.NoSpace = true }},
 		{"for deletes by root", ExitFailed, func(_ *Cluster, l *admin.Status) {

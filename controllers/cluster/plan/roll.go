@@ -143,6 +143,8 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 			return s.wait("Pod %s is being replaced", p.Name)
 		case p.Report == nil:
 			return s.wait("%s does not answer%s", p.Name, withReason(p.UnreachableReason))
+		case p.Name != leader.Name && !progress(leader, p.Report.MemberID).Active:
+			return s.wait("the leader %s gets no replies from %s", leader.Name, p.Name)
 		case !isHealthy(leader, p.Report.MemberID):
 			return s.wait("%s has not caught up with the leader", p.Name)
 		case !p.Ready || !p.Report.Ready:

@@ -1,0 +1,33 @@
+package plan
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+)
+
+// TestMessageForUnhealthyFollower: a follower that lags only needs time. One that does not reply may need a person.
+func TestMessageForUnhealthyFollower(t *testing.T) {
+	for want, active := range map[string]bool{
+		"has not caught up": true,
+		"gets no replies":   false,
+	} {
+		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+		w.startCluster()
+		at := w.observe()
+		leader, _ := at.seen.Leader()
+		follower, _ := find(at.seen.Pods, func(p Pod) bool { return p.Name != leader.Name })
+
+		for i, p := range leader.Report.Progress {
+			if p.ID == follower.Report.MemberID {
+				leader.Report.Progress[i] = admin.Progress{ID: p.ID, Active: active, Mode: "probe"}
+			}
+		}
+
+		if step := w.next(at); step.Acts() || !strings.Contains(step.Message, want) {
+			t.Errorf("got the step %s, want one that waits and says %q", step, want)
+		}
+	}
+}
