@@ -99,6 +99,7 @@ rules:
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -138,6 +138,7 @@ rules:
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -101,6 +101,7 @@ rules:
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:
@@ -258,6 +259,7 @@ rules:
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -50,6 +50,7 @@ rules:
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:

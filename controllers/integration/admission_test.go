@@ -20,12 +20,26 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/version"
+	"k8s.io/client-go/discovery"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers"
 )
+
+// needMutatingPolicies skips a test if the API server is too old for mutating admission policies.
+func (c *cluster) needMutatingPolicies(t *testing.T) {
+	t.Helper()
+	server, err := discovery.NewDiscoveryClientForConfigOrDie(c.suite.plane.admin).ServerVersion()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if version.MustParse(server.GitVersion).LessThan(version.MajorMinor(1, 34)) {
+		t.Skipf("NOT RUN: mutating admission policies need Kubernetes 1.34 or later, and this is %s", server)
+	}
+}
 
 // policy installs an admission policy for the cluster's namespace and one resource, and waits until it is in force:
 // until it changes or rejects a trial write. kind is Mutating or Validating; rule is the rest of its spec.
@@ -36,6 +50,10 @@ func (c *cluster) policy(
 	trial client.Object,
 ) (remove func()) {
 	t.Helper()
+	if kind == "Mutating" {
+		c.needMutatingPolicies(t)
+	}
+
 	name := c.namespace + "-" + resource
 	policyKind := schema.GroupKind{Group: "admissionregistration.k8s.io", Kind: kind + "AdmissionPolicy"}
 	served, err := c.suite.api.RESTMapper().RESTMapping(policyKind)

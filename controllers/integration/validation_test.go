@@ -3,6 +3,7 @@ package integration
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -383,6 +384,29 @@ func TestSpecThatKubernetesRefuses(t *testing.T) {
 
 	c.waitReady(t)
 	c.checkMembers(t, 3)
+}
+
+// TestInvalidSidecarStopsNoMember checks that a template from which no Pod can be created never reaches the
+// StatefulSet. With KUBERNETES=1.30, the API server would accept it there.
+func TestInvalidSidecarStopsNoMember(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	c.waitReady(t)
+	set, pods := c.statefulSet(t), c.podUIDs(t)
+
+	const sidecar = "{name: proxy, image: proxy, volumeMounts: [{name: misspelled, mountPath: /config}]}"
+	c.setSpec(t, "{replicas: 3, podTemplate: {spec: {containers: ["+sidecar+"]}}}")
+	c.waitFor(t, "Stalled by the misspelled volume", func(r *api.RaftCluster) bool {
+		stalled := condition(r, api.ConditionStalled)
+		return stalled.Reason == api.ReasonInvalidSpec && strings.Contains(stalled.Message, "misspelled")
+	})
+
+	if now := c.statefulSet(t); now.Generation != set.Generation {
+		t.Errorf("the StatefulSet was changed: %+v", now.Spec.Template.Spec.Containers)
+	}
+	if now := c.podUIDs(t); !maps.Equal(now, pods) {
+		t.Errorf("the Pods were %v, and are %v", pods, now)
+	}
 }
 
 // TestPodsReturnDespiteInvalidSpec checks that Pods are recreated with the old template while Kubernetes rejects the

@@ -33,6 +33,7 @@
   - ""
   resources:
   - pods/eviction
+  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -55,7 +55,8 @@ func examples() []example {
 			"patch Pod demo-0", "patch Pod demo-1", "patch Pod demo-2", "delete StatefulSet demo if uid-set, Orphan",
 		}},
 		{applyObjects, []string{
-			"apply ServiceAccount", "apply Service", "apply Service", "apply PodDisruptionBudget", "apply StatefulSet",
+			"apply ServiceAccount", "apply Service", "apply Service", "apply PodDisruptionBudget",
+			"create PodTemplate demo", "apply StatefulSet",
 		}},
 		{plan.SetMinAvailable{MinAvailable: 2}, []string{"apply PodDisruptionBudget"}},
 		{plan.PatchStatus{Initialized: true}, []string{"update the status"}},

@@ -132,6 +132,12 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 		return err
 	}
 
+	if set, ok := o.(*appsv1.StatefulSet); ok {
+		if err := observe.ValidateTemplate(ctx, a.Objects, set); err != nil {
+			return rejected("apply "+what, err)
+		}
+	}
+
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", what, err)

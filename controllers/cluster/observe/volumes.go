@@ -111,7 +111,11 @@ func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 
 	// The old StatefulSet must be deleted first. Admission sees this request before the name is found to be taken.
 	sizes := resource.Sizes{Replicas: s.Seen.StatefulSet.Replicas, Storage: s.Want.Storage}
-	err := o.DryRun.Create(ctx, resource.StatefulSet(s.Cluster, o.Defaults, sizes))
+	set := resource.StatefulSet(s.Cluster, o.Defaults, sizes)
+	err := ValidateTemplate(ctx, o.DryRun, set)
+	if err == nil {
+		err = o.DryRun.Create(ctx, set)
+	}
 	if client.IgnoreAlreadyExists(err) != nil {
 		return Truncate("a StatefulSet with the new one cannot be created: "+err.Error(), maxQuote)
 	}
