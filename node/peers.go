@@ -46,6 +46,7 @@ func (m *Member) reports() membership.Reports {
 		RejectClients: func() {
 			m.readiness.Disable()
 			m.endStreams()
+			m.runner.RejectRequests()
 		},
 		Fail: func(err error) {
 			m.cancel() // an isolated member has nothing to drain

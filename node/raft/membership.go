@@ -132,6 +132,21 @@ func (c *Core) leaveJoint() {
 	c.append(EntryMembership, next.AppendTo(nil))
 }
 
+// notifyRemoved tells the members whose removal was committed after index before. They get no more entries, so they
+// would otherwise accept the requests of clients until they next send a message, at worst after an election timeout.
+func (c *Core) notifyRemoved(before Index) {
+	committed := c.log.configUpTo(c.commit).index
+	if committed <= before {
+		return
+	}
+
+	for _, x := range c.log.configUpTo(before).membership.Members {
+		if x.ID != c.cfg.ID && !c.isMember(x.ID) {
+			c.send(x.ID, NotMember{Config: committed})
+		}
+	}
+}
+
 // stepDownIfRemoved makes this leader step down once a membership without it is committed (thesis §4.2.2). Before that
 // it sends the commit index to its peers and lets the one with the longest log campaign. It reports its own removal
 // here: it sends no requests any more, so no leader would answer that it was removed. Only a leader calls this.

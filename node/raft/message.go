@@ -95,8 +95,8 @@ type ReadReply struct {
 	Reason Refusal
 }
 
-// NotMember is a leader's reply to a sender that is not in its committed membership: the sender was removed from the
-// cluster. Config is the index of that membership.
+// NotMember says that the receiver is not in the leader's committed membership. Config is the index of that membership.
+// The leader sends it when it commits a removal, and in reply to every later message of the removed member.
 type NotMember struct {
 	Config Index
 }

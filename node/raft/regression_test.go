@@ -38,6 +38,28 @@ func TestRemovedMemberCampaignsUntilItsRemovalIsCommitted(t *testing.T) {
 	l.wantRole(RoleFollower, 2)
 }
 
+// TestRemovedMemberIsNotified: a follower learned of its removal only from the reply to a message of its own. If all
+// its clients were already waiting, it sent none before its election timeout.
+func TestRemovedMemberIsNotified(t *testing.T) {
+	for suffrage, entries := range map[Suffrage]int{SuffrageVoter: 2, SuffrageLearner: 1} {
+		l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, suffrage))
+		l.lead()
+		l.ack(2, 3)
+		l.input(func(core *Core) { core.ChangeMembership(5, Change{Remove: []MemberID{3}}) })
+
+		for range entries {
+			for _, m := range l.takeSent() {
+				if _, early := m.Body.(NotMember); early {
+					t.Fatalf("the %v is notified before its removal is committed", suffrage)
+				}
+			}
+			l.ack(2)
+		}
+
+		onlySent[NotMember](l, 3)
+	}
+}
+
 // TestLongClientURLIsRefused: the leader encoded a membership with an over-long client URL, which no member could
 // decode. Every leader that received such a request panicked.
 func TestLongClientURLIsRefused(t *testing.T) {

@@ -386,6 +386,7 @@ func (c *Core) maybeCommit() {
 	}
 
 	c.uncommitted -= PayloadBytes(c.log.between(before+1, c.commit))
+	c.notifyRemoved(before)
 	c.leaveJoint()
 	c.stepDownIfRemoved()
 }

@@ -1,17 +1,23 @@
 package membership_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -69,4 +75,48 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestRemovalEndsWaitingRequests: no leader answers a removed member, so its requests must fail without waiting for
+// their timeout. Their clients then continue at another member.
+func TestRemovalEndsWaitingRequests(t *testing.T) {
+	// The end of the drain must not be what ends the requests.
+	longDrain := func(cfg *node.Config) { cfg.DrainTimeout = time.Minute }
+	cluster := nodetest.StartCluster(t, longDrain, "a", "b", "c")
+	name := cluster.Follower()
+	client := cluster.KV(name)
+	ctx := nodetest.Context(t)
+
+	var started, ended sync.WaitGroup
+	defer ended.Wait()
+	for i := range 16 {
+		started.Add(1)
+		ended.Go(func() {
+			err := putOrGet(ctx, client, i)
+			started.Done()
+			for err == nil {
+				err = putOrGet(ctx, client, i)
+			}
+
+			timedOut := errors.Is(err, rpctypes.ErrGRPCTimeout) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
+			if timedOut || status.Code(err) != codes.Unavailable {
+				t.Errorf("the request of client %d ends with %v", i, err)
+			}
+		})
+	}
+	started.Wait()
+
+	leader := pb.NewClusterClient(cluster.Dial(cluster.Leader()))
+	_, err := leader.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(cluster.Member(name).Identity.Member)})
+	nodetest.NoError(t, err)
+}
+
+// putOrGet writes a key if i is even, and reads it otherwise.
+func putOrGet(ctx context.Context, client pb.KVClient, i int) (err error) {
+	if i%2 == 0 {
+		_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+	} else {
+		_, err = client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	}
+	return err
 }

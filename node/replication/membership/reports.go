@@ -15,8 +15,8 @@ type Reports struct {
 	Boot    raft.Boot
 	// Program and DataDir appear in errors.
 	Program, DataDir string
-	// RejectClients ends the clients' streams and drains the client port, which stays closed until the next start. It
-	// does not wait for running requests.
+	// RejectClients ends the clients' streams, fails the requests that wait for a leader, and drains the client port,
+	// which stays closed until the next start. It does not wait for running requests.
 	RejectClients func()
 	// Fail stops an isolated member, and StorageFailed one whose disk has failed.
 	Fail, StorageFailed func(error)

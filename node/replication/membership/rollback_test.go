@@ -11,11 +11,13 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/transport"
 )
@@ -112,6 +114,35 @@ func TestIsolatedLearnerServesNoReads(t *testing.T) {
 	}
 
 	awaitClientPortClosed(t, cluster, "b", conn)
+}
+
+// TestIsolationEndsWaitingRequests: no leader answers an isolated member, so its requests must not wait for one.
+func TestIsolationEndsWaitingRequests(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	cluster.Crash("a")
+	m := cluster.Member("b")
+	client := cluster.KV("b")
+	ctx := nodetest.Context(t)
+
+	result := make(chan error, 1)
+	go func() {
+		_, err := client.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		result <- err
+	}()
+	nodetest.Eventually(t, "a waiting write", func() error {
+		if m.Runner.Stats().Waiting == 0 {
+			return errors.New("no proposal waits")
+		}
+		return nil
+	})
+
+	m.Reports.RolledBack(transport.ErrRolledBack)
+	if err := <-result; !errors.Is(err, rpctypes.ErrGRPCStopped) {
+		t.Errorf("the waiting write ends with %v", err)
+	}
+	if err := m.Runner.Barrier(ctx); !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("a later read ends with %v", err)
+	}
 }
 
 // unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.

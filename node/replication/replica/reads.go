@@ -33,6 +33,7 @@ type readRounds struct {
 	refused []*Barrier           // retried with the next tick or leader
 	granted []*Barrier           // read index known, but not applied yet
 	next    uint64
+	stopped bool
 }
 
 type readRound struct {
@@ -42,6 +43,18 @@ type readRound struct {
 
 func newReadRounds() readRounds {
 	return readRounds{rounds: map[uint64]readRound{}, next: firstReadRef}
+}
+
+// add makes barriers wait for the next round. deadline is the tick at which they time out.
+func (r *readRounds) add(bs []*Barrier, deadline uint64) {
+	for _, b := range bs {
+		if r.stopped {
+			b.done <- outcome.ErrStopped
+			continue
+		}
+		b.deadline = deadline
+		r.waiting = append(r.waiting, b)
+	}
 }
 
 // begin starts a round for all fresh barriers. ok is false if there are none, or if too many rounds are in flight.
@@ -107,6 +120,7 @@ func (r *readRounds) tick(now, retryTicks uint64) {
 	r.granted = answerSome(r.granted, outcome.ErrNoLeader, expired)
 }
 
+// stop answers all waiting and later barriers with ErrStopped.
 func (r *readRounds) stop() {
 	for _, round := range r.rounds {
 		r.waiting = append(r.waiting, round.barriers...)
@@ -116,5 +130,5 @@ func (r *readRounds) stop() {
 			b.done <- outcome.ErrStopped
 		}
 	}
-	*r = newReadRounds()
+	*r = readRounds{stopped: true}
 }

@@ -254,12 +254,7 @@ func (r *Replica) reportBacklog() {
 }
 
 // Barrier requests a linearizable read. Barriers that arrive together share one round.
-func (r *Replica) Barrier(bs []*Barrier) {
-	for _, b := range bs {
-		b.deadline = r.now + r.tuning.RequestTicks
-	}
-	r.reads.waiting = append(r.reads.waiting, bs...)
-}
+func (r *Replica) Barrier(bs []*Barrier) { r.reads.add(bs, r.now+r.tuning.RequestTicks) }
 
 // Tick advances time by one tick, for the core and for all timeouts.
 func (r *Replica) Tick() {
@@ -383,8 +378,8 @@ func (r *Replica) Status() raft.Status { return r.core.Status() }
 // PendingProposals returns the number of proposals that have no outcome yet.
 func (r *Replica) PendingProposals() int { return r.proposals.count() }
 
-// Stop answers all waiting proposals, barriers and changes with ErrStopped. A snapshot that is being installed gets no
-// answer.
+// Stop answers all waiting proposals, barriers and changes with ErrStopped, and later proposals and barriers, too. A
+// snapshot that is being installed gets no answer. The owner may continue to call all methods.
 func (r *Replica) Stop() {
 	r.proposals.stop()
 	r.reads.stop()

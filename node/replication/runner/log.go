@@ -90,6 +90,10 @@ func (r *Runner) ClientBarrier(ctx context.Context) error {
 	return err
 }
 
+// RejectRequests makes all waiting and later proposals and barriers fail with outcome.ErrStopped. It is for a member
+// that no leader will answer again, and returns at once.
+func (r *Runner) RejectRequests() { r.inbox.call((*replica.Replica).Stop) }
+
 // ChangeMembership starts a membership change on the leader and returns the log position of its first entry. Errors:
 // *replica.RefusedError, outcome.ErrStopped, or the context's.
 func (r *Runner) ChangeMembership(ctx context.Context, c raft.Change) (raft.Position, error) {
