@@ -49,8 +49,7 @@ func (s *suite) scenarios() []scenario {
 		{"quorum lost: reported within seconds with the state of every disk, and not repaired", s.quorumLost, false},
 		{"hibernate: to zero replicas and back, with all data", s.hibernate, false},
 		{"operator killed repeatedly: roll", s.rollWithoutOperator, false},
-		{"leader killed repeatedly: grow", s.growKillingLeaders, false},
-		{"leader killed repeatedly: shrink", s.shrinkKillingLeaders, false},
+		{"leader killed repeatedly: scale", s.scaleKillingLeaders, false},
 		{"leader killed repeatedly: roll", s.rollKillingLeaders, false},
 		{"follower killed: clients are not affected", s.followerKilled, false},
 		{"transfer: leadership moves to every member under load", s.transfer, false},
@@ -162,6 +161,7 @@ func TestEndToEnd(t *testing.T) {
 				s.say("--- failed=%v after %v: %s", t.Failed(), took, x.name)
 			}()
 			x.run(t)
+			s.checkSampleSize(t)
 		})
 		if !ok && x.vital {
 			t.Fatalf("%s failed: the other scenarios depend on it", x.name)
@@ -174,6 +174,15 @@ func TestEndToEnd(t *testing.T) {
 	t.Run("vocabulary: every condition, reason, event and column of the API occurred",
 		func(t *testing.T) { s.vocabulary(t, len(scenarios)) })
 	s.say("all scenarios took %v", time.Since(began).Round(time.Second))
+}
+
+// checkSampleSize fails a scenario that has not returned the sample cluster to three replicas. In a shard or a resumed
+// run, any other scenario may follow it.
+func (s *suite) checkSampleSize(t *testing.T) {
+	t.Helper()
+	if n := *s.demo().get(t).Spec.Replicas; n != 3 {
+		t.Errorf("the scenario leaves %s/%s with %d replicas, and the others expect 3", home, name, n)
+	}
 }
 
 // explain logs the events and the state of the cluster if a scenario has failed. events is the number of events before

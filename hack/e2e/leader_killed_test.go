@@ -49,27 +49,16 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	return true, ctx.Err()
 }
 
-func (s *suite) growKillingLeaders(t *testing.T) {
+func (s *suite) scaleKillingLeaders(t *testing.T) {
 	c := s.demo()
 	id := c.ready(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "grow 3 to 5, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 5) }) })
 	r.more(300)
-	r.stop()
 	c.oneCluster(t, 5, id)
 	c.volumes(t, 5)
-}
 
-// shrinkKillingLeaders continues with the cluster that growKillingLeaders has left, or grows it first.
-func (s *suite) shrinkKillingLeaders(t *testing.T) {
-	c := s.demo()
-	if *c.get(t).Spec.Replicas != 5 {
-		c.resize(t, 5)
-	}
-
-	id := c.ready(t, 5).Status.ClusterID
 	c.lead(t, 4)
-	r := c.load(t)
 	r.during(lost, "shrink 5 to 3, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 3) }) })
 	r.more(300)
 	r.stop()
