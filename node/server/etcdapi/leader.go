@@ -69,6 +69,8 @@ func serveOrForward[R any](
 		case <-time.After(leaderRetryInterval):
 		case <-timeout:
 			return r, err
+		case <-l.member.Stopping(): // a removed member never learns of the next leader
+			return r, toStatus(outcome.ErrStopped)
 		case <-ctx.Done():
 			return r, toStatus(ctx.Err())
 		}

@@ -25,8 +25,9 @@ import (
 // fakeFollower implements the services of a member that knows only the leader's address.
 type fakeFollower struct {
 	Services
-	now    atomic.Pointer[leadership]
-	dialed atomic.Pointer[net.Conn] // the newest connection
+	now      atomic.Pointer[leadership]
+	dialed   atomic.Pointer[net.Conn] // the newest connection
+	stopping chan struct{}
 }
 
 type leadership struct {
@@ -65,6 +66,7 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 }
 
 func (f *fakeFollower) Serving() error                              { return nil }
+func (f *fakeFollower) Stopping() <-chan struct{}                   { return f.stopping }
 func (f *fakeFollower) Header() Header                              { return Header{} }
 func (f *fakeFollower) Renew(context.Context, int64) (int64, error) { return 0, outcome.ErrNotLeader }
 
@@ -359,5 +361,20 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 				t.Errorf("%s, previous leader: %s: %d, %v after %v", name, what, ttl, err, time.Since(began))
 			}
 		}
+	}
+}
+
+// TestStoppingMemberAwaitsNoLeader: a removed or isolated member never learns of another leader. A keep-alive that
+// waited there for one could cost its client the lease.
+func TestStoppingMemberAwaitsNoLeader(t *testing.T) {
+	f := newFakeFollower("")
+	f.stopping = make(chan struct{})
+	close(f.stopping)
+
+	local := func() (*pb.LeaseTimeToLiveResponse, error) { return nil, outcome.ErrNotLeader }
+	remote := remoteCall(&pb.LeaseTimeToLiveRequest{}, pb.NewLeaseClient, pb.LeaseClient.LeaseTimeToLive)
+	_, err := serveOrForward(t.Context(), &leaderConn{member: f}, repeatable, local, remote)
+	if !errors.Is(err, rpctypes.ErrGRPCStopped) {
+		t.Errorf("the request ends with %v", err)
 	}
 }

@@ -88,7 +88,7 @@ type Member interface {
 	Header() Header
 	// Serving returns nil if this member may serve client requests, otherwise ErrNotOpen, ErrLearner or ErrDiverged.
 	Serving() error
-	// Stopping is closed when clients' streams have to end.
+	// Stopping is closed when clients' streams have to end, and requests must no longer wait for a leader.
 	Stopping() <-chan struct{}
 	// Leader returns the member to which requests are forwarded; 0 if no leader is known, or if this member leads.
 	// The context ends when this changes: another member leads, the leader is lost, or a leader becomes known.
