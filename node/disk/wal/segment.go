@@ -237,8 +237,10 @@ func (s *segment) endFrom(at int64) int64 {
 	end := at
 	for at < s.size {
 		b := s.scan(at, 1)
-		if n := len(bytes.TrimRight(b, "\x00")); n > 0 {
-			end = at + int64(n)
+
+		// Most of a segment is usually zeros. Count is vectorized, and TrimRight takes one byte at a time.
+		if bytes.Count(b, []byte{0}) < len(b) {
+			end = at + int64(len(bytes.TrimRight(b, "\x00")))
 		}
 		at += int64(len(b))
 	}
