@@ -5,6 +5,7 @@ version: "2"
 run:
   relative-path-mode: cfg
   allow-serial-runners: true
+  build-tags: [integration, root]
 
 formatters:
   enable:
@@ -80,7 +81,7 @@ linters:
         path-except: ^node/(raft|disk/wal|replication/(replica|snapshot)|store/(kv|lease|watch))/
       - linters: [forbidigo]
         text: core package
-        path: _test\.go$|^node/store/kv/seeds/ # tests, and the package that gives them their seeds
+        path: _test\.go$
       # Tests and the simulator describe what they got, which may be a nil error. They never unwrap such a description.
       - linters: [errorlint]
         text: non-wrapping format verb

@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package charts contains the tests of the Helm charts, which run the real helm. It contains only tests.
 package charts
 
@@ -17,7 +19,7 @@ import (
 	"raftsman.dev/hack/programs"
 )
 
-// rewrite updates the golden files: go test ./charts -args -rewrite.
+// rewrite updates the golden files: go test -tags integration ./charts -args -rewrite.
 var rewrite = flag.Bool("rewrite", false, "rewrite the golden files")
 
 // helm runs helm from PATH, or else the one of hack/programs.
@@ -80,7 +82,8 @@ func TestGolden(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got != string(want) {
-				t.Errorf("%s differs; look at the diff after: go test ./charts -args -rewrite\n%s", golden, got)
+				t.Errorf("%s differs; look at the diff after: go test -tags integration ./charts -args -rewrite\n%s",
+					golden, got)
 			}
 		})
 	}

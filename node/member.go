@@ -248,18 +248,19 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 	}
 
 	m.disk, restored, err = storage.Open(storage.Config{
-		Dir:       m.dir,
-		FS:        vfs.OS(),
-		Path:      m.cfg.DataDir,
-		Home:      datadir.Home{Address: m.cfg.AdvertisePeer, DirID: dirID},
-		Managed:   m.cfg.Managed,
-		Moved:     m.cfg.Moved,
-		Program:   m.cfg.Program,
-		Bounds:    storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
-		KeepBytes: sizes.RecentBytes,
-		Clock:     time.Now,
-		OpenStore: store.Open,
-		Logger:    m.cfg.Log,
+		Dir:          m.dir,
+		FS:           vfs.OS(),
+		Path:         m.cfg.DataDir,
+		Home:         datadir.Home{Address: m.cfg.AdvertisePeer, DirID: dirID},
+		Managed:      m.cfg.Managed,
+		Moved:        m.cfg.Moved,
+		Program:      m.cfg.Program,
+		Bounds:       storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
+		KeepBytes:    sizes.RecentBytes,
+		SegmentBytes: m.cfg.SegmentBytes,
+		Clock:        time.Now,
+		OpenStore:    store.Open,
+		Logger:       m.cfg.Log,
 		Quarantined: func(reason error) {
 			m.cfg.Log.Error(outcome.OneLine(reason),
 				"store is damaged: it is quarantined and rebuilt from the log or a peer's snapshot")

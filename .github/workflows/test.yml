@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, test, race, cross]
+        target: [verify, test, test-integration, race, cross]
     steps:
       - uses: actions/checkout@v5
         with:

@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package integration tests the whole operator on a real API server: etcd, kube-apiserver and kube-controller-manager
 // run as child processes on loopback. The operator under test is the real manager with its real role, and only the
 // members are simulated. TestManyClusters runs the operator's program in its own process with many RaftClusters and

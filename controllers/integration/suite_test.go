@@ -1,3 +1,5 @@
+//go:build integration
+
 package integration
 
 import (
@@ -62,7 +64,7 @@ var shared = struct{ *suite }{}
 func TestMain(m *testing.M) {
 	flag.Parse()
 	// The tests spend most of their time waiting, so more of them can run at the same time than there are cores.
-	if err := flag.Set("test.parallel", "6"); err != nil {
+	if err := flag.Set("test.parallel", "16"); err != nil {
 		panic(err)
 	}
 

@@ -1,6 +1,7 @@
 package lint
 
 import (
+	"go/ast"
 	"os"
 	"path/filepath"
 	"slices"
@@ -187,6 +188,22 @@ func TestLayersAreDrawn(t *testing.T) {
 		}
 		if !strings.Contains(page, "┌─ "+entry.Name()+"/ ") {
 			t.Errorf("the drawing in docs/architecture.md has no box for %s", folder)
+		}
+	}
+}
+
+// TestPlainTestsNeedOnlyGo: in the main module, only tests with the build tag integration use other programs.
+func TestPlainTestsNeedOnlyGo(t *testing.T) {
+	for _, file := range sources(t) {
+		if within(file.path, "hack/e2e", "hack/devcluster") {
+			continue
+		}
+
+		usesPrograms := slices.ContainsFunc(file.syntax.Imports, func(spec *ast.ImportSpec) bool {
+			return spec.Path.Value == `"`+module+`hack/programs"`
+		})
+		if usesPrograms && !strings.HasPrefix(readRootFile(t, file.path), "//go:build integration\n") {
+			t.Errorf("%s imports hack/programs: begin it with //go:build integration", file.path)
 		}
 	}
 }

@@ -3,17 +3,13 @@ package lint
 import (
 	"io/fs"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"unicode/utf8"
 )
-
-const helpColumns = 100
 
 func readRootFile(t *testing.T, name string) string {
 	t.Helper()
@@ -22,47 +18,6 @@ func readRootFile(t *testing.T, name string) string {
 		t.Fatal(err)
 	}
 	return string(text)
-}
-
-// runMake returns what make prints. It does not pass on the flags and variables of a make that runs this test.
-func runMake(t *testing.T, args ...string) string {
-	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "make", args...)
-	cmd.Dir = root
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		t.Fatalf("make %v: %v\n%s", args, err, out)
-	}
-	return string(out)
-}
-
-// TestMakeHelp: `make help` lists every target below the heading of a group, and fits a terminal.
-func TestMakeHelp(t *testing.T) {
-	listed := map[string]bool{"help": true}
-	inGroup := false
-	for line := range strings.SplitSeq(runMake(t, "help"), "\n") {
-		if n := utf8.RuneCountInString(line); n > helpColumns {
-			t.Errorf("%q has %d columns, the limit is %d: move options to CONTRIBUTING.md", line, n, helpColumns)
-		}
-		if !strings.HasPrefix(line, "  ") {
-			inGroup = line != ""
-			continue
-		}
-
-		target := strings.Fields(line)[0]
-		listed[target] = true
-		if !inGroup {
-			t.Errorf("target %s is in no group: move it below a line that begins with ##@", target)
-		}
-	}
-
-	targets := regexp.MustCompile(`(?m)^([a-z0-9-]+):`)
-	for _, m := range targets.FindAllStringSubmatch(readRootFile(t, "Makefile"), -1) {
-		if !listed[m[1]] {
-			t.Errorf("make help does not list %s: describe it after ##", m[1])
-		}
-	}
 }
 
 // TestMakeOptionsAreDocumented: CONTRIBUTING.md names every variable that the Makefile reads but does not set.
@@ -80,17 +35,6 @@ func TestMakeOptionsAreDocumented(t *testing.T) {
 	}
 }
 
-// TestMakeReadsVersion: the Makefile finds the version in the source, and tags the image as the chart expects.
-func TestMakeReadsVersion(t *testing.T) {
-	tag := regexp.MustCompile(`--tag \S+:(\S+)`).FindStringSubmatch(runMake(t, "--dry-run", "image"))
-	if tag == nil {
-		t.Fatal("make image has no tag: check how the Makefile reads cmd/raftsman/version.go")
-	}
-	if !strings.Contains(readRootFile(t, "charts/raftsman/Chart.yaml"), "\nappVersion: \""+tag[1]+"\"\n") {
-		t.Errorf("make image uses the tag %s, which is not the chart's appVersion", tag[1])
-	}
-}
-
 // TestSelectedTestsExist: each test that the Makefile selects by name exists in exactly one package. Otherwise a target
 // would pass without running a renamed test, or leave out another test of the same name.
 func TestSelectedTestsExist(t *testing.T) {
@@ -98,7 +42,6 @@ func TestSelectedTestsExist(t *testing.T) {
 	dirs := map[string]string{
 		"SIGNER_TESTS":  "controllers/integration",
 		"EXTRA_CLIENTS": "hack/e2e/clients",
-		"SIM_TEST":      "node/sim",
 	}
 	declaredIn := testFunctions(t)
 

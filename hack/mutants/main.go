@@ -19,6 +19,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"raftsman.dev/hack/seeds"
 )
 
 // options are the command's flags.
@@ -168,8 +170,10 @@ func tryBug(b bug, o options) (caught []string, err error) {
 
 	for _, s := range suites(o, b) {
 		began := time.Now()
-		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off"}, s.args...)
-		out, err := exec.Command("go", args...).CombinedOutput()
+		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off", "-tags", testTags()}, s.args...)
+		test := exec.Command("go", args...)
+		test.Env = append(os.Environ(), seeds.EnvAll+"=1")
+		out, err := test.CombinedOutput()
 		var exit *exec.ExitError
 
 		switch {
@@ -189,6 +193,14 @@ func tryBug(b bug, o options) (caught []string, err error) {
 	}
 
 	return caught, nil
+}
+
+// testTags returns the build tags of all tests that this user can run.
+func testTags() string {
+	if os.Geteuid() == 0 {
+		return "integration,root"
+	}
+	return "integration"
 }
 
 // firstFailure returns the first failed test or panic in the output of go test. It shows whether a check has caught the

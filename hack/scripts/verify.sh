@@ -19,7 +19,7 @@ for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen; do
 done
 
 step "import rules, style and documentation"
-go test -vet=off -count=1 ./hack/lint
+go test -vet=off -count=1 -tags integration ./hack/lint
 
 step "generated files"
 hack/scripts/generate.sh --check

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
@@ -18,7 +19,7 @@ import (
 )
 
 var (
-	modelSeeds = flag.Uint64("model.seeds", 200, "number of seeds of TestModel")
+	modelSeeds = flag.Uint64("model.seeds", uint64(seeds.Count(200)), "number of seeds of TestModel")
 	modelSeed  = flag.Uint64("model.seed", 0, "run only this seed of TestModel, and print its steps")
 )
 
@@ -61,14 +62,14 @@ func seedsToRun() []uint64 {
 		return []uint64{*modelSeed}
 	}
 
-	var seeds []uint64
+	var list []uint64
 	for i := range *modelSeeds {
-		seeds = append(seeds, i+1)
+		list = append(list, i+1)
 	}
 	if *modelSeeds < slowListingSeed {
-		seeds = append(seeds, slowListingSeed)
+		list = append(list, slowListingSeed)
 	}
-	return seeds
+	return list
 }
 
 type modelTotals struct{ exact, refused atomic.Int64 }

@@ -67,6 +67,8 @@ type Config struct {
 	ElectionTimeout, HeartbeatInterval time.Duration
 	// KeepEntries is the number of applied entries that the log keeps for followers that lag. Default 10,000.
 	KeepEntries uint64
+	// SegmentBytes is the size of the log's segments. It has no flag. Default: a 64th of the volume, 1 to 64 MiB.
+	SegmentBytes int64
 	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots, at least 1 MiB. It leaves more
 	// of disk and network to clients, but the receiver may never catch up if they write faster. Default 0: no limit.
 	SnapshotBytesPerSecond int

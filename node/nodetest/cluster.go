@@ -105,7 +105,11 @@ func (c *Cluster) Join(through pb.ClusterClient, name string) {
 // Dir returns the temporary directory that holds the data directories.
 func (c *Cluster) Dir() string { return c.dir }
 
-// NewConfig returns the settings of a new member, with new ports and short timeouts.
+// segmentBytes is the size of the log's segments, as on a volume of 256 MiB. A member reads its whole last segment at
+// every start, and tests copy and hash data directories: with 64 MiB, that would be most of their work.
+const segmentBytes = 4 << 20
+
+// NewConfig returns the settings of a new member, with new ports, short timeouts and small segments.
 func (c *Cluster) NewConfig(name string) node.Config {
 	return node.Config{
 		Name:              name,
@@ -116,6 +120,7 @@ func (c *Cluster) NewConfig(name string) node.Config {
 		ListenAdmin:       FreeAddress(c.t),
 		ElectionTimeout:   400 * time.Millisecond,
 		HeartbeatInterval: 40 * time.Millisecond,
+		SegmentBytes:      segmentBytes,
 		Program:           "/raftsman",
 		Log:               testr.NewWithInterface(c.t, testr.Options{}),
 	}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -151,37 +150,4 @@ func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
 		c.AwaitConnected(name)
 	}
 	return copies
-}
-
-// Volume is a file system of limited size.
-type Volume struct {
-	Dir string
-	t   testing.TB
-}
-
-// MountVolume mounts a volume of that many MiB. Call it before NewCluster, so that the members stop before it is
-// unmounted. It skips the test unless it runs as root.
-func MountVolume(t testing.TB, mib int) Volume {
-	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("NOT TESTED: only root can mount the small volumes for this test")
-	}
-
-	v := Volume{Dir: t.TempDir(), t: t}
-	v.run("mount", "-t", "tmpfs", "-o", fmt.Sprintf("size=%dm", mib), "raftsman-test", v.Dir)
-	t.Cleanup(func() { v.run("umount", "-l", v.Dir) })
-	return v
-}
-
-// Resize changes the size of the volume while it is in use.
-func (v Volume) Resize(mib int) {
-	v.t.Helper()
-	v.run("mount", "-o", fmt.Sprintf("remount,size=%dm", mib), v.Dir)
-}
-
-func (v Volume) run(command string, args ...string) {
-	v.t.Helper()
-	if out, err := exec.Command(command, args...).CombinedOutput(); err != nil {
-		v.t.Fatalf("%s %v: %v: %s", command, args, err, out)
-	}
 }

@@ -26,10 +26,10 @@
 //	AuthCluster   a cluster with users and tokens
 //	TLSCluster    a cluster with TLS on all ports; Authority issues certificates
 //	Repository    a backup location, with checks of what a restore returns
-//	CopyDir       copies a data directory; MountVolume makes a small disk
+//	CopyDir       copies a data directory; MountVolume, with the build tag root, makes a small disk
 //	Process       a member in a child process, for tests of its memory or its limits
 //
 // # The race detector
 //
-// `make race` runs every test that does not call SkipUnderRace.
+// `make race ALL=yes` runs every test that does not call SkipUnderRace.
 package nodetest

@@ -4,12 +4,14 @@ import (
 	"flag"
 	"fmt"
 	"testing"
+
+	"raftsman.dev/hack/seeds"
 )
 
 // A longer run: go test ./node/raft -run TestChaos -args -chaos.from=1000 -chaos.seeds=20000
 var (
 	chaosFrom  = flag.Uint64("chaos.from", 0, "first seed of TestChaos")
-	chaosSeeds = flag.Uint64("chaos.seeds", 300, "number of seeds of TestChaos")
+	chaosSeeds = flag.Uint64("chaos.seeds", uint64(seeds.Count(300)), "number of seeds of TestChaos")
 )
 
 // TestChaos runs seeded clusters with message loss, duplication, reordering, partitions, crashes that lose unsynced
@@ -17,13 +19,8 @@ var (
 // converges. The world checks election safety, leader completeness, log matching, state machine safety and linearizable
 // read indexes all the time.
 func TestChaos(t *testing.T) {
-	seeds := *chaosSeeds
-	if testing.Short() {
-		seeds = min(seeds, 50)
-	}
-
 	var damaged, repaired damageCount
-	for seed := *chaosFrom; seed < *chaosFrom+seeds; seed++ {
+	for seed := *chaosFrom; seed < *chaosFrom+*chaosSeeds; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			w := chaos(t, seed)
 			damaged.add(w.damaged)
@@ -32,7 +29,7 @@ func TestChaos(t *testing.T) {
 	}
 
 	t.Logf("damaged: %+v; restored: %+v", damaged, repaired)
-	if seeds >= 200 && (repaired.entries < 100 || repaired.stores < 10) {
+	if *chaosSeeds >= 200 && (repaired.entries < 100 || repaired.stores < 10) {
 		t.Errorf("too little damage: of %+v damaged, %+v were restored by peers", damaged, repaired)
 	}
 }

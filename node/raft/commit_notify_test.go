@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"raftsman.dev/hack/seeds"
 )
 
 // TestCommitIndexNeedsNoTick: every member applies what a leader has committed before any tick, because a client may
 // wait there for its write, its read or an event. This also holds across changes of leader. Messages are delayed, but
 // as on a connection, none is lost or overtakes another one of the same sender.
 func TestCommitIndexNeedsNoTick(t *testing.T) {
-	for seed := range uint64(400) {
+	for seed := range uint64(seeds.Count(400)) {
 		w := newWorld(t, seed, 3+int(seed%2)*2)
 		first := w.nodes[1]
 		first.core.elapsed = first.core.timeout - 1

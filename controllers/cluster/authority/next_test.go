@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/seeds"
 )
 
 // TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person
@@ -380,7 +381,7 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 // TestRandomOrder mixes rotations, lost roots and changes of the mode with operators that stop between two writes, and
 // with members and a client that load their files late. No connection may ever fail.
 func TestRandomOrder(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(seeds.Count(4)) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w, rng := running(t), rand.New(rand.NewPCG(seed, 0))
 			w.Cluster.Spec.TLS.TrustDelay = duration(2 * time.Hour)

@@ -17,10 +17,11 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/seeds"
 )
 
 var (
-	worlds = flag.Int("plan.worlds", 10_000, "how many random worlds to run")
+	worlds = flag.Int("plan.worlds", seeds.Count(10_000), "how many random worlds to run")
 	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 draws one")
 )
 
@@ -206,23 +207,18 @@ func TestRandomWorlds(t *testing.T) {
 		first = uint64(time.Now().UnixNano()) % 1_000_000_000
 	}
 
-	n := *worlds
-	if testing.Short() {
-		n = 1000
-	}
-
 	// The worlds have little live memory and produce much garbage.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 
 	began := time.Now()
-	sum, failed := runWorlds(first, n)
+	sum, failed := runWorlds(first, *worlds)
 	if len(failed) > 0 {
 		w, err := runWorld(failed[0], faults(), newTally(), true)
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}
 
 	t.Logf("seed=%d: %d worlds, %d turns in %.0f s", first, sum.worlds, sum.turns, time.Since(began).Seconds())
-	if n < 1000 {
+	if *worlds < 1000 {
 		return // too few worlds to cover every fault and step
 	}
 

@@ -33,7 +33,7 @@
 //   - The attacks had an effect: every method was called, and the members executed those that users may call.
 //
 // The attackers share the processors with the members, so latencies need an otherwise idle machine. On another one,
-// raise the limit with --p99. The short run of `make test-rest` does that, and so checks everything but the latencies.
+// raise the limit with --p99. The short run of `make test-all` does that, and so checks everything but the latencies.
 //
 // To examine a failure, pass the seed, select attacks by name with --only, and print each with --verbose.
 package main

@@ -28,17 +28,6 @@ func TestDirectoryContract(t *testing.T) {
 	})
 }
 
-func TestS3Contract(t *testing.T) {
-	t.Parallel()
-	server := startS3(t)
-	server.makeBucket("backups", false)
-
-	// The stores share the bucket, so each check also shows that a prefix hides the objects of the others.
-	testContract(t, func(t *testing.T) objectstore.Store {
-		return open(t, server.location("backups/"+t.Name(), nil))
-	})
-}
-
 // testContract checks what the documentation of Store promises. newStore returns an empty store.
 func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	checks := map[string]func(*testing.T, objectstore.Store){

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,26 @@ import (
 )
 
 // The tests in this file use small servers with the faults and the dialects that versitygw does not have.
+
+const (
+	accessKey = "the-access-key"
+	secretKey = "the-secret-key"
+)
+
+func tempFile(t *testing.T, content []byte) (path string) {
+	t.Helper()
+	path = filepath.Join(t.TempDir(), "file")
+	nodetest.WriteFile(t, path, content)
+	return path
+}
+
+// writeCredentials writes the files as an editor would, with a newline at the end, and returns dir.
+func writeCredentials(t *testing.T, dir, id, secret string) string {
+	t.Helper()
+	nodetest.WriteFile(t, filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"))
+	nodetest.WriteFile(t, filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"))
+	return dir
+}
 
 func openFake(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewServer(handler)
@@ -364,5 +385,16 @@ func TestGetOriginalNamesThePermissions(t *testing.T) {
 
 		_, err := store.GetOriginal(t.Context(), "name")
 		wantError(t, err, "s3:ListBucketVersions and s3:GetObjectVersion")
+	}
+}
+
+func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {
+	t.Helper()
+	object, err := store.GetOriginal(t.Context(), name)
+	nodetest.NoError(t, err)
+	defer object.Close()
+
+	if got, err := io.ReadAll(object); err != nil || string(got) != want {
+		t.Errorf("the original of %s is %q, want %q: %v", name, got, want, err)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build integration
+
 package objectstore_test
 
 import (
@@ -23,11 +25,6 @@ import (
 	"raftsman.dev/hack/programs"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
-)
-
-const (
-	accessKey = "the-access-key"
-	secretKey = "the-secret-key"
 )
 
 // s3Server is a versitygw with TLS.
@@ -94,19 +91,15 @@ func (s *s3Server) location(path string, changes url.Values) string {
 	return "s3://" + path + "?" + parameters.Encode()
 }
 
-func tempFile(t *testing.T, content []byte) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "file")
-	nodetest.WriteFile(t, path, content)
-	return path
-}
+func TestS3Contract(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("backups", false)
 
-// writeCredentials writes the files as an editor would, with a newline at the end, and returns dir.
-func writeCredentials(t *testing.T, dir, id, secret string) string {
-	t.Helper()
-	nodetest.WriteFile(t, filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"))
-	nodetest.WriteFile(t, filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"))
-	return dir
+	// The stores share the bucket, so each check also shows that a prefix hides the objects of the others.
+	testContract(t, func(t *testing.T) objectstore.Store {
+		return open(t, server.location("backups/"+t.Name(), nil))
+	})
 }
 
 // TestS3ErrorsNameTheRemedy: with a wrong setting every method fails. No error may pass for a missing or an existing
@@ -288,16 +281,5 @@ func overwrite(t *testing.T, store objectstore.Store, name string, contents ...s
 	t.Helper()
 	for _, content := range contents {
 		nodetest.NoError(t, store.Put(t.Context(), name, strings.NewReader(content), int64(len(content))))
-	}
-}
-
-func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {
-	t.Helper()
-	object, err := store.GetOriginal(t.Context(), name)
-	nodetest.NoError(t, err)
-	defer object.Close()
-
-	if got, err := io.ReadAll(object); err != nil || string(got) != want {
-		t.Errorf("the original of %s is %q, want %q: %v", name, got, want, err)
 	}
 }

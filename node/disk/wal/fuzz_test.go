@@ -35,8 +35,8 @@ func checkAllocation(t *testing.T, size int, prepare func() func()) {
 	t.Fatalf("%d bytes allocated for an input of %d", n, size)
 }
 
-// seeds returns the segments of logs that contain every kind of record: restarts, fills, cuts, several segments.
-func seeds(f *testing.F) [][]byte {
+// corpus returns the segments of logs that contain every kind of record: restarts, fills, cuts, several segments.
+func corpus(f *testing.F) [][]byte {
 	f.Helper()
 	var all [][]byte
 	for seed := range uint64(3) {
@@ -56,7 +56,7 @@ func seeds(f *testing.F) [][]byte {
 // FuzzOpen opens arbitrary bytes as the segments of a log, as they are or with correct checksums. Open must return a
 // log or an error, and must not allocate more than a few times the size of the input.
 func FuzzOpen(f *testing.F) {
-	for _, b := range seeds(f) {
+	for _, b := range corpus(f) {
 		f.Add(b, byte(1), false)
 		f.Add(b, byte(2), true)
 	}

@@ -11,7 +11,7 @@ import (
 // damaged.
 func TestInspect(t *testing.T) {
 	disk := vfs.NewMem()
-	l, _, err := Open(disk, "log", Options{Create: true})
+	l, _, err := Open(disk, "log", Options{Create: true, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

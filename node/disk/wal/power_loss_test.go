@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
@@ -110,7 +111,7 @@ func lostOf(e raft.Entry) raft.Entry {
 // All acknowledged data must be there, nothing else, no additional entry may be lost, and Open must not return damage.
 func TestPowerLoss(t *testing.T) {
 	const steps = 45
-	for seed := range uint64(9) {
+	for seed := range uint64(seeds.Count(9)) {
 		for after := 0; ; after++ {
 			o, disk := newWorkload(t, seed)
 			faulty := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: after, Err: errPower, Torn: after%2 == 0})

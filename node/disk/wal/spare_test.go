@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
@@ -13,7 +14,7 @@ import (
 // TestSpareAndPowerLoss: with preallocated segments, all acknowledged data and nothing else is found after a power loss
 // at any step. A spare segment is never read as a part of the log, and Reserve works after the restart.
 func TestSpareAndPowerLoss(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range uint64(seeds.Count(8)) {
 		disk := vfs.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 9)), lostContent: map[raft.Index]raft.Entry{}}
 		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})

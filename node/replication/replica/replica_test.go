@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/outcome"
@@ -259,10 +260,7 @@ func TestStoreBehindLog(t *testing.T) {
 	}
 }
 
-// seeds registers the flag for the number of seeds of TestChaos.
-func seeds() *int { return flag.CommandLine.Int("replica.seeds", 40, "seeds of TestChaos") }
-
-var chaosSeeds = seeds()
+var chaosSeeds = flag.Int("replica.seeds", seeds.Count(40), "seeds of TestChaos")
 
 // write is one client's operation and its outcome.
 type write struct {

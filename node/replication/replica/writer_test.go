@@ -3,6 +3,7 @@ package replica
 import (
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
@@ -65,10 +66,7 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 // TestWriterKeepsWhatIsQueuedMeanwhile queues batches while the writer takes its turns. Then it reads the log: all
 // entries that were reported durable must be there.
 func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
-	entries := 20_000
-	if testing.Short() {
-		entries = 1000
-	}
+	entries := seeds.Count(20_000)
 
 	disk := vfs.NewMem()
 	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 256 << 10})

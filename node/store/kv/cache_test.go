@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 // TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite

@@ -10,10 +10,10 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/memory"
 	"raftsman.dev/node/store/kv/rangecount"
-	"raftsman.dev/node/store/kv/seeds"
 )
 
 // countByScan counts the keys of [lo, hi) one by one.

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 // power simulates a loss of power just before the n-th change of a disk. It keeps a copy of the disk as found
@@ -248,7 +248,8 @@ func TestPowerLoss(t *testing.T) {
 
 		cuts := complete.mu.changes
 		t.Logf("seed %d: %d places to cut", seed, cuts)
-		for cutAt := 1 + int(seed)%cutEvery; cutAt <= cuts; cutAt += cutEvery {
+		step := seeds.Step(1)
+		for cutAt := 1 + int(seed)%step; cutAt <= cuts; cutAt += step {
 			p := newPower(seed, cutAt)
 			if err := st.run(p); err != nil && !errors.Is(err, errPowerLoss) {
 				t.Fatalf("seed %d, cut at %d: %v", seed, cutAt, err)

@@ -6,7 +6,7 @@ import (
 	"reflect"
 	"testing"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 // TestWindowAgainstASet compares a window with a plain set of all applied sequences. The decoded row must equal the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }

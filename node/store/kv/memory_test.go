@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv/memory"
-	"raftsman.dev/node/store/kv/seeds"
 )
 
 func onDisk(d *memory.Disk) Options {

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv/memory"
-	"raftsman.dev/node/store/kv/seeds"
 )
 
 // inPieces returns options with which every deleted key is a piece.

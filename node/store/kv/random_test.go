@@ -13,7 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 // small returns options with which little data rotates memtables, overflows the cache, is counted in stretches and has

@@ -9,8 +9,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/seeds"
 )
 
 // TestReplay: a store that replays overlapping parts of a random history has the model's events, past states and

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/seeds"
 )
 
 // versions returns a Contents.Versions of a list.

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/kv/lsm"
 )
@@ -429,8 +430,13 @@ func TestFlippedBitsAreFound(t *testing.T) {
 		if kind != ".sst" && kind != "MANIFEST" {
 			continue
 		}
+
+		step := 7
+		if kind == ".sst" { // thousands of bytes, unlike the manifest
+			step = seeds.Step(step)
+		}
 		for at := range readFile(t, fs, dir+"/"+name) {
-			if at%7 != 0 {
+			if at%step != 0 {
 				continue
 			}
 

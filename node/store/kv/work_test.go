@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/kv/memory"
-	"raftsman.dev/node/store/kv/seeds"
 	"raftsman.dev/node/store/limit"
 )
 

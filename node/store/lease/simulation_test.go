@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -286,7 +287,7 @@ func (w *simulation) expireAll() int {
 // in real time. Under one permanent leader all leases must expire.
 func TestNoLeaseExpiresEarly(t *testing.T) {
 	total := map[string]int{}
-	for seed := range uint64(300) {
+	for seed := range uint64(seeds.Count(300)) {
 		w := newSimulation(t, seed)
 		for step := range 2000 {
 			w.step()

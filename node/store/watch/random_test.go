@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -304,10 +305,7 @@ func (w *world) checkEnd() {
 // because its next revision was compacted or is too large for it. Progress never covers events that have not been
 // delivered.
 func TestWatchersAgainstModel(t *testing.T) {
-	worlds := 120
-	if testing.Short() {
-		worlds = 30
-	}
+	worlds := seeds.Count(300)
 
 	total := map[string]int{}
 	for seed := range uint64(worlds) {

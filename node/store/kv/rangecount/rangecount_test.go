@@ -9,7 +9,7 @@ import (
 	"testing"
 	"unsafe"
 
-	"raftsman.dev/node/store/kv/seeds"
+	"raftsman.dev/hack/seeds"
 )
 
 // stretches returns the stretches of an index in order.
