@@ -149,10 +149,10 @@ func (m *Member) openPorts() (err error) {
 	m.servers.quota.FollowHeap(m.running)
 
 	addresses := listen.Addresses{
-		Client:  m.cfg.ListenClient,
-		Peer:    m.cfg.ListenPeer,
-		Metrics: m.cfg.ListenMetrics,
-		Admin:   m.cfg.ListenAdmin,
+		Client:  m.cfg.ListenAddresses(certs.Client),
+		Peer:    m.cfg.ListenAddresses(certs.Peer),
+		Metrics: m.cfg.ListenAddresses(certs.Metrics),
+		Admin:   m.cfg.ListenAddresses(certs.Admin),
 	}
 	m.ports, err = listen.OpenPorts(addresses, m.servers.handshakes(), m.servers.descriptors, clients)
 	return err

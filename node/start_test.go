@@ -84,46 +84,46 @@ func TestInvalidStart(t *testing.T) {
 		{
 			"address without port",
 			func(cfg *node.Config) { cfg.ListenPeer = "127.0.0.1" },
-			[]string{"--listen-peer", "host:port"},
+			[]string{"--listen-peer-urls", "host:port"},
 		},
 		{
 			"unspecified peer address",
 			func(cfg *node.Config) { cfg.AdvertisePeer = "0.0.0.0:2380" },
-			[]string{"--advertise-peer"},
+			[]string{"--initial-advertise-peer-urls"},
 		},
 		{
 			"client URL",
 			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"ftp://x"} },
-			[]string{"--advertise-client", "http://host:port"},
+			[]string{"--advertise-client-urls", "http://host:port"},
 		},
 		{
 			"client URL without port",
 			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://10.0.0.1"} },
-			[]string{"--advertise-client", "http://host:port"},
+			[]string{"--advertise-client-urls", "http://host:port"},
 		},
 		{
 			"unspecified client URL",
 			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://0.0.0.0:2379"} },
-			[]string{"--advertise-client", "http://HOST:2379"},
+			[]string{"--advertise-client-urls", "http://HOST:2379"},
 		},
 		{
 			"listening on all addresses without a client URL",
 			func(cfg *node.Config) { cfg.ListenClient = ":0" },
-			[]string{"--listen-client", "--advertise-client=http://HOST:PORT"},
+			[]string{"--listen-client-urls", "--advertise-client-urls=http://HOST:PORT"},
 		},
 		{"loopback client URL", func(cfg *node.Config) {
 			cfg.AdvertisePeer = "10.0.0.1:2380"
 			cfg.AdvertiseClient = []string{"http://localhost:2379"}
-		}, []string{"--advertise-client", "only this machine", "10.0.0.1"}},
+		}, []string{"--advertise-client-urls", "only this machine", "10.0.0.1"}},
 		{
 			"client URL with an unknown host",
 			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://nowhere.invalid:2379"} },
-			[]string{"--advertise-client", "nowhere.invalid", "resolve"},
+			[]string{"--advertise-client-urls", "nowhere.invalid", "resolve"},
 		},
 		{
 			"port in use",
 			func(cfg *node.Config) { cfg.ListenClient = usedPort.Addr().String() },
-			[]string{"--listen-client", usedPort.Addr().String(), "another address"},
+			[]string{"--listen-client-urls", usedPort.Addr().String(), "another address"},
 		},
 		{
 			"unresolvable peer",

@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -44,6 +45,82 @@ func (f *idFlag[ID]) String() string {
 
 func (*idFlag[ID]) Type() string { return "ID" }
 
+// urlsFlag is a flag with comma-separated URLs. As in etcd, a later use of the flag replaces an earlier one.
+type urlsFlag []config.URL
+
+func (f *urlsFlag) Set(text string) (err error) {
+	*f, err = config.ParseURLs(text)
+	return err
+}
+
+func (f *urlsFlag) String() string {
+	var all []string
+	for _, u := range *f {
+		all = append(all, u.String())
+	}
+	return strings.Join(all, ",")
+}
+
+func (*urlsFlag) Type() string { return "URLs" }
+
+// peerURLFlag is the flag --initial-advertise-peer-urls.
+type peerURLFlag struct {
+	address *string // receives host:port
+	tls     bool
+}
+
+// registerPeerURL adds the flag to a command that writes a data directory. Only the address is stored there, so both
+// schemes have the same effect.
+func registerPeerURL(cmd *cobra.Command, address *string) {
+	cmd.Flags().Var(&peerURLFlag{address: address}, "initial-advertise-peer-urls",
+		"URL at which further members will reach this one")
+}
+
+func (f *peerURLFlag) Set(text string) error {
+	urls, err := config.ParseURLs(text)
+	if err != nil {
+		return err
+	}
+	if len(urls) > 1 {
+		return errors.New("a member has one peer address: name only the URL that all other members reach")
+	}
+
+	*f.address = urls[0].Address
+	f.tls = urls[0].TLS
+	return nil
+}
+
+func (f *peerURLFlag) url() config.URL { return config.URL{Address: *f.address, TLS: f.tls} }
+
+func (f *peerURLFlag) String() string {
+	if *f.address == "" {
+		return ""
+	}
+	return f.url().String()
+}
+
+func (*peerURLFlag) Type() string { return "URL" }
+
+// millisecondsFlag is a flag with a duration. A number without a unit means milliseconds, as in etcd.
+type millisecondsFlag time.Duration
+
+func (f *millisecondsFlag) Set(text string) error {
+	if _, err := strconv.ParseUint(text, 10, 64); err == nil {
+		text += "ms"
+	}
+
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 {
+		return errors.New("write a positive number of milliseconds, such as 1000, or a duration, such as 1s")
+	}
+	*f = millisecondsFlag(d)
+	return nil
+}
+
+func (f *millisecondsFlag) String() string { return fmt.Sprint(time.Duration(*f).Milliseconds()) }
+
+func (*millisecondsFlag) Type() string { return "ms" }
+
 // targetFlags describe the first member of a new cluster.
 type targetFlags struct{ newcluster.Target }
 
@@ -51,12 +128,12 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&t.DataDir, "data-dir", "", "empty or missing directory for the member's data")
 	f.StringVar(&t.Name, "name", "", "name of the member")
-	f.StringVar(&t.PeerAddress, "advertise-peer", "", "address at which further members will reach this one")
+	registerPeerURL(cmd, &t.PeerAddress)
 }
 
 func (t *targetFlags) check() error {
 	if t.DataDir == "" || t.Name == "" || t.PeerAddress == "" {
-		return errors.New("--data-dir, --name and --advertise-peer are required: " +
+		return errors.New("--data-dir, --name and --initial-advertise-peer-urls are required: " +
 			"set them to the values with which the member will start")
 	}
 	return nil

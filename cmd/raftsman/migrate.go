@@ -34,7 +34,7 @@ type migrateOptions struct {
 func newMigrateCommand() *cobra.Command {
 	var o migrateOptions
 	cmd := &cobra.Command{
-		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --advertise-peer HOST:PORT",
+		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
 		Short: "Copy a running etcd into the first member of a new cluster, and cut over",
 		Long: `Copy a running etcd into the first member of a new cluster, with its revisions, history, leases, users
 and roles.

@@ -18,7 +18,7 @@ func newNewClusterCommand() *cobra.Command {
 	var cluster idFlag[raft.ClusterID]
 
 	cmd := &cobra.Command{
-		Use:   "new-cluster --data-dir DIR --advertise-peer HOST:PORT",
+		Use:   "new-cluster --data-dir DIR --initial-advertise-peer-urls URL",
 		Short: "Make a stopped member, with all its data, the only member of a new cluster",
 		Long: `Make the stopped member in DIR, with all its data, the only member of a new cluster.
 
@@ -35,7 +35,7 @@ that only the other members had.`,
 
 	f := cmd.Flags()
 	f.StringVar(&s.DataDir, "data-dir", "", "data directory of the stopped member")
-	f.StringVar(&s.PeerAddress, "advertise-peer", "", "address at which further members will reach this one")
+	registerPeerURL(cmd, &s.PeerAddress)
 	registerBump(cmd, &s.Bump, "this member has every write")
 	f.Var(&member, "member-id", "ID that the member must have (default: any)")
 	f.Var(&cluster, "cluster-id",

@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/store/compactor"
 )
 
@@ -32,6 +33,9 @@ type nodeOptions struct {
 	mode      string // of the automatic compaction
 	retention string
 	abandoned []string
+
+	listen        map[certs.Port]*urlsFlag
+	advertisePeer peerURLFlag
 }
 
 // newNodeCommand is `raftsman node`: it runs one member.
@@ -65,24 +69,31 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.cfg.Name, "name", "", "name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store")
-	f.BoolVar(&o.cfg.Pprof, "pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
+	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
 }
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.cfg.ListenClient, "listen-client", "127.0.0.1:2379",
-		"address for clients: the etcd v3 API over gRPC and, in JSON, over HTTP; /health, /version and /metrics")
-	f.StringVar(&o.cfg.ListenPeer, "listen-peer", "127.0.0.1:2380", "address for connections from other members")
-	f.StringVar(&o.cfg.ListenMetrics, "listen-metrics", "127.0.0.1:2381",
-		"address of /metrics, /livez, /readyz, /health and /version")
-	f.StringVar(&o.cfg.ListenAdmin, "listen-admin", "127.0.0.1:2382",
-		"address of the admin endpoint, which reports the status and changes the membership")
-	f.StringVar(&o.cfg.AdvertisePeer, "advertise-peer", "",
-		"address at which other members reach this one (default: --listen-peer)")
-	f.StringVar(&o.advertise, "advertise-client", "",
-		"comma-separated URLs at which clients reach the client port (default: http://, or https:// with TLS, and "+
-			"--listen-client, which must then be a single address)")
+	listen := func(port certs.Port, number int, usage string) {
+		o.listen[port] = &urlsFlag{}
+		f.Var(o.listen[port], strings.TrimPrefix(port.ListenFlag(), "--"),
+			fmt.Sprintf("%s (default http://127.0.0.1:%d, or https with TLS)", usage, number))
+	}
+
+	o.listen = map[certs.Port]*urlsFlag{}
+	listen(certs.Client, 2379,
+		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics")
+	listen(certs.Peer, 2380, "URLs for connections from other members")
+	listen(certs.Metrics, 2381, "URLs of /metrics, /livez, /readyz, /health and /version")
+	listen(certs.Admin, 2382, "URLs of the admin endpoint, which reports the status and changes the membership")
+
+	o.advertisePeer.address = &o.cfg.AdvertisePeer
+	f.Var(&o.advertisePeer, "initial-advertise-peer-urls",
+		"URL at which other members reach this one (default: that of --listen-peer-urls)")
+	f.StringVar(&o.advertise, "advertise-client-urls", "",
+		"comma-separated URLs at which clients reach this member (default: that of --listen-client-urls; of several, "+
+			"the first beyond loopback)")
 	f.StringVar(&o.peers, "peers", "",
 		"comma-separated addresses of other members, used only to find them; they do not define the membership")
 	f.StringVar(&o.cfg.Discover, "discover", "",
@@ -97,11 +108,12 @@ func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 	f.BoolVar(&o.cfg.Moved, "moved", false,
 		"confirm that the data directory was moved here from another address and that no copy of it runs there; use "+
 			"it for one start")
-	f.DurationVar(&o.cfg.ElectionTimeout, "election-timeout", 0,
-		"time without contact to the leader after which a follower starts an election (default 1s)")
-	f.DurationVar(&o.cfg.HeartbeatInterval, "heartbeat-interval", 0,
-		"interval between leader heartbeats (default 100ms)")
-	f.Uint64Var(&o.cfg.KeepEntries, "log-keep-entries", 0,
+	f.Var((*millisecondsFlag)(&o.cfg.ElectionTimeout), "election-timeout",
+		"time without contact to the leader after which a follower starts an election, such as 1000 or 1s "+
+			"(default 1000)")
+	f.Var((*millisecondsFlag)(&o.cfg.HeartbeatInterval), "heartbeat-interval",
+		"interval between leader heartbeats (default 100)")
+	f.Uint64Var(&o.cfg.KeepEntries, "snapshot-catchup-entries", 0,
 		"number of applied entries to keep in the log for members that lag behind (default 10000)")
 	f.IntVar(&o.cfg.SnapshotBytesPerSecond, "snapshot-bytes-per-second", 0,
 		"rate limit for all snapshots together that this member sends to others (default: none)")
@@ -148,18 +160,18 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 		"PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file "+
 			"changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
-	f.StringVar(&o.cfg.PeerTLS.CA, "peer-ca-file", "", "PEM roots that sign the certificates of members")
+	f.StringVar(&o.cfg.PeerTLS.CA, "peer-trusted-ca-file", "", "PEM roots that sign the certificates of members")
 	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "",
 		"PEM certificate with a member's identity that enables mutual TLS on the admin port (default: "+
 			"--peer-cert-file)")
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
 		"PEM private key of --admin-cert-file (default: --peer-key-file)")
-	f.StringVar(&o.cfg.AdminTLS.CA, "admin-ca-file", "",
-		"PEM roots that sign the certificates of operators (default: --peer-ca-file)")
-	f.StringVar(&o.cfg.ClientTLS.Cert, "client-cert-file", "",
+	f.StringVar(&o.cfg.AdminTLS.CA, "admin-trusted-ca-file", "",
+		"PEM roots that sign the certificates of operators (default: --peer-trusted-ca-file)")
+	f.StringVar(&o.cfg.ClientTLS.Cert, "cert-file", "",
 		"PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
-	f.StringVar(&o.cfg.ClientTLS.Key, "client-key-file", "", "PEM private key of --client-cert-file")
-	f.StringVar(&o.cfg.ClientTLS.CA, "client-ca-file", "",
+	f.StringVar(&o.cfg.ClientTLS.Key, "key-file", "", "PEM private key of --cert-file")
+	f.StringVar(&o.cfg.ClientTLS.CA, "trusted-ca-file", "",
 		"PEM roots of clients: clients must present a certificate signed by one of them")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
 		"revocation list for the certificates of clients, in DER or PEM; reloaded when the file changes")
@@ -225,6 +237,10 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 	cfg.Log = log.WithValues("name", cfg.Name)
 
+	if err := o.applyURLs(&cfg); err != nil {
+		return cfg, err
+	}
+
 	flags := cmd.Flags()
 	if flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
 		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
@@ -247,6 +263,22 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
 	return cfg, nil
+}
+
+// applyURLs sets the addresses of all ports. It reports all URLs that contradict the certificates at once.
+func (o *nodeOptions) applyURLs(cfg *node.Config) error {
+	if err := cfg.TLS().Validate(); err != nil {
+		return err
+	}
+
+	var errs []error
+	for _, port := range certs.Ports() {
+		errs = append(errs, cfg.SetListenURLs(port, *o.listen[port]))
+	}
+	if cfg.AdvertisePeer != "" {
+		errs = append(errs, cfg.CheckScheme("--initial-advertise-peer-urls", certs.Peer, o.advertisePeer.url()))
+	}
+	return errors.Join(errs...)
 }
 
 // limitMemory sets Go's memory limit for this process. It returns the memory from which the sizes of buffers

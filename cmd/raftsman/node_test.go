@@ -66,8 +66,8 @@ func runNode(t *testing.T, dir string, flags ...string) {
 
 	cmd.SetArgs(append([]string{
 		"--name=a", "--data-dir=" + dir, "--election-timeout=150ms", "--heartbeat-interval=50ms", "--log-level=error",
-		"--listen-client=127.0.0.1:0", "--listen-peer=127.0.0.1:0", "--listen-metrics=127.0.0.1:0",
-		"--listen-admin=127.0.0.1:0",
+		"--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0",
+		"--listen-metrics-urls=http://127.0.0.1:0", "--listen-admin-urls=http://127.0.0.1:0",
 	}, flags...))
 
 	done := make(chan error, 1)

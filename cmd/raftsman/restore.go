@@ -28,7 +28,7 @@ type restoreOptions struct {
 func newRestoreCommand() *cobra.Command {
 	var o restoreOptions
 	cmd := &cobra.Command{
-		Use:   "restore --from LOCATION --data-dir DIR --name NAME --advertise-peer HOST:PORT",
+		Use:   "restore --from LOCATION --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
 		Short: "Create the first member of a new cluster from a backup and the archive",
 		Long: `Create the first member of a new cluster from a backup and the archive. By default it gets the
 newest state. If a backup is damaged, it replays the archive on an older one. It restores exactly the requested state,

@@ -27,7 +27,7 @@ func newImportCommand() *cobra.Command {
 	var request backup.Import
 
 	cmd := &cobra.Command{
-		Use:   "import FILE --data-dir DIR --name NAME --advertise-peer HOST:PORT",
+		Use:   "import FILE --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
 		Short: "Create the first member of a new cluster from a snapshot",
 		Long: `Create the first member of a new cluster from a file that ` + "`etcdctl snapshot save`" + ` has written.
 

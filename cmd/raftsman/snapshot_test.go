@@ -48,7 +48,7 @@ func runImport(t *testing.T, args ...string) (string, error) {
 	cmd := newRootCommand()
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
-	cmd.SetArgs(append(args, "--data-dir", t.TempDir(), "--name=a", "--advertise-peer=localhost:1"))
+	cmd.SetArgs(append(args, "--data-dir", t.TempDir(), "--name=a", "--initial-advertise-peer-urls=http://localhost:1"))
 
 	err := cmd.ExecuteContext(t.Context())
 	return out.String(), err

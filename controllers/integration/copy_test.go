@@ -46,7 +46,8 @@ func TestNamespaceCopied(t *testing.T) {
 	c.setSpec(t, "replicas: 3")
 	c.runOperator(t)
 	command := fmt.Sprintf("kubectl -n %[1]s exec demo-1 -c member -- /raftsman new-cluster "+
-		"--data-dir /var/lib/raftsman --advertise-peer demo-1.demo-peer.%[1]s.svc:2380", c.namespace)
+		"--data-dir /var/lib/raftsman --initial-advertise-peer-urls https://demo-1.demo-peer.%[1]s.svc:2380",
+		c.namespace)
 	c.waitReason(t, api.ReasonVolumesCopied, command)
 
 	key := func(namespace string) []byte { return readSecret(t, namespace, "demo-client").Data["tls.key"] }

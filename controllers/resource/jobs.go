@@ -136,7 +136,8 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 func memberJob(
 	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID string,
 ) *batchv1.Job {
-	j := job(c, d, inherited, name, command, "--advertise-peer="+PeerAddress(c, member), "--cluster-id="+clusterID)
+	j := job(c, d, inherited, name, command,
+		"--initial-advertise-peer-urls=https://"+PeerAddress(c, member), "--cluster-id="+clusterID)
 	claim := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: ClaimName(member)}
 	pod := &j.Spec.Template.Spec
 

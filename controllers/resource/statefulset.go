@@ -164,19 +164,19 @@ func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 }
 
 // args returns the flags of `raftsman node`. Addresses do not include the DNS domain: the resolver's search path adds
-// it.
+// it. The schemes do not follow spec.tls.clients: the members read that from their TLS directory, without a restart.
 func args(c *api.RaftCluster) []string {
 	peers := PeerServiceName(c) + ".$(POD_NAMESPACE).svc"
 	all := []string{
 		"node",
 		"--name=$(POD_NAME)",
 		"--data-dir=" + DataDir,
-		fmt.Sprintf("--listen-client=:%d", ClientPort),
-		fmt.Sprintf("--listen-peer=:%d", PeerPort),
-		fmt.Sprintf("--listen-metrics=:%d", MetricsPort),
-		fmt.Sprintf("--listen-admin=:%d", AdminPort),
-		fmt.Sprintf("--advertise-peer=$(POD_NAME).%s:%d", peers, PeerPort),
-		fmt.Sprintf("--advertise-client=http://$(POD_NAME).%s:%d", peers, ClientPort),
+		fmt.Sprintf("--listen-client-urls=https://0.0.0.0:%d", ClientPort),
+		fmt.Sprintf("--listen-peer-urls=https://0.0.0.0:%d", PeerPort),
+		fmt.Sprintf("--listen-metrics-urls=https://0.0.0.0:%d", MetricsPort),
+		fmt.Sprintf("--listen-admin-urls=https://0.0.0.0:%d", AdminPort),
+		fmt.Sprintf("--initial-advertise-peer-urls=https://$(POD_NAME).%s:%d", peers, PeerPort),
+		fmt.Sprintf("--advertise-client-urls=http://$(POD_NAME).%s:%d", peers, ClientPort),
 		fmt.Sprintf("--discover=%s:%d", peers, PeerPort),
 		"--managed",
 		"--election-timeout=" + string(c.Spec.ElectionTimeout),

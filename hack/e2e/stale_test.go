@@ -54,12 +54,12 @@ spec:
         - node
         - --name=$(POD_NAME)
         - --data-dir=/var/lib/raftsman
-        - --listen-client=:2379
-        - --listen-peer=:2380
-        - --listen-metrics=:2381
-        - --listen-admin=:2382
-        - --advertise-peer=$(POD_IP):2380
-        - --advertise-client=https://$(POD_IP):2379
+        - --listen-client-urls=https://0.0.0.0:2379
+        - --listen-peer-urls=https://0.0.0.0:2380
+        - --listen-metrics-urls=https://0.0.0.0:2381
+        - --listen-admin-urls=https://0.0.0.0:2382
+        - --initial-advertise-peer-urls=https://$(POD_IP):2380
+        - --advertise-client-urls=https://$(POD_IP):2379
         - --discover=peers.unmanaged.svc:2380
         - --tls-dir=/etc/raftsman/tls
         %[4]s

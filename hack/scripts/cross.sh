@@ -32,7 +32,8 @@ step "a put and a get under $qemu"
 # Linux has all of 127.0.0.0/8 on loopback. A random address avoids the ports of other members on this machine.
 host=127.$((RANDOM % 250 + 1)).$((RANDOM % 250 + 1)).1
 "$qemu" "$dir/raftsman" node --name arm64 --data-dir "$dir/data" --form \
-  --listen-client "$host:2379" --listen-peer "$host:2380" --listen-metrics "$host:2381" --listen-admin "$host:2382" \
+  --listen-client-urls "http://$host:2379" --listen-peer-urls "http://$host:2380" \
+  --listen-metrics-urls "http://$host:2381" --listen-admin-urls "http://$host:2382" \
   > "$dir/log" 2>&1 &
 member=$!
 

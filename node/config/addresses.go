@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Clients connect to the URLs of --advertise-client. So URLs are rejected if no client, or no client on another
+// Clients connect to the URLs of --advertise-client-urls. So URLs are rejected if no client, or no client on another
 // machine, could connect to them.
 
 // maxClientURLs bounds the length of all client URLs together, in bytes: the handshake between peers carries them.
@@ -21,9 +21,9 @@ const maxClientURLs = 255
 // validateClientURLs checks the client URLs without resolving names.
 func (c *Config) validateClientURLs() error {
 	if len(c.AdvertiseClient) == 0 && isUnspecified(hostOf(c.ListenClient)) {
-		return fmt.Errorf("--advertise-client is missing, and --listen-client is %q, which is every address of this "+
-			"machine: add --advertise-client=%s://HOST:PORT with a host that clients can reach",
-			c.ListenClient, c.clientScheme())
+		return fmt.Errorf("--advertise-client-urls is missing, and --listen-client-urls is %q, which is "+
+			"every address of this machine: add --advertise-client-urls=%s://HOST:PORT with a host that "+
+			"clients can reach", c.ListenClient, c.clientScheme())
 	}
 
 	for _, raw := range c.AdvertiseClient {
@@ -33,7 +33,7 @@ func (c *Config) validateClientURLs() error {
 	}
 
 	if n := len(strings.Join(c.AdvertiseClient, ",")); n > maxClientURLs {
-		return fmt.Errorf("--advertise-client is %d bytes long, the limit is %d: use fewer or shorter URLs",
+		return fmt.Errorf("--advertise-client-urls is %d bytes long, the limit is %d: use fewer or shorter URLs",
 			n, maxClientURLs)
 	}
 
@@ -44,19 +44,20 @@ func (c *Config) validateClientURL(raw string) error {
 	u, err := url.Parse(raw)
 	isHTTP := err == nil && (u.Scheme == "http" || u.Scheme == "https")
 	if !isHTTP || u.Port() == "" || u.Port() == "0" {
-		return fmt.Errorf("--advertise-client is %q: write it as http://host:port, or https://host:port with TLS", raw)
+		return fmt.Errorf("--advertise-client-urls is %q: "+
+			"write it as http://host:port, or https://host:port with TLS", raw)
 	}
 
 	switch {
 	case u.Scheme != c.clientScheme() && c.TLSDir == "": // with a TLS directory, MemberList sets the scheme
-		return fmt.Errorf("--advertise-client is %q, but clients are served over %s: "+
-			"write it as %s://host:port, or correct --client-cert-file", raw, c.clientScheme(), c.clientScheme())
+		return fmt.Errorf("--advertise-client-urls is %q, but clients are served over %s: "+
+			"write it as %s://host:port, or correct --cert-file", raw, c.clientScheme(), c.clientScheme())
 	case isUnspecified(u.Hostname()):
-		return fmt.Errorf("--advertise-client is %q, to which clients cannot connect: "+
+		return fmt.Errorf("--advertise-client-urls is %q, to which clients cannot connect: "+
 			"write %s://HOST:%s with a host that clients can reach", raw, c.clientScheme(), u.Port())
 	case isLoopback(u.Hostname()) && !isLoopback(c.peerHost()):
-		return fmt.Errorf("--advertise-client is %q, which only this machine can reach, but other members reach this "+
-			"one at %q: write %s://HOST:%s with a host that clients on other machines can reach",
+		return fmt.Errorf("--advertise-client-urls is %q, which only this machine can reach, but other members "+
+			"reach this one at %q: write %s://HOST:%s with a host that clients on other machines can reach",
 			raw, c.peerHost(), c.clientScheme(), u.Port())
 	}
 	return nil
@@ -113,7 +114,7 @@ func (c *Config) Resolve(ctx context.Context) error {
 		var dns *net.DNSError
 		if _, err := c.LookupHost(ctx, u.Hostname()); errors.As(err, &dns) && dns.IsNotFound {
 			return fmt.Errorf(
-				"--advertise-client is %q, and its host does not resolve: use a host that clients can reach: %w",
+				"--advertise-client-urls is %q, and its host does not resolve: use a host that clients can reach: %w",
 				raw, err)
 		}
 	}
@@ -126,7 +127,9 @@ func (c *Config) Resolve(ctx context.Context) error {
 func (c *Config) Advertise(peer, client net.Addr) {
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, peer.String())
 	if len(c.AdvertiseClient) == 0 {
-		c.AdvertiseClient = []string{c.clientScheme() + "://" + client.String()}
+		// The host stays as it was given: the certificate may be valid for a name, but not for its IP address.
+		_, port, _ := net.SplitHostPort(client.String()) // a TCP address
+		c.AdvertiseClient = []string{c.clientScheme() + "://" + net.JoinHostPort(hostOf(c.ListenClient), port)}
 	}
 }
 

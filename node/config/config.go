@@ -28,6 +28,8 @@ type Config struct {
 
 	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
+	// AlsoListen holds further addresses of these ports. They are not advertised.
+	AlsoListen map[certs.Port][]string
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
 	// reach its client port. Defaults: the addresses at which the member listens.
 	AdvertisePeer   string
@@ -41,6 +43,8 @@ type Config struct {
 	TLSMinVersion certs.TLSVersion
 	// ClientCRL is certs.Options.ClientCRL.
 	ClientCRL string
+	// MetricsOnlyTLS makes a metrics port with a certificate reject plain text also on loopback and with Insecure.
+	MetricsOnlyTLS bool
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 
@@ -207,9 +211,11 @@ func (c *Config) validateArchive() error {
 
 func (c *Config) validateAddresses() error {
 	type setting struct{ flag, address string }
-	all := []setting{
-		{"--listen-client", c.ListenClient}, {"--listen-peer", c.ListenPeer}, {"--listen-metrics", c.ListenMetrics},
-		{"--listen-admin", c.ListenAdmin}, {"--advertise-peer", c.AdvertisePeer}, {"--discover", c.Discover},
+	all := []setting{{"--initial-advertise-peer-urls", c.AdvertisePeer}, {"--discover", c.Discover}}
+	for _, port := range certs.Ports() {
+		for _, address := range c.ListenAddresses(port) {
+			all = append(all, setting{port.ListenFlag(), address})
+		}
 	}
 	for _, p := range c.Peers {
 		all = append(all, setting{"--peers", p})
@@ -225,8 +231,8 @@ func (c *Config) validateAddresses() error {
 		return err
 	}
 	if isUnspecified(c.peerHost()) {
-		return fmt.Errorf("--advertise-peer is %q: set it to a host at which other members reach this one",
-			c.AdvertisePeer)
+		return fmt.Errorf("--initial-advertise-peer-urls is needed with a host at which other members reach this "+
+			"one: %s is every address of this machine", cmp.Or(c.AdvertisePeer, c.ListenPeer))
 	}
 
 	return nil

@@ -33,15 +33,15 @@ func TestValidate(t *testing.T) {
 			c.LowSpaceBytes = 1
 			c.OutOfSpaceBytes = 2
 		}, "--low-space-bytes"},
-		"plain clients beyond loopback": {func(c *Config) { c.ListenClient = "10.0.0.1:1" }, "--listen-client is not"},
-		"plain peers beyond loopback":   {func(c *Config) { c.ListenPeer = "host:1" }, "--listen-peer is not"},
-		"plain metrics everywhere":      {func(c *Config) { c.ListenMetrics = ":1" }, "--listen-metrics is not"},
+		"plain clients beyond loopback": {func(c *Config) { c.ListenClient = "10.0.0.1:1" }, "--listen-client-urls"},
+		"plain peers beyond loopback":   {func(c *Config) { c.ListenPeer = "host:1" }, "--listen-peer-urls is not"},
+		"plain metrics everywhere":      {func(c *Config) { c.ListenMetrics = ":1" }, "--listen-metrics-urls is not"},
 		"plain admin everywhere":        {func(c *Config) { c.ListenAdmin = "[::]:1" }, "--insecure"},
 		"insecure":                      {func(c *Config) { c.ListenAdmin, c.Insecure = ":1", true }, ""},
 		"plain admin under an operator": {func(c *Config) {
 			c.ListenAdmin = ":1"
 			c.Managed = true
-		}, "--listen-admin is not"},
+		}, "--listen-admin-urls is not"},
 		"TLS directory": {func(c *Config) {
 			c.ListenAdmin = ":1"
 			c.TLSDir = "tls"
@@ -51,7 +51,7 @@ func TestValidate(t *testing.T) {
 		"peers without roots": {func(c *Config) {
 			c.PeerTLS.Cert = "crt"
 			c.PeerTLS.Key = "key"
-		}, "--peer-ca-file"},
+		}, "--peer-trusted-ca-file"},
 		"address without a port": {func(c *Config) { c.Peers = []string{"b"} }, "--peers"},
 	} {
 		cfg := Config{

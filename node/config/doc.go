@@ -2,6 +2,7 @@
 //
 //	config.go     Config, its defaults and its validation
 //	addresses.go  the addresses at which a member listens, that it advertises, and at which it finds its peers
+//	urls.go       the URLs in flags, and whether their schemes agree with the certificates
 //	tls.go        which ports have certificates, and which may use plain text
 //	memory.go     the memory of the process, and the sizes that follow from it
 //

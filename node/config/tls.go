@@ -16,20 +16,14 @@ func (c *Config) TLS() certs.Options {
 		Client:       c.ClientTLS,
 		MinVersion:   c.TLSMinVersion,
 		ClientCRL:    c.ClientCRL,
-		PlainMetrics: c.Insecure || isLoopback(hostOf(c.ListenMetrics)),
+		PlainMetrics: !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
 	}
 }
 
 // ExposedPorts returns the ports that have no certificate and listen beyond loopback.
 func (c *Config) ExposedPorts() (exposed []certs.Port) {
-	addresses := map[certs.Port]string{
-		certs.Client:  c.ListenClient,
-		certs.Peer:    c.ListenPeer,
-		certs.Metrics: c.ListenMetrics,
-		certs.Admin:   c.ListenAdmin,
-	}
 	for _, port := range certs.Ports() {
-		if !c.TLS().Files(port).Enabled() && !isLoopback(hostOf(addresses[port])) {
+		if !c.TLS().Files(port).Enabled() && c.listensBeyondLoopback(port) {
 			exposed = append(exposed, port)
 		}
 	}
@@ -38,16 +32,20 @@ func (c *Config) ExposedPorts() (exposed []certs.Port) {
 
 func (c *Config) validatePlainText() error {
 	if exposed := c.ExposedPorts(); len(exposed) > 0 && !c.Insecure {
-		return fmt.Errorf("--listen-%s is not a loopback address, and the port has no certificate: "+
+		return fmt.Errorf("%s is not limited to loopback, and the port has no certificate: "+
 			"create certificates with `%s certs` and pass --tls-dir, or allow plain text with --insecure",
-			exposed[0], c.Program)
+			exposed[0].ListenFlag(), c.Program)
 	}
 	return nil
 }
 
 // AdminHosts returns the host names under which the admin port accepts plain-text requests.
 func (c *Config) AdminHosts() []string {
-	return []string{"localhost", hostOf(c.ListenAdmin), c.peerHost()}
+	hosts := []string{"localhost", c.peerHost()}
+	for _, address := range c.ListenAddresses(certs.Admin) {
+		hosts = append(hosts, hostOf(address))
+	}
+	return hosts
 }
 
 func hostOf(address string) string {

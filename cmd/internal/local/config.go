@@ -43,7 +43,9 @@ func (c *Config) Validate() error {
 			c.BasePort, launch.PortsPerMember*c.Members)
 	}
 
-	reserved := []string{"--tls-dir", "--peer-cert-file", "--peer-ca-file", "--admin-cert-file", "--admin-ca-file"}
+	reserved := []string{
+		"--tls-dir", "--peer-cert-file", "--peer-trusted-ca-file", "--admin-cert-file", "--admin-trusted-ca-file",
+	}
 	for _, name := range reserved {
 		if c.flag(name) != "" {
 			return fmt.Errorf("%s cannot be passed to the members: remove it, "+
@@ -55,7 +57,7 @@ func (c *Config) Validate() error {
 
 // clientScheme returns the scheme of the members' client URLs: https if the flags for every member configure TLS.
 func (c *Config) clientScheme() string {
-	if c.flag("--client-cert-file") != "" {
+	if c.flag("--cert-file") != "" {
 		return "https"
 	}
 	return "http"
@@ -74,7 +76,7 @@ func (c *Config) flag(name string) string {
 	return ""
 }
 
-// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --client-ca-file the
+// etcdctl returns the beginning of an etcdctl command that connects to the members. Without --trusted-ca-file the
 // command trusts the members' certificate itself. With it, the user must name a client's files: a server certificate
 // may not allow client authentication.
 func (c *Config) etcdctl() string {
@@ -84,7 +86,7 @@ func (c *Config) etcdctl() string {
 	}
 
 	cmd := "etcdctl --endpoints=" + strings.Join(urls, ",")
-	cert, ca := c.flag("--client-cert-file"), c.flag("--client-ca-file")
+	cert, ca := c.flag("--cert-file"), c.flag("--trusted-ca-file")
 	switch {
 	case cert == "":
 		return cmd

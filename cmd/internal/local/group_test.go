@@ -65,13 +65,13 @@ func TestPortsInUse(t *testing.T) {
 // TestEtcdctl: the printed command also works for members with TLS.
 func TestEtcdctl(t *testing.T) {
 	const (
-		serverFlags = "--client-cert-file a.crt --client-key-file a.key"
+		serverFlags = "--cert-file a.crt --key-file a.key"
 		withTLS     = "etcdctl --endpoints=https://127.0.0.1:2379,https://127.0.0.1:2389"
 	)
 	for args, want := range map[string]string{
-		"": "etcdctl --endpoints=http://127.0.0.1:2379,http://127.0.0.1:2389",
-		"--client-cert-file=a.crt --client-key-file=a.key": withTLS + " --cacert=a.crt",
-		serverFlags + " --client-ca-file c":                withTLS + " --cacert=c --cert=CLIENT.crt --key=CLIENT.key",
+		"":                                   "etcdctl --endpoints=http://127.0.0.1:2379,http://127.0.0.1:2389",
+		"--cert-file=a.crt --key-file=a.key": withTLS + " --cacert=a.crt",
+		serverFlags + " --trusted-ca-file c": withTLS + " --cacert=c --cert=CLIENT.crt --key=CLIENT.key",
 	} {
 		cfg := Config{Members: 2, BasePort: 2379, Args: strings.Fields(args)}
 		if got := cfg.etcdctl(); got != want {

@@ -33,6 +33,9 @@ func (g *group) startAll() error {
 
 // start starts the process of a member.
 func (g *group) start(m launch.Member, peers []launch.Member, flags ...string) error {
+	m.ClientTLS = g.cfg.clientScheme() == "https"
+	m.PeerTLS = !g.cfg.Plain
+
 	command := append([]string{g.cfg.Binary}, m.Args(peers)...)
 	if !g.cfg.Plain {
 		command = append(command, TLSArgs(g.cfg.DataDir)...)

@@ -21,7 +21,7 @@ func tlsDir(dataDir string) string { return filepath.Join(dataDir, "tls") }
 // created.
 func TLSArgs(dataDir string) []string {
 	f := certs.Options{Dir: filepath.Join(tlsDir(dataDir), certs.DirMember)}.Files(certs.Peer)
-	return []string{"--peer-cert-file=" + f.Cert, "--peer-key-file=" + f.Key, "--peer-ca-file=" + f.CA}
+	return []string{"--peer-cert-file=" + f.Cert, "--peer-key-file=" + f.Key, "--peer-trusted-ca-file=" + f.CA}
 }
 
 func operatorFiles(dataDir string) certs.Files {

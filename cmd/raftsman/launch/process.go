@@ -23,6 +23,18 @@ type Member struct {
 	Peer    string
 	Metrics string
 	Admin   string
+
+	// ClientTLS and PeerTLS say that further flags give these ports a certificate. PeerTLS includes the admin port.
+	ClientTLS bool
+	PeerTLS   bool
+}
+
+// url returns the URL of an address.
+func url(tls bool, address string) string {
+	if tls {
+		return "https://" + address
+	}
+	return "http://" + address
 }
 
 // Layout returns n members with their data below dir and their ports from base on.
@@ -54,10 +66,10 @@ func (m Member) Args(group []Member) []string {
 		"node",
 		"--name=" + m.Name,
 		"--data-dir=" + m.Dir,
-		"--listen-client=" + m.Client,
-		"--listen-peer=" + m.Peer,
-		"--listen-metrics=" + m.Metrics,
-		"--listen-admin=" + m.Admin,
+		"--listen-client-urls=" + url(m.ClientTLS, m.Client),
+		"--listen-peer-urls=" + url(m.PeerTLS, m.Peer),
+		"--listen-metrics-urls=http://" + m.Metrics,
+		"--listen-admin-urls=" + url(m.PeerTLS, m.Admin),
 		"--peers=" + strings.Join(peers, ","),
 	}
 }

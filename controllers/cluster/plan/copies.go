@@ -27,8 +27,9 @@ func onlyCopies(want Spec, seen Observation) (Step, bool) {
 
 	message := fmt.Sprintf("the volumes are copies of those of another cluster, for example from another namespace, "+
 		"and cannot run as its members; %s has the newest log; to make a new cluster with its data, run: "+
-		"kubectl -n %[2]s exec %[1]s -c member -- /raftsman new-cluster --data-dir %[3]s --advertise-peer %[4]s && "+
-		"kubectl -n %[2]s delete pod %[1]s", newest.Name, want.Namespace, newest.DataDir, newest.PeerAddress)
+		"kubectl -n %[2]s exec %[1]s -c member -- /raftsman new-cluster --data-dir %[3]s "+
+		"--initial-advertise-peer-urls https://%[4]s && kubectl -n %[2]s delete pod %[1]s",
+		newest.Name, want.Namespace, newest.DataDir, newest.PeerAddress)
 	if seen.Persisted.ClusterID != "" {
 		message = "status.clusterID names a cluster that has no member here: delete the RaftCluster with " +
 			"--cascade=orphan and apply it again without its status; " + message

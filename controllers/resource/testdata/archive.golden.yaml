@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 4d0cc6a9eb7d93e9
+    raftsman.dev/applied: a7d94cedb65601ea
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -171,12 +171,12 @@ spec:
         - node
         - --name=$(POD_NAME)
         - --data-dir=/var/lib/raftsman
-        - --listen-client=:2379
-        - --listen-peer=:2380
-        - --listen-metrics=:2381
-        - --listen-admin=:2382
-        - --advertise-peer=$(POD_NAME).archive-peer.$(POD_NAMESPACE).svc:2380
-        - --advertise-client=http://$(POD_NAME).archive-peer.$(POD_NAMESPACE).svc:2379
+        - --listen-client-urls=https://0.0.0.0:2379
+        - --listen-peer-urls=https://0.0.0.0:2380
+        - --listen-metrics-urls=https://0.0.0.0:2381
+        - --listen-admin-urls=https://0.0.0.0:2382
+        - --initial-advertise-peer-urls=https://$(POD_NAME).archive-peer.$(POD_NAMESPACE).svc:2380
+        - --advertise-client-urls=http://$(POD_NAME).archive-peer.$(POD_NAMESPACE).svc:2379
         - --discover=archive-peer.$(POD_NAMESPACE).svc:2380
         - --managed
         - --election-timeout=1s

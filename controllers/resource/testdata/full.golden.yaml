@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: f921e6aa7d003054
+    raftsman.dev/applied: 83c224ce639c05a4
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -197,12 +197,12 @@ spec:
         - node
         - --name=$(POD_NAME)
         - --data-dir=/var/lib/raftsman
-        - --listen-client=:2379
-        - --listen-peer=:2380
-        - --listen-metrics=:2381
-        - --listen-admin=:2382
-        - --advertise-peer=$(POD_NAME).full-peer.$(POD_NAMESPACE).svc:2380
-        - --advertise-client=http://$(POD_NAME).full-peer.$(POD_NAMESPACE).svc:2379
+        - --listen-client-urls=https://0.0.0.0:2379
+        - --listen-peer-urls=https://0.0.0.0:2380
+        - --listen-metrics-urls=https://0.0.0.0:2381
+        - --listen-admin-urls=https://0.0.0.0:2382
+        - --initial-advertise-peer-urls=https://$(POD_NAME).full-peer.$(POD_NAMESPACE).svc:2380
+        - --advertise-client-urls=http://$(POD_NAME).full-peer.$(POD_NAMESPACE).svc:2379
         - --discover=full-peer.$(POD_NAMESPACE).svc:2380
         - --managed
         - --election-timeout=2s

@@ -44,7 +44,7 @@ spec:
       containers:
       - args:
         - restore
-        - --advertise-peer=archive-0.archive-peer.default.svc:2380
+        - --initial-advertise-peer-urls=https://archive-0.archive-peer.default.svc:2380
         - --cluster-id=00000000000000c2
         - --result-file=/dev/termination-log
         - --data-dir=/run/raftsman/data
@@ -176,7 +176,7 @@ spec:
       containers:
       - args:
         - new-cluster
-        - --advertise-peer=archive-1.archive-peer.default.svc:2380
+        - --initial-advertise-peer-urls=https://archive-1.archive-peer.default.svc:2380
         - --cluster-id=00000000000000c3
         - --result-file=/dev/termination-log
         - --data-dir=/run/raftsman/data

@@ -38,7 +38,7 @@ func raftsman(program []string) system {
 	return system{
 		System:   members.Raftsman(program),
 		pages:    func(m launch.Member) string { return m.Metrics },
-		profiled: "--pprof",
+		profiled: "--enable-pprof",
 		syncs:    "etcd_disk_wal_fsync_duration_seconds_count|raftsman_wal_fsyncs_total", // the second for --before
 		entries:  "raftsman_wal_entries_total",
 	}

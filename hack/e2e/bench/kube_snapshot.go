@@ -85,7 +85,7 @@ func (t *kubeTrial) restore(ctx context.Context, backup, dir string) (err error)
 	alone := ports.Members(dir)[:1]
 	m := alone[0]
 	program := t.raftsman
-	args := []string{"restore", "--from=" + backup, "--advertise-peer=" + m.Peer}
+	args := []string{"restore", "--from=" + backup, "--initial-advertise-peer-urls=http://" + m.Peer}
 	node := slices.Concat(strings.Fields(t.raftsman), m.Args(alone))
 	if t.isEtcd() {
 		peer := "http://" + m.Peer

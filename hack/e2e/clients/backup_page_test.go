@@ -165,7 +165,8 @@ func (p *backupPage) run(text string) string {
 func (p *backupPage) startMember(flags string) {
 	p.t.Helper()
 	m := p.members[0]
-	m.command = p.shell(fmt.Sprintf("%s --archive-interval=1s --listen-metrics=%s --listen-admin=%s %s",
+	m.command = p.shell(fmt.Sprintf(
+		"%s --archive-interval=1s --listen-metrics-urls=https://%s --listen-admin-urls=https://%s %s",
 		p.block("raftsman node"), m.Metrics, m.Admin, flags))
 	p.start(m)
 	p.until("the member is ready", func(ctx context.Context) error {

@@ -108,7 +108,8 @@ func (b *backupTest) create(location, name string, flags ...string) []string {
 func (b *backupTest) restore(target *store, flags ...string) []string {
 	m := target.members[0]
 	return append([]string{
-		"restore", "--from", b.location(), "--data-dir", m.Dir, "--name", m.Name, "--advertise-peer", m.Peer,
+		"restore", "--from", b.location(), "--data-dir", m.Dir, "--name", m.Name,
+		"--initial-advertise-peer-urls", "http://" + m.Peer,
 	}, flags...)
 }
 

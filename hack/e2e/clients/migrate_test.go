@@ -103,7 +103,7 @@ func migrateRandomWrites(t *testing.T, p programs) {
 	source.kill(source.members...)
 	member := target.members[0]
 	member.Client = source.members[0].Client
-	member.command = append(member.command, "--listen-client="+member.Client)
+	member.command = append(member.command, "--listen-client-urls=http://"+member.Client)
 	target.expect(want, last, rootPassword)
 	target.connect("shop", "changed")
 	ok(target.client.Put(ctx, "a/new", ""))

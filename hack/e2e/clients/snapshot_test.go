@@ -151,7 +151,8 @@ func (s *store) restore(file string, bump int64) {
 	args := []string{file, "--data-dir=" + m.Dir, "--name=" + m.Name, fmt.Sprint("--bump-revision=", bump)}
 	if s.system == raftsman {
 		s.command(raftsman,
-			slices.Concat([]string{"snapshot", "import"}, args, []string{"--advertise-peer=" + m.Peer})...)
+			slices.Concat([]string{"snapshot", "import"}, args,
+				[]string{"--initial-advertise-peer-urls=http://" + m.Peer})...)
 	} else {
 		peer := "http://" + m.Peer
 		flags := []string{

@@ -57,8 +57,9 @@ func (g *group) requireCertificates() {
 
 	g.kill(g.members...)
 	for _, m := range g.members {
-		m.command = append(m.command, "--tls-min-version=TLS1.3", "--advertise-client=https://"+m.Client,
-			"--client-cert-file="+server.Cert, "--client-key-file="+server.Key, "--client-ca-file="+server.CA)
+		m.command = append(m.command, "--tls-min-version=TLS1.3",
+			"--listen-client-urls=https://"+m.Client, "--advertise-client-urls=https://"+m.Client,
+			"--cert-file="+server.Cert, "--key-file="+server.Key, "--trusted-ca-file="+server.CA)
 	}
 	g.start(g.members...)
 	g.identify()

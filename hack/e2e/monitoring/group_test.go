@@ -90,8 +90,11 @@ func (g *group) mount(dir string) {
 }
 
 func (g *group) start(m launch.Member) {
+	m.ClientTLS = true
+	m.PeerTLS = true
+
 	command := append([]string{g.binary}, m.Args(g.members)...)
-	process, err := launch.Start(m.Log, append(command,
+	process, err := launch.Start(m.Log, append(command, "--listen-metrics-urls=https://"+m.Metrics,
 		"--tls-dir="+g.path("certs", certs.DirMember), "--archive="+g.archive(), "--archive-interval=1s")...)
 	nodetest.NoError(g.t, err)
 	g.processes[m.Name] = process

@@ -51,8 +51,8 @@ func copied(t *testing.T) {
 		}
 	}
 
-	out, err := exec.Command(os.Getenv(envBinary), "new-cluster", "--data-dir", places[0].Dir, "--advertise-peer",
-		places[0].Peer).CombinedOutput()
+	out, err := exec.Command(os.Getenv(envBinary), "new-cluster", "--data-dir", places[0].Dir,
+		"--initial-advertise-peer-urls", "http://"+places[0].Peer).CombinedOutput()
 	if err != nil {
 		t.Fatalf("create a new cluster: %v: %s", err, out)
 	}

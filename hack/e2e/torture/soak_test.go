@@ -46,7 +46,7 @@ const (
 // Greedy clients take as many resources as they can get, but pause before they try again. Clients that reconnect in a
 // tight loop would use up the CPU that they share with the members, and the test would measure the machine.
 func greedyClients(t *testing.T) {
-	g := newGroup(t, "--pprof")
+	g := newGroup(t, "--enable-pprof")
 	for _, m := range g.members {
 		m.limitMemory(soakMemory)
 		m.files = soakFiles

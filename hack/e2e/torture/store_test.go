@@ -18,7 +18,7 @@ import (
 // requests meanwhile, and all states must be equal in the end.
 func storeDamaged(t *testing.T) {
 	rng := seeded(t)
-	g := newGroup(t, "--log-keep-entries=200")
+	g := newGroup(t, "--snapshot-catchup-entries=200")
 	g.start(g.members...)
 	g.ready(g.members...)
 	g.cutLogs(0)

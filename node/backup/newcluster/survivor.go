@@ -82,8 +82,8 @@ func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 func checkPeerAddress(address string) error {
 	host, _, err := net.SplitHostPort(address)
 	if err != nil || host == "" {
-		return fmt.Errorf("--advertise-peer is %q: set it to the host:port at which other members will reach this one",
-			address)
+		return errors.New("--initial-advertise-peer-urls has no host: " +
+			"set it to http://HOST:PORT with a host at which other members will reach this one")
 	}
 	return nil
 }

@@ -245,8 +245,8 @@ func TestNewClusterOfACopy(t *testing.T) {
 	}
 
 	for address, want := range map[string]string{
-		"":      "--advertise-peer",
-		":2380": "--advertise-peer",
+		"":      "--initial-advertise-peer-urls",
+		":2380": "--initial-advertise-peer-urls",
 		"h:1":   "holds no member",
 	} {
 		_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000})

@@ -34,7 +34,8 @@ func TestCopyIsRefused(t *testing.T) {
 			}
 			for _, want := range []string{
 				cluster.Config(name).ListenPeer,
-				"/raftsman new-cluster --data-dir " + cfg.DataDir + " --advertise-peer " + cfg.ListenPeer,
+				"/raftsman new-cluster --data-dir " + cfg.DataDir +
+					" --initial-advertise-peer-urls http://" + cfg.ListenPeer,
 				"--moved",
 			} {
 				if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), want) {

@@ -79,8 +79,8 @@ func (d *Disk) copyError(recorded datadir.Home) error {
 	}
 
 	return fmt.Errorf("%s belongs to member %v at %s, and this one is at %s: a copy cannot join cluster %v; to make "+
-		"the copy a separate cluster, run `%s new-cluster --data-dir %s --advertise-peer %s` and start the other "+
-		"members with empty data directories%s: %w",
+		"the copy a separate cluster, run `%s new-cluster --data-dir %s --initial-advertise-peer-urls http://%s` "+
+		"and start the other members with empty data directories%s: %w",
 		d.cfg.Path, id.Member, recorded.Address, here, id.Cluster, d.cfg.Program, d.cfg.Path, here, remedy,
 		datadir.ErrCopy)
 }

@@ -63,7 +63,8 @@ func checkBrowser(r *http.Request, hosts []string) error {
 	isKnown := err == nil || slices.ContainsFunc(hosts, func(h string) bool { return strings.EqualFold(h, host) })
 	if r.TLS == nil && !isKnown {
 		return fmt.Errorf(
-			"the host %q is unknown: without TLS use this member's IP address, or the host of --advertise-peer", host)
+			"the host %q is unknown: without TLS use this member's IP address, "+
+				"or the host of --initial-advertise-peer-urls", host)
 	}
 	return nil
 }

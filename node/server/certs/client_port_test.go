@@ -156,12 +156,12 @@ func TestInvalidTLSFlags(t *testing.T) {
 		advertise string
 		want      []string
 	}{
-		{certs.Files{Cert: good.Cert}, "", []string{"--client-cert-file", "--client-key-file", "private key"}},
-		{certs.Files{Key: good.Key}, "", []string{"--client-key-file", "--client-cert-file"}},
-		{certs.Files{CA: good.Cert}, "", []string{"--client-ca-file", "--client-cert-file"}},
-		{mixed, "", []string{"--client-key-file " + mixed.Key, "does not match", mixed.Cert}},
-		{good, "http://x:1", []string{"--advertise-client", "https://host:port"}},
-		{certs.Files{}, "https://x:1", []string{"--advertise-client", "--client-cert-file"}},
+		{certs.Files{Cert: good.Cert}, "", []string{"--cert-file", "--key-file", "private key"}},
+		{certs.Files{Key: good.Key}, "", []string{"--key-file", "--cert-file"}},
+		{certs.Files{CA: good.Cert}, "", []string{"--trusted-ca-file", "--cert-file"}},
+		{mixed, "", []string{"--key-file " + mixed.Key, "does not match", mixed.Cert}},
+		{good, "http://x:1", []string{"--advertise-client-urls", "https://host:port"}},
+		{certs.Files{}, "https://x:1", []string{"--advertise-client-urls", "--cert-file"}},
 	} {
 		cfg := cluster.NewConfig("x")
 		cfg.ClientTLS = c.files

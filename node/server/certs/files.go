@@ -27,6 +27,27 @@ const (
 // Ports returns all ports.
 func Ports() []Port { return []Port{Client, Peer, Metrics, Admin} }
 
+// ListenFlag returns the flag with the URLs at which the port listens.
+func (p Port) ListenFlag() string { return "--listen-" + string(p) + "-urls" }
+
+// FileKind is one of the three files of a port, as in its flag.
+type FileKind string
+
+// The files of a port.
+const (
+	CertFile FileKind = "cert-file"
+	KeyFile  FileKind = "key-file"
+	CAFile   FileKind = "trusted-ca-file"
+)
+
+// Flag returns the flag that names a file of the port. As in etcd, the flags for clients have no prefix.
+func (p Port) Flag(kind FileKind) string {
+	if p == Client || p == Metrics {
+		return "--" + string(kind)
+	}
+	return "--" + string(p) + "-" + string(kind)
+}
+
 // role returns the role that may connect to the port; "" for the ports of clients.
 func (p Port) role() pki.Role {
 	switch p {
@@ -87,39 +108,41 @@ func (o Options) Validate() error {
 		return fmt.Errorf("--tls-min-version is %q: it must be %s or %s", o.MinVersion, TLS12, TLS13)
 	}
 	if o.ClientCRL != "" && o.Files(Client).CA == "" {
-		return errors.New("--client-crl-file is given without --client-ca-file or --tls-dir: " +
+		return errors.New("--client-crl-file is given without --trusted-ca-file or --tls-dir: " +
 			"name the roots of clients, or the port does not ask for their certificates")
 	}
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
 		return errors.New("--tls-dir holds the certificates of all ports: " +
-			"remove it, or the --peer-*-file, --admin-*-file and --client-*-file flags")
+			"remove it, or --cert-file, --key-file, --trusted-ca-file and their variants --peer-* and --admin-*")
 	}
 	for _, port := range []Port{Client, Peer, Admin} {
 		f := o.Files(port)
+		cert := port.Flag(CertFile)
+		key := port.Flag(KeyFile)
+		ca := port.Flag(CAFile)
+
 		switch {
 		case f.Cert != "" && f.Key == "":
-			return fmt.Errorf(
-				"--%s-cert-file is given without --%[1]s-key-file: name the file of its private key as well", port)
+			return fmt.Errorf("%s is given without %s: name the file of its private key as well", cert, key)
 		case f.Cert == "" && f.Key != "":
-			return fmt.Errorf(
-				"--%s-key-file is given without --%[1]s-cert-file: name the file of the certificate as well", port)
+			return fmt.Errorf("%s is given without %s: name the file of the certificate as well", key, cert)
 		case f.Cert == "" && f.CA != "":
-			return fmt.Errorf("--%s-ca-file is given without --%[1]s-cert-file and --%[1]s-key-file: "+
-				"a port that requires client certificates needs its own", port)
+			return fmt.Errorf("%s is given without %s and %s: a port that requires client certificates needs its own",
+				ca, cert, key)
 		case f.Cert != "" && f.CA == "" && port.role() != "":
-			return fmt.Errorf("--%s-cert-file is given without --%[1]s-ca-file: "+
-				"name the file with the roots that sign certificates of the role %s", port, port.role())
+			return fmt.Errorf("%s is given without %s: name the file with the CA that signs the certificates of %ss",
+				cert, ca, port.role())
 		}
 	}
 	return nil
 }
 
-// describe names a file and its flag in a message. kind is cert, key or ca.
-func (o Options) describe(port Port, kind, path string) string {
+// describe names a file and its flag in a message.
+func (o Options) describe(port Port, kind FileKind, path string) string {
 	if o.Dir != "" {
 		return "--tls-dir: " + path
 	}
-	return fmt.Sprintf("--%s-%s-file %s", port, kind, path)
+	return port.Flag(kind) + " " + path
 }
 
 // contents holds the contents of files by path. An optional file that does not exist has no entry.
@@ -167,7 +190,12 @@ func (o Options) read() (contents, error) {
 // readPort adds the certificate, the key and the roots of a port.
 func (o Options) readPort(all contents, port Port) error {
 	f := o.Files(port)
-	for _, file := range []struct{ kind, path string }{{"cert", f.Cert}, {"key", f.Key}, {"ca", f.CA}} {
+	files := []struct {
+		kind FileKind
+		path string
+	}{{CertFile, f.Cert}, {KeyFile, f.Key}, {CAFile, f.CA}}
+
+	for _, file := range files {
 		err := all.add(file.path)
 		if o.Dir != "" && errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("--tls-dir: %w: name a directory with a member's files, "+

@@ -36,19 +36,19 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 		return nil, err
 	}
 
-	cert := o.describe(port, "cert", f.Cert)
+	cert := o.describe(port, CertFile, f.Cert)
 	if p.chain, err = pki.ParseCertificates(c[f.Cert]); err != nil {
 		return nil, fmt.Errorf("%s: %w: use a PEM file with the certificate, followed by its intermediate certificates",
 			cert, err)
 	}
 	if p.pair, err = tls.X509KeyPair(c[f.Cert], c[f.Key]); err != nil {
-		return nil, fmt.Errorf("%s: %w: use the PEM private key of %s", o.describe(port, "key", f.Key), err, f.Cert)
+		return nil, fmt.Errorf("%s: %w: use the PEM private key of %s", o.describe(port, KeyFile, f.Key), err, f.Cert)
 	}
 
 	if f.CA != "" {
 		if p.roots, err = pki.ParseCertificates(c[f.CA]); err != nil {
 			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots",
-				o.describe(port, "ca", f.CA), err)
+				o.describe(port, CAFile, f.CA), err)
 		}
 	}
 

@@ -123,7 +123,7 @@ func TestRevocationInDirectory(t *testing.T) {
 func TestRevocationNeedsRoots(t *testing.T) {
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.ClientCRL = "clients.crl"
-	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--client-ca-file") {
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--trusted-ca-file") {
 		t.Errorf("a list without roots: %v", err)
 	}
 }

@@ -211,7 +211,8 @@ func (w *deadlineWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter 
 func rejectDNSRebinding(hosts []string, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS == nil && r.Header.Get("Origin") != "" && !isTrustedHost(hosts, r.Host) {
-			const hint = "requests from web pages must use this member's IP address or a host of --advertise-client"
+			const hint = "requests from web pages must use this member's IP address " +
+				"or a host of --advertise-client-urls"
 			http.Error(w, hint+", not "+r.Host, http.StatusMisdirectedRequest)
 			return
 		}

@@ -26,7 +26,7 @@ type Handshake func(raw net.Conn) (_ net.Conn, trusted bool, _ error)
 
 // Options configure a port.
 type Options struct {
-	// MaxConnections is how many connections may be open at the same time. One more is open while it waits.
+	// MaxConnections is how many connections may be open at the same time. One more for each address may wait.
 	MaxConnections int
 	// StrangerBytes bounds the bytes that all open strangers together have sent. Values below 128 KiB mean 128 KiB.
 	StrangerBytes int
@@ -40,7 +40,8 @@ type Options struct {
 
 // Listener is a TCP listener with a limit on its open connections. It returns them after their handshake.
 type Listener struct {
-	net.Listener
+	sockets []net.Listener // one for each address
+	waiting sync.Mutex     // held while a connection waits for a place: places wakes only one
 	options Options
 	places  *places
 	closed  context.Context
@@ -51,30 +52,40 @@ type Listener struct {
 	failed  chan error
 }
 
-// Listen listens on a TCP address, host:port. The error is that of package net.
-func Listen(address string, o Options) (*Listener, error) {
-	config := net.ListenConfig{Control: setUserTimeout}
-	inner, err := config.Listen(context.Background(), "tcp", address)
-	if err != nil {
-		return nil, err
-	}
-
+// Listen listens on one or more TCP addresses, host:port, or on none of them. They share the limits. The error is that
+// of package net.
+func Listen(addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
-		Listener: inner,
-		options:  o,
-		places:   newPlaces(o),
-		ready:    make(chan net.Conn),
-		failed:   make(chan error),
+		options: o,
+		places:  newPlaces(o),
+		ready:   make(chan net.Conn),
+		failed:  make(chan error),
 	}
-
 	l.closed, l.stop = context.WithCancel(context.Background())
+
+	config := net.ListenConfig{Control: setUserTimeout}
+	for _, address := range addresses {
+		socket, err := config.Listen(context.Background(), "tcp", address)
+		if err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+		l.sockets = append(l.sockets, socket)
+	}
 	return l, nil
 }
+
+// Addr returns the first address.
+func (l *Listener) Addr() net.Addr { return l.sockets[0].Addr() }
 
 // Accept returns the next connection that has a place and has completed its handshake. The error is
 // net.ErrClosed after Close, or that of the TCP listener.
 func (l *Listener) Accept() (net.Conn, error) {
-	l.start.Do(func() { l.running.Go(l.run) })
+	l.start.Do(func() {
+		for _, socket := range l.sockets {
+			l.running.Go(func() { l.run(socket) })
+		}
+	})
+
 	select {
 	case c := <-l.ready:
 		return c, nil
@@ -85,10 +96,10 @@ func (l *Listener) Accept() (net.Conn, error) {
 	}
 }
 
-// run accepts connections until the listener is closed.
-func (l *Listener) run() {
+// run accepts the connections of one address until the listener is closed.
+func (l *Listener) run(socket net.Listener) {
 	for l.closed.Err() == nil {
-		inner, err := l.Listener.Accept()
+		inner, err := socket.Accept()
 		if err != nil {
 			select {
 			case l.failed <- err: // the server decides whether and when to retry
@@ -105,7 +116,10 @@ func (l *Listener) run() {
 		}
 
 		c.lastUsed.Store(c.accepted.UnixNano())
-		if !l.places.await(l.closed, c) {
+		l.waiting.Lock()
+		admitted := l.places.await(l.closed, c)
+		l.waiting.Unlock()
+		if !admitted {
 			_ = inner.Close() // it was never served
 			continue
 		}
@@ -143,10 +157,14 @@ func (l *Listener) handshake(c *conn) {
 // Close stops listening and ends the handshakes. Connections that Accept has returned stay open.
 func (l *Listener) Close() error {
 	l.stop()
-	err := l.Listener.Close()
+	var errs []error
+	for _, socket := range l.sockets {
+		errs = append(errs, socket.Close())
+	}
+
 	l.start.Do(func() {}) // a later Accept must not start run
 	l.running.Wait()
-	return err
+	return errors.Join(errs...)
 }
 
 // conn is an accepted connection that records when it last transferred data.

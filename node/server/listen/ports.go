@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -23,7 +24,7 @@ const clientHandshakeBytes = 4 << 10
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
 // Addresses are where they listen, as host:port; an empty host is every address.
-type Addresses struct{ Client, Peer, Metrics, Admin string }
+type Addresses struct{ Client, Peer, Metrics, Admin []string }
 
 // Handshakes are their handshakes.
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
@@ -39,23 +40,24 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 
 	p := &Ports{}
 	ports := []struct {
-		flag, address string
-		options       Options
-		into          *net.Listener
+		flag      string
+		addresses []string
+		options   Options
+		into      *net.Listener
 	}{
-		{"--listen-client", a.Client, client, &p.Client},
-		{"--listen-peer", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
-		{"--listen-metrics", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
-		{"--listen-admin", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
+		{"--listen-client-urls", a.Client, client, &p.Client},
+		{"--listen-peer-urls", a.Peer, Options{Handshake: h.Peer, MaxConnections: d.Peer}, &p.Peer},
+		{"--listen-metrics-urls", a.Metrics, Options{Handshake: h.Metrics, MaxConnections: d.Metrics}, &p.Metrics},
+		{"--listen-admin-urls", a.Admin, Options{Handshake: h.Admin, MaxConnections: d.Admin}, &p.Admin},
 	}
 
 	for _, port := range ports {
 		port.options.Idle = idleConnection
 		port.options.HandshakeTimeout = handshakeTimeout
-		listener, err := Listen(port.address, port.options)
+		listener, err := Listen(port.addresses, port.options)
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
-				port.flag, port.address, err)
+				port.flag, strings.Join(port.addresses, ","), err)
 			return nil, errors.Join(err, p.Close())
 		}
 		*port.into = listener

@@ -71,6 +71,8 @@ func Raftsman(program []string, flags ...string) System {
 		},
 		separately: func(g *Group) (commands [][]string) {
 			for _, m := range g.Members {
+				m.ClientTLS = g.TLS
+				m.PeerTLS = g.TLS
 				args := m.Args(g.Members)
 				if g.TLS {
 					args = slices.Concat(args, raftsmanPeerTLSArgs(g.Dir), raftsmanTLSArgs(g.Dir))

@@ -97,14 +97,14 @@ func memberFiles(dir string) (peer, client certs.Files) {
 func raftsmanTLSArgs(dir string) []string {
 	_, client := memberFiles(dir)
 	return []string{
-		"--client-cert-file=" + client.Cert, "--client-key-file=" + client.Key, "--client-ca-file=" + client.CA,
+		"--cert-file=" + client.Cert, "--key-file=" + client.Key, "--trusted-ca-file=" + client.CA,
 	}
 }
 
 // raftsmanPeerTLSArgs returns the flags that `raftsman local` adds for mutual TLS on the peer port.
 func raftsmanPeerTLSArgs(dir string) []string {
 	peer, _ := memberFiles(dir)
-	return []string{"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-ca-file=" + peer.CA}
+	return []string{"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peer.CA}
 }
 
 // etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it

@@ -1,0 +1,150 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"raftsman.dev/node/server/certs"
+)
+
+// URL is an address in the form in which flags have it, as in etcd.
+type URL struct {
+	// Address is host:port.
+	Address string
+	// TLS is set for the scheme https.
+	TLS bool
+}
+
+// String returns the text that ParseURL accepts.
+func (u URL) String() string {
+	if u.TLS {
+		return "https://" + u.Address
+	}
+	return "http://" + u.Address
+}
+
+// ParseURL parses http://host:port or https://host:port. The host may be empty. The error says how to write the URL.
+func ParseURL(text string) (URL, error) {
+	invalid := fmt.Errorf("write %q as http://host:port, or as https://host:port with TLS", text)
+
+	u, err := url.Parse(text)
+	if err != nil {
+		return URL{}, invalid
+	}
+	parsed := URL{Address: u.Host, TLS: u.Scheme == "https"}
+
+	// Another scheme, a path, a query or a user would be lost.
+	isComplete := text == parsed.String() || text == parsed.String()+"/"
+	_, port, splitErr := net.SplitHostPort(u.Host)
+	_, portErr := strconv.ParseUint(port, 10, 16)
+	if !isComplete || splitErr != nil || portErr != nil {
+		return URL{}, invalid
+	}
+	return parsed, nil
+}
+
+// ParseURLs parses a comma-separated list of URLs, and omits repetitions. The error is that of ParseURL, or says that
+// the list is empty.
+func ParseURLs(text string) (all []URL, _ error) {
+	for _, part := range SplitList(text) {
+		u, err := ParseURL(part)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains(all, u) {
+			all = append(all, u)
+		}
+	}
+
+	if len(all) == 0 {
+		return nil, errors.New("name a URL, such as http://host:port")
+	}
+	return all, nil
+}
+
+// SetListenURLs sets the addresses of a port. Without URLs the port keeps its default. The settings of TLS and Insecure
+// must be complete: the error says how to resolve a contradiction between them and a scheme.
+func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
+	if len(urls) == 0 {
+		return nil
+	}
+
+	var addresses []string
+	for _, u := range urls {
+		addresses = append(addresses, u.Address)
+	}
+
+	// The member advertises the first address by default, so it must be one that other machines reach, if there is one.
+	first := max(0, slices.IndexFunc(addresses, isBeyondLoopback))
+	*c.listenAddress(port) = addresses[first]
+	if c.AlsoListen == nil {
+		c.AlsoListen = map[certs.Port][]string{}
+	}
+	c.AlsoListen[port] = slices.Delete(addresses, first, first+1)
+
+	if port == certs.Metrics {
+		c.MetricsOnlyTLS = !slices.ContainsFunc(urls, func(u URL) bool { return !u.TLS })
+	}
+
+	for _, u := range urls {
+		if err := c.CheckScheme(port.ListenFlag(), port, u); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// CheckScheme returns an error if the scheme of a port's URL in a flag is not what the port serves.
+//
+// The certificates decide about TLS, not the scheme. A contradiction is rejected, because the user would otherwise take
+// plain text for TLS. A port of a TLS directory is always https: its client mode may change while the member runs.
+func (c *Config) CheckScheme(flag string, port certs.Port, u URL) error {
+	options := c.TLS()
+	hasCertificate := options.Files(port).Enabled()
+	servesBoth := port == certs.Metrics && options.Dir == "" && options.PlainMetrics
+	other := URL{Address: u.Address, TLS: !u.TLS}
+
+	switch {
+	case u.TLS && !hasCertificate:
+		return fmt.Errorf("%s has %v, but the %s port has no certificate: set %s and %s, or --tls-dir; "+
+			"for plain text write %v", flag, u, port, port.Flag(certs.CertFile), port.Flag(certs.KeyFile), other)
+	case u.TLS || !hasCertificate || servesBoth:
+		return nil
+	case options.Dir != "":
+		return fmt.Errorf("%s has %v, but --tls-dir gives every port a certificate: write %v; "+
+			"the file client-mode there can allow plain text for clients and metrics", flag, u, other)
+	case port == certs.Metrics:
+		return fmt.Errorf("%s has %v, but beyond loopback the metrics port uses TLS with --cert-file: "+
+			"write %v, or allow plain text with --insecure", flag, u, other)
+	}
+	return fmt.Errorf("%s has %v, but the %s port has a certificate and uses TLS at all its addresses: write %v",
+		flag, u, port, other)
+}
+
+// ListenAddresses returns all addresses of a port, as host:port.
+func (c *Config) ListenAddresses(port certs.Port) []string {
+	return append([]string{*c.listenAddress(port)}, c.AlsoListen[port]...)
+}
+
+func (c *Config) listenAddress(port certs.Port) *string {
+	switch port {
+	case certs.Client:
+		return &c.ListenClient
+	case certs.Peer:
+		return &c.ListenPeer
+	case certs.Metrics:
+		return &c.ListenMetrics
+	}
+	return &c.ListenAdmin
+}
+
+// listensBeyondLoopback reports whether other machines may reach a port.
+func (c *Config) listensBeyondLoopback(port certs.Port) bool {
+	return slices.ContainsFunc(c.ListenAddresses(port), isBeyondLoopback)
+}
+
+func isBeyondLoopback(address string) bool { return !isLoopback(hostOf(address)) }
