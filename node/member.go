@@ -48,6 +48,7 @@ type Member struct {
 	runner     *runner.Runner
 	transport  *transport.Transport
 	membership *membership.Service
+	bootstrap  *membership.Bootstrapper
 	leases     *lease.Manager
 	watch      *watch.Hub
 	readiness  *health.Readiness
@@ -191,6 +192,7 @@ func (m *Member) open() (err error) {
 	m.watch = m.newWatchHub()
 	m.readiness = health.NewReadiness(m.runner, m.disk.Store, m.cfg.ElectionTimeout)
 	m.membership = m.newMembershipService(local)
+	m.bootstrap = m.newBootstrapper()
 	m.transport = m.newTransport(local, diskState)
 	m.archiver = m.newArchiver(local)
 
@@ -336,7 +338,6 @@ func (m *Member) newMembershipService(local *membership.Local) *membership.Servi
 	return membership.New(membership.Config{
 		Local:           local,
 		Runner:          m.runner,
-		Peers:           m.cfg.Peers,
 		Managed:         m.cfg.Managed,
 		ElectionTimeout: m.cfg.ElectionTimeout,
 		Logger:          m.cfg.Log,
@@ -349,6 +350,18 @@ func (m *Member) newMembershipService(local *membership.Local) *membership.Servi
 	})
 }
 
+func (m *Member) newBootstrapper() *membership.Bootstrapper {
+	return membership.NewBootstrapper(m.membership, membership.BootstrapConfig{
+		InitialCluster: m.cfg.InitialCluster,
+		Delay:          m.cfg.BootstrapDelay,
+		Discover:       m.cfg.FindPeers,
+		IsOpen:         m.disk.Store.OpenToClients,
+		Program:        m.cfg.Program,
+		DataDir:        m.cfg.DataDir,
+		ClientScheme:   m.servers.certs.ClientScheme,
+	})
+}
+
 func (m *Member) newTransport(local *membership.Local, diskState transport.DiskState) *transport.Transport {
 	return transport.New(transport.Config{
 		Self:         m.peerIdentity,
@@ -356,6 +369,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		Dial:         m.servers.certs.DialPeer,
 		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports()},
 		Discover:     m.cfg.FindPeers,
+		Describe:     m.bootstrap.Describe,
 		DiskState:    diskState,
 		Committed:    m.runner.Committed,
 		Log:          m.cfg.Log.V(1).Info,
@@ -376,11 +390,12 @@ func (m *Member) applied(c kv.Changes) {
 	m.watch.Publish(c)
 }
 
-// run starts the goroutines and servers, and bootstraps a cluster if Config.Bootstrap is set.
+// run starts the goroutines and servers.
 func (m *Member) run() error {
 	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
 	m.runner.Start()
 	m.startBackgroundWork(guard)
+	m.bootstrap.StartAlone(m.running)
 
 	if err := m.serve(guard); err != nil {
 		return err
@@ -398,12 +413,8 @@ func (m *Member) run() error {
 
 	if m.membership.Local.Cluster() != 0 {
 		m.background.Go(m.reportUnresolved)
-		return nil
 	}
-	if m.cfg.Bootstrap {
-		return m.membership.BootstrapAndOpen(m.running)
-	}
-	m.background.Go(func() { m.membership.ExplainWaiting(m.running) })
+	m.background.Go(func() { m.bootstrap.Run(m.running) })
 	return nil
 }
 
@@ -415,7 +426,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() { m.membership.CheckClaims(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
-	m.background.Go(func() { m.membership.PublishClientURLs(m.running, m.cfg.HeartbeatInterval) })
+	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.HeartbeatInterval) })
 
 	m.every(time.Second, func() {
 		m.watch.Tick(time.Now())

@@ -13,7 +13,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/membership"
 )
 
 // TestGroup: a cluster is created with the client API alone. Every member accepts writes and linearizable reads. All
@@ -61,7 +63,7 @@ func TestInvalidStart(t *testing.T) {
 	nodetest.WriteFile(t, filepath.Join(foreign, "thesis.txt"), []byte("mine"))
 
 	other := cluster.NewConfig("other")
-	other.Bootstrap = true
+	other.InitialCluster = config.Alone(other.Name)
 	cluster.Start(other)
 	cluster.Stop("other")
 
@@ -72,10 +74,10 @@ func TestInvalidStart(t *testing.T) {
 	}{
 		{"no name", func(cfg *node.Config) { cfg.Name = "" }, []string{"--name"}},
 		{"no directory", func(cfg *node.Config) { cfg.DataDir = "" }, []string{"--data-dir"}},
-		{"form under an operator", func(cfg *node.Config) {
-			cfg.Bootstrap = true
+		{"a list under an operator", func(cfg *node.Config) {
+			cfg.InitialCluster = config.Alone(cfg.Name)
 			cfg.Managed = true
-		}, []string{"--form", "--managed", "contradict"}},
+		}, []string{"--initial-cluster", "--managed", "contradict"}},
 		{
 			"heartbeat too long",
 			func(cfg *node.Config) { cfg.HeartbeatInterval = cfg.ElectionTimeout },
@@ -126,11 +128,6 @@ func TestInvalidStart(t *testing.T) {
 			[]string{"--listen-client-urls", usedPort.Addr().String(), "another address"},
 		},
 		{
-			"unresolvable peer",
-			func(cfg *node.Config) { cfg.Peers = []string{"nowhere.invalid:2380"} },
-			[]string{"nowhere.invalid:2380", "--peers"},
-		},
-		{
 			"directory with other files",
 			func(cfg *node.Config) { cfg.DataDir = foreign },
 			[]string{foreign, "thesis.txt"},
@@ -172,7 +169,7 @@ func TestInvalidStart(t *testing.T) {
 func TestDamagedLog(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	cfg.Bootstrap = true
+	cfg.InitialCluster = config.Alone(cfg.Name)
 	cluster.Start(cfg)
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("a")
@@ -242,12 +239,13 @@ func TestRestartWithoutDNS(t *testing.T) {
 		return nil, ctx.Err()
 	}
 
+	peers := membership.InitialCluster{{Name: "a", Address: "a.invalid:2380"}, {Name: "b", Address: "b.invalid:2380"}}
 	for _, change := range []func(*node.Config){
 		func(cfg *node.Config) {
 			cfg.AdvertiseClient, cfg.LookupHost = []string{"http://a.invalid:2379"}, notFound
 		},
-		func(cfg *node.Config) { cfg.Peers, cfg.LookupHost = []string{"b.invalid:2380"}, notFound },
-		func(cfg *node.Config) { cfg.Peers, cfg.LookupHost = []string{"b.invalid:2380"}, silent },
+		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, notFound },
+		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, silent },
 	} {
 		cluster.Stop("a")
 		cfg := cluster.Config("a")

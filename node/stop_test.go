@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -30,7 +31,7 @@ func TestStopTransfersLeadership(t *testing.T) {
 func TestStoreFailureStopsMember(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	cfg.Bootstrap = true
+	cfg.InitialCluster = config.Alone(cfg.Name)
 	m := cluster.Start(cfg)
 	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
 

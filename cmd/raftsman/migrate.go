@@ -40,8 +40,8 @@ func newMigrateCommand() *cobra.Command {
 and roles.
 
 The command follows etcd until you type "` + cutOverWord + `". It then freezes etcd with the alarm CORRUPT, so that it
-rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once, without
---form, and point the clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
+rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once,
+and point the clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
 
 If the command fails or is interrupted, etcd continues as before, and the command can be run again.`,
 	}

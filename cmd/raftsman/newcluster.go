@@ -24,7 +24,7 @@ func newNewClusterCommand() *cobra.Command {
 
 Use it on a copy of a data directory or a restored volume, to run a second cluster with the same data. The member
 gets a new ID and a new cluster ID, so it cannot interfere with the cluster that the copy comes from. Start it
-afterwards with ` + "`raftsman node`" + ` as usual, without --form, and add further members with empty data directories.
+afterwards with ` + "`raftsman node`" + ` as usual, and add further members with empty data directories.
 
 Use it on the original directory only if the quorum is permanently lost and all other members are stopped.
 Otherwise they would continue without this member, and both clusters would accept writes.

@@ -1,12 +1,14 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
@@ -24,15 +26,18 @@ import (
 // default in the Pod template would replace all Pods.
 const managedRetention = "1h"
 
+// bootstrapDelay exceeds the longest pause between two attempts of a member to dial its peer.
+const bootstrapDelay = 1500 * time.Millisecond
+
 // nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
 type nodeOptions struct {
-	cfg       node.Config
-	peers     string
-	advertise string
-	level     string
-	mode      string // of the automatic compaction
-	retention string
-	abandoned []string
+	cfg            node.Config
+	initialCluster string
+	advertise      string
+	level          string
+	mode           string // of the automatic compaction
+	retention      string
+	abandoned      []string
 
 	listen        map[certs.Port]*urlsFlag
 	advertisePeer peerURLFlag
@@ -42,14 +47,13 @@ type nodeOptions struct {
 func newNodeCommand() *cobra.Command {
 	o := nodeOptions{cfg: node.Config{Program: os.Args[0], Version: version}}
 	cmd := &cobra.Command{
-		Use:   "node --name NAME --data-dir DIR",
+		Use:   "node",
 		Short: "Run one member",
 		Long: `Run one member of a Raftsman cluster.
 
-Start the first member of a cluster once with --form. Start every other member without it, and add it while it
-runs: unlike etcd, the cluster asks the new member for its ID.
-  etcdctl member add NAME --learner --peer-urls http://HOST:2380
-  etcdctl member promote ID
+Without flags it is a cluster of one on loopback. For a larger cluster, give all members the same
+--initial-cluster and start them in any order. Keep the command line for the member's whole life.
+An empty member beside an existing cluster waits, and logs the command that adds it.
 Under the operator (--managed) the operator does all of this.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
@@ -67,8 +71,9 @@ Under the operator (--managed) the operator does all of this.`,
 
 func (o *nodeOptions) register(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&o.cfg.Name, "name", "", "name of the member, unique in its cluster and the same at every start")
-	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store")
+	f.StringVar(&o.cfg.Name, "name", "default",
+		"name of the member, unique in its cluster and the same at every start")
+	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
 }
@@ -94,8 +99,9 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	f.StringVar(&o.advertise, "advertise-client-urls", "",
 		"comma-separated URLs at which clients reach this member (default: that of --listen-client-urls; of several, "+
 			"the first beyond loopback)")
-	f.StringVar(&o.peers, "peers", "",
-		"comma-separated addresses of other members, used only to find them; they do not define the membership")
+	f.StringVar(&o.initialCluster, "initial-cluster", "",
+		"first members of a new cluster as NAME=URL,NAME=URL with their peer URLs, the same on all; later it only "+
+			"helps to find peers (default on loopback: this member alone)")
 	f.StringVar(&o.cfg.Discover, "discover", "",
 		"name:port that resolves to the addresses of all members, such as a headless service")
 }
@@ -103,8 +109,6 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 func (o *nodeOptions) registerReplication(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&o.cfg.Managed, "managed", false, "leave bootstrap and membership changes to the operator")
-	f.BoolVar(&o.cfg.Bootstrap, "form", false,
-		"bootstrap a new cluster on this member if its data directory is empty; use it for exactly one member")
 	f.BoolVar(&o.cfg.Moved, "moved", false,
 		"confirm that the data directory was moved here from another address and that no copy of it runs there; use "+
 			"it for one start")
@@ -228,7 +232,8 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 // parse returns the member's configuration, completed by the flags that need parsing.
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg := o.cfg
-	cfg.Peers = config.SplitList(o.peers)
+	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
+	cfg.BootstrapDelay = bootstrapDelay
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 
 	log, err := newLog(o.level)
@@ -238,6 +243,9 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg.Log = log.WithValues("name", cfg.Name)
 
 	if err := o.applyURLs(&cfg); err != nil {
+		return cfg, err
+	}
+	if err := cfg.SetInitialCluster(o.initialCluster); err != nil {
 		return cfg, err
 	}
 

@@ -21,7 +21,7 @@ func TestDataIsPrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	runNode(t, filepath.Dir(store), "--form")
+	runNode(t, filepath.Dir(store))
 	if err := os.Chmod(store, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -53,8 +53,8 @@ func counted(dir string, before []byte) bool {
 	return err == nil && !bytes.Equal(now, before)
 }
 
-// runNode runs `raftsman node` until it has opened its log and store and, with --form, has bootstrapped a cluster.
-func runNode(t *testing.T, dir string, flags ...string) {
+// runNode runs `raftsman node` until it has opened its log and store.
+func runNode(t *testing.T, dir string) {
 	t.Helper()
 	before, _ := os.ReadFile(filepath.Join(dir, "identity"))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -64,11 +64,11 @@ func runNode(t *testing.T, dir string, flags ...string) {
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
 	cmd.SetOut(&bytes.Buffer{})
 
-	cmd.SetArgs(append([]string{
+	cmd.SetArgs([]string{
 		"--name=a", "--data-dir=" + dir, "--election-timeout=150ms", "--heartbeat-interval=50ms", "--log-level=error",
 		"--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0",
 		"--listen-metrics-urls=http://127.0.0.1:0", "--listen-admin-urls=http://127.0.0.1:0",
-	}, flags...))
+	})
 
 	done := make(chan error, 1)
 	go func() { done <- cmd.ExecuteContext(ctx) }()

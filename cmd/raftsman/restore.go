@@ -37,7 +37,7 @@ or fails and says what can be restored.
 The new cluster begins at a revision far above all of the old one, and is compacted there. Otherwise revisions would be
 used twice, and watchers and caches would keep writes that were made after the restored state.
 
-Start the member with ` + "`raftsman node`" + `, without --form, and add further members with empty data directories.`,
+Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
 	}
 
 	o.repository.register(cmd, "from")

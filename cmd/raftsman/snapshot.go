@@ -38,7 +38,7 @@ roles. It does not get the history: the new cluster is compacted at its first re
 That revision is above those of all earlier clusters. Otherwise revisions would be used twice, and watchers and
 caches would keep writes that were made after the snapshot. Use --bump-revision=0 only if no write followed it.
 
-Start the member with ` + "`raftsman node`" + `, without --form, and add further members with empty data directories.`,
+Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 {
 				return fmt.Errorf("%s needs one snapshot file, got %d: see %s --help",

@@ -115,8 +115,9 @@ func (s *suite) staleAddresses(t *testing.T) {
 	})
 
 	c.createCertificates(t)
+	alone := "- --initial-cluster=first-0=https://$(POD_IP):2380"
 	s.apply(t,
-		fmt.Sprintf(unmanagedSet, "first", 1, s.image, "- --form")+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
+		fmt.Sprintf(unmanagedSet, "first", 1, s.image, alone)+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
 	s.gather(t)
 	old := s.addresses(t)
 	firstURL := "https://first-0.peers.unmanaged.svc:2379"

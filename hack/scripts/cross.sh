@@ -31,7 +31,7 @@ hack/scripts/binary.sh arm64 "$dir/raftsman"
 step "a put and a get under $qemu"
 # Linux has all of 127.0.0.0/8 on loopback. A random address avoids the ports of other members on this machine.
 host=127.$((RANDOM % 250 + 1)).$((RANDOM % 250 + 1)).1
-"$qemu" "$dir/raftsman" node --name arm64 --data-dir "$dir/data" --form \
+"$qemu" "$dir/raftsman" node --name arm64 --data-dir "$dir/data" \
   --listen-client-urls "http://$host:2379" --listen-peer-urls "http://$host:2380" \
   --listen-metrics-urls "http://$host:2381" --listen-admin-urls "http://$host:2382" \
   > "$dir/log" 2>&1 &

@@ -8,8 +8,11 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
+
+	"raftsman.dev/node/replication/membership"
 )
 
 // Clients connect to the URLs of --advertise-client-urls. So URLs are rejected if no client, or no client on another
@@ -89,18 +92,12 @@ func (c *Config) clientScheme() string {
 	return "http"
 }
 
-// Resolve returns an error if the name of a peer does not resolve, or if the host of a client URL does not exist. A
-// client URL is accepted while DNS does not respond. Under an operator client URLs are not checked, because the DNS
-// name of a Pod may appear after the Pod has started.
+// Resolve returns an error if the host of a client URL does not exist. A client URL is accepted while DNS does not
+// respond. Under an operator client URLs are not checked, because the DNS name of a Pod may appear after the Pod has
+// started. The names of peers are not checked either: that of a container appears only when it starts.
 func (c *Config) Resolve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-
-	for _, p := range c.Peers {
-		if _, err := c.LookupHost(ctx, hostOf(p)); err != nil {
-			return fmt.Errorf("cannot resolve the name of peer %s: correct --peers or DNS: %w", p, err)
-		}
-	}
 
 	if c.Managed {
 		return nil
@@ -126,6 +123,10 @@ func (c *Config) Resolve(ctx context.Context) error {
 // 0, these have the port that the system has chosen.
 func (c *Config) Advertise(peer, client net.Addr) {
 	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, peer.String())
+	if slices.Equal(c.InitialCluster, Alone(c.Name)) {
+		c.InitialCluster = membership.InitialCluster{{Name: c.Name, Address: c.AdvertisePeer}}
+	}
+
 	if len(c.AdvertiseClient) == 0 {
 		// The host stays as it was given: the certificate may be valid for a name, but not for its IP address.
 		_, port, _ := net.SplitHostPort(client.String()) // a TCP address
@@ -133,11 +134,10 @@ func (c *Config) Advertise(peer, client net.Addr) {
 	}
 }
 
-// FindPeers returns the addresses at which other members may listen: those in Peers, and those to which Discover
-// resolves now.
-// If Discover does not resolve, it returns Peers together with the error.
+// FindPeers returns the addresses at which other members may listen: those in InitialCluster, and those to which
+// Discover resolves now. If Discover does not resolve, it returns the former together with the error.
 func (c *Config) FindPeers(ctx context.Context) ([]string, error) {
-	all := append([]string(nil), c.Peers...)
+	all := c.InitialCluster.Addresses()
 	if c.Discover == "" {
 		return all, nil
 	}

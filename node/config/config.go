@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/login"
@@ -48,18 +49,20 @@ type Config struct {
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 
-	// Peers are the host:port of other members, as hints to find them. Discover is a host:port whose name resolves to
-	// the addresses of all members (a headless Service). It is resolved again for every search for a peer.
-	Peers    []string
+	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper. Later it
+	// only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.
+	InitialCluster membership.InitialCluster
+	// BootstrapDelay is membership.BootstrapConfig.Delay.
+	BootstrapDelay time.Duration
+	// Discover is a host:port whose name resolves to the addresses of all members (a headless Service). It is resolved
+	// again for every search for a peer.
 	Discover string
 
 	// LookupHost resolves the host names of peers, of Discover and of client URLs. Default: the system's resolver.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
 
-	// Managed says that an operator bootstraps the cluster and changes its membership. Bootstrap bootstraps a cluster
-	// of one if this member is empty. They exclude each other.
-	Managed   bool
-	Bootstrap bool
+	// Managed says that an operator bootstraps the cluster and changes its membership. It excludes InitialCluster.
+	Managed bool
 
 	// Moved confirms that the data directory was moved here from another address and that no copy of it runs there.
 	// Without it, a data directory that may be a copy is rejected.
@@ -142,6 +145,7 @@ func (c *Config) Validate() error {
 		c.validateClientLimits(),
 		c.validateArchive(),
 		c.TLS().Validate(),
+		c.validateInitialCluster(),
 		c.validateAddresses(),
 		c.validatePlainText(),
 	)
@@ -153,9 +157,6 @@ func (c *Config) validateIdentity() error {
 		return errors.New("--name is missing: give the member a name that is unique in its cluster")
 	case c.DataDir == "":
 		return errors.New("--data-dir is missing: name a directory for the member's log and store")
-	case c.Managed && c.Bootstrap:
-		return errors.New(
-			"--form and --managed contradict each other: with --managed, only the operator bootstraps the cluster")
 	}
 	return nil
 }
@@ -216,9 +217,6 @@ func (c *Config) validateAddresses() error {
 		for _, address := range c.ListenAddresses(port) {
 			all = append(all, setting{port.ListenFlag(), address})
 		}
-	}
-	for _, p := range c.Peers {
-		all = append(all, setting{"--peers", p})
 	}
 
 	for _, x := range all {

@@ -16,7 +16,7 @@ func TestValidate(t *testing.T) {
 	}{
 		"defaults":              {func(*Config) {}, ""},
 		"no name":               {func(c *Config) { c.Name = "" }, "--name"},
-		"two ways to bootstrap": {func(c *Config) { c.Managed, c.Bootstrap = true, true }, "--form"},
+		"two ways to bootstrap": {func(c *Config) { c.Managed, c.InitialCluster = true, Alone("a") }, "--managed"},
 		"progress every 1 ms": {
 			func(c *Config) { c.WatchProgressInterval = time.Millisecond },
 			"--watch-progress-notify-interval",
@@ -52,7 +52,7 @@ func TestValidate(t *testing.T) {
 			c.PeerTLS.Cert = "crt"
 			c.PeerTLS.Key = "key"
 		}, "--peer-trusted-ca-file"},
-		"address without a port": {func(c *Config) { c.Peers = []string{"b"} }, "--peers"},
+		"address without a port": {func(c *Config) { c.Discover = "b" }, "--discover"},
 	} {
 		cfg := Config{
 			Name:          "a",

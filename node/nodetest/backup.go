@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/kv/memory"
 )
@@ -121,7 +122,7 @@ func (r Repository) CheckRestoreFails(req backup.Restore, text string) {
 	r.t.Helper()
 	cluster := NewCluster(r.t)
 	cfg := cluster.NewConfig("a")
-	cfg.Bootstrap = true
+	cfg.InitialCluster = config.Alone(cfg.Name)
 	req.Target = RestoreTarget(cfg)
 
 	done, err := r.Restore(Context(r.t), req)

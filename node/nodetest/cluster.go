@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 )
 
 // Cluster is a set of members, which its methods address by name. It is not safe for concurrent use.
@@ -71,7 +73,9 @@ func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 	c.t.Helper()
 	for i, name := range names {
 		cfg := c.NewConfig(name)
-		cfg.Bootstrap = i == 0
+		if i == 0 {
+			cfg.InitialCluster = config.Alone(name)
+		}
 		if change != nil {
 			change(&cfg)
 		}
@@ -126,7 +130,7 @@ func (c *Cluster) NewConfig(name string) node.Config {
 	}
 }
 
-// Config returns the settings for the next start of a member: those of its last start, without Bootstrap.
+// Config returns the settings for the next start of a member: those of its last start, without config.Alone.
 func (c *Cluster) Config(name string) node.Config {
 	c.t.Helper()
 	cfg, ok := c.configs[name]
@@ -160,7 +164,9 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 	m := &Member{Member: started, Components: started.Components()}
 	c.members[cfg.Name] = m
 
-	cfg.Bootstrap = false
+	if slices.Equal(cfg.InitialCluster, config.Alone(cfg.Name)) {
+		cfg.InitialCluster = nil
+	}
 	cfg.ListenClient = m.ClientAddress()
 	cfg.ListenPeer = m.PeerAddress()
 	cfg.ListenMetrics = m.MetricsAddress()

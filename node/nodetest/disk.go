@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
 )
 
 // WriteFile creates or replaces a file.
@@ -127,17 +128,17 @@ func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
 	c.t.Helper()
 	c.Stop(names...)
 
-	var peers []string
-	for range names {
-		peers = append(peers, FreeAddress(c.t))
+	var peers membership.InitialCluster
+	for _, name := range names {
+		peers = append(peers, membership.InitialMember{Name: name, Address: FreeAddress(c.t)})
 	}
 
 	copies := map[string]node.Config{}
 	for i, name := range names {
 		cfg := c.NewConfig(name)
 		cfg.DataDir = CopyDir(c.t, c.Config(name).DataDir)
-		cfg.ListenPeer = peers[i]
-		cfg.Peers = peers
+		cfg.ListenPeer = peers[i].Address
+		cfg.InitialCluster = peers
 		AddBoots(c.t, name, cfg.DataDir, 2) // the copy's next boot is higher than the original's
 		copies[name] = cfg
 	}

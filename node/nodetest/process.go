@@ -56,14 +56,14 @@ func Main(m *testing.M) {
 // runMember starts a member, prints its addresses, and runs it until the standard input ends.
 func runMember(dir string) error {
 	cfg := node.Config{
-		Name:          "a",
-		DataDir:       dir,
-		Bootstrap:     true,
-		ListenClient:  "127.0.0.1:0",
-		ListenPeer:    "127.0.0.1:0",
-		ListenMetrics: "127.0.0.1:0",
-		ListenAdmin:   "127.0.0.1:0",
-		Log:           funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
+		Name:           "a",
+		DataDir:        dir,
+		InitialCluster: config.Alone("a"),
+		ListenClient:   "127.0.0.1:0",
+		ListenPeer:     "127.0.0.1:0",
+		ListenMetrics:  "127.0.0.1:0",
+		ListenAdmin:    "127.0.0.1:0",
+		Log:            funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
 	}
 	config.ProcessMemory{Memory: ProcessMemory, GoLimit: ProcessMemory / 10 * 9}.Apply()
 	cfg.Sizes = config.SizesFor(ProcessMemory)

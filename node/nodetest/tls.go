@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -111,7 +112,7 @@ func (c *Cluster) WriteTLSFiles(name string, cert, key []byte, clientCA *Authori
 func (c *Cluster) BootstrapWithTLS(name string, files certs.Files, client *tls.Config) {
 	c.t.Helper()
 	cfg := c.NewConfig(name)
-	cfg.Bootstrap = true
+	cfg.InitialCluster = config.Alone(cfg.Name)
 	cfg.ClientTLS = files
 	c.Start(cfg)
 

@@ -12,19 +12,11 @@ import (
 
 // Only the goroutine of Run calls the methods in this file that start or signal a process.
 
-// startAll starts every member. The first member of a new group bootstraps the cluster, after the others have reported
-// that they are new as well.
+// startAll starts every member. The members of a new group bootstrap the cluster themselves.
 func (g *group) startAll() error {
 	members := g.cfg.initialMembers()
-	fresh := !slices.ContainsFunc(members, hasData)
-
-	for i, m := range members {
-		var flags []string
-		if i == 0 && fresh {
-			flags = []string{"--form"}
-		}
-
-		if err := g.start(m, members, flags...); err != nil {
+	for _, m := range members {
+		if err := g.start(m, members); err != nil {
 			return err
 		}
 	}
@@ -32,7 +24,7 @@ func (g *group) startAll() error {
 }
 
 // start starts the process of a member.
-func (g *group) start(m launch.Member, peers []launch.Member, flags ...string) error {
+func (g *group) start(m launch.Member, peers []launch.Member) error {
 	m.ClientTLS = g.cfg.clientScheme() == "https"
 	m.PeerTLS = !g.cfg.Plain
 
@@ -41,7 +33,7 @@ func (g *group) start(m launch.Member, peers []launch.Member, flags ...string) e
 		command = append(command, TLSArgs(g.cfg.DataDir)...)
 	}
 
-	process, err := launch.Start(m.Log, slices.Concat(command, flags, g.cfg.Args)...)
+	process, err := launch.Start(m.Log, slices.Concat(command, g.cfg.Args)...)
 	if err != nil {
 		return fmt.Errorf("member %s: %w", m.Name, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -56,11 +57,15 @@ func Layout(dir string, base, n int) []Member {
 	return all
 }
 
-// Args returns the arguments of the raftsman executable for this member of a group.
+// Args returns the arguments of the raftsman executable for this member of a group, or for one that joins it.
 func (m Member) Args(group []Member) []string {
+	if !slices.ContainsFunc(group, func(p Member) bool { return p.Name == m.Name }) {
+		group = append(slices.Clone(group), m)
+	}
+
 	var peers []string
 	for _, p := range group {
-		peers = append(peers, p.Peer)
+		peers = append(peers, p.Name+"="+url(m.PeerTLS, p.Peer))
 	}
 	return []string{
 		"node",
@@ -70,7 +75,7 @@ func (m Member) Args(group []Member) []string {
 		"--listen-peer-urls=" + url(m.PeerTLS, m.Peer),
 		"--listen-metrics-urls=http://" + m.Metrics,
 		"--listen-admin-urls=" + url(m.PeerTLS, m.Admin),
-		"--peers=" + strings.Join(peers, ","),
+		"--initial-cluster=" + strings.Join(peers, ","),
 	}
 }
 

@@ -21,7 +21,8 @@ func TestArgs(t *testing.T) {
 				taken[address] = true
 			}
 		}
-		if !slices.Contains(args, "--peers=127.0.0.1:2380,127.0.0.1:2390,127.0.0.1:2400") {
+		want := "--initial-cluster=m0=http://127.0.0.1:2380,m1=http://127.0.0.1:2390,m2=http://127.0.0.1:2400"
+		if !slices.Contains(args, want) {
 			t.Errorf("member %s: %q", m.Name, args)
 		}
 	}

@@ -46,7 +46,7 @@ func TestBackupPage(t *testing.T) {
 	must(t, s3.client.MakeBucket(t.Context(), "backups", minio.MakeBucketOptions{}))
 	page := newBackupPage(t, p, s3)
 	page.run("backup keygen")
-	page.startMember("--form")
+	page.startMember("")
 	page.put("backup")
 	page.run("--schedule daily")
 	wantTexts(t, page.run("backup verify"), "daily", "with the checksum of the member")

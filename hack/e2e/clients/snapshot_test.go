@@ -96,14 +96,9 @@ func (s *store) must(err error) {
 	}
 }
 
-// run starts the member and connects to it, as root if there is a password. Without one, the member forms a new
-// cluster.
+// run starts the member and connects to it, as root if there is a password.
 func (s *store) run(password string) {
 	s.t.Helper()
-	m := s.members[0]
-	if s.system == raftsman && password == "" {
-		m.command = append(m.command, "--form")
-	}
 	s.start(s.members...)
 	s.until("the member is ready", func(ctx context.Context) error {
 		_, err := members.Get(ctx, "http://"+s.members[0].Client+"/readyz")

@@ -304,6 +304,21 @@ func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint
 	return d.createIdentity(name, minBoot, draw)
 }
 
+// FormerData returns the path of a directory to which the data of an earlier member was moved, or "" if there is none.
+func (d *Dir) FormerData() (string, error) {
+	names, err := d.fs.List(d.path)
+	if err != nil {
+		return "", fmt.Errorf("data directory %s: %w", d.path, err)
+	}
+
+	for _, name := range names {
+		if strings.HasPrefix(name, asidePrefix) && name != quarantinedStore {
+			return filepath.Join(d.path, name), nil
+		}
+	}
+	return "", nil
+}
+
 // Identity returns the identity of this member, with the boot of this start.
 func (d *Dir) Identity() Identity { return d.id }
 

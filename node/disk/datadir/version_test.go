@@ -16,6 +16,7 @@ import (
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
@@ -44,7 +45,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 	}
 
 	first := cfg
-	first.Bootstrap = true
+	first.InitialCluster = config.Alone(first.Name)
 	if err := startAndStop(first); err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 
 	for name, use := range map[string]func() error{
 		"start":                         func() error { return startAndStop(cfg) },
-		"start with --form":             func() error { return startAndStop(first) },
+		"start as a cluster of one":     func() error { return startAndStop(first) },
 		"start under the operator":      func() error { return startAndStop(managed) },
 		"start in an abandoned cluster": func() error { return startAndStop(abandoned) },
 		"new cluster": func() error {

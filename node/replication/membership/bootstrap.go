@@ -2,13 +2,13 @@ package membership
 
 import (
 	"context"
-	"fmt"
+	"crypto/sha256"
+	"encoding/binary"
+	"slices"
 	"time"
 
-	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
-	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
@@ -37,88 +37,236 @@ func (s *Service) Bootstrap(ctx context.Context, cluster raft.ClusterID) error {
 	return nil
 }
 
-// BootstrapAndOpen bootstraps a new cluster without an operator (--form) and opens it to clients at once. Before that,
-// every known peer must report that it has no cluster: a member that has lost its disk must not bootstrap a second
-// cluster. Errors: a peer has a cluster or does not respond, and those of Bootstrap and OpenToClients.
-func (s *Service) BootstrapAndOpen(ctx context.Context) error {
-	for _, address := range s.Peers {
-		if address == s.Self.PeerAddress {
-			continue
-		}
-		if err := s.checkPeerIsNew(ctx, address); err != nil {
-			return err
-		}
+// BootstrapConfig configures a Bootstrapper.
+type BootstrapConfig struct {
+	// InitialCluster lists the first members of a new cluster, including this one. If it is empty, the member takes no
+	// part in a bootstrap: it waits until it is added to a cluster.
+	InitialCluster InitialCluster
+	// Delay is how long after its start the member takes no part in a bootstrap. In this time the members of an
+	// existing cluster that expect a member at this address dial it.
+	Delay time.Duration
+	// Discover returns addresses at which members may answer, also together with an error.
+	Discover func(context.Context) ([]string, error)
+	// IsOpen reports whether this member's store has applied the opening of the cluster.
+	IsOpen func() bool
+
+	// These appear in the commands that the log recommends. ClientScheme is certs.Keeper.ClientScheme.
+	Program      string
+	DataDir      string
+	ClientScheme func(secure bool) string
+}
+
+// A Bootstrapper brings a member from an empty directory to a cluster that serves clients, without an operator. It
+// takes the operator's steps, here for the list a, b, c:
+//
+//	step                           taken by     voters    learners
+//	record the cluster ID          a            -         -
+//	write the first entry          a            a         -
+//	add the others                 the leader   a         b c
+//	promote them in one change     the leader   a b c     -
+//	open the cluster to clients    the leader   a b c     -
+//
+// It chooses every step from what is on the members' disks, so it continues wherever a member was killed. No step has
+// a deadline.
+//
+// Invariants:
+//   - A cluster is founded only after every listed member has answered with the same list and without a cluster. So
+//     there is one founder, and one surviving disk prevents a second cluster, even while its member is down.
+//   - The list changes the membership only until the cluster is open. Otherwise a restart would add a removed member.
+type Bootstrapper struct {
+	BootstrapConfig
+	service *Service
+	started time.Time
+	// running is closed once Service.Transport is set and the runner has started. Peers may dial before that.
+	running chan struct{}
+}
+
+// NewBootstrapper creates the bootstrapper of a member whose peer port is open.
+func NewBootstrapper(s *Service, cfg BootstrapConfig) *Bootstrapper {
+	return &Bootstrapper{BootstrapConfig: cfg, service: s, started: time.Now(), running: make(chan struct{})}
+}
+
+// firstPause is the pause after a step that could not be taken. It doubles up to half an election timeout.
+const firstPause = 5 * time.Millisecond
+
+// Run takes steps until nothing is left to do or ctx ends. While the member has to wait, it logs why and what to do.
+func (b *Bootstrapper) Run(ctx context.Context) {
+	s := b.service
+	if s.Managed {
+		s.awaitOperator(ctx)
+		return
 	}
 
+	log := obstacleLog{logger: s.Logger, patience: s.ElectionTimeout}
+	pause := firstPause
+	for ctx.Err() == nil && !b.done() {
+		blocked := b.step(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+
+		log.report(blocked, time.Now())
+		if blocked == nil {
+			pause = firstPause
+			continue
+		}
+		_ = wait.Sleep(ctx, pause)
+		pause = min(2*pause, s.ElectionTimeout/2)
+	}
+}
+
+// StartAlone bootstraps a new cluster of one before the member serves its ports, so that a client that connects early
+// waits instead of failing. It leaves everything else to Run: other lists, an obstacle, and a slow machine.
+// Call it once, after the runner has started and before Run.
+func (b *Bootstrapper) StartAlone(ctx context.Context) {
+	close(b.running)
+	if len(b.InitialCluster) != 1 || b.service.Local.Cluster() != 0 {
+		return
+	}
+
+	_ = wait.Sleep(ctx, b.Delay-time.Since(b.started))
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	if err := s.Bootstrap(ctx, raft.ClusterID(datadir.RandomID())); err != nil {
-		return fmt.Errorf("bootstrap a cluster: %w", err)
+	for ctx.Err() == nil && !b.done() {
+		if b.step(ctx) != nil {
+			return
+		}
+	}
+}
+
+func (b *Bootstrapper) joinOnly() bool { return len(b.InitialCluster) == 0 }
+
+// done reports whether this member has no further step to take, and no reason to explain that it waits.
+func (b *Bootstrapper) done() bool {
+	s := b.service
+	hasLog := s.Runner.Status().Last > 0
+	return b.IsOpen() || (b.joinOnly() && hasLog) || s.Claims.Isolation.Load() != nil
+}
+
+// step takes the next step. It returns nil if the following one can be tried at once.
+func (b *Bootstrapper) step(ctx context.Context) *obstacle {
+	r := b.service.Runner
+	switch now := r.Status(); {
+	case now.Last == 0:
+		return b.found(ctx)
+	case now.Leads() && !b.joinOnly():
+		return b.grow(ctx)
 	}
 
-	s.awaitStatus(ctx, 4*s.ElectionTimeout, (*runner.Status).Leads)
+	_, err := r.AwaitStatus(ctx, func(now *runner.Status) bool { return now.Leads() || b.done() })
+	return retryAfter(err)
+}
+
+// found founds the cluster, if nothing speaks against it and this member is the founder. Its log is empty.
+func (b *Bootstrapper) found(ctx context.Context) *obstacle {
+	s := b.service
+	seen := b.survey(ctx)
+	if blocked := b.checkNew(seen); blocked != nil {
+		return blocked
+	}
+
+	if err := s.Bootstrap(ctx, clusterFoundedBy(s.Self.ID)); err != nil {
+		return retryAfter(err)
+	}
+	_, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool { return now.Last > 0 })
+	return retryAfter(err)
+}
+
+// clusterFoundedBy returns the ID of the cluster that a member founds. It is as random as the member's ID.
+//
+// A member records its cluster before it writes to its log. After a kill in between, the founder must write the first
+// entry, and any other member must not. This ID tells them apart.
+func clusterFoundedBy(founder raft.MemberID) raft.ClusterID {
+	sum := sha256.Sum256(binary.LittleEndian.AppendUint64(nil, uint64(founder)))
+	return raft.ClusterID(max(1, binary.LittleEndian.Uint64(sum[:])))
+}
+
+// grow takes the next step on the leader of a cluster that does not seem to be open.
+func (b *Bootstrapper) grow(ctx context.Context) *obstacle {
+	s := b.service
+	seen := b.survey(ctx)
+
+	// A store that is behind the log may not have applied the opening yet.
+	if err := s.Runner.Barrier(ctx); err != nil {
+		return retryAfter(err)
+	}
+	now := s.Runner.Status()
+	if b.IsOpen() || !now.Leads() {
+		return nil
+	}
+	if !now.ConfigSettled() {
+		return &obstacle{}
+	}
+
+	change, problems := b.plan(now.Membership, seen)
+	change.ExpectedConfig = now.Config
+	switch {
+	case len(change.AddLearners) > 0:
+		return b.change(ctx, change, "adding members of --initial-cluster as learners")
+	case len(problems) > 0:
+		return b.awaitMembers(problems, seen)
+	case len(change.Promote) > 0:
+		return b.change(ctx, change, "promoting the members of --initial-cluster")
+	}
+
 	if err := s.OpenToClients(ctx); err != nil {
-		return fmt.Errorf("open the cluster to clients: %w", err)
+		return retryAfter(err)
 	}
+	s.Logger.Info("the cluster is complete and open to clients", "cluster", s.Local.Cluster().String())
 	return nil
 }
 
-// peerWaitTimeout is how long --form waits for a peer to start.
-const peerWaitTimeout = 5 * time.Minute
+// plan returns the next change on the way to a membership in which all listed members are voters, and the problems of
+// those that are not. A listed member that has lost its disk is replaced without a command: no client has written yet.
+func (b *Bootstrapper) plan(m raft.Membership, seen survey) (change raft.Change, problems []string) {
+	var missing, learners []raft.Member
+	for _, listed := range b.InitialCluster {
+		a, answered := seen.answers[listed.Address]
+		x, isMember := m.Find(a.Member)
+		isVoter := func(x raft.Member) bool { return x.Name == listed.Name && x.Suffrage == raft.SuffrageVoter }
 
-// checkPeerIsNew returns an error if another member at this address has a cluster.
-func (s *Service) checkPeerIsNew(ctx context.Context, address string) error {
-	peer, err := s.awaitPeer(ctx, address)
+		switch problem := b.problemOf(listed, seen); {
+		case !answered && slices.ContainsFunc(m.Members, isVoter):
+		case isMember && x.Name == listed.Name:
+			if x.Suffrage == raft.SuffrageLearner {
+				learners = append(learners, x)
+			}
+		case problem != "":
+			problems = append(problems, problem)
+		default:
+			missing = append(missing, newMember(a.Identity, listed.Address))
+		}
+	}
+
+	if len(missing) > 0 {
+		return addition(m, missing...), problems
+	}
+	return promotion(m, learners...), problems
+}
+
+// change starts a change, logs it, and waits for at most an election timeout until it is complete.
+func (b *Bootstrapper) change(ctx context.Context, c raft.Change, message string) *obstacle {
+	s := b.service
+	at, err := s.Change(ctx, c)
 	if err != nil {
-		return fmt.Errorf("peer %s does not respond and may already have a cluster: "+
-			"start it, or remove it from --peers: %w", address, err)
+		return retryAfter(err)
 	}
 
-	if peer.Member != s.Self.ID && peer.Cluster != 0 {
-		return fmt.Errorf("peer %s (%s, member %v) already belongs to cluster %v: "+
-			"start this member without --form, and add it to that cluster with `etcdctl member add --learner`",
-			address, peer.Name, peer.Member, peer.Cluster)
-	}
+	s.Logger.Info(message, "index", uint64(at.Index))
+	s.awaitStatus(ctx, s.ElectionTimeout, func(now *runner.Status) bool {
+		return now.Config >= at.Index && now.ConfigSettled()
+	})
 	return nil
 }
 
-// awaitPeer requests the identity of the member at an address once a second, for at most peerWaitTimeout. It returns
-// the error of the last request.
-func (s *Service) awaitPeer(ctx context.Context, address string) (transport.Identity, error) {
-	ctx, cancel := context.WithTimeout(ctx, peerWaitTimeout)
-	defer cancel()
-
-	for {
-		next := time.Now().Add(time.Second)
-		peer, err := s.Transport.RequestIdentity(ctx, address)
-		if err == nil {
-			return peer, nil
-		}
-
-		s.Logger.Info("waiting for a peer before the bootstrap, because the peer may already have a cluster",
-			"peer", address, "error", err.Error())
-		if wait.Sleep(ctx, time.Until(next)) != nil {
-			return transport.Identity{}, err
-		}
-	}
-}
-
-// ExplainWaiting logs how a member gets into a cluster, if it still has none after five election timeouts.
-func (s *Service) ExplainWaiting(ctx context.Context) {
+// awaitOperator logs that the member waits for the operator, if it still has no cluster after five election timeouts.
+func (s *Service) awaitOperator(ctx context.Context) {
 	waiting, cancel := context.WithTimeout(ctx, 5*s.ElectionTimeout)
 	defer cancel()
 
-	if s.Local.awaitCluster(waiting) == nil || ctx.Err() != nil {
-		return
-	}
-	if s.Managed {
+	if s.Local.awaitCluster(waiting) != nil && ctx.Err() == nil {
 		s.Logger.Info(
 			"this member has no cluster yet: waiting for the operator to bootstrap one, or to add this member to one")
-		return
 	}
-
-	s.Logger.Info("this member has no cluster yet: to create one, start this member once with --form; "+
-		"to join an existing one, add this member with etcdctl member add",
-		"peerURL", PeerURL(s.Self.PeerAddress))
 }

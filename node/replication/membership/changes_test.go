@@ -120,7 +120,7 @@ func TestOnlyAnUnmanagedLeaderServesRequests(t *testing.T) {
 		}
 	}
 
-	must(t, s.BootstrapAndOpen(ctx))
+	s.bootstrapAndOpen()
 	s.Managed = true
 	for i, err := range requests(s) {
 		var managed *outcome.ManagedError

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/transport"
 )
 
 // The methods in this file serve the membership requests of clients. Add, Move, Promote and Remove return the
@@ -158,20 +159,26 @@ func (s *Service) newMemberAt(ctx context.Context, peerURL, address string) (raf
 	peer, err := s.Transport.RequestIdentity(ctx, address)
 	if err != nil {
 		return raft.Member{}, fmt.Errorf("no member answers at %s: "+
-			"start the new member first, without --form, and then add it: %w", peerURL, err)
+			"start the new member first, and then add it: %w", peerURL, err)
 	}
 	if peer.Cluster != 0 && peer.Cluster != s.Local.Cluster() {
 		return raft.Member{}, fmt.Errorf("member %s at %s belongs to another cluster, %v: "+
-			"start it with an empty data directory and without --form, and then add it",
+			"start it with an empty data directory and an --initial-cluster that lists this cluster's members too, "+
+			"and then add it",
 			peer.Name, peerURL, peer.Cluster)
 	}
 
+	return newMember(peer, address), nil
+}
+
+// newMember returns the entry in the membership for the peer that answers at an address.
+func newMember(peer transport.Identity, address string) raft.Member {
 	return raft.Member{
 		ID:          peer.Member,
 		Name:        peer.Name,
 		PeerAddress: address,
 		ClientURLs:  transportURLs(peer.ClientURLs),
-	}, nil
+	}
 }
 
 // PeerURL returns a peer address in the format of etcd's client API.

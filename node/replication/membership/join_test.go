@@ -1,8 +1,6 @@
 package membership_test
 
 import (
-	"context"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/membership"
 )
@@ -23,7 +21,7 @@ func TestAddBeforeStart(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	members := pb.NewClusterClient(cluster.Dial("a"))
 	other := cluster.NewConfig("b")
-	other.Bootstrap = true
+	other.InitialCluster = config.Alone(other.Name)
 	cluster.Start(other)
 
 	for address, want := range map[string]string{
@@ -34,37 +32,16 @@ func TestAddBeforeStart(t *testing.T) {
 			PeerURLs:  []string{membership.PeerURL(address)},
 			IsLearner: true,
 		})
-		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) ||
-			!strings.Contains(err.Error(), "without --form") {
+		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("add %s: %v; want %q", address, err, want)
 		}
-	}
-}
-
-// TestFormRefusesASecondCluster: a member that was started with --form and has lost its disk does not bootstrap a
-// second cluster.
-func TestFormRefusesASecondCluster(t *testing.T) {
-	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
-	hints := []string{cluster.Config("b").ListenPeer, cluster.Config("c").ListenPeer}
-	cluster.Stop("a")
-	cfg := cluster.Config("a")
-	cfg.DataDir = filepath.Join(cluster.Dir(), "new")
-	cfg.Bootstrap = true
-	cfg.Peers = hints
-	m, err := node.Start(cfg)
-	if err == nil {
-		t.Fatal("a second cluster was bootstrapped", m.Stop(context.Background()))
-	}
-
-	if !strings.Contains(err.Error(), "belongs to cluster") || !strings.Contains(err.Error(), "--form") {
-		t.Errorf("the error does not say what to do: %v", err)
 	}
 }
 
 // TestWaitingIsExplained: a member without a cluster logs how to create or join one.
 func TestWaitingIsExplained(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
-	for name, want := range map[string]string{"a": "--form", "b": "operator"} {
+	for name, want := range map[string]string{"a": "--initial-cluster", "b": "operator"} {
 		lines := make(chan string, 100)
 		cfg := cluster.NewConfig(name)
 		cfg.Managed = name == "b"

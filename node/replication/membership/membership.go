@@ -1,4 +1,5 @@
-// Package membership bootstraps clusters and changes their membership: it adds, promotes, moves and removes members.
+// Package membership bootstraps clusters and changes their membership: it adds, promotes, moves, replaces and removes
+// members. Without an operator, a Bootstrapper creates the cluster.
 //
 // The leader makes every change through the log. A change may name the configuration index on which it was planned. The
 // leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint
@@ -33,8 +34,6 @@ type Config struct {
 	Transport *transport.Transport
 	// Self describes this member in the membership of a new cluster.
 	Self raft.Member
-	// Peers are the host:port of other members, as hints to find them.
-	Peers []string
 	// Managed says that an operator manages the membership.
 	Managed         bool
 	ElectionTimeout time.Duration
@@ -132,7 +131,7 @@ func hasEffect(m raft.Membership, c raft.Change) bool {
 }
 
 // changeWhenSettled starts a change. While another change is in progress, it retries for at most requestTimeout: the
-// leader itself makes changes when members have started with new client URLs, see PublishClientURLs.
+// leader itself makes changes when members have started with new client URLs, see Maintain.
 func (s *Service) changeWhenSettled(ctx context.Context, c raft.Change) (raft.Position, error) {
 	retrying, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

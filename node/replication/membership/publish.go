@@ -10,11 +10,8 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// PublishClientURLs keeps the client URLs in the membership up to date while this member leads, until ctx ends. They
-// may change with every start of a member. The membership holds them because every member lists all URLs to clients.
-// Each member reports its own URLs in the handshake between peers. Peer addresses are not published: as in etcd, only
-// `member update` changes them.
-func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration) {
+// Maintain makes the changes that need no request while this member leads, until ctx ends.
+func (s *Service) Maintain(ctx context.Context, interval time.Duration) {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -24,16 +21,21 @@ func (s *Service) PublishClientURLs(ctx context.Context, interval time.Duration)
 		case <-tick.C:
 		}
 
-		now := s.Runner.Status()
-		if !now.Leads() {
-			continue
+		if now := s.Runner.Status(); now.Leads() {
+			s.publishClientURLs(ctx, now)
+			s.completeReplacements(ctx, now)
 		}
+	}
+}
 
-		moves := outdated(now.Membership, s.reported(now))
-		if len(moves) > 0 {
-			// If another change is in progress, this one is rejected and retried at a later tick.
-			_, _ = s.Change(ctx, raft.Change{ExpectedConfig: now.Config, UpdateAddresses: moves})
-		}
+// publishClientURLs keeps the client URLs in the membership up to date. They may change with every start of a member.
+// The membership holds them because every member lists all URLs to clients. Each member reports its own URLs in the
+// handshake between peers. Peer addresses are not published: as in etcd, only `member update` changes them.
+func (s *Service) publishClientURLs(ctx context.Context, now *runner.Status) {
+	moves := outdated(now.Membership, s.reported(now))
+	if len(moves) > 0 {
+		// If another change is in progress, this one is rejected and retried at a later tick.
+		_, _ = s.Change(ctx, raft.Change{ExpectedConfig: now.Config, UpdateAddresses: moves})
 	}
 }
 

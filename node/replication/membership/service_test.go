@@ -216,8 +216,17 @@ func (s *testService) awaitLogged(text string) {
 func startLeader(t *testing.T, name string) *testService {
 	t.Helper()
 	s := startService(t, name)
-	must(t, s.BootstrapAndOpen(testContext(t)))
+	s.bootstrapAndOpen()
 	return s
+}
+
+// bootstrapAndOpen takes the operator's steps for a cluster of one.
+func (s *testService) bootstrapAndOpen() {
+	s.t.Helper()
+	ctx := testContext(s.t)
+	must(s.t, s.Bootstrap(ctx, raft.ClusterID(datadir.RandomID())))
+	s.awaitStatus(ctx, testTimeout, (*runner.Status).Leads)
+	must(s.t, s.OpenToClients(ctx))
 }
 
 // addVoter starts a member, and makes it a voter of the cluster that s leads.

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -277,7 +278,7 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 			p := newProxy(t, c.cutAfter...)
 
 			first := cluster.NewConfig("a")
-			first.Bootstrap = true
+			first.InitialCluster = config.Alone(first.Name)
 			first.KeepEntries = 20
 			cluster.Start(first)
 			cluster.Leader()

@@ -90,6 +90,8 @@ func (t *Transport) serve(c net.Conn) error {
 		return t.readMessages(c, in.Identity)
 	case kindQuestion:
 		return answerQuestion(t.ctx, c, in.Member, t.cfg.Handler)
+	case kindDescription:
+		return t.describe(c)
 	case kindSnapshot:
 		return t.receiveSnapshot(c, in)
 	case kindRequests:
@@ -110,7 +112,10 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	}
 
 	r, adopt := checkHello(t.cfg.Self(), t.cfg.supported, in)
-	if r == notRefused && in.kind != kindIdentity {
+	if r == refusedMember {
+		t.recordCaller(in)
+	}
+	if r == notRefused && !isInquiry(in.kind) {
 		r, err = t.checkBoot(in.Identity)
 		if err != nil {
 			return hello{}, err

@@ -47,7 +47,7 @@
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
-//	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests, 5 question;
+//	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests, 5 question, 6 description;
 //	            in an answer 128 accepted, 129 refused
 //	9      1    lowest version of the protocol that the sender supports
 //	10     1    highest version that the sender supports. Both sides use the highest version that both support
@@ -69,7 +69,7 @@
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has
 // acknowledged. Peers detect this, because they remember what they have received from each member. An accepted hello of
-// any kind but 3 is followed by one recollection from the dialer, and then one from the other side. Nothing else is
+// any kind but 3 and 6 is followed by one recollection from the dialer, and then one from the other side. Nothing else is
 // sent before them.
 //
 //	offset size
@@ -123,8 +123,8 @@
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //
 // For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a
-// cluster that reaches no other member at a known address believes its dialer. An only voter that reaches none is
-// isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
+// cluster that reaches no member of any cluster at a known address believes its dialer. An only voter that reaches none
+// is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //
 // A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or,
 // if no member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be
@@ -137,6 +137,11 @@
 // After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim
 // (1 byte), index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and
 // closes the connection: verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4).
+//
+// # Descriptions
+//
+// After the handshake of kind 6, which any dialer may use, the other side sends its description and the CRC-32C of it
+// (4 bytes), and closes the connection. Package membership defines the content, and uses it for the bootstrap.
 //
 // # Limits
 //

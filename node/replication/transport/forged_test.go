@@ -24,6 +24,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/transport"
@@ -270,7 +271,10 @@ func TestForgedFrames(t *testing.T) {
 func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cfg := cluster.NewConfig("c")
-	cfg.Peers = []string{cluster.Config("a").ListenPeer}
+	cfg.InitialCluster = membership.InitialCluster{
+		{Name: "a", Address: cluster.Config("a").ListenPeer},
+		{Name: "c", Address: cfg.ListenPeer},
+	}
 
 	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
 	f.send("a cluster that has not added it", f.handshake(1, 0), true)

@@ -20,14 +20,19 @@ const (
 	lowestVersion  = 4
 	highestVersion = 4
 
-	kindMessages = 1
-	kindSnapshot = 2
-	kindIdentity = 3
-	kindRequests = 4
-	kindQuestion = 5
-	kindAccepted = 128
-	kindRefused  = 129
+	kindMessages    = 1
+	kindSnapshot    = 2
+	kindIdentity    = 3
+	kindRequests    = 4
+	kindQuestion    = 5
+	kindDescription = 6
+	kindAccepted    = 128
+	kindRefused     = 129
 )
+
+// isInquiry reports whether a connection only requests what a member says about itself. Any dialer may do that, and
+// nothing is recorded about it.
+func isInquiry(kind uint8) bool { return kind == kindIdentity || kind == kindDescription }
 
 // refusal is the reason why a handshake was refused.
 type refusal uint8
@@ -167,7 +172,7 @@ func checkHello(self Identity, supported versions, in hello) (r refusal, adopt b
 	switch {
 	case supported.common(in.versions) == 0:
 		return refusedVersion, false
-	case in.kind == kindIdentity:
+	case isInquiry(in.kind):
 		return notRefused, false
 	case in.intended != self.Member || !validDialer:
 		return refusedMember, false

@@ -41,7 +41,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	if err := checkAnswer(answer, self, h.cfg.supported, intended); err != nil {
 		return answer, err
 	}
-	if kind != kindIdentity {
+	if !isInquiry(kind) {
 		if err := h.exchangeRecollections(c, &answer); err != nil {
 			return answer, err
 		}
@@ -68,7 +68,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 		return err
 	}
 
-	if r == notRefused && in.kind != kindIdentity {
+	if r == notRefused && !isInquiry(in.kind) {
 		var err error
 		if r, err = h.answerRecollection(c, in, adopt); err != nil {
 			return err
@@ -89,7 +89,7 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 		if ok {
 			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
 				"cluster", cluster.String(),
-				"next", "if this repeats, check that --peers or --discover leads to a member of that cluster")
+				"next", "if this repeats, check that --initial-cluster or --discover leads to one of its members")
 		}
 		return refusedCluster
 	}

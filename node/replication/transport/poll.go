@@ -63,7 +63,7 @@ type poll struct {
 	replies chan reply
 }
 
-// reply is the result at one address. from is 0 if no other member answers there.
+// reply is the result at one address. from is 0 if no other member of any cluster answers there.
 type reply struct {
 	from raft.MemberID
 	raft.Answer
@@ -162,7 +162,7 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 	}
 	c.Close()
 
-	if peer.Member == p.t.cfg.Self().Member {
+	if peer.Member == p.t.cfg.Self().Member || peer.Cluster == 0 {
 		return reply{}
 	}
 	r := reply{from: peer.Member}

@@ -59,6 +59,8 @@ type Config struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Discover returns additional addresses at which members may answer. nil means none.
 	Discover func(ctx context.Context) ([]string, error)
+	// Describe returns what RequestDescription receives from this member, less than 1 MiB. If nil, such requests fail.
+	Describe func(ctx context.Context) ([]byte, error)
 	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this
 	// size is read alone. Default 16 MiB.
 	ReceiveBytes int64
@@ -127,6 +129,7 @@ type Transport struct {
 		peers         map[raft.MemberID]*peer
 		lastAddresses map[raft.MemberID]string   // the known address at which each member answered last
 		conns         map[net.Conn]raft.MemberID // accepted connections; 0 until the peer may send messages
+		callers       []string                   // see Callers
 		closed        bool
 	}
 }

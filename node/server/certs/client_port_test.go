@@ -106,7 +106,9 @@ func checkMembersOverTLS(
 	clusters := map[string]pb.ClusterClient{}
 	for i, name := range []string{"a", "b", "c", "d", "e"} {
 		cfg := cluster.NewConfig(name)
-		cfg.Bootstrap = i == 0
+		if i == 0 {
+			cfg.InitialCluster = config.Alone(name)
+		}
 		cfg.ClientTLS = issue(name)
 		cluster.Start(cfg)
 		clusters[name] = pb.NewClusterClient(cluster.DialTLS(name, client))

@@ -19,6 +19,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -63,7 +64,7 @@ func TestRevocation(t *testing.T) {
 
 	cert, key := one.SignLoopback("a")
 	cfg := cluster.NewConfig("a")
-	cfg.Bootstrap = true
+	cfg.InitialCluster = config.Alone(cfg.Name)
 	cfg.ClientTLS = cluster.WriteTLSFiles("a", cert, key, one)
 	cfg.ClientCRL = filepath.Join(t.TempDir(), "clients.crl")
 	nodetest.WriteFile(t, cfg.ClientCRL, revocationList(t, one, stolen))

@@ -24,12 +24,17 @@ type clusterServer struct {
 }
 
 // MemberAdd adds the unjoined member that responds at one of the peer URLs. It always adds a learner: a new voter
-// without data would reduce the cluster's fault tolerance.
+// without data would reduce the cluster's fault tolerance. A request for a voter is accepted only at the URL of a member,
+// which the new one replaces once it has caught up.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+	add := s.services.Cluster.Add
 	if !r.GetIsLearner() {
-		return nil, status.Error(codes.FailedPrecondition,
-			"raftsman: a member is added as a learner and promoted once it has caught up: "+
-				"use member add --learner, then member promote")
+		if _, taken := memberAt(s.services.Members(), r.GetPeerURLs()); !taken {
+			return nil, status.Error(codes.FailedPrecondition,
+				"raftsman: a member is added as a learner and promoted once it has caught up: "+
+					"use member add --learner, then member promote")
+		}
+		add = s.services.Cluster.Replace
 	}
 
 	respond := func(added raft.Member, all raft.Membership) *pb.MemberAddResponse {
@@ -37,7 +42,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberAddResponse]{
 		local: func() (*pb.MemberAddResponse, error) {
-			added, all, err := s.services.Cluster.Add(ctx, r.GetPeerURLs())
+			added, all, err := add(ctx, r.GetPeerURLs())
 			return respond(added, all), err
 		},
 		remote: remoteCall(r, pb.NewClusterClient, pb.ClusterClient.MemberAdd),

@@ -147,6 +147,8 @@ type Leases interface {
 
 // Cluster serves the membership. Every change returns once it is committed.
 type Cluster interface {
+	// Replace replaces a member by the empty one that runs under its name at its peer URL.
+	Replace(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error)
 	Members() raft.Membership
 	// SettledMembers returns the membership after a barrier, once no change is in progress.
 	SettledMembers(ctx context.Context) (raft.Membership, error)

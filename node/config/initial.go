@@ -1,0 +1,99 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/server/certs"
+)
+
+// Alone returns the InitialCluster of a cluster of one, at the address that the member advertises.
+func Alone(name string) membership.InitialCluster {
+	return membership.InitialCluster{{Name: name}}
+}
+
+// SetInitialCluster sets InitialCluster from NAME=URL,NAME=URL. An empty text stands for a cluster of one, unless
+// Managed or Discover is set. All other settings must be complete. The error says how to correct the flag.
+func (c *Config) SetInitialCluster(text string) error {
+	entries := SplitList(text)
+	if len(entries) == 0 {
+		return c.defaultInitialCluster()
+	}
+
+	for _, entry := range entries {
+		name, rawURL, ok := strings.Cut(entry, "=")
+		if !ok || name == "" {
+			return fmt.Errorf("--initial-cluster has %q: write every member as NAME=URL", entry)
+		}
+
+		u, err := ParseURL(rawURL)
+		if err != nil {
+			return fmt.Errorf("--initial-cluster, member %s: %w", name, err)
+		}
+		if err := c.CheckScheme("--initial-cluster", certs.Peer, u); err != nil {
+			return err
+		}
+		c.InitialCluster = append(c.InitialCluster, membership.InitialMember{Name: name, Address: u.Address})
+	}
+
+	if c.ListenPeer != "" && isUnspecified(hostOf(c.ListenPeer)) {
+		c.AdvertisePeer = cmp.Or(c.AdvertisePeer, c.InitialCluster.Address(c.Name))
+	}
+	return nil
+}
+
+// defaultInitialCluster makes a member a cluster of one only if no other machine can be its peer. Otherwise three
+// members whose flag was forgotten would be three clusters.
+func (c *Config) defaultInitialCluster() error {
+	address := cmp.Or(c.AdvertisePeer, c.ListenPeer)
+	switch {
+	case c.Managed || c.Discover != "":
+	case address == "" || !isBeyondLoopback(address):
+		c.InitialCluster = Alone(c.Name)
+	case !datadir.HasJoined(vfs.OS(), c.DataDir):
+		return fmt.Errorf("--initial-cluster is missing, and the peer address %s is beyond loopback: "+
+			"list all members as NAME=URL,NAME=URL, or only %s for a cluster of one", address, c.Name)
+	}
+	return nil
+}
+
+func (c *Config) validateInitialCluster() error {
+	if len(c.InitialCluster) == 0 {
+		return nil
+	}
+	if c.Managed {
+		return errors.New("--initial-cluster and --managed contradict each other: " +
+			"with --managed, only the operator bootstraps the cluster")
+	}
+
+	names := map[string]bool{}
+	addresses := map[string]bool{}
+	for _, x := range c.InitialCluster {
+		host, port, err := net.SplitHostPort(x.Address)
+		isAlone := len(c.InitialCluster) == 1 && x.Address == ""
+		isReachable := err == nil && !isUnspecified(host) && port != "0"
+
+		switch {
+		case !isAlone && !isReachable:
+			return fmt.Errorf("--initial-cluster has %q for member %s: use a host and a port that other members reach",
+				x.Address, x.Name)
+		case names[x.Name]:
+			return fmt.Errorf("--initial-cluster has the name %s twice: list every member once, with one URL", x.Name)
+		case addresses[x.Address]:
+			return fmt.Errorf("--initial-cluster has the address %s twice: give every member its own", x.Address)
+		}
+		names[x.Name] = true
+		addresses[x.Address] = true
+	}
+
+	if !names[c.Name] {
+		return fmt.Errorf("--initial-cluster does not list this member, %s: add it, or correct --name", c.Name)
+	}
+	return nil
+}

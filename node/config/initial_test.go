@@ -1,0 +1,40 @@
+package config
+
+import (
+	"cmp"
+	"strings"
+	"testing"
+)
+
+func TestSetInitialCluster(t *testing.T) {
+	for _, c := range []struct {
+		cfg  Config
+		text string
+		want string // the list, or a part of the error
+	}{
+		{Config{}, "", "a="},
+		{Config{Managed: true}, "", ""},
+		{Config{Discover: "peers:2380"}, "", ""},
+		{Config{ListenPeer: "10.0.0.1:1"}, "", "--initial-cluster is missing"},
+		{Config{ListenPeer: "10.0.0.1:1"}, "b=http://b:1,a=http://a:1", "a=a:1,b=b:1"},
+		{Config{}, "b=http://b:1", "does not list this member"},
+		{Config{}, "a=http://a:1,a=http://b:1", "name a twice"},
+		{Config{}, "a=http://a:1,b=http://a:1", "address a:1 twice"},
+		{Config{}, "a=http://0.0.0.0:1", "that other members reach"},
+		{Config{}, "http://a:1", "NAME=URL"},
+		{Config{}, "a=a:1", "http://host:port"},
+		{Config{}, "a=https://a:1", "has no certificate"},
+	} {
+		cfg := c.cfg
+		cfg.Name = "a"
+		cfg.DataDir = t.TempDir()
+
+		if err := cmp.Or(cfg.SetInitialCluster(c.text), cfg.validateInitialCluster()); err != nil {
+			if c.want == "" || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%q: %v; want %q", c.text, err, c.want)
+			}
+		} else if got := cfg.InitialCluster.String(); got != c.want {
+			t.Errorf("%q: the list is %q, want %q", c.text, got, c.want)
+		}
+	}
+}

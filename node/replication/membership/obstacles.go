@@ -1,0 +1,302 @@
+package membership
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/raft/quorum"
+)
+
+// obstacle says why a Bootstrapper waits, and what a person can do about it. One without a message passes by itself.
+type obstacle struct {
+	message string
+	values  []any
+	// cause may change while the obstacle stays the same: the error of a connection names its port.
+	cause string
+}
+
+func newObstacle(message string, keysAndValues ...any) *obstacle {
+	return &obstacle{message: message, values: keysAndValues}
+}
+
+// retryAfter returns the obstacle of a step that has failed, or nil if err is nil.
+func retryAfter(err error) *obstacle {
+	if err == nil {
+		return nil
+	}
+	return &obstacle{message: "a step of the bootstrap has failed and is repeated", cause: err.Error()}
+}
+
+// repeatInterval is how often an obstacle is logged again, so that it stays near the end of the log.
+const repeatInterval = 30 * time.Second
+
+// obstacleLog logs the obstacles that last. Others are normal while members start or elect a leader.
+type obstacleLog struct {
+	logger   logr.Logger
+	patience time.Duration
+
+	current string
+	due     time.Time
+}
+
+// report takes the result of a step.
+func (l *obstacleLog) report(o *obstacle, now time.Time) {
+	if o == nil || o.message == "" {
+		l.current = ""
+		return
+	}
+
+	if text := fmt.Sprint(o.message, o.values); text != l.current {
+		l.current = text
+		l.due = now.Add(l.patience)
+	}
+	if now.Before(l.due) {
+		return
+	}
+
+	l.due = now.Add(repeatInterval)
+	values := o.values
+	if o.cause != "" {
+		values = append(values, "error", o.cause)
+	}
+	l.logger.Info(o.message, values...)
+}
+
+// checkNew returns why this member, whose log is empty, must not found a cluster now, or nil if it must.
+func (b *Bootstrapper) checkNew(seen survey) *obstacle {
+	self := b.service.Self
+	if newest, exists := seen.newest(); exists {
+		return b.explainCluster(newest, seen)
+	}
+	if b.joinOnly() {
+		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster; "+
+			"to join an existing one, run the command with its endpoints, and then the second one",
+			"command", "etcdctl "+addArguments(self, self.PeerAddress)+" --learner",
+			"then", "etcdctl member promote "+self.ID.String())
+	}
+
+	var problems []string
+	for _, listed := range b.InitialCluster {
+		if problem := b.problemOf(listed, seen); problem != "" {
+			problems = append(problems, problem)
+		}
+	}
+	if len(problems) > 0 {
+		return b.awaitMembers(problems, seen)
+	}
+
+	if blocked := b.checkNoTrace(seen); blocked != nil {
+		return blocked
+	}
+	if founder := b.InitialCluster.founder(); founder.Name != self.Name {
+		return newObstacle("waiting for the founder to bootstrap the cluster: see its log", "founder", founder.Name)
+	}
+	return nil
+}
+
+// checkNoTrace looks for signs of a cluster that lives on without the listed members. That happens if it has grown:
+//
+//	--initial-cluster a    members a b c    a loses its disk      b and c dial the address of a
+//	--initial-cluster a    members b c      a has been removed    a has moved its data aside
+func (b *Bootstrapper) checkNoTrace(seen survey) *obstacle {
+	delayed := false
+	for _, listed := range b.InitialCluster {
+		a := seen.answers[listed.Address]
+		delayed = delayed || a.Delayed
+
+		if a.FormerData != "" {
+			return newObstacle("not bootstrapping a cluster: a member was removed from one that may still exist. "+
+				"To join that cluster, add one of its members to --initial-cluster. "+
+				"To create a new one, delete the directory with the former data",
+				"member", a.Name, "directory", a.FormerData)
+		}
+
+		for _, caller := range a.Callers {
+			if _, answered := seen.answers[caller]; !answered {
+				return newObstacle("not bootstrapping a cluster: a member of an existing one has dialed, and does "+
+					"not answer now. Start it. If that cluster is gone for good, restart the member that it has dialed",
+					"peer", caller, "dialed", a.Name)
+			}
+		}
+	}
+
+	if delayed {
+		return &obstacle{}
+	}
+	return nil
+}
+
+// problemOf returns why a listed member cannot become a member of the new cluster, or "".
+func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
+	s := b.service
+	a, answered := seen.answers[listed.Address]
+	at := listed.Name + " at " + listed.Address
+
+	switch {
+	case !answered:
+		return at + " does not answer: start it, or check its --listen-peer-urls and certificates"
+	case a.Name != listed.Name:
+		return fmt.Sprintf("%s answers with the name %s: correct --name or --initial-cluster", at, a.Name)
+	case listed.Name == s.Self.Name && a.Member != s.Self.ID:
+		return at + " is another process with the name of this one: correct --name"
+	case a.hasCluster() && a.Cluster != s.Local.Cluster():
+		return fmt.Sprintf("%s belongs to another cluster, %v: "+
+			"if you do not need its data, start it with an empty data directory", at, a.Cluster)
+	case a.InitialCluster != b.InitialCluster.String():
+		return fmt.Sprintf("%s lists the members %q, but this member lists %q: give all the same --initial-cluster",
+			at, a.InitialCluster, b.InitialCluster)
+	}
+	return ""
+}
+
+// awaitMembers returns the obstacle for the problems of listed members.
+func (b *Bootstrapper) awaitMembers(problems []string, seen survey) *obstacle {
+	var causes []string
+	for _, listed := range b.InitialCluster {
+		if err := seen.errors[listed.Address]; err != nil {
+			causes = append(causes, err.Error())
+		}
+	}
+
+	o := newObstacle("waiting for all members of --initial-cluster", "problems", problems)
+	o.cause = strings.Join(causes, "; ")
+	return o
+}
+
+// explainCluster says how this member, whose log is empty, gets into the cluster of another member.
+func (b *Bootstrapper) explainCluster(newest answer, seen survey) *obstacle {
+	cluster := newest.Cluster.String()
+	_, isMember := newest.membership.Find(b.service.Self.ID)
+
+	switch {
+	case len(newest.membership.Members) == 0:
+		return b.explainLostFounder(seen)
+	case !newest.HasLeader:
+		return b.explainNoLeader(newest, seen)
+	case isMember:
+		return newObstacle("this member was added to the cluster, and waits for its leader to connect",
+			"cluster", cluster)
+	case !newest.Open:
+		return newObstacle("waiting for the leader to continue the bootstrap: see its log", "cluster", cluster)
+	}
+	return b.explainJoining(newest, seen)
+}
+
+// explainLostFounder is for members that have joined a cluster, of which none has received an entry.
+func (b *Bootstrapper) explainLostFounder(seen survey) *obstacle {
+	var silent, joined []string
+	for _, listed := range b.InitialCluster {
+		if _, answered := seen.answers[listed.Address]; !answered {
+			silent = append(silent, b.problemOf(listed, seen))
+		}
+	}
+	if len(silent) > 0 {
+		return b.awaitMembers(silent, seen)
+	}
+
+	for _, a := range seen.all() {
+		if a.hasCluster() && !slices.Contains(joined, a.Name) {
+			joined = append(joined, a.Name)
+		}
+	}
+	return newObstacle("members have joined a cluster but received no data from it, and no member with data answers. "+
+		"If all its data is lost, stop these members, empty their data directories, and start them again",
+		"members", joined)
+}
+
+// explainNoLeader tells a cluster whose members are down from one whose quorum is lost for good.
+func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
+	var lost, silent []string
+	votes := map[raft.MemberID]bool{}
+	for _, x := range newest.membership.Members {
+		_, addressAnswers := seen.answers[x.PeerAddress]
+		switch {
+		case seen.answered(x.ID):
+		case addressAnswers: // with another ID
+			votes[x.ID] = false
+			lost = append(lost, x.Name)
+		default:
+			silent = append(silent, x.Name)
+		}
+	}
+	slices.Sort(lost)
+	slices.Sort(silent)
+
+	incoming, outgoing := newest.membership.Voters()
+	if quorum.Vote(quorum.Joint[raft.MemberID]{Incoming: incoming, Outgoing: outgoing}, votes) != quorum.Lost {
+		return newObstacle("this member is empty, and its peers belong to a cluster that has no leader: "+
+			"start the other members", "cluster", newest.Cluster.String(), "notAnswering", silent)
+	}
+
+	command := fmt.Sprintf("%s new-cluster --data-dir=%s --initial-advertise-peer-urls=%s",
+		shellWord(newest.Program), shellWord(newest.DataDir), shellWord(PeerURL(newest.Address)))
+	return newObstacle("the cluster has lost its quorum: too many members have lost their data. "+
+		"Attach their disks again if they still exist. Otherwise recover from one survivor, which may lack "+
+		"the last writes: start the members that do not answer, because they may have newer data; then stop all "+
+		"members, run the command on the survivor's machine, and start the survivor as before and the others "+
+		"with empty data directories",
+		"cluster", newest.Cluster.String(),
+		"lost", lost,
+		"notAnswering", silent,
+		"survivor", newest.Name,
+		"command", command)
+}
+
+// explainJoining returns the commands that make this member a voter of a cluster that serves clients.
+func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
+	self := b.service.Self
+	endpoints := map[string]bool{}
+	for _, a := range seen.all() {
+		x, _ := newest.membership.Find(a.Member)
+		if x.Suffrage == raft.SuffrageVoter && a.HasLeader {
+			endpoints[a.Endpoint] = true
+		}
+	}
+	etcdctl := "etcdctl --endpoints=" + shellWord(strings.Join(slices.Sorted(maps.Keys(endpoints)), ",")) + " "
+
+	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
+		return x.Name == self.Name && !seen.answered(x.ID)
+	})
+	if i < 0 {
+		return newObstacle("this member is empty, and its peers belong to a cluster: "+
+			"to add it, run the command, and then the second one",
+			"cluster", newest.Cluster.String(),
+			"member", self.ID.String(),
+			"command", etcdctl+addArguments(self, self.PeerAddress)+" --learner",
+			"then", etcdctl+"member promote "+self.ID.String())
+	}
+
+	// A member is replaced at its address. The membership may have another name for this one, or an earlier address.
+	old := newest.membership.Members[i]
+	command := etcdctl + addArguments(self, old.PeerAddress)
+	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
+		command = fmt.Sprintf("%smember update %v --peer-urls=%s && %s",
+			etcdctl, old.ID, shellWord(PeerURL(self.PeerAddress)), etcdctl+addArguments(self, self.PeerAddress))
+	}
+	return newObstacle("this member is empty, and the cluster has a member of its name: "+
+		"if the data of that predecessor is lost, run the command to replace it",
+		"cluster", newest.Cluster.String(),
+		"member", self.ID.String(),
+		"predecessor", old.ID.String(),
+		"command", command)
+}
+
+// addArguments returns the arguments with which etcdctl adds a member at an address.
+func addArguments(x raft.Member, address string) string {
+	return fmt.Sprintf("member add %s --peer-urls=%s", shellWord(x.Name), shellWord(PeerURL(address)))
+}
+
+// shellWord quotes a text for a shell, if it needs that. Parts of the commands come from peers.
+func shellWord(text string) string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_.,:/=@"
+	if text != "" && strings.Trim(text, plain) == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

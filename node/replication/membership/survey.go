@@ -1,0 +1,213 @@
+package membership
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/transport"
+)
+
+// description is what a member says about itself to a peer that has not finished its bootstrap. It is sent as JSON, so
+// a later version can add fields.
+type description struct {
+	// InitialCluster is InitialCluster.String, or "" if the member takes no part in a bootstrap.
+	InitialCluster string `json:"initialCluster"`
+	// Delayed is set during BootstrapConfig.Delay: Callers may not be complete yet.
+	Delayed bool     `json:"delayed"`
+	Callers []string `json:"callers"`
+	// FormerData is a directory with the data that the member had before it was removed from a cluster, or "".
+	FormerData string `json:"formerData"`
+
+	Open      bool       `json:"open"`
+	HasLeader bool       `json:"hasLeader"`
+	LastTerm  raft.Term  `json:"lastTerm"`
+	Last      raft.Index `json:"last"`
+	// Membership is in the encoding of package raft, and empty if the member has none.
+	Membership []byte `json:"membership"`
+
+	Endpoint string `json:"endpoint"` // a URL for clients
+	Program  string `json:"program"`
+	DataDir  string `json:"dataDir"`
+}
+
+// Describe returns this member's description for transport.Config.Describe. Errors: those of runner.Runner.CoreStatus,
+// and of the disk.
+func (b *Bootstrapper) Describe(ctx context.Context) ([]byte, error) {
+	select {
+	case <-b.running:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+
+	s := b.service
+	own, err := s.Runner.CoreStatus(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	d := description{
+		InitialCluster: b.InitialCluster.String(),
+		Delayed:        time.Since(b.started) < b.Delay,
+		Callers:        s.Transport.Callers(),
+		Open:           b.IsOpen(),
+		HasLeader:      own.Leader != 0,
+		LastTerm:       own.LastTerm,
+		Last:           own.Last,
+		Endpoint:       b.endpoint(),
+		Program:        b.Program,
+		DataDir:        b.DataDir,
+	}
+	if len(own.Membership.Members) > 0 {
+		d.Membership = own.Membership.AppendTo(nil)
+	}
+
+	if own.Last == 0 {
+		if d.FormerData, err = s.Local.dir.FormerData(); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(d)
+}
+
+// endpoint returns this member's first client URL, with a scheme that its port accepts now.
+func (b *Bootstrapper) endpoint() string {
+	urls := b.service.Self.ClientURLs
+	if len(urls) == 0 {
+		return ""
+	}
+
+	scheme, rest, _ := strings.Cut(urls[0], "://")
+	return cmp.Or(b.ClientScheme(scheme == "https"), scheme) + "://" + rest
+}
+
+// answer is the result of a request for a description.
+type answer struct {
+	transport.Identity
+	description
+	membership raft.Membership
+}
+
+// hasCluster reports whether the member belongs to a cluster. A founder that was killed before it wrote the first entry
+// has none yet.
+func (a answer) hasCluster() bool {
+	interrupted := a.Cluster == clusterFoundedBy(a.Member) && a.Last == 0
+	return a.Cluster != 0 && !interrupted
+}
+
+// survey holds the answers of all members that could be found, and the errors at the other addresses, by address.
+type survey struct {
+	answers map[string]answer
+	errors  map[string]error
+}
+
+// maxSurveyed bounds the addresses of one survey.
+const maxSurveyed = 64
+
+// survey requests descriptions at the listed and the discovered addresses, and at all addresses in the answers.
+func (b *Bootstrapper) survey(ctx context.Context) survey {
+	type result struct {
+		address string
+		answer  answer
+		err     error
+	}
+
+	asked := map[string]bool{}
+	results := make(chan result, maxSurveyed)
+	ask := func(addresses ...string) {
+		for _, address := range addresses {
+			if asked[address] || len(asked) == maxSurveyed {
+				continue
+			}
+			asked[address] = true
+			go func() {
+				a, err := b.request(ctx, address)
+				results <- result{address, a, err}
+			}()
+		}
+	}
+
+	ask(b.InitialCluster.Addresses()...)
+	ask(b.service.Transport.Callers()...)
+	discovered, _ := b.Discover(ctx) // only the listed members must answer
+	ask(discovered...)
+
+	seen := survey{answers: map[string]answer{}, errors: map[string]error{}}
+	for received := 0; received < len(asked); received++ { // an answer may add addresses
+		r := <-results
+		if r.err != nil {
+			seen.errors[r.address] = r.err
+			continue
+		}
+
+		seen.answers[r.address] = r.answer
+		ask(r.answer.Callers...)
+		for _, x := range r.answer.membership.Members {
+			ask(x.PeerAddress)
+		}
+	}
+	return seen
+}
+
+// request requests the description of the member at an address.
+func (b *Bootstrapper) request(ctx context.Context, address string) (a answer, err error) {
+	s := b.service
+	var encoded []byte
+	a.Identity, encoded, err = s.Transport.RequestDescription(ctx, address)
+
+	// A cluster of one works without its peer address. In a longer list the answer proves that the address is this
+	// member's, and that no other process is the founder under the same name.
+	if err != nil && len(b.InitialCluster) == 1 && address == b.InitialCluster[0].Address {
+		a.Identity = transport.Identity{Member: s.Self.ID, Cluster: s.Local.Cluster(), Name: s.Self.Name}
+		encoded, err = b.Describe(ctx)
+	}
+	if err != nil {
+		return answer{}, err
+	}
+
+	err = json.Unmarshal(encoded, &a.description)
+	if err == nil && len(a.Membership) > 0 {
+		a.membership, err = raft.DecodeMembership(a.Membership)
+	}
+	if err != nil {
+		return answer{}, fmt.Errorf("description of the member at %s: %w", address, err)
+	}
+	return a, nil
+}
+
+// all returns the answers in the order of their addresses.
+func (s survey) all() []answer {
+	var all []answer
+	for _, address := range slices.Sorted(maps.Keys(s.answers)) {
+		all = append(all, s.answers[address])
+	}
+	return all
+}
+
+// answered reports whether a member has answered at any address.
+func (s survey) answered(id raft.MemberID) bool {
+	return slices.ContainsFunc(s.all(), func(a answer) bool { return a.Member == id })
+}
+
+// newest returns the member that knows most about an existing cluster: among those with a leader, or else among all, the
+// one whose log is most up to date. ok is false if no member has a cluster.
+func (s survey) newest() (newest answer, ok bool) {
+	members := slices.DeleteFunc(s.all(), func(a answer) bool { return !a.hasCluster() })
+	if len(members) == 0 {
+		return answer{}, false
+	}
+
+	withLeader := slices.DeleteFunc(slices.Clone(members), func(a answer) bool { return !a.HasLeader })
+	if len(withLeader) > 0 {
+		members = withLeader
+	}
+	return slices.MaxFunc(members, func(a, b answer) int {
+		return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
+	}), true
+}

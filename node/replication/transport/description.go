@@ -1,0 +1,82 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"time"
+)
+
+// maxCallers bounds the addresses that Callers returns.
+const maxCallers = 16
+
+// RequestDescription returns the identity of the member that answers at an address, and the result of its
+// Config.Describe. Errors: those of the connection, or one that matches ErrHandshake or ErrFrame.
+func (t *Transport) RequestDescription(ctx context.Context, address string) (Identity, []byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
+	defer cancel()
+
+	c, answer, err := t.open(ctx, kindDescription, address, 0)
+	if err != nil {
+		return Identity{}, nil, err
+	}
+	defer c.Close()
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+
+	const sumSize = 4
+	b, err := io.ReadAll(io.LimitReader(c, maxAnswerSize))
+	if err != nil || len(b) < sumSize {
+		return Identity{}, nil, errors.Join(err, fmt.Errorf("description ends after %d bytes: %w", len(b), ErrFrame))
+	}
+	if err := checkSum(b); err != nil {
+		return Identity{}, nil, err
+	}
+	return answer.Identity, b[:len(b)-sumSize], nil
+}
+
+// describe serves a connection of kindDescription.
+func (t *Transport) describe(c net.Conn) error {
+	if t.cfg.Describe == nil {
+		return nil
+	}
+
+	deadline := time.Now().Add(helloTimeout)
+	ctx, cancel := context.WithDeadline(t.ctx, deadline)
+	defer cancel()
+
+	description, err := t.cfg.Describe(ctx)
+	if err != nil {
+		return err
+	}
+
+	if err := c.SetDeadline(deadline); err != nil {
+		return err
+	}
+	_, err = c.Write(appendSum(description))
+	return err
+}
+
+// Callers returns the addresses of members of a cluster that have tried to send messages to another member at this
+// member's address, while this member had no cluster. That other member may be its predecessor on a lost disk. The
+// callers have named these addresses themselves.
+func (t *Transport) Callers() []string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Clone(t.mu.callers)
+}
+
+// recordCaller records a refused dialer for Callers.
+func (t *Transport) recordCaller(in hello) {
+	if t.cfg.Self().Cluster != 0 || in.kind != kindMessages || in.Cluster == 0 || in.Address == "" {
+		return
+	}
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.mu.callers) < maxCallers && !slices.Contains(t.mu.callers, in.Address) {
+		t.mu.callers = append(t.mu.callers, in.Address)
+	}
+}
