@@ -53,6 +53,7 @@ var scenarios = []struct {
 	{"log damaged: repaired from peers, on one member and on two at once", logDamaged, true},
 	{"store damaged: rebuilt from a peer, on one member and on two at once", storeDamaged, true},
 	{"copied: a copy of the running members does not start, and the original continues", copied, true},
+	{"bootstrap killed: the members continue it, and become one cluster", killedBootstrap, true},
 	{
 		"disk full: puts are rejected, reads and deletes are served, and the group recovers with free space",
 		diskFull,
