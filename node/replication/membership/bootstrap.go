@@ -147,7 +147,8 @@ func (b *Bootstrapper) done() bool {
 // step takes the next step. It returns nil if the following one can be tried at once.
 func (b *Bootstrapper) step(ctx context.Context) *obstacle {
 	r := b.service.Runner
-	switch now := r.Status(); {
+	now := r.Status()
+	switch {
 	case now.Last == 0:
 		return b.found(ctx)
 	case now.Leads() && !b.joinOnly():
@@ -226,7 +227,8 @@ func (b *Bootstrapper) plan(m raft.Membership, seen survey) (change raft.Change,
 		x, isMember := m.Find(a.Member)
 		isVoter := func(x raft.Member) bool { return x.Name == listed.Name && x.Suffrage == raft.SuffrageVoter }
 
-		switch problem := b.problemOf(listed, seen); {
+		problem := b.problemOf(listed, seen)
+		switch {
 		case !answered && slices.ContainsFunc(m.Members, isVoter):
 		case isMember && x.Name == listed.Name:
 			if x.Suffrage == raft.SuffrageLearner {

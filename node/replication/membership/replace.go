@@ -17,8 +17,8 @@ import (
 //	voters a b c     learner b'       Replace
 //	voters a b' c                     completeReplacements, once b' has caught up: one joint change
 //
-// The second line is the only record of the request, so any later leader completes it. Nothing else leads to two members
-// with one address: Add and Move reject an address that is in use.
+// The second line is the only record of the request, so any later leader completes it. Nothing else leads to two
+// members with one address: Add and Move reject an address that is in use.
 
 // replaceWait is how long Replace waits for the second step. etcdctl gives up after 5 s.
 const replaceWait = 3 * time.Second

@@ -195,8 +195,8 @@ func (s survey) answered(id raft.MemberID) bool {
 	return slices.ContainsFunc(s.all(), func(a answer) bool { return a.Member == id })
 }
 
-// newest returns the member that knows most about an existing cluster: among those with a leader, or else among all, the
-// one whose log is most up to date. ok is false if no member has a cluster.
+// newest returns the member that knows most about an existing cluster: among those with a leader, or else among all,
+// the one whose log is most up to date. ok is false if no member has a cluster.
 func (s survey) newest() (newest answer, ok bool) {
 	members := slices.DeleteFunc(s.all(), func(a answer) bool { return !a.hasCluster() })
 	if len(members) == 0 {

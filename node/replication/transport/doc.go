@@ -69,8 +69,8 @@
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has
 // acknowledged. Peers detect this, because they remember what they have received from each member. An accepted hello of
-// any kind but 3 and 6 is followed by one recollection from the dialer, and then one from the other side. Nothing else is
-// sent before them.
+// any kind but 3 and 6 is followed by one recollection from the dialer, and then one from the other side. Nothing else
+// is sent before them.
 //
 //	offset size
 //	0      8    run ID of the sender

@@ -24,8 +24,8 @@ type clusterServer struct {
 }
 
 // MemberAdd adds the unjoined member that responds at one of the peer URLs. It always adds a learner: a new voter
-// without data would reduce the cluster's fault tolerance. A request for a voter is accepted only at the URL of a member,
-// which the new one replaces once it has caught up.
+// without data would reduce the cluster's fault tolerance. A request for a voter is accepted only at the URL of a
+// member, which the new one replaces once it has caught up.
 func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	add := s.services.Cluster.Add
 	if !r.GetIsLearner() {
