@@ -6,7 +6,9 @@ SHELL       := /bin/bash
 .NOTPARALLEL:
 
 VERSION := $(shell sed -n 's/^var version = "\(.*\)"$$/\1/p' cmd/raftsman/version.go)
-IMG     ?= raftsman.dev/raftsman:$(VERSION)
+IMG     ?= localhost/raftsman:$(VERSION)
+# No cluster can pull the default, so whatever is installed elsewhere needs an image that the user has named.
+GIVEN_IMG := $(if $(filter file,$(origin IMG)),,$(IMG))
 BIN     := $(CURDIR)/bin
 DIST    := $(CURDIR)/dist
 FUZZTIME ?= 10s
@@ -63,11 +65,11 @@ chart:
 
 .PHONY: install-manifest
 install-manifest:
-	hack/scripts/manifest.sh $(IMG) $(DIST)/install.yaml
+	hack/scripts/manifest.sh "$(GIVEN_IMG)" $(DIST)/install.yaml
 
 .PHONY: release
 release:
-	hack/scripts/release.sh $(VERSION) $(IMG) $(DIST)/$(VERSION)
+	hack/scripts/release.sh $(VERSION) "$(GIVEN_IMG)" "$(REPOSITORY_URL)" $(DIST)/$(VERSION)
 
 .PHONY: generate
 generate: ## regenerate deepcopy code, CRDs, roles, dashboards and the references in docs/
@@ -86,7 +88,7 @@ clean: ## remove bin/ and dist/
 
 .PHONY: quickstart
 quickstart: ## start a cluster on this machine, and write and read a key
-	@CLUSTER=$(CLUSTER) IMG=$(IMG) IMG_GIVEN="$(if $(filter file,$(origin IMG)),,yes)" hack/scripts/quickstart.sh
+	@CLUSTER=$(CLUSTER) IMG=$(IMG) IMG_GIVEN=$(GIVEN_IMG) hack/scripts/quickstart.sh
 
 .PHONY: quickstart-down
 quickstart-down: ## remove everything that quickstart has created

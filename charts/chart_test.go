@@ -42,10 +42,17 @@ func helm(t *testing.T, args ...string) (string, error) {
 	return out.String(), nil
 }
 
+// The charts in the tree name no image. These flags set one.
+const (
+	operatorImage = "--set=image.repository=localhost/raftsman"
+	testImage     = "--set=test.image=localhost/raftsman:0.2.0"
+)
+
 // template renders the chart as a release named raftsman in raftsman-system.
 func template(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := helm(t, append([]string{"template", "raftsman", "raftsman", "--namespace=raftsman-system"}, args...)...)
+	command := []string{"template", "raftsman", "raftsman", "--namespace=raftsman-system", operatorImage}
+	out, err := helm(t, append(command, args...)...)
 	if err != nil {
 		t.Fatalf("helm template %v: %v\n%s", args, err, out)
 	}
@@ -53,8 +60,29 @@ func template(t *testing.T, args ...string) string {
 }
 
 func TestLint(t *testing.T) {
-	if out, err := helm(t, "lint", "--strict", "raftsman", "raftcluster"); err != nil {
-		t.Errorf("%v\n%s", err, out)
+	for chart, image := range map[string]string{"raftsman": operatorImage, "raftcluster": testImage} {
+		if out, err := helm(t, "lint", "--strict", chart, image); err != nil {
+			t.Errorf("%v\n%s", err, out)
+		}
+	}
+}
+
+// TestChartsAskForAnImage: without an image a chart fails, and names the value that makes it render.
+func TestChartsAskForAnImage(t *testing.T) {
+	for _, c := range []struct{ chart, value string }{
+		{"raftsman", "image.repository"},
+		{"raftcluster", "test.image"},
+		{"raftcluster", "spec.image"},
+	} {
+		out, err := helm(t, "template", "a", c.chart)
+		if err == nil || !strings.Contains(out, "names no image") || !strings.Contains(out, c.value) {
+			t.Errorf("%s without an image: err %v, output %.300s", c.chart, err, out)
+		}
+
+		out, err = helm(t, "template", "a", c.chart, "--set="+c.value+"=registry.example/a")
+		if err != nil || !strings.Contains(out, `image: "registry.example/a`) {
+			t.Errorf("%s with %s: err %v, output %.300s", c.chart, c.value, err, out)
+		}
 	}
 }
 
@@ -155,7 +183,7 @@ func TestImage(t *testing.T) {
 
 	app := fields(t, string(chart))["appVersion"].(string)
 	for set, want := range map[string]string{
-		"replicas=1": "raftsman.dev/raftsman:" + app,
+		"replicas=1": "localhost/raftsman:" + app,
 		"image.repository=example.org:5000/raftsman,image.tag=v9": "example.org:5000/raftsman:v9",
 	} {
 		out := template(t, "--set="+set, "--show-only=templates/deployment.yaml")
@@ -236,13 +264,13 @@ func TestSignerRole(t *testing.T) {
 // TestRefusals: the schema rejects invalid values.
 func TestRefusals(t *testing.T) {
 	for _, set := range []string{
-		"replicas=many", "replicas=9", "image.repository=", "image.pullPolicy=Sometimes", "watchNamespaces=blue",
+		"replicas=many", "replicas=9", "image.pullPolicy=Sometimes", "watchNamespaces=blue",
 		"watchNamespaces={Blue}",
 		"operator.logLevel=loud", "operator.concurrency=0", "operator.pollInterval=often", "metrics.port=80",
 		"metrics.port=8081",
 		"crds.kept=true", "replica=2", "nodeSelector.a=1", "imagePullSecrets={a}",
 	} {
-		out, err := helm(t, "template", "raftsman", "raftsman", "--set="+set)
+		out, err := helm(t, "template", "raftsman", "raftsman", operatorImage, "--set="+set)
 		if err == nil || !strings.Contains(out, "schema") {
 			t.Errorf("%s: err %v, output %.300s", set, err, out)
 		}
@@ -283,7 +311,7 @@ func checkComments(t *testing.T, file string) {
 	}
 }
 
-// TestOneVersion: the charts, the images that they install and the manifest of config/default have the same version.
+// TestOneVersion: both charts, and the image that the operator's chart installs, have the same version.
 func TestOneVersion(t *testing.T) {
 	read := func(file string) map[string]any {
 		text, err := os.ReadFile(file)
@@ -293,18 +321,10 @@ func TestOneVersion(t *testing.T) {
 		return fields(t, string(text))
 	}
 
-	chart := read("raftsman/Chart.yaml")
-	image := read("../config/default/kustomization.yaml")["images"].([]any)[0].(map[string]any)
-	if chart["version"] != chart["appVersion"] || image["newTag"] != chart["appVersion"] {
-		t.Errorf("chart %v installs %v, and config/default %v", chart["version"], chart["appVersion"], image["newTag"])
-	}
-
-	cluster := read("raftcluster/Chart.yaml")
-	testImage := read("raftcluster/values.yaml")["test"].(map[string]any)["image"].(string)
-	_, tag, _ := strings.Cut(testImage, ":")
-	for _, version := range []any{cluster["version"], cluster["appVersion"], tag} {
+	chart, cluster := read("raftsman/Chart.yaml"), read("raftcluster/Chart.yaml")
+	for _, version := range []any{chart["appVersion"], cluster["version"], cluster["appVersion"]} {
 		if version != chart["version"] {
-			t.Errorf("the chart raftcluster names the version %v, want %v", version, chart["version"])
+			t.Errorf("a Chart.yaml names the version %v, want %v", version, chart["version"])
 		}
 	}
 }

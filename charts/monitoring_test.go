@@ -87,6 +87,14 @@ func TestEveryAlertHasRunbook(t *testing.T) {
 	}
 }
 
+func TestAlertsHaveNoLinkWithoutURL(t *testing.T) {
+	for _, rule := range alerts(t) {
+		if link, ok := rule.Annotations["runbook_url"]; ok {
+			t.Errorf("%s links to %q", rule.Alert, link)
+		}
+	}
+}
+
 func TestAlertsCanBeAdjusted(t *testing.T) {
 	rules := alerts(t, "disabled={RaftsmanSlowDisk}", "alertLabels.team=blue")
 	if all := alerts(t); len(rules) != len(all)-1 {
@@ -99,7 +107,8 @@ func TestAlertsCanBeAdjusted(t *testing.T) {
 	}
 
 	const typo = "--set=metrics.prometheusRule.enabled=true,metrics.prometheusRule.disabled={RaftsmanSlowDisc}"
-	if out, err := helm(t, "template", "raftsman", "raftsman", typo); !strings.Contains(out, "unknown alert") {
+	out, err := helm(t, "template", "raftsman", "raftsman", operatorImage, typo)
+	if !strings.Contains(out, "unknown alert") {
 		t.Errorf("an unknown alert was disabled: %v, %.300s", err, out)
 	}
 }

@@ -94,7 +94,7 @@ func TestClusterRefusals(t *testing.T) {
 
 		"schedules.a.schedule=@daily,schedules.a.backup.target.s3.bucket=b": "would begin empty",
 	} {
-		out, err := helm(t, "template", "shop", "raftcluster", "--set="+set)
+		out, err := helm(t, "template", "shop", "raftcluster", testImage, "--set="+set)
 		if err == nil || !strings.Contains(out, message) {
 			t.Errorf("%s: err %v, output %.300s", set, err, out)
 		}
@@ -145,7 +145,7 @@ func TestRecipesAsValues(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		out, err := helm(t, "template", "shop", "raftcluster", "--show-only=templates/cluster.yaml",
+		out, err := helm(t, "template", "shop", "raftcluster", testImage, "--show-only=templates/cluster.yaml",
 			"--set-json=spec="+string(spec))
 		if err != nil {
 			t.Fatalf("%s: %v\n%s", heading, err, out)

@@ -12,7 +12,7 @@ permissions:
   contents: read
 
 env:
-  IMG: raftsman.dev/raftsman:kind
+  IMG: localhost/raftsman:kind
 
 jobs:
   quickstart:

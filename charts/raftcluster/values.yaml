@@ -40,5 +40,5 @@ podMonitor:
   labels: {}
 
 test:
-  # Image of the Pod of helm test, if spec.image is not set.
-  image: raftsman.dev/raftsman:0.2.0
+  # Image of the Pod of helm test, if spec.image is not set. One of them is required; the chart of a release has this one set.
+  image: ""

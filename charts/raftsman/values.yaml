@@ -4,7 +4,8 @@ replicas: 1
 image:
   # The image of the operator. Members of RaftClusters without spec.image use it as well: if it changes, also by an upgrade of
   # the chart, these members are restarted with the new image, one at a time. Other members are not restarted.
-  repository: raftsman.dev/raftsman
+  # Required, as REGISTRY/REPOSITORY. The chart of a release has it set; docs/install.md shows how to build your own.
+  repository: ""
   # The image's tag; empty means the chart's appVersion.
   tag: ""
   # When to pull the operator's image: IfNotPresent, Always or Never.
@@ -100,8 +101,8 @@ metrics:
     alertLabels: {}
     # Names of alerts to leave out.
     disabled: []
-    # Where docs/runbooks.md is published. Each alert links to its section.
-    runbookURL: https://raftsman.dev/docs/runbooks.md
+    # Where docs/runbooks.md is published. Each alert links to its section; if empty, the alerts have no link.
+    runbookURL: ""
   dashboards:
     # Create a ConfigMap with two dashboards for the sidecar of Grafana.
     enabled: false

@@ -518,7 +518,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: "raftsman.dev/raftsman:0.2.0"
+          image: "localhost/raftsman:0.2.0"
           imagePullPolicy: IfNotPresent
           args:
             - operator
@@ -533,7 +533,7 @@ spec:
             - --signer=true
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
-              value: "raftsman.dev/raftsman:0.2.0"
+              value: "localhost/raftsman:0.2.0"
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:
@@ -592,7 +592,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "raftsman.dev/raftsman:0.2.0"
+      image: "localhost/raftsman:0.2.0"
       imagePullPolicy: IfNotPresent
       args: [operator, probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]
       securityContext:

@@ -546,7 +546,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: "example.org/raftsman:v9"
+          image: "localhost/raftsman:v9"
           imagePullPolicy: Always
           args:
             - operator
@@ -567,7 +567,7 @@ spec:
             - "--leader-elect=false"
           env:
             - name: RAFTSMAN_MEMBER_IMAGE
-              value: "example.org/raftsman:v9"
+              value: "localhost/raftsman:v9"
             - name: POD_NAMESPACE
               valueFrom:
                 fieldRef:
@@ -679,7 +679,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: ready
-      image: "example.org/raftsman:v9"
+      image: "localhost/raftsman:v9"
       imagePullPolicy: Always
       args: [operator, probe, "http://keeper.raftsman-system.svc:8081/readyz", --timeout=30s]
       securityContext:

@@ -1,5 +1,5 @@
 replicas: 2
-image: {repository: example.org/raftsman, tag: v9, pullPolicy: Always}
+image: {tag: v9, pullPolicy: Always}
 imagePullSecrets: [{name: registry}]
 fullnameOverride: keeper
 rbac: {aggregate: false}

@@ -1,4 +1,5 @@
-# The operator with its CRD and roles. Install it with: kubectl apply --server-side -k config/default
+# The operator with its CRD and roles. It names no image, so kustomize rejects it as it is. To render it with yours:
+#   make install-manifest IMG=REGISTRY/REPOSITORY:TAG
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
@@ -9,9 +10,6 @@ labels:
   - pairs:
       app.kubernetes.io/part-of: raftsman
       app.kubernetes.io/managed-by: kustomize
-images:
-  - name: raftsman.dev/raftsman
-    newTag: 0.2.0
 replacements:
   - source:
       kind: Deployment

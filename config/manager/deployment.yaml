@@ -27,7 +27,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          image: raftsman.dev/raftsman
+          # make install-manifest adds the image.
           imagePullPolicy: IfNotPresent
           args:
             - operator

@@ -6,7 +6,7 @@ metadata:
 spec:
   replicas: 3
   # With a fixed image, an upgrade of the operator does not restart the members. Name your own registry.
-  image: raftsman.dev/raftsman:0.2.0
+  image: registry.example/raftsman:0.2.0
   storage:
     size: 20Gi
     retention:

@@ -464,7 +464,7 @@ func TestSidecarBeforeTheMember(t *testing.T) {
 	c.waitReady(t)
 	for _, name := range []string{"demo-0", "demo-1", "demo-2"} {
 		p := c.pod(t, name)
-		if p.Annotations["a"] != "b" || !strings.HasPrefix(memberContainer(p).Image, "raftsman.dev/") {
+		if p.Annotations["a"] != "b" || memberContainer(p).Image != image {
 			t.Errorf("%s has annotations %v and runs %s", name, p.Annotations, memberContainer(p).Image)
 		}
 	}

@@ -69,13 +69,13 @@ func TestChartOnTheAPIServer(t *testing.T) {
 
 	for _, set := range []string{"image.tag=v9", "image.tag=v9,watchNamespaces={default,raftsman-system},replicas=2"} {
 		render := exec.CommandContext(t.Context(), path, "template", "raftsman", "../../charts/raftsman",
-			"--namespace=raftsman-system", "--set="+set)
+			"--namespace=raftsman-system", "--set=image.repository=localhost/raftsman,"+set)
 		var text, problems bytes.Buffer
 		render.Stdout, render.Stderr = &text, &problems
 		if err := render.Run(); err != nil {
 			t.Fatalf("%v\n%s", err, problems.String())
 		}
-		checkInstall(t, text.String(), "raftsman.dev/raftsman:v9")
+		checkInstall(t, text.String(), "localhost/raftsman:v9")
 		dryRun(t, text.Bytes())
 	}
 }

@@ -23,7 +23,7 @@ import (
 const account = "system:serviceaccount:raftsman-system:raftsman-operator"
 
 // image is the members' image that the operator sets.
-const image = "raftsman.dev/raftsman:0.2.0"
+const image = "localhost/raftsman:0.2.0"
 
 // crashPlan crashes an operator after a number of writing requests: just before the next one, or just after it with
 // the response lost. Requests that are in progress during the crash have no effect.

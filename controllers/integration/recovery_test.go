@@ -101,7 +101,7 @@ func TestStatusLost(t *testing.T) {
 
 // TestSizeChangedBeforeBootstrap changes the number of members before any of them has started.
 func TestSizeChangedBeforeBootstrap(t *testing.T) {
-	c := newCluster(t, "{replicas: 5, image: 'raftsman.dev/raftsman:bad'}")
+	c := newCluster(t, "{replicas: 5, image: 'localhost/raftsman:bad'}")
 	c.runOperator(t)
 	c.waitFor(t, "five Pods that cannot start", func(r *api.RaftCluster) bool {
 		return r.Status.Replicas == 5 && strings.Contains(condition(r, api.ConditionReady).Message, "ImagePullBackOff")

@@ -87,7 +87,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	born := c.suite.world.ids(c.namespace)
-	if err := c.apply(t.Context(), "{replicas: 3, image: 'raftsman.dev/raftsman:bad'}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 3, image: 'localhost/raftsman:bad'}"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -175,7 +175,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.4.0'}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 5, image: 'localhost/raftsman:0.4.0'}"); err != nil {
 		t.Fatal(err)
 	}
 
@@ -189,7 +189,7 @@ func TestUnsupportedUpgradePath(t *testing.T) {
 	}
 
 	c.checkUnchanged(t, 3*time.Second, c.waitUnchanged(t).ResourceVersion)
-	if err := c.apply(t.Context(), "{replicas: 5, image: 'raftsman.dev/raftsman:0.3.0'}"); err != nil {
+	if err := c.apply(t.Context(), "{replicas: 5, image: 'localhost/raftsman:0.3.0'}"); err != nil {
 		t.Fatal(err)
 	}
 	if r := c.waitReady(t); r.Status.Version != "0.3.0" || c.pod(t, "demo-0").UID == before {

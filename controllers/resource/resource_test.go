@@ -31,7 +31,7 @@ func TestGolden(t *testing.T) {
 		t.Run(filepath.Base(sample), func(t *testing.T) {
 			objects, err := All(
 				load(t, sample), Defaults{
-					Image:             "raftsman.dev/raftsman:0.2.0",
+					Image:             "localhost/raftsman:0.2.0",
 					NetworkPolicies:   true,
 					OperatorNamespace: "raftsman-system",
 				}, Sizes{Replicas: 2, MinAvailable: 1})
@@ -44,7 +44,7 @@ func TestGolden(t *testing.T) {
 }
 
 func TestGoldenJobs(t *testing.T) {
-	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{Image: "raftsman.dev/raftsman:0.2.0"}
+	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{Image: "localhost/raftsman:0.2.0"}
 	b := &api.RaftBackup{Spec: api.RaftBackupSpec{
 		Target:         &c.Spec.Backup.Target,
 		Encryption:     c.Spec.Backup.Encryption,

@@ -33,7 +33,7 @@ import (
 const askedFor = "DEVCLUSTER_REAL"
 
 const (
-	probeImage = "raftsman.dev/devcluster-probe:test"
+	probeImage = "localhost/devcluster-probe:test"
 	dockerfile = "../../Dockerfile"
 	settle     = 2 * time.Minute
 )

@@ -130,8 +130,8 @@ func (s *suite) blocked(t *testing.T) {
 	s.apply(t, membersClass)
 	c.ready(t, 3)
 
-	c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)
-	c.quotes(t, api.ReasonPodBlocked, "raftsman.dev/no-such-image:1")
+	c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
+	c.quotes(t, api.ReasonPodBlocked, "localhost/no-such-image:1")
 	c.defaultImage(t)
 	c.ready(t, 3)
 

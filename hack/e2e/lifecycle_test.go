@@ -20,7 +20,7 @@ func (s *suite) badImage(t *testing.T) {
 	r := c.load(t)
 
 	r.during(planned, "bad image, and its revert", func() {
-		c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)
+		c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
 		c.until(t, "a Pod waits for the image", func(ctx context.Context) error {
 			all, err := c.k.Pods(ctx, home, api.LabelCluster+"="+name)
 			for _, p := range all {

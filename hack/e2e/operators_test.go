@@ -68,6 +68,7 @@ func (s *suite) chart() string { return filepath.Join(s.repo, "charts/raftsman")
 func (s *suite) release(verb, chart string, more ...string) []string {
 	return append([]string{
 		verb, release, chart, "--namespace", system, "--wait", "--timeout", "3m", "--set", "image.pullPolicy=Never",
+		"--set", "image.repository=" + repository,
 	}, more...)
 }
 

@@ -22,7 +22,8 @@ func (c cluster) installShop(t *testing.T, values string, set ...string) {
 	const chart = "hack/e2e/testdata/shop"
 	_, err := c.k.Run(t.Context(), c.k.Helm, "upgrade", "--install", "shop", c.withDependency(t, chart),
 		"--namespace", c.namespace, "--values", filepath.Join(c.repo, chart, values),
-		"--set", strings.Join(append(set, "image="+clientTag), ","), "--wait", "--timeout=4m")
+		"--set", strings.Join(append(set, "image="+clientTag, "etcd.test.image="+c.image), ","),
+		"--wait", "--timeout=4m")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func (s *suite) invalidChanges(t *testing.T) {
 	})
 
 	r.during(planned, "unsupported version, reverted", func() {
-		c.patch(t, `{"spec":{"image":"raftsman.dev/raftsman:99.0.0"}}`)
+		c.patch(t, `{"spec":{"image":"localhost/raftsman:99.0.0"}}`)
 		c.stalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is refused")
 		c.defaultImage(t)
 		c.ready(t, 3)
@@ -41,7 +41,7 @@ func (s *suite) invalidChanges(t *testing.T) {
 
 	c.samePods(t, pods)
 	r.during(planned, "missing image until the progress deadline, reverted", func() {
-		c.patch(t, `{"spec":{"image":"raftsman.dev/no-such-image:1"}}`)
+		c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
 		c.stalled(t, api.ReasonDeadlineExceeded, "has made no progress for 30s")
 		c.defaultImage(t)
 		c.ready(t, 3)

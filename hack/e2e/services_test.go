@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	servicesTag        = "raftsman.dev/e2e-services:1"
+	servicesTag        = "localhost/e2e-services:1"
 	s3Namespace        = "object-store"
 	s3URL              = "http://s3." + s3Namespace + ".svc:7070"
 	s3User, s3Password = "backups", "not-a-secret"

@@ -30,7 +30,8 @@ const (
 	system     = "raftsman-system" // namespace of the operator
 	elsewhere  = "elsewhere"       // namespace of the clients
 	release    = "raftsman"
-	clientTag  = "raftsman.dev/e2e-client:1"
+	repository = "localhost/raftsman"
+	clientTag  = "localhost/e2e-client:1"
 	patience   = 4 * time.Minute // for every action of the operator; test machines are often busy
 	clientPort = 2379
 	orderPort  = 8080
@@ -249,7 +250,7 @@ func (s *suite) images(ctx context.Context) error {
 }
 
 // imageOf returns the name of Raftsman's image for a version.
-func imageOf(version string) string { return "raftsman.dev/raftsman:" + version }
+func imageOf(version string) string { return repository + ":" + version }
 
 // product builds Raftsman from source, makes its image with its own Dockerfile, and loads it on every node. name is the
 // file name of the program in the suite's directory.

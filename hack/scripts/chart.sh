@@ -1,27 +1,36 @@
 #!/usr/bin/env bash
-# Lints and packages the Helm charts: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG]. The second argument becomes the
-# default image of the packaged charts.
+# Lints and packages the Helm charts: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG URL]. Without the last two
+# arguments the packaged charts ask for an image, like those in the tree. With them they install that image, and their
+# links lead to the repository at URL.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-[ $# -eq 1 ] || [ $# -eq 2 ] || { echo "usage: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG]" >&2; exit 2; }
-image=${2:-}
+fail() { echo "hack/scripts/chart.sh: $*" >&2; exit 2; }
+[ $# -eq 1 ] || [ $# -eq 3 ] || fail "usage: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG URL]"
+image=${2:-} url=${3:-}
 helm=$(command -v helm) || helm=$(go run -C hack/devcluster . tool helm)
 
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
-chart=$top/raftsman
 cp -r charts/raftsman charts/raftcluster "$top"
 
+# fill CHART KEY VALUE sets the only empty value with that key in the copy of a chart.
+fill() {
+  local values=$top/$1/values.yaml empty="^\\( *$2:\\) \"\"\$"
+  [ "$(grep -c "$empty" "$values")" = 1 ] || fail "cannot set $2: adapt this script to charts/$1/values.yaml"
+  sed -i "s|$empty|\\1 \"$3\"|" "$values"
+}
+
 if [ -n "$image" ]; then
-  sed -e "/^image:/,/^\$/s|^  repository: .*|  repository: ${image%:*}|" \
-    -e "/^image:/,/^\$/s|^  tag: .*|  tag: \"${image##*:}\"|" charts/raftsman/values.yaml > "$chart/values.yaml"
-  rendered=$("$helm" template raftsman "$chart")
-  [[ $rendered == *"image: \"$image\""* ]] || {
-    echo "hack/scripts/chart.sh: cannot set the image: adapt this script to charts/raftsman/values.yaml" >&2
-    exit 1
-  }
-  sed -e "s|^  image: .*|  image: $image|" charts/raftcluster/values.yaml > "$top/raftcluster/values.yaml"
+  version=$(sed -n 's/^version: //p' charts/raftsman/Chart.yaml)
+  fill raftsman repository "${image%:*}"
+  fill raftsman tag "${image##*:}"
+  fill raftsman runbookURL "$url/blob/v$version/docs/runbooks.md"
+  fill raftcluster image "$image"
+  for chart in raftsman raftcluster; do
+    printf 'home: %s\nsources: ["%s"]\n' "$url" "$url" >> "$top/$chart/Chart.yaml"
+  done
 fi
 
-"$helm" lint --strict "$chart" "$top/raftcluster"
-"$helm" package "$chart" "$top/raftcluster" --destination "$1"
+"$helm" lint --strict "$top/raftsman" --set "image.repository=localhost/raftsman"
+"$helm" lint --strict "$top/raftcluster" --set "test.image=localhost/raftsman"
+"$helm" package "$top/raftsman" "$top/raftcluster" --destination "$1"

@@ -6,6 +6,7 @@ cd "$(dirname "$0")/../.."
 [ $# -eq 2 ] || { echo "usage: hack/scripts/manifest.sh REPOSITORY:TAG FILE" >&2; exit 2; }
 image=$1 file=$2
 case ${image##*/} in
+  "") echo "hack/scripts/manifest.sh: no image: set IMG=REPOSITORY:TAG to one that your cluster can pull" >&2; exit 2 ;;
   *:*) ;;
   *) echo "hack/scripts/manifest.sh: invalid image $image: use the form REPOSITORY:TAG" >&2; exit 2 ;;
 esac
@@ -13,7 +14,11 @@ kubectl=$(command -v kubectl) || kubectl=$(go run -C hack/devcluster . tool kube
 top=$(mktemp -d)
 trap 'rm -rf "$top"' EXIT
 cp -r config "$top/config"
-sed -i -e "s|newTag: .*|newTag: \"${image##*:}\"|" -e "/newTag:/i\\    newName: ${image%:*}" "$top/config/default/kustomization.yaml"
+cat >> "$top/config/default/kustomization.yaml" <<END
+patches:
+  - target: {kind: Deployment, name: raftsman-operator}
+    patch: '[{"op": "add", "path": "/spec/template/spec/containers/0/image", "value": "$image"}]'
+END
 mkdir -p "$(dirname "$file")"
 "$kubectl" kustomize "$top/config/default" > "$file.new"
 mv "$file.new" "$file"

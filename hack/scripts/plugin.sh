@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Writes the archives of the kubectl plugin and its manifest for krew: hack/scripts/plugin.sh VERSION DIRECTORY.
-# REPOSITORY_URL is the repository whose releases will have the archives. PLATFORMS selects others than the default.
+# Writes the archives of the kubectl plugin and its manifest for krew: hack/scripts/plugin.sh VERSION URL DIRECTORY.
+# URL is the repository whose releases will have the archives. PLATFORMS selects others than the default.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-[ $# -eq 2 ] || { echo "usage: hack/scripts/plugin.sh VERSION DIRECTORY" >&2; exit 2; }
-version=$1 out=$(realpath -m "$2")
-repository=${REPOSITORY_URL:-https://raftsman.dev}
+[ $# -eq 3 ] || { echo "usage: hack/scripts/plugin.sh VERSION URL DIRECTORY" >&2; exit 2; }
+version=$1 repository=$2 out=$(realpath -m "$3")
 platforms=${PLATFORMS:-linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64}
 
 work=$(mktemp -d)

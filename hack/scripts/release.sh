@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
-# Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE DIRECTORY.
-# SIGNING_KEY is the file of an SSH key that signs the checksums. For REPOSITORY_URL, see hack/scripts/plugin.sh.
+# Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE URL DIRECTORY.
+# IMAGE is where the image will be published. URL is the repository that will have the tag vVERSION and its release.
+# SIGNING_KEY is the file of an SSH key that signs the checksums.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }
-[ $# -eq 3 ] || fail "usage: hack/scripts/release.sh VERSION REPOSITORY:TAG DIRECTORY"
-version=$1 image=$2 final=$(realpath -m "$3") key=${SIGNING_KEY:-}
+[ $# -eq 4 ] || fail "usage: hack/scripts/release.sh VERSION REGISTRY/REPOSITORY:TAG URL DIRECTORY"
+version=$1 image=$2 url=${3%/} final=$(realpath -m "$4") key=${SIGNING_KEY:-}
+
+# An image without a registry would be pulled from Docker Hub, where the name may belong to somebody else.
+[[ $image =~ ^[a-z0-9-]+[.:][a-z0-9.:-]+/[a-z0-9._/-]+:[A-Za-z0-9._-]+$ ]] ||
+  fail "IMG is '$image': set IMG=REGISTRY/REPOSITORY:TAG to the name under which you will publish the image"
+[[ $url =~ ^https://[A-Za-z0-9._~:/-]+$ ]] ||
+  fail "REPOSITORY_URL is '$url': set REPOSITORY_URL=https://HOST/PATH to the repository that will have the release"
 
 for place in "cmd/raftsman/version.go:var version = \"$version\"" \
   "cmd/kubectl-raft/main.go:const version = \"$version\"" "charts/raftsman/Chart.yaml:version: $version"; do
@@ -33,8 +40,8 @@ done
 
 go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" \
   --arch amd64,arm64 --binary "$prefix-linux-{arch}" --tag "$image" --out "$prefix.oci.tar"
-hack/scripts/plugin.sh "$version" "$out"
-hack/scripts/chart.sh "$out" "$image"
+hack/scripts/plugin.sh "$version" "$url" "$out"
+hack/scripts/chart.sh "$out" "$image" "$url"
 hack/scripts/manifest.sh "$image" "$out/install.yaml"
 
 sums=$(cd "$out" && sha256sum -- *)

@@ -26,7 +26,8 @@ default
 {{- end -}}
 
 {{- define "raftsman.image" -}}
-{{- printf "%s:%s" .Values.image.repository (default .Chart.AppVersion .Values.image.tag) -}}
+{{- $ask := "this chart names no image: add --set image.repository=REGISTRY/REPOSITORY (docs/install.md shows how to build the image)" -}}
+{{- printf "%s:%s" (required $ask .Values.image.repository) (default .Chart.AppVersion .Values.image.tag) -}}
 {{- end -}}
 
 {{- define "raftsman.selector" -}}

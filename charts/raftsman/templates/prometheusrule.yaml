@@ -8,7 +8,9 @@
   {{- range .rules }}
     {{- $known = append $known .alert }}
     {{- if not (has .alert $options.disabled) }}
-      {{- $_ := set .annotations "runbook_url" (printf "%s#%s" $options.runbookURL (lower .alert)) }}
+      {{- if $options.runbookURL }}
+        {{- $_ := set .annotations "runbook_url" (printf "%s#%s" $options.runbookURL (lower .alert)) }}
+      {{- end }}
       {{- $_ := set . "labels" (merge (dict) .labels $options.alertLabels) }}
       {{- $rules = append $rules . }}
     {{- end }}

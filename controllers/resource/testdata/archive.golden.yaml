@@ -201,7 +201,7 @@ spec:
               fieldPath: metadata.namespace
         - name: HTTPS_PROXY
           value: http://proxy:3128
-        image: raftsman.dev/raftsman:0.2.0
+        image: localhost/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 3

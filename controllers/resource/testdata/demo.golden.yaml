@@ -215,7 +215,7 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: metadata.namespace
-        image: raftsman.dev/raftsman:0.2.0
+        image: localhost/raftsman:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 3

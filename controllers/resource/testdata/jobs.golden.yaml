@@ -67,7 +67,7 @@ spec:
           value: http://proxy:3128
         - name: TMPDIR
           value: /run/raftsman/scratch
-        image: raftsman.dev/raftsman:0.2.0
+        image: localhost/raftsman:0.2.0
         imagePullPolicy: Always
         name: raftsman
         resources:
@@ -186,7 +186,7 @@ spec:
           value: http://proxy:3128
         - name: TMPDIR
           value: /run/raftsman/scratch
-        image: raftsman.dev/raftsman:0.2.0
+        image: localhost/raftsman:0.2.0
         imagePullPolicy: Always
         name: raftsman
         resources:
@@ -297,7 +297,7 @@ spec:
           value: http://proxy:3128
         - name: TMPDIR
           value: /run/raftsman/scratch
-        image: raftsman.dev/raftsman:0.2.0
+        image: localhost/raftsman:0.2.0
         imagePullPolicy: Always
         name: raftsman
         resources:

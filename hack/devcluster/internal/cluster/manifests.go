@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	pauseImage      = "raftsman.dev/devcluster/pause:1"
-	corednsImage    = "raftsman.dev/devcluster/coredns:1"
+	pauseImage      = "localhost/devcluster/pause:1"
+	corednsImage    = "localhost/devcluster/coredns:1"
 	provisionerName = "raftsman.dev/devcluster"
 	storageClass    = "devcluster"
 
