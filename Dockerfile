@@ -1,15 +1,35 @@
-# The image of both the operator and the members: one static binary, nothing else, not root.
+# The image of both the operator and the members: two static programs, no shell, not root. docs/containers.md shows its use.
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
 FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
+ARG TARGETARCH
+
+# A scratch image has no program that could create directories. `devcluster image` reads these two lines as well.
+RUN install -d -m 1777 -o 0 -g 0 /out/directories/tmp
+RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/var/lib/raftsman
+
+WORKDIR /etcdctl
+COPY hack/devcluster/programs/go.mod hack/devcluster/programs/go.sum ./
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/etcdctl go.etcd.io/etcd/etcdctl/v3
+
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-ARG TARGETARCH
 RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/raftsman ./cmd/raftsman
 
 FROM scratch
+LABEL org.opencontainers.image.description="Raftsman, with etcdctl by the etcd Authors (go.etcd.io/etcd/etcdctl)"
+LABEL org.opencontainers.image.licenses=Apache-2.0
+COPY LICENSE /usr/share/doc/raftsman/LICENSE
+# A new named volume inherits the owner of the data directory. There is no VOLUME: a container runtime would add a
+# writable directory on the node to every Pod that mounts nothing there, such as the operator's.
+COPY --from=build /out/directories/ /
+COPY --from=build /out/etcdctl /usr/local/bin/etcdctl
 COPY --from=build /out/raftsman /raftsman
+ENV PATH=/usr/local/bin:/
+# A variable, so that it also applies if the user replaces the command.
+ENV RAFTSMAN_DATA_DIR=/var/lib/raftsman
 USER 65532:65532
 EXPOSE 2379 2380 2381 2382
 ENTRYPOINT ["/raftsman"]
+CMD ["node"]

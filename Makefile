@@ -52,7 +52,9 @@ plugin: ## build the kubectl plugin into bin/
 .PHONY: image
 image: build $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p $(DIST)
-	$(BIN)/devcluster image --dockerfile Dockerfile --binary $(BIN)/raftsman --tag $(IMG) --out $(DIST)/image.tar
+	etcdctl=$$($(BIN)/devcluster tool etcdctl) && \
+		$(BIN)/devcluster image --dockerfile Dockerfile --tag $(IMG) --out $(DIST)/image.tar \
+			--binary /out/raftsman=$(BIN)/raftsman --binary /out/etcdctl="$$etcdctl"
 
 .PHONY: $(BIN)/devcluster
 $(BIN)/devcluster:

@@ -28,6 +28,9 @@ copies from an earlier stage are built outside and given with --binary. Files th
 taken from the directory of the Dockerfile. The final stage must be FROM scratch. An unsupported instruction is an
 error.
 
+A source that ends in a slash stands for empty directories. The earlier stage must create each of them with a line
+  RUN install -d -m MODE -o UID -g GID PATH
+
 The archive has the format of docker save, with an image for this machine. With --arch it is an OCI archive with one
 image index, and {arch} in --binary stands for each architecture.`,
 		Args: cobra.NoArgs,

@@ -4,7 +4,7 @@
 //
 //	go run . up                     # download or build what is missing, start, wait until it is ready
 //	export KUBECONFIG=$(go run . kubeconfig)
-//	go run . image --dockerfile ../../Dockerfile --binary ../../bin/raftsman --tag NAME --out image.tar
+//	go run . image --dockerfile FILE --binary SOURCE=FILE --tag NAME --out image.tar
 //	go run . load image.tar
 //	go run . up --store raftsman    # the API server keeps its objects in three members of Raftsman
 //	KUBERNETES=1.30 go run . up     # another version of Kubernetes

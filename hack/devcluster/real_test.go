@@ -156,13 +156,14 @@ func compile(t *testing.T, to, pkg string) {
 	}
 }
 
-// loadProbe makes an image from the repository's own Dockerfile, with the probe in place of the binary, and loads it.
+// loadProbe loads an image of the repository's own Dockerfile, with the probe in place of its programs.
 func loadProbe(t *testing.T, d tool) string {
 	t.Helper()
 	dir := t.TempDir()
 	probe, file := filepath.Join(dir, "probe"), filepath.Join(dir, "probe.tar")
 	compile(t, probe, "./testdata/probe")
-	d.must("image", "--dockerfile", dockerfile, "--binary", probe, "--tag", probeImage, "--out", file)
+	d.must("image", "--dockerfile", dockerfile, "--tag", probeImage, "--out", file,
+		"--binary", "/out/raftsman="+probe, "--binary", "/out/etcdctl="+probe)
 	d.must("load", file)
 	return file
 }
@@ -236,7 +237,9 @@ func plainFinalStage(t *testing.T) (user string, entrypoint, ports, files []stri
 				ports = append(ports, p+"/tcp")
 			}
 		case "COPY":
-			files = append(files, fields[len(fields)-1])
+			if to := fields[len(fields)-1]; to != "/" { // not the empty directories
+				files = append(files, to)
+			}
 		}
 	}
 

@@ -19,10 +19,12 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 )
 
-// stage is the final stage of a Dockerfile. files maps each path in the image to its source in an earlier stage.
+// stage is the final stage of a Dockerfile. files maps each path in the image to its source.
 type stage struct {
 	from, user string
 	entrypoint []string
+	command    []string
+	env        []string
 	ports      []string
 	files      map[string]string
 }
@@ -54,11 +56,20 @@ func finalStage(text string) (stage, error) {
 			if err := json.Unmarshal([]byte(rest), &s.entrypoint); err != nil {
 				return s, fmt.Errorf("%s: %w", line, err)
 			}
+		case "CMD":
+			if err := json.Unmarshal([]byte(rest), &s.command); err != nil {
+				return s, fmt.Errorf("%s: %w", line, err)
+			}
+		case "ENV":
+			s.env = append(s.env, words[1:]...)
+		case "LABEL": // no effect on a container
 		case "COPY":
-			if len(words) == 4 && strings.HasPrefix(words[1], "--from=") {
-				s.files[words[3]] = words[2]
-			} else if s.from == "scratch" {
-				return s, fmt.Errorf("%s: only COPY --from=STAGE SOURCE FILE is supported", line)
+			paths := slices.DeleteFunc(words[1:], func(word string) bool { return strings.HasPrefix(word, "--from=") })
+			if len(paths) != 2 && s.from == "scratch" {
+				return s, fmt.Errorf("%s: only COPY [--from=STAGE] SOURCE FILE is supported", line)
+			}
+			if !strings.HasSuffix(paths[0], "/") { // not the empty directories
+				s.files[paths[1]] = paths[0]
 			}
 		case "WORKDIR", "RUN", "ARG":
 			if s.from == "scratch" {
@@ -94,28 +105,33 @@ func (s *suite) loadedImage(t *testing.T) {
 	got := file.Config
 	ports := slices.Sorted(maps.Keys(got.ExposedPorts))
 	if got.User != want.user || !slices.Equal(got.Entrypoint, want.entrypoint) || !slices.Equal(ports, want.ports) ||
-		len(got.Cmd) > 0 {
-		t.Errorf("the loaded image has user %q, entrypoint %q, command %q, ports %q; the Dockerfile has %q, %q, %q",
-			got.User, got.Entrypoint, got.Cmd, ports, want.user, want.entrypoint, want.ports)
+		!slices.Equal(got.Cmd, want.command) || !slices.Equal(got.Env, want.env) {
+		t.Errorf("the loaded image has %+v; the Dockerfile has %+v", got, want)
 	}
 	if want.user == "" || strings.HasPrefix(want.user, "0") || strings.HasPrefix(want.user, "root") {
 		t.Errorf("the image runs as %q: it must not be root", want.user)
 	}
 
-	built, err := os.ReadFile(filepath.Join(s.dir, "raftsman"))
+	etcdctl, err := s.dev.Run(t.Context(), "tool", "etcdctl")
 	if err != nil {
 		t.Fatal(err)
 	}
+	local := map[string]string{
+		"/out/raftsman": filepath.Join(s.dir, "raftsman"),
+		"/out/etcdctl":  etcdctl,
+		"LICENSE":       filepath.Join(s.repo, "LICENSE"),
+	}
 
 	held := contents(t, img)
-	for path := range want.files {
-		if held[path] != sha256.Sum256(built) {
-			t.Errorf("%s differs from the program that was built", path)
+	for path, source := range want.files {
+		data, err := os.ReadFile(local[source])
+		if err != nil || held[path] != sha256.Sum256(data) {
+			t.Errorf("%s differs from its source %s: %v", path, source, err)
 		}
 		delete(held, path)
 	}
 
-	if len(held) > 0 || len(want.files) != 1 {
+	if len(held) > 0 || len(want.files) != len(local) {
 		t.Errorf("besides %v, the image contains %v",
 			slices.Collect(maps.Keys(want.files)), slices.Collect(maps.Keys(held)))
 	}
@@ -200,7 +216,7 @@ func TestFinalStage(t *testing.T) {
 		t.Errorf("%+v %v", s, err)
 	}
 	for _, bad := range []string{
-		"FROM scratch\nVOLUME /x\n", "FROM scratch\nRUN x\n", "FROM scratch\nCOPY a b\n",
+		"FROM scratch\nVOLUME /x\n", "FROM scratch\nRUN x\n", "FROM scratch\nCOPY a b c\n",
 		"FROM scratch\nENTRYPOINT /x\n",
 	} {
 		if _, err := finalStage(bad); err == nil {

@@ -259,8 +259,17 @@ func (s *suite) product(ctx context.Context, source, name, version string) error
 	if err := kube.Build(ctx, source, "./cmd/raftsman", binary, "-X main.version="+version); err != nil {
 		return err
 	}
-	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), imageOf(version), binary+".tar",
-		"/out/raftsman="+binary)
+	return s.loadProduct(ctx, source, binary, imageOf(version))
+}
+
+// loadProduct makes Raftsman's image from a program that is already built, and loads it on every node.
+func (s *suite) loadProduct(ctx context.Context, source, binary, image string) error {
+	etcdctl, err := s.dev.Run(ctx, "tool", "etcdctl")
+	if err != nil {
+		return err
+	}
+	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), image, binary+".tar",
+		"/out/raftsman="+binary, "/out/etcdctl="+etcdctl)
 }
 
 // kubectl runs kubectl and returns its output. The test fails if kubectl does.

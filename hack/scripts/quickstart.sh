@@ -116,8 +116,22 @@ run_members() {
   fail "the members did not start: see above. $make_down removes their data"
 }
 
+# announce_installation comes before the first build, which leaves the user time to press Ctrl-C.
+announce_installation() {
+  cat << TEXT
+== as root, the quickstart installs what is missing of the following (Ctrl-C stops it):
+   Debian packages, with apt-get:  runc nftables containernetworking-plugins
+   in ${XDG_CACHE_HOME:-~/.cache}/raftsman:
+     downloaded or built:          Kubernetes with kubelet and kubectl, helm, containerd
+     built from Go modules:        etcd etcdctl coredns provisioner pause
+   in bin/ and dist/:              raftsman devcluster etcdctl, and the image
+   These stay, as do Go's caches. $make_down removes the cluster in /var/lib/raftsman-devcluster/$cluster.
+TEXT
+}
+
 start_on_devcluster() {
   check_image
+  announce_installation
   say "building the tools (the first run takes about 5 minutes on two cores, if Kubernetes is prebuilt)"
   download_modules &
   build_devcluster

@@ -29,17 +29,24 @@ trap 'rm -rf "$out"' EXIT
 export CGO_ENABLED=0
 prefix=$out/raftsman-$version
 
+# The tool is not in hack/tools, because only a release needs it.
+sbom() { go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std "$@"; }
+
 for arch in amd64 arm64; do
-  binary=$prefix-linux-$arch
+  binary=$prefix-linux-$arch etcdctl=$out/etcdctl-linux-$arch
   hack/scripts/binary.sh "$arch" "$binary"
-  # An image contains only the binary, so this SBOM describes both. The tool is not in hack/tools, because only a
-  # release needs it.
-  go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 \
-    bin -json -std -version "v$version" -output "$binary.cdx.json" "$binary"
+  GOOS=linux GOARCH=$arch go build -C hack/devcluster/programs -trimpath -ldflags "-s -w" -o "$etcdctl" \
+    go.etcd.io/etcd/etcdctl/v3
+
+  # An image contains only these two programs, so their SBOMs describe it.
+  sbom -version "v$version" -output "$binary.cdx.json" "$binary"
+  sbom -output "$etcdctl.cdx.json" "$etcdctl"
 done
 
-go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" \
-  --arch amd64,arm64 --binary "$prefix-linux-{arch}" --tag "$image" --out "$prefix.oci.tar"
+go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --arch amd64,arm64 --tag "$image" \
+  --binary "/out/raftsman=$prefix-linux-{arch}" --binary "/out/etcdctl=$out/etcdctl-linux-{arch}" --out "$prefix.oci.tar"
+rm "$out"/etcdctl-linux-{amd64,arm64}
+
 hack/scripts/plugin.sh "$version" "$url" "$out"
 hack/scripts/chart.sh "$out" "$image" "$url"
 hack/scripts/manifest.sh "$image" "$out/install.yaml"

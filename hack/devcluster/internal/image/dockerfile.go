@@ -23,6 +23,9 @@ type Stage struct {
 	v1.Config
 	context []File // from the build context; Source is relative to it
 	built   []File // from earlier stages; Source is the path in that stage
+
+	directories []Directory
+	earlier     []instructions.Stage
 }
 
 // ReadDockerfile reads the final stage of the Dockerfile at file.
@@ -39,9 +42,9 @@ func ReadDockerfile(file string) (*Stage, error) {
 	return s, nil
 }
 
-// ParseDockerfile reads the final stage of a Dockerfile, which must be FROM scratch. Of the earlier stages it checks
-// only the syntax. An unsupported instruction in the final stage is an error, because the image would differ from the
-// one that the Dockerfile describes.
+// ParseDockerfile reads the final stage of a Dockerfile, which must be FROM scratch. Of the earlier stages it reads
+// only the directories that the final stage copies. An unsupported instruction in the final stage is an error, because
+// the image would differ from the one that the Dockerfile describes.
 func ParseDockerfile(r io.Reader) (*Stage, error) {
 	file, err := parser.Parse(r)
 	if at, ok := errors.AsType[*parser.LocationError](err); ok {
@@ -66,7 +69,10 @@ func ParseDockerfile(r io.Reader) (*Stage, error) {
 			last.Location[0].Start.Line, last.BaseName)
 	}
 
-	s := &Stage{Config: v1.Config{ExposedPorts: map[string]struct{}{}, Labels: map[string]string{}}}
+	s := &Stage{
+		Config:  v1.Config{ExposedPorts: map[string]struct{}{}, Labels: map[string]string{}},
+		earlier: stages[:len(stages)-1],
+	}
 	words := shell.NewLex(file.EscapeToken)
 	for _, c := range last.Commands {
 		if err := s.take(c, words); err != nil {
@@ -156,6 +162,13 @@ func (s *Stage) takeCopy(c *instructions.CopyCommand) error {
 	}
 
 	for _, source := range c.SourcePaths {
+		if c.From != "" && strings.HasSuffix(source, "/") {
+			if err := s.takeDirectories(c.From, source, s.absolute(c.DestPath)); err != nil {
+				return err
+			}
+			continue
+		}
+
 		f := File{Path: s.absolute(c.DestPath), Source: source}
 		if directory {
 			f.Path = path.Join(f.Path, path.Base(source))
@@ -169,6 +182,41 @@ func (s *Stage) takeCopy(c *instructions.CopyCommand) error {
 		}
 	}
 
+	return nil
+}
+
+// takeDirectories copies the directories that the stage from creates below source. No command can run here, so every
+// RUN that mentions source must have one form, which states all that a directory has:
+//
+//	RUN install -d -m 1777 -o 0 -g 0 /out/dirs/tmp
+//	COPY --from=build /out/dirs/ /                     gives /tmp, owned by root, with the mode 1777
+func (s *Stage) takeDirectories(from, source, destination string) error {
+	at, ok := instructions.HasStage(s.earlier, from)
+	if !ok {
+		return fmt.Errorf("no earlier stage has the name %s", from)
+	}
+
+	before := len(s.directories)
+	for _, command := range s.earlier[at].Commands {
+		run, ok := command.(*instructions.RunCommand)
+		if !ok || !strings.Contains(run.String(), path.Clean(source)) {
+			continue
+		}
+
+		var d Directory
+		_, err := fmt.Sscanf(run.String()+"\n", "RUN install -d -m %o -o %d -g %d %s\n", &d.Mode, &d.UID, &d.GID, &d.Path)
+		name, below := strings.CutPrefix(d.Path, source)
+		if err != nil || !below {
+			return fmt.Errorf("%q is not supported: write RUN install -d -m MODE -o UID -g GID %sNAME", run, source)
+		}
+
+		d.Path = path.Join(destination, name)
+		s.directories = append(s.directories, d)
+	}
+
+	if len(s.directories) == before {
+		return fmt.Errorf("stage %s creates no directory in %s", from, source)
+	}
 	return nil
 }
 
@@ -197,7 +245,7 @@ func (s *Stage) Spec(dir string, binaries []string) (Spec, error) {
 		return Spec{}, err
 	}
 
-	spec := Spec{Config: s.Config}
+	spec := Spec{Config: s.Config, Directories: s.directories}
 	for _, f := range s.context {
 		spec.Files = append(spec.Files, File{Path: f.Path, Source: filepath.Join(dir, f.Source)})
 	}

@@ -31,8 +31,16 @@ import (
 
 // Spec describes the content of an image and how it runs.
 type Spec struct {
-	Files []File
+	Files       []File
+	Directories []Directory
 	v1.Config
+}
+
+// Directory is a directory of an image with its own mode and owner. All others belong to root, with the mode 0755.
+type Directory struct {
+	Path     string
+	Mode     int64 // as for chmod, with the sticky bit
+	UID, GID int
 }
 
 // File is one file of an image, copied from the local file Source to Path. Its owner is root, its mode that of Source.
@@ -71,26 +79,28 @@ func (s Spec) assemble(base v1.Image, layer v1.Layer, arch string) (v1.Image, er
 	return mutate.ConfigFile(img, file)
 }
 
-// layer returns a tar archive with all files and their parent directories.
+// layer returns a tar archive with all files and directories, and their parents.
 func (s Spec) layer() ([]byte, error) {
 	var buf bytes.Buffer
 	w := tar.NewWriter(&buf)
-	dirs := map[string]bool{}
-	for _, f := range s.Files {
-		for dir := path.Dir(strings.Trim(f.Path, "/")); dir != "."; dir = path.Dir(dir) {
-			dirs[dir] = true
+	dirs := s.directories()
+	for _, name := range slices.Sorted(maps.Keys(dirs)) { // a parent sorts before its children
+		header := &tar.Header{
+			Typeflag: tar.TypeDir,
+			Name:     name + "/",
+			Mode:     dirs[name].Mode,
+			Uid:      dirs[name].UID,
+			Gid:      dirs[name].GID,
 		}
-	}
-
-	for _, dir := range slices.Sorted(maps.Keys(dirs)) { // a parent sorts before its children
-		if err := w.WriteHeader(&tar.Header{Typeflag: tar.TypeDir, Name: dir + "/", Mode: 0o755}); err != nil {
+		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}
 	}
 
 	seen := map[string]bool{}
 	for _, f := range s.Files {
-		if seen[f.Path] || dirs[strings.Trim(f.Path, "/")] {
+		_, isDirectory := dirs[strings.Trim(f.Path, "/")]
+		if seen[f.Path] || isDirectory {
 			return nil, fmt.Errorf("%s is in the image twice", f.Path)
 		}
 		seen[f.Path] = true
@@ -100,6 +110,27 @@ func (s Spec) layer() ([]byte, error) {
 	}
 
 	return buf.Bytes(), w.Close()
+}
+
+// directories returns all directories of the image, by their paths without the leading slash.
+func (s Spec) directories() map[string]Directory {
+	dirs := map[string]Directory{}
+	addParents := func(name string) {
+		for dir := path.Dir(strings.Trim(name, "/")); dir != "."; dir = path.Dir(dir) {
+			if _, ok := dirs[dir]; !ok {
+				dirs[dir] = Directory{Path: "/" + dir, Mode: 0o755}
+			}
+		}
+	}
+
+	for _, d := range s.Directories {
+		dirs[strings.Trim(d.Path, "/")] = d
+		addParents(d.Path)
+	}
+	for _, f := range s.Files {
+		addParents(f.Path)
+	}
+	return dirs
 }
 
 func add(w *tar.Writer, f File) error {

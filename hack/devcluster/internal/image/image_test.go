@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"maps"
 	"os"
@@ -90,8 +91,10 @@ func TestRepositoryImage(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	binary := file(t, t.TempDir(), "raftsman", "a program", 0o755)
-	spec, err := stage.Spec(filepath.Dir(dockerfile), []string{binary})
+	spec, err := stage.Spec(filepath.Dir(dockerfile), []string{
+		"/out/raftsman=" + file(t, t.TempDir(), "a", "raftsman", 0o755),
+		"/out/etcdctl=" + file(t, t.TempDir(), "b", "etcdctl", 0o755),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -117,6 +120,7 @@ func TestRepositoryImage(t *testing.T) {
 		"USER " + config.Config.User,
 		ports,
 		`ENTRYPOINT ["` + strings.Join(config.Config.Entrypoint, `", "`) + `"]`,
+		`CMD ["` + strings.Join(config.Config.Cmd, `", "`) + `"]`,
 	} {
 		if !strings.Contains(final, "\n"+line+"\n") {
 			t.Errorf("the image has %q; the Dockerfile's final stage is %s", line, final)
@@ -124,14 +128,27 @@ func TestRepositoryImage(t *testing.T) {
 	}
 
 	entries := contents(t, img)
-	if len(entries) != 1 || strings.Count(final, "\nCOPY ") != 1 {
-		t.Fatalf("the image contains %v; the Dockerfile's final stage is %s", slices.Collect(maps.Keys(entries)), final)
+	for path, want := range map[string]string{
+		"/raftsman":              "755 0:0 raftsman",
+		"/usr/local/bin/etcdctl": "755 0:0 etcdctl",
+		"/tmp":                   "1777 0:0 ",
+		"/var/lib":               "755 0:0 ",
+		"/var/lib/raftsman":      "700 " + config.Config.User + " ",
+	} {
+		h := entries[path]
+		if got := fmt.Sprintf("%o %d:%d %s", h.Mode, h.Uid, h.Gid, h.Linkname); got != want {
+			t.Errorf("%s has the mode, owner and content %q, want %q", path, got, want)
+		}
 	}
 
-	for path, h := range entries {
-		if !strings.Contains(final, " "+path+"\n") || h.Linkname != "a program" || h.Mode != 0o755 || h.Uid != 0 {
-			t.Errorf("the image contains %s with %q, mode %o, owner %d", path, h.Linkname, h.Mode, h.Uid)
+	files := 0
+	for _, h := range entries {
+		if h.Typeflag != tar.TypeDir {
+			files++
 		}
+	}
+	if files != 3 {
+		t.Errorf("the image contains %v, want only two programs and a license", slices.Collect(maps.Keys(entries)))
 	}
 
 	if user := config.Config.User; user == "" || strings.HasPrefix(user, "0") || strings.HasPrefix(user, "root") {
@@ -230,12 +247,42 @@ func TestRefusals(t *testing.T) {
 		"FROM scratch\nCOPY --chmod=755 a /a": "line 2: COPY",
 		"FROM scratch\nCOPY <<EOF /a\nx\nEOF": "line 2: COPY: here-documents",
 		"FROM scratch\nCOPY ../secret /c":     "line 2: COPY",
+		"FROM scratch\nCOPY --from=a /b/ /":   "line 2: COPY: no earlier stage",
 		"FROM scratch\nENV A":                 "line 2: ENV",
 		"FROM scratch\nLABEL a=\"b":           "line 2: LABEL",
 	} {
 		_, err := ParseDockerfile(strings.NewReader(text))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q gives %v, want an error with %q", text, err, want)
+		}
+	}
+}
+
+// TestDirectoriesOfAnEarlierStage: a command that may put anything else into the copied directory is rejected.
+func TestDirectoriesOfAnEarlierStage(t *testing.T) {
+	const install = "RUN install -d -m 0750 -o 1 -g 2 /out/a/b"
+	parse := func(commands string) (*Stage, error) {
+		text := "FROM x AS build\n" + commands + "\nFROM scratch\nCOPY --from=build /out/ /srv"
+		return ParseDockerfile(strings.NewReader(text))
+	}
+
+	stage, err := parse(install + "\nRUN touch /elsewhere")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []Directory{{Path: "/srv/a/b", Mode: 0o750, UID: 1, GID: 2}}
+	if !slices.Equal(stage.directories, want) {
+		t.Errorf("directories %v, want %v", stage.directories, want)
+	}
+
+	for commands, want := range map[string]string{
+		"RUN true":                         "creates no directory",
+		"RUN mkdir /out/a":                 "not supported",
+		install + " /out/c":                "not supported",
+		install + "\nRUN touch /out/a/b/c": "not supported",
+	} {
+		if _, err := parse(commands); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q gives %v, want an error with %q", commands, err, want)
 		}
 	}
 }

@@ -5,8 +5,13 @@ package machine
 import (
 	"bytes"
 	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"raftsman.dev/hack/devcluster/internal/programs"
 )
 
 // able returns a machine that meets all requirements.
@@ -99,5 +104,33 @@ func TestPrepareWithoutAptGet(t *testing.T) {
 	}
 	if packages := packagesOf(Check(v)); len(packages) != 3 {
 		t.Errorf("packages %v, want each of three once", packages)
+	}
+}
+
+// TestQuickstartAnnouncesInstallation runs the quickstart as if it were root, with a go command that fails. So all that
+// it prints comes before it can install anything.
+func TestQuickstartAnnouncesInstallation(t *testing.T) {
+	bin := t.TempDir()
+	for name, script := range map[string]string{"id": "echo 0", "go": "exit 1"} {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script+"\n"), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	cmd := exec.CommandContext(t.Context(), "../../../scripts/quickstart.sh")
+	cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH"), "IMG=localhost/a:1", "CLUSTER=announcement"}
+	out, err := cmd.CombinedOutput()
+	if err == nil {
+		t.Fatalf("the quickstart succeeds without Go:\n%s", out)
+	}
+
+	wanted := programs.Node()
+	for _, n := range needs() {
+		wanted = append(wanted, n.pkg)
+	}
+	for _, name := range wanted {
+		if !strings.Contains(string(out), name) {
+			t.Errorf("the quickstart does not announce %s:\n%s", name, out)
+		}
 	}
 }

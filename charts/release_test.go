@@ -1,0 +1,116 @@
+//go:build integration && linux
+
+package charts
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"raftsman.dev/hack/programs"
+)
+
+// fakeGo stands in for the go command, so that a release needs no cross build. Only the image builder really runs.
+// Every other command writes its arguments into its output file.
+const fakeGo = `#!/bin/sh
+case "$*" in "run -C hack/devcluster . image "*) PATH=${PATH#*:} exec go "$@" ;; esac
+for word; do
+  case $previous in -o | -output) echo "$*" > "$word" ;; esac
+  previous=$word
+done
+`
+
+// makeRelease runs make release in a tree that counts as clean. It returns the output, and the release's directory.
+func makeRelease(t *testing.T, options ...string) (out, dir string, err error) {
+	t.Helper()
+	bin, dist := t.TempDir(), t.TempDir()
+	for name, script := range map[string]string{"go": fakeGo, "git": "#!/bin/sh\n"} {
+		if err := os.WriteFile(filepath.Join(bin, name), []byte(script), 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, name := range []string{"helm", "kubectl"} {
+		path, err := programs.Path(t.Context(), name)
+		if err == nil {
+			err = os.Symlink(path, filepath.Join(bin, name))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	cmd := exec.CommandContext(t.Context(), "make", append([]string{"-C", "..", "release", "DIST=" + dist}, options...)...)
+	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "MAKEFLAGS=", "REPOSITORY_URL=", "SIGNING_KEY=")
+	text, err := cmd.CombinedOutput()
+	return string(text), filepath.Join(dist, chartVersion(t)), err
+}
+
+func chartVersion(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("raftsman/Chart.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return fields(t, string(text))["version"].(string)
+}
+
+const (
+	releaseImage = "registry.example:5000/team/raftsman:v9"
+	releaseURL   = "https://git.example/team/raftsman"
+)
+
+func TestReleaseRequiresRegistryAndURL(t *testing.T) {
+	for options, want := range map[string]string{
+		"REPOSITORY_URL=" + releaseURL:                          "set IMG=",
+		"IMG=localhost/raftsman:1 REPOSITORY_URL=" + releaseURL: "set IMG=",
+		"IMG=team/raftsman:1 REPOSITORY_URL=" + releaseURL:      "set IMG=",
+		"IMG=registry.example/a REPOSITORY_URL=" + releaseURL:   "set IMG=",
+		"IMG=" + releaseImage:                                   "set REPOSITORY_URL=",
+		"REPOSITORY_URL=git.example/a IMG=" + releaseImage:      "set REPOSITORY_URL=",
+	} {
+		if out, _, err := makeRelease(t, strings.Fields(options)...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: err %v, want %q in the output:\n%s", options, err, want, out)
+		}
+	}
+}
+
+func TestReleaseFillsInRegistryAndURL(t *testing.T) {
+	out, dir, err := makeRelease(t, "IMG="+releaseImage, "REPOSITORY_URL="+releaseURL)
+	if err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+
+	version := chartVersion(t)
+	operator := filepath.Join(dir, "raftsman-"+version+".tgz")
+	cluster := filepath.Join(dir, "raftcluster-"+version+".tgz")
+	for _, c := range []struct {
+		args []string
+		want string
+	}{
+		{[]string{"template", operator}, `image: "` + releaseImage + `"`},
+		{[]string{"template", cluster}, `image: "` + releaseImage + `"`},
+		{[]string{"show", "chart", operator}, "home: " + releaseURL + "\n"},
+		{[]string{"show", "chart", cluster}, "home: " + releaseURL + "\n"},
+		{
+			[]string{"template", operator, "--set=metrics.prometheusRule.enabled=true"},
+			"runbook_url: " + releaseURL + "/blob/v" + version + "/docs/runbooks.md#raftsmanunavailable\n",
+		},
+	} {
+		if out, err := helm(t, c.args...); err != nil || !strings.Contains(out, c.want) {
+			t.Errorf("helm %v: err %v, want %q in the output:\n%.500s", c.args, err, c.want, out)
+		}
+	}
+
+	for file, want := range map[string]string{
+		"install.yaml":                     "image: " + releaseImage + "\n",
+		"raft.yaml":                        "uri: " + releaseURL + "/releases/download/v" + version + "/",
+		"SHA256SUMS":                       "etcdctl-linux-arm64.cdx.json",
+		"raftsman-" + version + ".oci.tar": releaseImage,
+	} {
+		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(text), want) {
+			t.Errorf("%s: err %v, want %q in it", file, err, want)
+		}
+	}
+}
