@@ -143,6 +143,8 @@ func (i unpackedImage) runtimeSpec(t *testing.T, o runOptions) any {
 	mounts := []object{
 		{"destination": "/proc", "type": "proc"},
 		{"destination": "/dev", "type": "tmpfs"},
+		{"destination": "/sys", "type": "sysfs", "options": []string{"ro"}},
+		{"destination": "/sys/fs/cgroup", "type": "cgroup", "options": []string{"ro"}}, // for the memory limit
 	}
 	for to, from := range o.mounts {
 		mounts = append(mounts, object{"destination": to, "source": from, "options": []string{"bind"}})
