@@ -95,6 +95,9 @@ func runOnce(ctx context.Context, cfg Config) (restart bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if cfg.Started != nil {
+		cfg.Started()
+	}
 
 	select {
 	case <-ctx.Done():

@@ -40,6 +40,8 @@ type Config struct {
 	// single files; see certs.Options. The member reloads the files when they change.
 	TLSDir                       string
 	PeerTLS, AdminTLS, ClientTLS certs.Files
+	// PeerNames is certs.Options.PeerNames.
+	PeerNames certs.Names
 	// TLSMinVersion is certs.Options.MinVersion.
 	TLSMinVersion certs.TLSVersion
 	// ClientCRL is certs.Options.ClientCRL.
@@ -107,6 +109,9 @@ type Config struct {
 	// Pprof serves Go's profiler under /debug/pprof/ on the metrics port. Off by default: a profile costs CPU time and
 	// may reveal data to all clients that can connect to that port.
 	Pprof bool
+
+	// Started, if set, is called by node.Run whenever the member has opened its ports, with or without a quorum.
+	Started func()
 
 	// Program is the name of this program in the commands that messages recommend. Default raftsman.
 	Program string

@@ -10,13 +10,15 @@ import (
 // TLS returns where the certificates of the ports are.
 func (c *Config) TLS() certs.Options {
 	return certs.Options{
-		Dir:          c.TLSDir,
-		Peer:         c.PeerTLS,
-		Admin:        c.AdminTLS,
-		Client:       c.ClientTLS,
-		MinVersion:   c.TLSMinVersion,
-		ClientCRL:    c.ClientCRL,
-		PlainMetrics: !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
+		Dir:           c.TLSDir,
+		Peer:          c.PeerTLS,
+		Admin:         c.AdminTLS,
+		Client:        c.ClientTLS,
+		OrdinaryPeers: !c.Managed,
+		PeerNames:     c.PeerNames,
+		MinVersion:    c.TLSMinVersion,
+		ClientCRL:     c.ClientCRL,
+		PlainMetrics:  !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
 	}
 }
 

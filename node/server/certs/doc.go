@@ -10,6 +10,10 @@
 //	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none
 //	         (see Keeper.MayMonitor)
 //
+// Without an operator (Options.OrdinaryPeers), a certificate of a member root that names no identity is a member's, if
+// it allows both server and client authentication. A member that has such a certificate itself accepts them on its
+// admin port too.
+//
 // The peer and admin ports have no mode: they require TLS if they have a certificate.
 //
 // The name of the cluster is that in the member's own certificate. In mode Allow, the client and metrics ports also

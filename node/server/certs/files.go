@@ -77,6 +77,10 @@ type Options struct {
 	Dir string
 	// The files of Admin default to those of Peer. The metrics port uses those of Client.
 	Peer, Admin, Client Files
+	// OrdinaryPeers lets a certificate that names no pki.Identity stand for a member, as in etcd.
+	OrdinaryPeers bool
+	// PeerNames limits the certificates that stand for a member.
+	PeerNames Names
 	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
 	PlainMetrics bool
 	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
@@ -110,6 +114,10 @@ func (o Options) Validate() error {
 	if o.ClientCRL != "" && o.Files(Client).CA == "" {
 		return errors.New("--client-crl-file is given without --trusted-ca-file or --tls-dir: " +
 			"name the roots of clients, or the port does not ask for their certificates")
+	}
+	if o.PeerNames.isSet() && !o.Files(Peer).Enabled() {
+		return errors.New("--peer-cert-allowed-cn and --peer-cert-allowed-hostname need TLS between the members: " +
+			"set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
 	}
 	if o.Dir != "" && cmp.Or(o.Peer, o.Admin, o.Client) != (Files{}) {
 		return errors.New("--tls-dir holds the certificates of all ports: " +

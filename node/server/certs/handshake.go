@@ -94,7 +94,9 @@ func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error)
 
 	dialed := net.Conn(c)
 	if c.secure {
-		dialed, err = k.completeTLS(ctx, c, tls.Client(c, pki.DialConfig(p.cluster, p.pair, p.roots, k.now)), p)
+		config := pki.DialConfig(p.cluster, p.pair, p.roots, k.now)
+		config.VerifyConnection = p.server.VerifyConnection // the same rule in both directions
+		dialed, err = k.completeTLS(ctx, c, tls.Client(c, config), p)
 	} else {
 		err = k.track(c, p)
 	}

@@ -121,6 +121,63 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
+// TestOrdinaryPeerCertificates: members with certificates as for etcd form a cluster, and accept only their like.
+func TestOrdinaryPeerCertificates(t *testing.T) {
+	cluster := nodetest.NewTLSCluster(t)
+	root := cluster.MemberRoot
+	leaf := func(name, host string) pki.Leaf {
+		return pki.Leaf{CommonName: name, Hosts: []string{host}, Server: true, Client: true}
+	}
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cert, key := root.Sign(leaf(cfg.Name, "peer.example"))
+		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, root)
+		cfg.PeerNames.CommonNames = []string{"a", "b"}
+		cfg.PeerNames.Hosts = []string{"peer.example"}
+
+		cert, key = cluster.ClientRoot.Sign(nodetest.ServerLeaf())
+		cfg.ClientTLS = cluster.WriteTLSFiles(cfg.Name+"-client", cert, key, cluster.ClientRoot)
+		cfg.MetricsOnlyTLS = true
+	}, "a", "b")
+	nodetest.Put(t, cluster.KV("b"), "k", "v")
+
+	peer := leaf("b", "peer.example")
+	onlyClient := peer
+	onlyClient.Server = false
+	onlyServer := peer
+	onlyServer.Client = false
+
+	wantPorts(t, cluster, "peer", root.Presenting(peer), "peer", "admin")
+	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
+	wantPorts(t, cluster, "expired peer", root.Expired().Presenting(peer))
+	wantPorts(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
+	wantPorts(t, cluster, "client of the peer CA", root.Presenting(onlyClient))
+	wantPorts(t, cluster, "server of the peer CA", root.Presenting(onlyServer))
+	wantPorts(t, cluster, "another name", root.Presenting(leaf("c", "peer.example")))
+	wantPorts(t, cluster, "another host", root.Presenting(leaf("b", "other.example")))
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not name a member") {
+		t.Errorf("a start under the operator: %v", err)
+	}
+}
+
+// TestOperatorRequiresIdentities: a member with an identity accepts an ordinary peer only without the operator.
+func TestOperatorRequiresIdentities(t *testing.T) {
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	ordinary := cluster.MemberRoot.Presenting(pki.Leaf{CommonName: "b", Server: true, Client: true})
+	wantPorts(t, cluster, "without the operator", ordinary, "peer")
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	cluster.Start(cfg)
+	wantPorts(t, cluster, "under the operator", ordinary)
+	wantPorts(t, cluster, "member", cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), "peer")
+}
+
 // TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect.
 // The same bytes with a member's certificate show that they are well-formed.
 func TestForgedFramesNeedAMemberCertificate(t *testing.T) {

@@ -98,6 +98,11 @@ func (k *Keeper) use(files contents) (err error) {
 			"digest", next.digest, "clientMode", string(next.policies[Client].mode), "closedConnections", closed)
 	}
 
+	if next.policies[Peer].mayAdmitClientsOf(next.policies[Client]) {
+		k.log.Info("one CA signs for members and clients, so a client certificate that also allows server " +
+			"authentication can act as a member: use two CAs, or set --peer-cert-allowed-cn")
+	}
+
 	for _, port := range []Port{Client, Peer, Admin} {
 		if warning := next.policies[port].warning(k.now()); warning != "" {
 			k.log.Info("check the certificate",

@@ -19,10 +19,13 @@ type policy struct {
 
 	pair    tls.Certificate
 	chain   []*x509.Certificate // that of pair
-	cluster string              // named in pair; only on the peer and admin ports
+	cluster string              // named in pair, if any; only on the peer and admin ports
 	roots   []*x509.Certificate
 	revoked pki.Revoked // only on the client and metrics ports
 	server  *tls.Config
+
+	ordinary bool // certificates without an identity may stand for a member
+	names    Names
 }
 
 // parse returns the policy of a port.
@@ -59,12 +62,16 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	}
 
 	if port.role() != "" {
-		id, _ := pki.IdentityOf(p.chain[0])
-		if id.Role != pki.RoleMember {
+		id, named := pki.IdentityOf(p.chain[0])
+		if id.Role != pki.RoleMember && (named || !o.OrdinaryPeers) {
 			return nil, fmt.Errorf("%s: the certificate does not name a member: issue it with the URI %v",
 				cert, pki.Identity{Cluster: "NAME", Role: pki.RoleMember})
 		}
 		p.cluster = id.Cluster
+		p.names = o.PeerNames
+
+		// A CA that issues identities can also name an operator, so the admin port then needs no exception.
+		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
 	}
 
 	p.server = p.serverConfig(now)
@@ -149,11 +156,6 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 
 func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.roots != nil }
 
-// verifyRole verifies the other side of a peer or admin connection.
-func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
-	return pki.Verify(chain, p.roots, at, pki.Identity{Cluster: p.cluster, Role: p.port.role()})
-}
-
 // rejectMembers keeps the roles apart even if one root signs for both members and clients.
 func rejectMembers(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) > 0 {
@@ -196,8 +198,14 @@ func (p *policy) warning(now time.Time) string {
 	case now.Before(p.chain[0].NotBefore):
 		return fmt.Sprintf("the certificate is not valid before %s: check this machine's clock",
 			p.chain[0].NotBefore.Format(time.RFC3339))
-	case p.port == Peer && p.verifyRole(p.chain, now) != nil:
+	case p.port != Peer:
+		return ""
+	case pki.VerifyChain(p.chain, p.roots, now, x509.ExtKeyUsageAny) != nil:
 		return "no valid member root has signed the certificate: members with the same roots reject it"
+	}
+
+	if err := p.verifyRole(p.chain, now); err != nil {
+		return "members with the same settings reject the certificate: " + err.Error()
 	}
 	return ""
 }
