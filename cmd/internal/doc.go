@@ -5,5 +5,6 @@
 //	status  the status screen and its checks, for `raftsman status` and `kubectl raft status`
 //	usage   the tree of what fills a store, for `raftsman usage` and `kubectl raft usage`
 //	kube    reads and changes a RaftCluster and reaches its members from outside Kubernetes, for `kubectl raft`
+//	help    groups in --help, and the errors for unknown commands
 //	output  the flag --output, exit codes, sizes and times
 package internal

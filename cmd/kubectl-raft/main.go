@@ -3,6 +3,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
@@ -18,6 +19,7 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
+	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 )
@@ -86,27 +88,47 @@ Commands that only read need no NAME if the namespace has one RaftCluster.`
 	root.SilenceErrors = true
 	root.CompletionOptions.DisableDefaultCmd = true // kubectl's own script calls the plugin
 
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
-	})
 	flags.AddFlags(root.PersistentFlags())
 	hideRareFlags(root)
 
-	root.AddCommand(
+	help.AddCommands(root, "Diagnostic",
 		p.newStatusCommand(),
 		p.newCheckCommand(),
 		p.newUICommand(),
 		p.newLogsCommand(),
 		p.newUsageCommand(),
-		p.newEtcdctlCommand(),
 		p.newReportCommand(),
+	)
+	help.AddCommands(root, "Management",
+		p.newEtcdctlCommand(),
 		p.newBackupCommand(),
 		p.newRestartCommand(),
 		p.newPauseCommand(),
 		p.newResumeCommand(),
 		p.newReplaceCommand(),
 	)
+	reportUnknownCommands(root)
+	help.Install(root)
 	return root
+}
+
+// reportUnknownCommands explains a misspelled command, which the root command takes for the name of a cluster.
+func reportUnknownCommands(root *cobra.Command) {
+	root.Args = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 {
+			return help.Unknown(cmd, args[0])
+		}
+		return nil
+	}
+
+	showStatus := root.RunE
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		err := showStatus(cmd, args)
+		if _, isVerdict := errors.AsType[output.ExitCode](err); err == nil || isVerdict || len(args) == 0 {
+			return err
+		}
+		return errors.Join(err, help.Unknown(cmd, args[0]))
+	}
 }
 
 // hideRareFlags leaves most of kubectl's flags out of the help, where they would hide those of the command.

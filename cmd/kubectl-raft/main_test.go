@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 )
@@ -67,6 +68,11 @@ func TestCommandLines(t *testing.T) {
 		{"kubectl-raft check demo -o yaml", "", 3, "runbook: QuorumLost"},
 		{"kubectl-raft status demo -o wide", "", 1, "use text, json or yaml"},
 		{"kubectl-raft status nothing", "", 1, "lists all clusters"},
+		{"kubectl-raft stauts", "", 1, "did you mean `kubectl raft status`?"},
+		{"kubectl-raft restrat demo", "", 1, "did you mean `kubectl raft restart`?"},
+		{"kubectl-raft help nothing", "", 1, `has no command "nothing"`},
+		{"kubectl-raft demo --nothing", "", 1, "unknown flag: --nothing"},
+		{"kubectl-raft --help", "", 0, "Management Commands:"},
 		{"kubectl-raft check", "", 1, "name one of demo, shop"},
 		{"kubectl-raft restart", "", 1, "use kubectl raft restart NAME"},
 		{"kubectl-raft etcdctl demo get key", "", 1, "put -- before"},
@@ -86,6 +92,18 @@ func TestCommandLines(t *testing.T) {
 	}
 }
 
+func TestHelpFits(t *testing.T) {
+	for _, cmd := range help.All(newRootCommand(nil)) {
+		path := strings.Replace(cmd.CommandPath(), "kubectl raft", "kubectl-raft", 1)
+		text, code := run(t, path+" --help", "")
+		for line := range strings.SplitSeq(text, "\n") {
+			if code != 0 || len(line) > help.Width {
+				t.Errorf("%s: exit code %d, %d columns: %s", path, code, len(line), line)
+			}
+		}
+	}
+}
+
 func TestEveryCommandIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/plugin.md")
 	if err != nil {
@@ -94,7 +112,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 
 	_, rights, _ := strings.Cut(string(page), "\n## Rights\n")
 	for _, cmd := range newRootCommand(nil).Commands() {
-		if !strings.Contains(rights, "`"+cmd.Name()+"`") {
+		if cmd.Name() != "help" && !strings.Contains(rights, "`"+cmd.Name()+"`") {
 			t.Errorf("docs/plugin.md does not say which rights %s needs", cmd.Name())
 		}
 	}

@@ -24,8 +24,9 @@ parameters:
   region       region of the bucket (default: the server is asked)
   pathStyle    true puts the bucket into the path instead of the host name
   ca           file with the PEM roots of the server
-  credentials  directory with the files AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default: environment
-               variables of these names, ~/.aws/credentials, or the identity of the Pod or the machine)
+  credentials  directory with the files AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (default:
+               environment variables of these names, ~/.aws/credentials, or the identity of the
+               Pod or the machine)
   lockMode     governance or compliance protects new objects with S3 Object Lock
   lockDays     for how many days`,
 	}

@@ -137,7 +137,7 @@ func newBackupVerifyCommand() *cobra.Command {
 	var point backup.Point
 	cmd := &cobra.Command{
 		Use:   "verify --from LOCATION",
-		Short: "Check all backups and the archive, and restore the newest state into the temporary directory (TMPDIR)",
+		Short: "Check all backups and the archive, and try to restore the newest state",
 		Long: `Check all backups and the archive, and restore the newest state into the temporary directory (TMPDIR).
 
 The command reads every object of the cluster and compares its checksum. It then restores the newest backup, compares

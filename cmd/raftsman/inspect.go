@@ -25,16 +25,18 @@ func newInspectCommand() *cobra.Command {
 	}
 
 	cmd.AddCommand(&cobra.Command{
-		Use: "log DIR",
-		Short: "Show every record of the log in DIR (a data directory or its log): " +
-			"segment, offset, kind, indexes; and sections without a valid record",
+		Use:   "log DIR",
+		Short: "Show every record of the log",
+		Long: `Show every record of the log in DIR (a data directory or its log): segment, offset, kind and
+indexes. Sections without a valid record are shown too.`,
 		Args: oneDirectory,
 		RunE: func(cmd *cobra.Command, args []string) error { return inspectLog(cmd.OutOrStdout(), args[0]) },
 	})
 
 	cmd.AddCommand(&cobra.Command{
 		Use:   "store DIR",
-		Short: "Show the applied index and the revision of the store in DIR (a data directory or its store)",
+		Short: "Show the applied index and the revision of the store",
+		Long:  "Show the applied index and the revision of the store in DIR (a data directory or its store).",
 		Args:  oneDirectory,
 		RunE:  func(cmd *cobra.Command, args []string) error { return inspectStore(cmd.OutOrStdout(), args[0]) },
 	})

@@ -24,7 +24,15 @@ the cluster, later starts resume it, and the address of the page is only printed
 The client, peer, metrics and admin ports of member i are base-port + 10*i + 0, 1, 2 and 3. Flags after -- are
 passed to every member.
 The peer and admin ports use TLS, with certificates in DIR/tls. The client and metrics ports use plain text.`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.ArgsLenAtDash() == 0 {
+				return nil // all of them are for the members
+			}
+			return noArguments(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			unsetVariables()
+
 			binary, err := os.Executable()
 			if err != nil {
 				return fmt.Errorf("find the path of this program to start the members: %w", err)

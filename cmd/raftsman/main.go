@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/output"
 )
 
@@ -26,29 +27,29 @@ func newRootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
-	})
-	root.AddCommand(
-		newNodeCommand(),
-		newLocalCommand(),
-		newStatusCommand(),
-		newUsageCommand(),
-		newCertsCommand(),
-		newInspectCommand(),
-		newNewClusterCommand(),
-		newSnapshotCommand(),
+	help.AddCommands(root, "Server", newNodeCommand(), newLocalCommand(), newOperatorCommand(), newCertsCommand())
+	help.AddCommands(root, "Diagnostic", newStatusCommand(), newUsageCommand(), newInspectCommand())
+	help.AddCommands(root, "Data",
 		newBackupCommand(),
 		newRestoreCommand(),
+		newSnapshotCommand(),
 		newMigrateCommand(),
-		newOperatorCommand(),
-		newVersionCommand(),
+		newNewClusterCommand(),
 	)
+	root.AddCommand(newVersionCommand())
+
+	for _, name := range []string{"get", "put", "del", "watch", "member", "endpoint"} {
+		help.Instead(root, name, "use `etcdctl "+name+"`")
+	}
+	help.Install(root)
 	return root
 }
 
 // noArguments rejects arguments of commands that accept only flags.
 func noArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 && cmd.HasSubCommands() {
+		return help.Unknown(cmd, args[0])
+	}
 	if len(args) > 0 {
 		return fmt.Errorf("%s accepts only flags, but got the argument %q: see %s --help",
 			cmd.CommandPath(), args[0], cmd.CommandPath())

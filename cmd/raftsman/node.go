@@ -10,10 +10,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/go-logr/logr"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/grpclog"
 
+	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/raft"
@@ -41,6 +43,8 @@ type nodeOptions struct {
 
 	listen        map[certs.Port]*urlsFlag
 	advertisePeer peerURLFlag
+
+	clientCertAuth, peerCertAuth bool
 }
 
 // newNodeCommand is `raftsman node`: it runs one member.
@@ -55,17 +59,25 @@ Without flags it is a cluster of one on loopback. For a larger cluster, give all
 --initial-cluster and start them in any order. Keep the command line for the member's whole life.
 An empty member beside an existing cluster waits, and logs the command that adds it.
 Under the operator (--managed) the operator does all of this.`,
-		Args: noArguments,
-		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+		Args: cobra.MatchAll(rejectEtcdFlags, noArguments),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			applied, err := applyVariables(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			return nameVariables(o.run(cmd), applied)
+		},
 	}
+	cmd.Long += "\n\nEvery flag can be set as a variable, such as RAFTSMAN_DATA_DIR. A flag overrides its variable."
 
-	o.register(cmd)
-	o.registerAddresses(cmd)
-	o.registerReplication(cmd)
-	o.registerSpace(cmd)
-	o.registerClients(cmd)
-	o.registerTLS(cmd)
-	o.registerDataSafety(cmd)
+	help.AddFlags(cmd, "Member", o.register)
+	help.AddFlags(cmd, "Address", o.registerAddresses)
+	help.AddFlags(cmd, "Cluster", o.registerReplication)
+	help.AddFlags(cmd, "TLS", o.registerTLS)
+	help.AddFlags(cmd, "Client", o.registerClients)
+	help.AddFlags(cmd, "Storage", o.registerSpace)
+	help.AddFlags(cmd, "Backup and Recovery", o.registerDataSafety)
+	registerEtcdFlags(cmd)
 	return cmd
 }
 
@@ -75,7 +87,7 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 		"name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
-	f.StringVar(&o.level, "log-level", "info", "lowest level to log: debug, info or error")
+	f.StringVar(&o.level, "log-level", "info", logLevelUsage)
 }
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
@@ -149,7 +161,7 @@ func (o *nodeOptions) registerClients(cmd *cobra.Command) {
 		"maximum number of operations in a transaction (default 128, as in etcd)")
 	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple",
 		"kind of tokens, the same on all members: simple, or "+
-			"jwt,sign-method=METHOD,priv-key=FILE[,pub-key=FILE][,ttl=5m]")
+			"jwt,sign-method=METHOD,priv-key=FILE with the options ,pub-key=FILE and ,ttl=5m")
 	f.Uint32Var(&o.cfg.Login.TTLSeconds, "auth-token-ttl", 0,
 		"seconds without use after which a simple token expires (default 300, as in etcd)")
 	f.IntVar(&o.cfg.Login.BcryptCost, "bcrypt-cost", 0, "cost of new password hashes, 4 to 31 (default 10, as in etcd)")
@@ -161,13 +173,17 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 		"directory with the certificates of all ports and the client mode, as the certs command creates it; "+
 			"reloaded when it changes")
 	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "",
-		"PEM certificate with a member's identity that enables mutual TLS between members; reloaded when the file "+
-			"changes")
+		"PEM certificate that enables mutual TLS between members; reloaded when the file changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
 	f.StringVar(&o.cfg.PeerTLS.CA, "peer-trusted-ca-file", "", "PEM roots that sign the certificates of members")
+	f.BoolVar(&o.peerCertAuth, "peer-client-cert-auth", false,
+		"require certificates from members; --peer-trusted-ca-file implies it")
+	f.StringSliceVar(&o.cfg.PeerNames.CommonNames, "peer-cert-allowed-cn", nil,
+		"comma-separated Common Names, one of which a member's certificate must have")
+	f.StringSliceVar(&o.cfg.PeerNames.Hosts, "peer-cert-allowed-hostname", nil,
+		"comma-separated hosts, for one of which a member's certificate must be valid")
 	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "",
-		"PEM certificate with a member's identity that enables mutual TLS on the admin port (default: "+
-			"--peer-cert-file)")
+		"PEM certificate that enables mutual TLS on the admin port (default: --peer-cert-file)")
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
 		"PEM private key of --admin-cert-file (default: --peer-key-file)")
 	f.StringVar(&o.cfg.AdminTLS.CA, "admin-trusted-ca-file", "",
@@ -177,6 +193,8 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.ClientTLS.Key, "key-file", "", "PEM private key of --cert-file")
 	f.StringVar(&o.cfg.ClientTLS.CA, "trusted-ca-file", "",
 		"PEM roots of clients: clients must present a certificate signed by one of them")
+	f.BoolVar(&o.clientCertAuth, "client-cert-auth", false,
+		"require certificates from clients; --trusted-ca-file implies it")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
 		"revocation list for the certificates of clients, in DER or PEM; reloaded when the file changes")
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
@@ -211,6 +229,9 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
+	logIgnoredVariables(cfg.Log, cmd.Flags())
+	cfg.Started = func() { notifySystemd(cfg.Log) }
+
 	memory, err := limitMemory(cfg.Log)
 	if err != nil {
 		return err
@@ -229,6 +250,14 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	return node.Run(ctx, cfg)
 }
 
+// notifySystemd reports the start to systemd, if NOTIFY_SOCKET is set. Unlike etcd, a member does not wait for a quorum
+// first: `systemctl start` of the first member would hang until the others run.
+func notifySystemd(log logr.Logger) {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
+		log.Error(err, "cannot report the start to systemd: check NOTIFY_SOCKET")
+	}
+}
+
 // parse returns the member's configuration, completed by the flags that need parsing.
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg := o.cfg
@@ -242,7 +271,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 	cfg.Log = log.WithValues("name", cfg.Name)
 
-	if err := o.applyURLs(&cfg); err != nil {
+	if err := errors.Join(o.applyURLs(&cfg), o.checkCertAuth(cmd)); err != nil {
 		return cfg, err
 	}
 	if err := cfg.SetInitialCluster(o.initialCluster); err != nil {
@@ -271,6 +300,31 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
 	return cfg, nil
+}
+
+// checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. The
+// CA files alone decide whether a port requires certificates.
+func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
+	check := func(flag string, required bool, port certs.Port) error {
+		hasCA := o.cfg.TLS().Files(port).CA != ""
+		switch {
+		case !cmd.Flags().Changed(flag):
+			return nil
+		case port == certs.Client && o.cfg.TLSDir != "":
+			return fmt.Errorf("--%s is given with --tls-dir: remove it, because the file client-mode decides", flag)
+		case required && !hasCA:
+			return fmt.Errorf("--%s needs %s: name the CA that signs the certificates", flag, port.Flag(certs.CAFile))
+		case !required && hasCA:
+			return fmt.Errorf("--%s is false, but a %s port with a CA always requires certificates: remove the flag",
+				flag, port)
+		}
+		return nil
+	}
+
+	return errors.Join(
+		check("client-cert-auth", o.clientCertAuth, certs.Client),
+		check("peer-client-cert-auth", o.peerCertAuth, certs.Peer),
+	)
 }
 
 // applyURLs sets the addresses of all ports. It reports all URLs that contradict the certificates at once.
@@ -310,12 +364,21 @@ func (d debugLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
+const logLevelUsage = "lowest level to log: debug, info or error; warn, panic and fatal mean error"
+
 // newLog returns a logger that writes one JSON object per line to standard error.
 func newLog(level string) (logr.Logger, error) {
-	levels := map[string]slog.Level{"debug": slog.Level(-1), "info": slog.LevelInfo, "error": slog.LevelError}
+	levels := map[string]slog.Level{
+		"debug": slog.Level(-1),
+		"info":  slog.LevelInfo,
+		"warn":  slog.LevelError,
+		"error": slog.LevelError,
+		"panic": slog.LevelError,
+		"fatal": slog.LevelError,
+	}
 	at, ok := levels[level]
 	if !ok {
-		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info or error", level)
+		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal", level)
 	}
 	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
 }

@@ -43,7 +43,7 @@ func newOperatorCommand() *cobra.Command {
 	}
 
 	registerOperatorFlags(cmd, &o)
-	cmd.Flags().StringVar(&level, "log-level", level, "lowest level to log: debug, info or error")
+	cmd.Flags().StringVar(&level, "log-level", level, logLevelUsage)
 	cmd.AddCommand(newProbeCommand())
 	return cmd
 }

@@ -19,12 +19,12 @@ func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	for args, says := range map[string]string{
 		"":                                        "set --member-image or RAFTSMAN_MEMBER_IMAGE",
-		"--log-level=loud":                        "it must be debug, info or error",
+		"--log-level=loud":                        "it must be debug, info, warn",
 		"--member-image=i":                        "set --namespace or POD_NAMESPACE",
 		"--member-image=i --concurrency=0":        "--concurrency is 0: it must be at least 1",
 		"--member-image=i --poll-interval=1ms":    "it must be at least 1s",
 		"--member-image=i --namespace=n":          "set KUBECONFIG",
-		"--member-image=i and-something-that-not": "accepts only flags",
+		"--member-image=i and-something-that-not": "has no command",
 	} {
 		cmd := newOperatorCommand()
 		cmd.SetArgs(strings.Fields(args))

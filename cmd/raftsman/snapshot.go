@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/progress"
 )
@@ -16,6 +17,9 @@ func newSnapshotCommand() *cobra.Command {
 		Short: "Create a cluster from a snapshot of Raftsman or etcd",
 	}
 	cmd.AddCommand(newImportCommand())
+	help.Instead(cmd, "save", "use `etcdctl snapshot save`, or `raftsman backup create`")
+	help.Instead(cmd, "status", "use `etcdutl snapshot status`")
+	help.Instead(cmd, "restore", "use `raftsman snapshot import`")
 	return cmd
 }
 

@@ -37,6 +37,7 @@ every member is at the same distance from its peer port. The default endpoints a
 	local := []string{"http://127.0.0.1:2381", "http://127.0.0.1:2391", "http://127.0.0.1:2401"}
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "metrics-endpoints", local,
 		"comma-separated URLs of the members' metrics ports")
+	cmd.Flags().Lookup("metrics-endpoints").DefValue = "[]" // too long for a line of the help, which describes it
 	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
 	return cmd

@@ -24,7 +24,7 @@ func (p *page) commandFlags(binary string, command []string) error {
 		return fmt.Errorf("%s --help: %w", name, err)
 	}
 
-	if flags := parseFlags(helpSection(string(help), "Flags:")); len(flags) > 0 {
+	if flags := parseFlags(helpSections(string(help), "Flags:")); len(flags) > 0 {
 		p.paragraph("### " + name)
 		p.table("flag", "value", "description")
 		for _, f := range flags {
@@ -32,7 +32,7 @@ func (p *page) commandFlags(binary string, command []string) error {
 		}
 	}
 
-	for line := range strings.Lines(helpSection(string(help), "Available Commands:")) {
+	for line := range strings.Lines(helpSections(string(help), "Commands:")) {
 		sub := strings.Fields(line)[0]
 		if sub == "help" || sub == "completion" {
 			continue
@@ -44,11 +44,14 @@ func (p *page) commandFlags(binary string, command []string) error {
 	return nil
 }
 
-// helpSection returns the lines of a help text from a title to the next empty line.
-func helpSection(help, title string) string {
-	_, rest, _ := strings.Cut(help, "\n"+title+"\n")
-	section, _, _ := strings.Cut(rest, "\n\n")
-	return section
+// helpSections returns the lines of all sections of a help text whose titles have a suffix.
+func helpSections(help, suffix string) (lines string) {
+	for section := range strings.SplitSeq(help, "\n\n") {
+		if title, body, _ := strings.Cut(section, "\n"); strings.HasSuffix(title, suffix) {
+			lines += strings.TrimRight(body, "\n") + "\n"
+		}
+	}
+	return lines
 }
 
 type flag struct{ name, value, description string }

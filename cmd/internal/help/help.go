@@ -1,0 +1,175 @@
+// Package help gives the commands of a program their help, and the errors for unknown commands and flags.
+package help
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Width is the number of columns that help may use. Flags and paragraphs are wrapped to it; indented lines and
+// the short descriptions of commands must be written to fit.
+const Width = 100
+
+// The keys of annotations.
+const (
+	groupKey   = "group"    // of a flag: the title of its group
+	titlesKey  = "groups"   // of a command: the titles of its groups of flags, each followed by a newline
+	insteadKey = "instead " // of a command, followed by the name of a subcommand that it lacks: what to use
+)
+
+// Install sets up the help and the errors of a program. Call it after all commands have been added.
+func Install(root *cobra.Command) {
+	cobra.AddTemplateFunc("groupedFlags", groupedFlags)
+	root.SetUsageTemplate(strings.NewReplacer(
+		"Flags:\n{{.LocalFlags.FlagUsages", "{{groupedFlags .",
+		".InheritedFlags.FlagUsages", fmt.Sprint(".InheritedFlags.FlagUsagesWrapped ", Width),
+	).Replace(root.UsageTemplate()))
+
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+		// In `backup restore --from x`, the mistake is the command and not its flag.
+		takesArguments := strings.Contains(cmd.Use, "[") // such as "kubectl-raft [NAME]"
+		if args := cmd.Flags().Args(); len(args) > 0 && cmd.HasSubCommands() && !takesArguments {
+			return Unknown(cmd, args[0])
+		}
+		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
+	})
+
+	// cobra would add its own commands only when it runs, and they accept unknown names as well.
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range All(root) {
+		cmd.Long = paragraph.ReplaceAllStringFunc(cmd.Long, wrap)
+		cmd.DisableFlagsInUseLine = strings.Contains(cmd.Use, "--")
+
+		switch {
+		case cmd.Name() == "help":
+			cmd.Args = knownTopic
+		case !cmd.Runnable():
+			// Without an action, cobra prints the help and succeeds, whatever the arguments are.
+			cmd.Args = noSubcommand
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		}
+	}
+}
+
+// paragraph matches consecutive lines that are not indented.
+var paragraph = regexp.MustCompile(`(?m)^\S.*(\n\S.*)*`)
+
+// wrap breaks the lines of a paragraph anew if one of them is too long.
+func wrap(text string) string {
+	if !slices.ContainsFunc(strings.Split(text, "\n"), func(line string) bool { return len(line) > Width }) {
+		return text
+	}
+
+	var lines []string
+	for word := range strings.FieldsSeq(text) {
+		if last := len(lines) - 1; last >= 0 && len(lines[last])+1+len(word) <= Width {
+			lines[last] += " " + word
+		} else {
+			lines = append(lines, word)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// All returns a command and all commands below it.
+func All(cmd *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{cmd}
+	for _, sub := range cmd.Commands() {
+		all = append(all, All(sub)...)
+	}
+	return all
+}
+
+func noSubcommand(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return Unknown(cmd, args[0])
+	}
+	return nil
+}
+
+func knownTopic(help *cobra.Command, args []string) error {
+	cmd, rest, err := help.Root().Find(args)
+	if err != nil || !cmd.HasSubCommands() {
+		return err
+	}
+	return noSubcommand(cmd, rest)
+}
+
+// Instead sets the advice for a subcommand that people expect, but that cmd does not have.
+func Instead(cmd *cobra.Command, name, advice string) { annotate(cmd, insteadKey+name, advice) }
+
+// Unknown returns the error for a subcommand that cmd does not have. It says what to use.
+func Unknown(cmd *cobra.Command, name string) error {
+	advice := cmp.Or(cmd.Annotations[insteadKey+name], suggest(cmd, name), "see "+cmd.CommandPath()+" --help")
+	return fmt.Errorf("%s has no command %q: %s", cmd.CommandPath(), name, advice)
+}
+
+// suggest names a command that has this name elsewhere in the program, or a similar subcommand; "" if there is none.
+func suggest(cmd *cobra.Command, name string) string {
+	for _, other := range All(cmd.Root()) {
+		if other.Name() == name {
+			return fmt.Sprintf("did you mean `%s`?", other.CommandPath())
+		}
+	}
+
+	cmd.SuggestionsMinimumDistance = 2
+	if similar := cmd.SuggestionsFor(name); len(similar) > 0 {
+		return fmt.Sprintf("did you mean `%s %s`?", cmd.CommandPath(), similar[0])
+	}
+	return ""
+}
+
+// AddCommands adds subcommands that the help lists under a title, such as "Backup".
+func AddCommands(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	parent.AddGroup(&cobra.Group{ID: title, Title: title + " Commands:"})
+	for _, cmd := range commands {
+		cmd.GroupID = title
+		parent.AddCommand(cmd)
+	}
+}
+
+// AddFlags calls register. The help lists the flags that it adds under a title, such as "TLS".
+func AddFlags(cmd *cobra.Command, title string, register func(*cobra.Command)) {
+	var before []*pflag.Flag
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { before = append(before, f) })
+
+	register(cmd)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !slices.Contains(before, f) {
+			_ = cmd.Flags().SetAnnotation(f.Name, groupKey, []string{title}) // fails only for an unknown flag
+		}
+	})
+	annotate(cmd, titlesKey, cmd.Annotations[titlesKey]+title+"\n")
+}
+
+func annotate(cmd *cobra.Command, key, value string) {
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[key] = value
+}
+
+// groupedFlags lists the flags of a command, group by group. Flags without a group come last.
+func groupedFlags(cmd *cobra.Command) string {
+	var sections []string
+	for title := range strings.SplitSeq(cmd.Annotations[titlesKey], "\n") {
+		var group pflag.FlagSet
+		cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if strings.Join(f.Annotations[groupKey], "") == title {
+				group.AddFlag(f)
+			}
+		})
+
+		if group.HasAvailableFlags() {
+			sections = append(sections, strings.TrimSpace(title+" Flags:")+"\n"+group.FlagUsagesWrapped(Width))
+		}
+	}
+	return strings.Join(sections, "\n")
+}

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"raftsman.dev/cmd/internal/help"
+)
+
+// execute runs a command line, and returns its output.
+func execute(ctx context.Context, line string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+
+	var out strings.Builder
+	root := newRootCommand()
+	root.SetOut(&out)
+	root.SetArgs(strings.Fields(line)[1:])
+	err := root.ExecuteContext(ctx)
+	return out.String(), err
+}
+
+func wantError(t *testing.T, line string, parts ...string) {
+	t.Helper()
+	_, err := execute(t.Context(), line)
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Errorf("%s: %v; want %s", line, err, part)
+		}
+	}
+}
+
+// TestEveryCommand: the help fits, and an unknown subcommand fails.
+func TestEveryCommand(t *testing.T) {
+	for _, cmd := range help.All(newRootCommand()) {
+		path := cmd.CommandPath()
+		text, err := execute(t.Context(), path+" --help")
+		if err != nil || !strings.Contains(text, "Usage:") {
+			t.Errorf("%s --help: %v", path, err)
+		}
+		for line := range strings.SplitSeq(text, "\n") {
+			if len(line) > help.Width {
+				t.Errorf("%s --help has %d columns: %s", path, len(line), line)
+			}
+		}
+
+		if cmd.HasSubCommands() {
+			wantError(t, path+" nothing", `has no command "nothing"`)
+			wantError(t, path+" nothing --flag", `has no command "nothing"`)
+		}
+	}
+}
+
+func TestAdvice(t *testing.T) {
+	wantError(t, "raftsman snapshot save x", "`etcdctl snapshot save`")
+	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
+	wantError(t, "raftsman backup lsit", "`raftsman backup list`")
+	wantError(t, "raftsman help backup nothing", `has no command "nothing"`)
+	wantError(t, "raftsman local stop", `the argument "stop"`)
+	wantError(t, "raftsman node --initial-cluster-state new --auto-tls --name a --experimental-max-learners=2",
+		"\n  --initial-cluster-state: not needed", "\n  --auto-tls: create", "\n  --experimental-max-learners: ")
+	wantError(t, "raftsman node --client-cert-auth --peer-client-cert-auth",
+		"needs --trusted-ca-file", "needs --peer-trusted-ca-file")
+	wantError(t, "raftsman node --client-cert-auth=false --cert-file=c --key-file=k --trusted-ca-file=a", "is false")
+
+	// These pass the checks of the flags, and fail only at the missing file.
+	wantError(t, "raftsman node --name=a --data-dir="+t.TempDir()+" --log-level=warn --peer-client-cert-auth=false "+
+		"--client-cert-auth --cert-file=c --key-file=k --trusted-ca-file=a", "no such file")
+}
+
+func TestInvalidVariablesAreNamed(t *testing.T) {
+	t.Setenv("RAFTSMAN_LOG_LEVEL", "loud")
+	wantError(t, "raftsman node", "RAFTSMAN_LOG_LEVEL sets --log-level")
+
+	t.Setenv("RAFTSMAN_ELECTION_TIMEOUT", "soon")
+	t.Setenv("RAFTSMAN_INSECURE", "perhaps")
+	wantError(t, "raftsman node", "RAFTSMAN_ELECTION_TIMEOUT", "RAFTSMAN_INSECURE")
+}
+
+func TestIgnoredVariables(t *testing.T) {
+	flags := newNodeCommand().Flags()
+	for name, want := range map[string]string{
+		"RAFTSMAN_DATADIR":                 "no flag has this name: see raftsman node --help",
+		"ETCD_DATA_DIR":                    "use RAFTSMAN_DATA_DIR",
+		"ETCD_DEBUG":                       "use --log-level",
+		"RAFTSMAN_DEBUG":                   "use --log-level",
+		"RAFTSMAN_DATA_DIR":                "",
+		"RAFTSMAN_PASSWORD":                "",
+		"RAFTSMAN_PORT":                    "",
+		"RAFTSMAN_SERVICE_HOST":            "",
+		"RAFTSMAN_XYZ_SERVICE_PORT_CLIENT": "",
+		"RAFTSMAN_XYZ_PORT_2379_TCP_ADDR":  "",
+		"ETCD_SERVICE_HOST":                "",
+		"ETCDCTL_CACERT":                   "",
+	} {
+		if got := adviseOnVariable(flags, name); got != want {
+			t.Errorf("%s: %q, want %q", name, got, want)
+		}
+	}
+
+	flags.VisitAll(func(f *pflag.Flag) {
+		if hasVariable(f) && serviceVariable.MatchString(variableOf(f.Name)) {
+			t.Errorf("a Service in Kubernetes could set --%s", f.Name)
+		}
+	})
+}
+
+// TestStartAsUnit starts a member as systemd does: with variables, and with a socket for READY=1. It has no quorum.
+func TestStartAsUnit(t *testing.T) {
+	t.Chdir(t.TempDir()) // the path of a socket must be short
+	socket, err := net.ListenPacket("unixgram", "notify")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+
+	t.Setenv("NOTIFY_SOCKET", "notify")
+	t.Setenv("RAFTSMAN_DATA_DIR", "from-variable")
+	t.Setenv("RAFTSMAN_MANAGED", "true")
+	t.Setenv("RAFTSMAN_LOG_LEVEL", "overridden")
+	t.Setenv("RAFTSMAN_ELECTION_TIMEOUT", "")
+	t.Setenv("RAFTSMAN_PORT", "tcp://10.0.0.1:2379")
+	for _, port := range []string{"CLIENT", "PEER", "METRICS", "ADMIN"} {
+		t.Setenv("RAFTSMAN_LISTEN_"+port+"_URLS", "http://127.0.0.1:0")
+	}
+
+	ctx, stop := context.WithCancel(t.Context())
+	done := make(chan error, 1)
+	go func() {
+		_, err := execute(ctx, "raftsman node --name=a --log-level=error")
+		done <- err
+		_ = socket.Close() // ends the wait for the message
+	}()
+
+	message := make([]byte, 64)
+	n, _, readErr := socket.ReadFrom(message)
+	stop()
+	if err := <-done; err != nil || string(message[:n]) != "READY=1" {
+		t.Fatalf("received %q (%v); the member ended with %v", message[:n], readErr, err)
+	}
+	if _, err := os.Stat(filepath.Join("from-variable", "identity")); err != nil {
+		t.Error(err)
+	}
+}
