@@ -211,7 +211,7 @@ func (c *cluster) checkScale(t *testing.T, got *api.RaftCluster) {
 func (c *cluster) checkUnchanged(t *testing.T, long time.Duration, version string) {
 	t.Helper()
 	over := time.After(long)
-	tick := time.NewTicker(turnInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 
 	for {

@@ -97,6 +97,7 @@ func (p *controlPlane) startAPI(ctx context.Context, etcd, port int) error {
 		"--cert-dir="+certs,
 		"--endpoint-reconciler-type=none",
 		"--authorization-mode=RBAC",
+		"--enable-priority-and-fairness=false",
 		"--token-auth-file="+filepath.Join(p.dir, "tokens.csv"),
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-account-key-file="+key,
@@ -245,7 +246,10 @@ func (p *controlPlane) run(ctx context.Context, name string, args ...string) err
 	if err != nil {
 		return err
 	}
-	_, err = p.launch(name, exec.Command(path, args...))
+
+	cmd := exec.Command(path, args...)
+	cmd.Env = append(os.Environ(), fmt.Sprint("GOGC=", gcPercent))
+	_, err = p.launch(name, cmd)
 	return err
 }
 

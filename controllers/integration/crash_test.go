@@ -62,7 +62,7 @@ func (c *cluster) runCrashingOperators(
 			t.Fatal(err)
 		}
 
-		tick := time.NewTicker(turnInterval)
+		tick := time.NewTicker(pollInterval)
 		for alive := true; alive; {
 			select {
 			case err := <-op.done:

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -45,6 +46,12 @@ var seed = flag.Uint64("seed", 0, "seed of the simulated nodes; 0 chooses a rand
 // waitLimit is the timeout of every wait for the operator. It is long, because machines that run tests are busy.
 const waitLimit = 3 * time.Minute
 
+// pollInterval is how often a test checks a condition. Most checks are requests, which cost the API server's time.
+const pollInterval = 150 * time.Millisecond
+
+// gcPercent is GOGC for the tests and the control plane, which have little live memory and produce much garbage.
+const gcPercent = 400
+
 // suite is shared by all tests: a control plane, the simulated nodes, and what the operator has written.
 type suite struct {
 	plane *controlPlane
@@ -64,9 +71,10 @@ var shared = struct{ *suite }{}
 func TestMain(m *testing.M) {
 	flag.Parse()
 	// The tests spend most of their time waiting, so more of them can run at the same time than there are cores.
-	if err := flag.Set("test.parallel", "16"); err != nil {
+	if err := flag.Set("test.parallel", "12"); err != nil {
 		panic(err)
 	}
+	debug.SetGCPercent(gcPercent)
 
 	logf.SetLogger(logr.Discard())
 	code := 1
@@ -195,7 +203,7 @@ func wait(ctx context.Context, limit time.Duration, what string, check func() er
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 
-	tick := time.NewTicker(turnInterval)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 
 	for {
@@ -366,9 +374,18 @@ func (c *cluster) get(t *testing.T) *api.RaftCluster {
 func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) bool) *api.RaftCluster {
 	t.Helper()
 	live := &api.RaftCluster{}
+	writes := 0
+	var readAt time.Time
 
 	err := wait(t.Context(), waitLimit, what, func() error {
-		live = c.get(t)
+		// A read in every turn would keep the API server busier than the operators do. The history lacks deletions and
+		// undecodable objects, so it only says when to read early.
+		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
+			writes = n
+			readAt = time.Now()
+			live = c.get(t)
+		}
+
 		if is(live) {
 			return nil
 		}
