@@ -21,6 +21,7 @@ import (
 // TestGroup: a cluster is created with the client API alone. Every member accepts writes and linearizable reads. All
 // data is there after a restart of all members.
 func TestGroup(t *testing.T) {
+	t.Parallel()
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	for i, name := range names {
@@ -54,6 +55,7 @@ func TestGroup(t *testing.T) {
 // TestInvalidStart: a start with invalid settings fails with an error that names the setting and the remedy. The disk
 // is unchanged.
 func TestInvalidStart(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	usedPort, err := net.Listen("tcp", "127.0.0.1:0")
 	nodetest.NoError(t, err)
@@ -167,6 +169,7 @@ func TestInvalidStart(t *testing.T) {
 // TestDamagedLog: if the log is damaged, a member without an operator does not start and changes neither log nor
 // identity. Under an operator it serves only its admin and metrics ports, and reports there what is damaged.
 func TestDamagedLog(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	cfg.InitialCluster = config.Alone(cfg.Name)
@@ -232,6 +235,7 @@ func TestDamagedIdentity(t *testing.T) {
 // TestRestartWithoutDNS: a member that has joined starts although the names of a peer and of its own client URL do not
 // resolve, or DNS does not respond.
 func TestRestartWithoutDNS(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	notFound := func(context.Context, string) ([]string, error) { return nil, &net.DNSError{IsNotFound: true} }
 	silent := func(ctx context.Context, _ string) ([]string, error) {

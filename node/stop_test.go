@@ -13,6 +13,7 @@ import (
 // TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes
 // afterwards.
 func TestStopTransfersLeadership(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	old := cluster.Leader()
 	term := cluster.Status(old).Term

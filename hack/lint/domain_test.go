@@ -46,7 +46,8 @@ func TestDomainIsOnlyAName(t *testing.T) {
 		}
 		for line := range strings.Lines(text) {
 			if strings.Contains(line, domain) && address.MatchString(line) {
-				t.Errorf("%s uses %s as an address: use localhost or registry.example, or let make release fill it in: %s",
+				t.Errorf("%s uses %s as an address: use localhost or registry.example, "+
+					"or let make release fill it in: %s",
 					path, domain, line)
 			}
 		}

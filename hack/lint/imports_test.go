@@ -202,7 +202,7 @@ func TestPlainTestsNeedOnlyGo(t *testing.T) {
 		usesPrograms := slices.ContainsFunc(file.syntax.Imports, func(spec *ast.ImportSpec) bool {
 			return spec.Path.Value == `"`+module+`hack/programs"`
 		})
-		if usesPrograms && !strings.HasPrefix(readRootFile(t, file.path), "//go:build integration\n") {
+		if usesPrograms && !strings.HasPrefix(readRootFile(t, file.path), "//go:build integration") {
 			t.Errorf("%s imports hack/programs: begin it with //go:build integration", file.path)
 		}
 	}

@@ -21,6 +21,7 @@ import (
 )
 
 func TestBackupAndRestore(t *testing.T) {
+	t.Parallel()
 	r := nodetest.NewRepository(t)
 	old := nodetest.StartCluster(t, nil, "a", "b")
 	nodetest.Put(t, old.KV("a"), "k", "v")
@@ -102,6 +103,7 @@ func TestEncryptedBackup(t *testing.T) {
 }
 
 func TestDamagedBackup(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")
 	r := nodetest.NewRepository(t)
@@ -223,6 +225,7 @@ func TestSnapshotOfAnotherCluster(t *testing.T) {
 // TestBackupAfterARollback: without an archive, too, the backup of the abandoned history is not the newest one, whether
 // the cluster has reached its revision again or not.
 func TestBackupAfterARollback(t *testing.T) {
+	t.Parallel()
 	for _, writes := range []int{1, 3, 5} {
 		cluster := nodetest.StartCluster(t, nil, "a")
 		r := nodetest.NewRepository(t)
@@ -246,6 +249,7 @@ func TestBackupAfterARollback(t *testing.T) {
 
 // TestNewSigningKeyAfterARollback: the first backup with another key continues the newest branch, not the first one.
 func TestNewSigningKeyAfterARollback(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
 	var reader backup.Keys
@@ -294,6 +298,7 @@ func TestReplacedSnapshot(t *testing.T) {
 
 // TestFallbackInALongArchive: a restore lists the older segments once it needs an older backup.
 func TestFallbackInALongArchive(t *testing.T) {
+	t.Parallel()
 	r := nodetest.NewRepository(t)
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Archive.Location = r.Dir }, "a")
 	nodetest.Eventually(t, "the first backup", func() error {
@@ -341,6 +346,7 @@ func backUpStopped(t *testing.T, r nodetest.Repository, name, dataDir string) {
 
 // TestBackupOfAnAbandonedVolume: it does not become the newest state because of its higher revision.
 func TestBackupOfAnAbandonedVolume(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
 	rollBack := cluster.SaveVolume("a")
@@ -363,6 +369,7 @@ func TestBackupOfAnAbandonedVolume(t *testing.T) {
 
 // TestBackupOfAStoppedMember: it needs no quorum. A member that has missed writes does not pass for a rollback.
 func TestBackupOfAStoppedMember(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	r := nodetest.NewRepository(t)
 	leader, follower := cluster.Leader(), cluster.Follower()
@@ -383,6 +390,7 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 
 // TestRecoveredClusterContinuesTheLine: a cluster that was made from a survivor replaces the old one at the location.
 func TestRecoveredClusterContinuesTheLine(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
 	old := r.MustCreate(cluster.BackupRequest("old"))

@@ -24,6 +24,7 @@ func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
 
 // TestEveryBitOfAManifest: no flipped bit changes what a reader gets, with or without the public key.
 func TestEveryBitOfAManifest(t *testing.T) {
+	t.Parallel()
 	want, text, verifying := signedManifestText(t)
 	if !json.Valid(text) {
 		t.Errorf("other programs cannot read %s", text)

@@ -95,6 +95,7 @@ func TestIncompleteSegment(t *testing.T) {
 
 // TestHeaderWithoutAnEnd: a small object that expands to any size is rejected early.
 func TestHeaderWithoutAnEnd(t *testing.T) {
+	t.Parallel()
 	if _, err := readSegmentHeader(bufio.NewReader(endless{})); !errors.Is(err, errDamaged) {
 		t.Error(err)
 	}

@@ -40,6 +40,7 @@ func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *ho
 // TestSimFailover: when the leader's process ends, the writes and reads that its followers have sent to it are answered
 // within half of the election timeout. In some runs followers lack the last entries, and so cannot win.
 func TestSimFailover(t *testing.T) {
+	t.Parallel()
 	const limit = 5 * tick
 	var times []int64
 
@@ -94,6 +95,7 @@ func haveAnswers[T any](requests []<-chan T) bool {
 // TestSimFalseReports: a minority that receives false reports again and again does not depose the leader, whether its
 // links to the leader work, or are broken in one direction or in both. No member changes its term.
 func TestSimFalseReports(t *testing.T) {
+	t.Parallel()
 	inBusyGroups(t, 10, func(w *World, leader *host, followers []*host) {
 		term := leader.replica.BasicStatus().Term
 		minority := followers[:len(followers)/2]

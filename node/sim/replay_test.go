@@ -45,6 +45,7 @@ func recordRun(seed uint64) runResult {
 
 // TestReplay: two runs of the same seed have the same trace, the same faults and the same answers.
 func TestReplay(t *testing.T) {
+	t.Parallel()
 	powerLosses := 0
 	for seed := uint64(1); seed <= 12; seed++ {
 		first, second := recordRun(seed), recordRun(seed)
@@ -76,6 +77,7 @@ func firstDifference(a, b []string) string {
 
 // TestSimOnPebble runs a few seeds with Pebble as the engine of the stores, as in production.
 func TestSimOnPebble(t *testing.T) {
+	t.Parallel()
 	for seed := uint64(1); seed <= 6; seed++ {
 		plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
 		plan.Pebble = true

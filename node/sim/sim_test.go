@@ -38,6 +38,7 @@ var options = flags{
 
 // TestSim runs new random seeds in parallel, one on each processor.
 func TestSim(t *testing.T) {
+	t.Parallel()
 	if *options.seed != 0 {
 		run(t, *options.seed, func(line string) { fmt.Println(line) })
 		return
@@ -66,6 +67,7 @@ func TestSim(t *testing.T) {
 
 // TestPastBugs runs the seed of every bug in BUGS.md.
 func TestPastBugs(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("BUGS.md")
 	if err != nil {
 		t.Fatal(err)

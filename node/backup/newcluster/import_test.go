@@ -59,6 +59,7 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 // TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any
 // other.
 func TestImport(t *testing.T) {
+	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a", "b")
 	large := strings.Repeat("x", 1<<20)
 	nodetest.Put(t, old.KV("a"), "large", large)
@@ -86,6 +87,7 @@ func TestImport(t *testing.T) {
 
 // TestFailedImport: no member starts on a failed import, which can be repeated. An import replaces no member.
 func TestFailedImport(t *testing.T) {
+	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, old.KV("a"), "k", "v")
 	contents := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("a"))).Contents
@@ -128,6 +130,7 @@ func importContents(cfg node.Config, c kv.Contents) error {
 
 // TestImportUnderAnOperator: the member discards an interrupted import, and waits for a cluster.
 func TestImportUnderAnOperator(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	crashed := ""
@@ -149,6 +152,7 @@ func TestImportUnderAnOperator(t *testing.T) {
 
 // TestUndoUnusedImport: a changed spec replaces a finished restore, but only until its member has run.
 func TestUndoUnusedImport(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	target := newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}

@@ -20,6 +20,7 @@ import (
 
 // TestImportIntoASmallVolume: the import stops before the volume is full, and frees its space.
 func TestImportIntoASmallVolume(t *testing.T) {
+	t.Parallel()
 	volume := nodetest.MountVolume(t, 128)
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.DataDir = filepath.Join(volume.Dir, "data")

@@ -43,6 +43,7 @@ func wantNoFiles(t *testing.T, dir string) {
 
 // TestStoppedAfterACrash: a part of the state is in the tables of the store, and the rest only in the log.
 func TestStoppedAfterACrash(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "flushed", "v")
 	cluster.Stop("a")
@@ -76,6 +77,7 @@ func TestStoppedAfterACrash(t *testing.T) {
 }
 
 func TestStoppedWithUncommittedEntries(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.AwaitEqual()
@@ -91,6 +93,7 @@ func TestStoppedWithUncommittedEntries(t *testing.T) {
 
 // TestStoppedAfterASnapshot: the store has switched to a snapshot that replaces the entries in the log.
 func TestStoppedAfterASnapshot(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	want := cluster.LeaderState()
@@ -111,6 +114,7 @@ func TestStoppedAfterASnapshot(t *testing.T) {
 }
 
 func TestOpenStoppedRefuses(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Start(cluster.NewConfig("unjoined"))

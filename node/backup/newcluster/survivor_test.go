@@ -49,6 +49,7 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 
 // TestLostQuorum: a survivor keeps its whole log. Old members cannot join or vote, unless they abandon their data.
 func TestLostQuorum(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.AwaitEqual()
@@ -120,6 +121,7 @@ func TestLostQuorum(t *testing.T) {
 // TestInterruptedNewCluster builds the data directory as it is after each step, from the parts that the step has
 // changed.
 func TestInterruptedNewCluster(t *testing.T) {
+	t.Parallel()
 	old := nodetest.StartCluster(t, nil, "a")
 	member := old.Member("a").Identity.Member
 	old.Stop("a")
@@ -174,6 +176,7 @@ func TestInterruptedNewCluster(t *testing.T) {
 // TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was
 // restarted. The log is shorter than the snapshot, or has entries that another leader has replaced.
 func TestNewClusterAfterASnapshot(t *testing.T) {
+	t.Parallel()
 	for _, ahead := range []uint64{0, 10} {
 		cluster := nodetest.StartCluster(t, nil, "a")
 		client := cluster.KV("a")
@@ -202,6 +205,7 @@ func TestNewClusterAfterASnapshot(t *testing.T) {
 // TestNewClusterOfACopy: a copy becomes a separate cluster with all data, new IDs and new members, while the original
 // runs.
 func TestNewClusterOfACopy(t *testing.T) {
+	t.Parallel()
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	nodetest.Put(t, cluster.KV("a"), "before", "v")
@@ -259,6 +263,7 @@ func TestNewClusterOfACopy(t *testing.T) {
 // TestNewClusterOfANewMember: in a copy of a new member all entries are in the log, and the store has not flushed any
 // of them.
 func TestNewClusterOfANewMember(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cfg := cluster.NewConfig("a")

@@ -18,6 +18,7 @@ import (
 // TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run.
 // The error says how to make the copy a separate cluster.
 func TestCopyIsRefused(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	names := []string{"a", "b", "c"}
@@ -62,6 +63,7 @@ func TestCopyIsRefused(t *testing.T) {
 // TestCopyOfAMachineIsRefusedByPeers: a copy of a whole machine looks like a member that has moved, so it starts. The
 // original members reject its connections, and are not disturbed otherwise.
 func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	names := []string{"a", "b", "c"}
@@ -94,6 +96,7 @@ func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
 // TestCopyUnderAnOperator: under an operator a member on a volume that was copied from another namespace serves only
 // its admin and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
 func TestCopyUnderAnOperator(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -138,6 +141,7 @@ func TestCopyUnderAnOperator(t *testing.T) {
 // TestMemberMovesWithItsData: a data directory may be copied to another machine after `member update` has set the new
 // address. This is how members are moved, as with etcd.
 func TestMemberMovesWithItsData(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	moved := cluster.Follower()
 	newAddress := nodetest.FreeAddress(t)

@@ -26,6 +26,7 @@ import (
 // TestOldDirectoryIsRefused: neither a member nor a tool changes a data directory of version 1 or takes it for damaged,
 // which would make the operator replace it. Each names the way over.
 func TestOldDirectoryIsRefused(t *testing.T) {
+	t.Parallel()
 	const anyPort = "127.0.0.1:0"
 	cfg := node.Config{
 		Name:          "a",
@@ -34,6 +35,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 		ListenPeer:    anyPort,
 		ListenMetrics: anyPort,
 		ListenAdmin:   anyPort,
+		SegmentBytes:  1 << 20,
 		Log:           logr.Discard(),
 	}
 	startAndStop := func(cfg node.Config) error {

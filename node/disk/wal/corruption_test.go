@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 
-	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
@@ -56,7 +55,7 @@ func corruptions() map[string]func(*corruptedLog, byteRange, *rand.Rand) {
 // whole log, the log with lost entries, or damage with an unchanged disk.
 func TestCorruption(t *testing.T) {
 	seen := map[string]int{}
-	for seed := range uint64(seeds.Count(3)) {
+	for seed := range uint64(3) {
 		r := recordLog(t, seed, 50)
 		for at, part := range r.parts() {
 			for name, corrupt := range corruptions() {

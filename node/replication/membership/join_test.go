@@ -40,6 +40,7 @@ func TestAddBeforeStart(t *testing.T) {
 
 // TestWaitingIsExplained: a member without a cluster logs how to create or join one.
 func TestWaitingIsExplained(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	for name, want := range map[string]string{"a": "--initial-cluster", "b": "operator"} {
 		lines := make(chan string, 100)

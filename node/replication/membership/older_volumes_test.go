@@ -47,6 +47,7 @@ func olderVolumes(
 // The other two members elect a leader first. One of them may lack the last committed entries, because they stopped one
 // after the other. The rolled back member would vote for it, and the third member would then report a conflict.
 func TestWritesThroughAnOlderVolume(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.NewCluster(t)
@@ -68,6 +69,7 @@ func TestWritesThroughAnOlderVolume(t *testing.T) {
 // error. No member panics. The test first brings the others to a newer term. Otherwise the member with the newer
 // volume might be elected, and the others would stop.
 func TestNewerVolumeAmongOlderOnes(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.NewCluster(t)

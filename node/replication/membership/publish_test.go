@@ -16,6 +16,7 @@ import (
 // TestClientURLsArePublishedAtEveryStart: all members restart with other client addresses, and then with TLS. Every
 // member lists the new URLs, and leases can be renewed through every member, whichever of them leads.
 func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.NewCluster(t)

@@ -43,6 +43,7 @@ func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string,
 // TestRemovedMemberDisconnectsClients: a member answers the request for its own removal, ends its streams and closes
 // its client port. Its admin and metrics ports stay open.
 func TestRemovedMemberDisconnectsClients(t *testing.T) {
+	t.Parallel()
 	for role, choose := range map[string]func(*nodetest.Cluster) string{
 		"follower": (*nodetest.Cluster).Follower,
 		"leader":   (*nodetest.Cluster).Leader,
@@ -80,6 +81,7 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 // TestRemovalEndsWaitingRequests: no leader answers a removed member, so its requests must fail without waiting for
 // their timeout. Their clients then continue at another member.
 func TestRemovalEndsWaitingRequests(t *testing.T) {
+	t.Parallel()
 	// The end of the drain must not be what ends the requests.
 	longDrain := func(cfg *node.Config) { cfg.DrainTimeout = time.Minute }
 	cluster := nodetest.StartCluster(t, longDrain, "a", "b", "c")

@@ -48,6 +48,7 @@ func awaitIsolated(t *testing.T, cluster *nodetest.Cluster, name, want string) {
 // TestRolledBackOnOnePeersWord: if only one peer reports a rollback, the member isolates itself, but neither stops nor
 // marks its volume.
 func TestRolledBackOnOnePeersWord(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -76,6 +77,7 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 // TestRolledBackToASingleMember: the restored volume is from before the cluster grew, so the member knows no peer that
 // it could ask. It must not continue as a second cluster.
 func TestRolledBackToASingleMember(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a")
@@ -156,6 +158,7 @@ const unknownBoot = "has been seen, and its disk knows of boot"
 // isolated. Another peer may accept the copy before the leader rejects it. Then the copy may have sent votes or
 // acknowledgements, and the peers reject the current volume too, because it does not hold that boot.
 func TestRolledBackVolume(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	for name, c := range map[string]struct {
@@ -234,6 +237,7 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 // TestRolledBackVolumeUnderAnOperator: under an operator a member on a rolled back volume, or on that of another
 // member, keeps running and reports the problem on its admin port.
 func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -274,6 +278,7 @@ func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 // TestRestartsAreNoRollback: members restart in random order under load. None of them is mistaken for a rolled back
 // copy.
 func TestRestartsAreNoRollback(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	names := []string{"a", "b", "c"}

@@ -14,6 +14,7 @@ import (
 // TestFollowersNeedNoHeartbeat: a follower applies an entry as soon as the leader has committed it. Clients that write,
 // read or watch through the follower do not wait for the next heartbeat.
 func TestFollowersNeedNoHeartbeat(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.HeartbeatInterval = 500 * time.Millisecond
 		cfg.ElectionTimeout = 1500 * time.Millisecond

@@ -19,6 +19,7 @@ func withoutElectionTimeout(cfg *node.Config) {
 
 // TestFailoverNeedsNoTimeout: the leader is killed while clients of both followers write and read. No request fails.
 func TestFailoverNeedsNoTimeout(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, withoutElectionTimeout, "a", "b", "c")
 	leader := cluster.Leader()
 	cluster.AwaitConnected(leader)
@@ -60,6 +61,7 @@ func TestFailoverNeedsNoTimeout(t *testing.T) {
 
 // TestLostConnectionsCauseNoElection: both followers lose their connections from a leader that runs.
 func TestLostConnectionsCauseNoElection(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, withoutElectionTimeout, "a", "b", "c")
 	leader := cluster.Member(cluster.Leader())
 	cluster.AwaitConnected(leader.Config.Name)

@@ -13,6 +13,7 @@ import (
 // TestSlowEntriesAreFlushed sends entries that take long and write nothing. They must become durable in the store, or
 // every start would apply them again.
 func TestSlowEntriesAreFlushed(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -12,6 +12,7 @@ import (
 // TestUnusedSpaceIsFreed: after a deletion and a compaction the store shrinks, although no further write follows and
 // the disk has room.
 func TestUnusedSpaceIsFreed(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx, kv := nodetest.Context(t), cluster.KV("a")
 	store := cluster.Member("a").Disk.Store

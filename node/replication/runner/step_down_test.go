@@ -15,6 +15,7 @@ import (
 // TestIsolatedLeaderStepsDown: a leader that cannot reach the other members acknowledges no write, serves no
 // linearizable read, steps down, and reports the reason.
 func TestIsolatedLeaderStepsDown(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)

@@ -19,6 +19,7 @@ import (
 // TestCatchUp: a member that missed a few entries while it was stopped catches up from the leader's log. If the
 // leader has compacted these entries, it catches up by a snapshot. In both cases the states are equal afterwards.
 func TestCatchUp(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name      string
 		keep      uint64
@@ -255,6 +256,7 @@ func awaitInterrupted(t *testing.T, cluster *nodetest.Cluster, at string) {
 // if sender and receiver still hold it, and otherwise starts again. In both cases the new member gets the full state,
 // and no partial data is left.
 func TestInterruptedSnapshotResumes(t *testing.T) {
+	t.Parallel()
 	const mebibytes = 6
 	for _, c := range []struct {
 		name     string
@@ -274,6 +276,7 @@ func TestInterruptedSnapshotResumes(t *testing.T) {
 		}, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			cluster := nodetest.NewCluster(t)
 			p := newProxy(t, c.cutAfter...)
 

@@ -114,6 +114,7 @@ func (r *receiver) stream(t *testing.T, s *Source, bytesLeft int) error {
 // TestInterruptedAtEveryByte: a stream that ends at any byte can be resumed. No complete chunk is sent again, and the
 // whole snapshot is verified.
 func TestInterruptedAtEveryByte(t *testing.T) {
+	t.Parallel()
 	src := newState(60, rand.New(rand.NewPCG(1, 1)))
 	var whole bytes.Buffer
 	if err := src.sending(7).Send(&whole, HeldChunks{}, unthrottled); err != nil {
@@ -166,6 +167,7 @@ func chunksWithin(src *state, whole []byte, cut int) int {
 
 // TestManyInterruptions: a large snapshot arrives over many interrupted streams, also with few marks.
 func TestManyInterruptions(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(20) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		src := newState(3000+rng.IntN(3000), rng)
@@ -197,6 +199,7 @@ func TestManyInterruptions(t *testing.T) {
 // TestMarksAreBounded: the number of marks and the size of their keys are limited. A resumed stream starts at its
 // position if that is one of the newest, else at the first chunk.
 func TestMarksAreBounded(t *testing.T) {
+	t.Parallel()
 	s := NewSource(sampleMeta(), nil)
 	key := bytes.Repeat([]byte("k"), 3<<20)
 	for i := range uint64(100_000) {

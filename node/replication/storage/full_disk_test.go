@@ -102,6 +102,7 @@ func freeSpace(t *testing.T, cluster *nodetest.Cluster) (all string) {
 // Reads and deletes still work at every member, and the status reports the disk space. When the volumes grow, puts work
 // again without an intervention. No acknowledged write is lost.
 func TestFullDisks(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster, volumes := startOnVolumes(t, 64)
@@ -154,6 +155,7 @@ func TestFullDisks(t *testing.T) {
 // TestCompactedLogFreesDiskSpace: the disk space of compacted log segments is freed soon, even if there are no further
 // writes.
 func TestCompactedLogFreesDiskSpace(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster, volumes := startOnVolumes(t, 512)
@@ -198,6 +200,7 @@ func fileBytes(dir string) (bytes int64) {
 // others accept puts. Once there is free space again, the member catches up. Then the same happens to the leader:
 // another member becomes the leader.
 func TestOneFullDisk(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster, volumes := startOnVolumes(t, 64)

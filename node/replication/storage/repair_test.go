@@ -38,6 +38,7 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 // TestStoresAreRebuilt: the stores of two of three members are damaged. The members quarantine them and are not
 // ready. Once the third member starts, they get its state.
 func TestStoresAreRebuilt(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 10 }, "a", "b", "c")
 	client := cluster.KV("a")
 	for i := range 120 {
@@ -88,6 +89,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 // TestDamageFoundWhileRunning: if a member finds damage in its store while it runs, it marks the store as damaged and
 // stops with an error. The next start rebuilds the store, here from the member's own log.
 func TestDamageFoundWhileRunning(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 
@@ -133,6 +135,7 @@ func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) 
 // hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
 // not be recovered.
 func TestLostEntriesAreRepaired(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	client := cluster.KV("a")
 	for i := range 60 {

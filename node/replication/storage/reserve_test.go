@@ -189,6 +189,7 @@ func deleteRange(ctx context.Context, kv pb.KVClient, key, end string) (int64, e
 // TestTenantCannotUseUpReserve: after NOSPACE a tenant floods the log. It can still delete its keys afterwards, the
 // members start again, and root's deletion and compaction free the space.
 func TestTenantCannotUseUpReserve(t *testing.T) {
+	t.Parallel()
 	for name, sizes := range map[string][]int{
 		"equal disks":       {64, 64, 64},
 		"the leader's disk": {64, 512, 512},
@@ -224,6 +225,7 @@ func TestTenantCannotUseUpReserve(t *testing.T) {
 // TestRootRepairsFullDisk: another program takes all space that was left. The member starts again and serves its data,
 // and with a little space root can delete, revoke and compact while the tenant cannot write to the log.
 func TestRootRepairsFullDisk(t *testing.T) {
+	t.Parallel()
 	c := startTenantCluster(t, 64)
 	_, err := pb.NewLeaseClient(c.Dial("m0")).LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 1, TTL: 1000})
 	nodetest.NoError(t, err)
@@ -253,6 +255,7 @@ func TestRootRepairsFullDisk(t *testing.T) {
 // TestSlowReaderDoesNotKeepDiskFull: the tenant streams its keys, and reads just fast enough not to count as stalled.
 // Root's deletion and compaction free the space nevertheless.
 func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
+	t.Parallel()
 	c := startTenantCluster(t, 64)
 	c.fillWithValues()
 
@@ -280,6 +283,7 @@ func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
 // TestDeletionLargerThanFreeSpace: the keys are long and the values empty, so their deletion writes more than the
 // reserve holds. It is refused with the remedy, for a range and for a lease, and the remedy works.
 func TestDeletionLargerThanFreeSpace(t *testing.T) {
+	t.Parallel()
 	c := startTenantCluster(t, 64)
 	kv, leases := c.KV("m0"), pb.NewLeaseClient(c.Dial("m0"))
 	_, err := leases.LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 1, TTL: 1000})

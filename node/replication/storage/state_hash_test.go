@@ -39,6 +39,7 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 // hashes detects it. The leader reports the member, which stops serving clients. The others continue. After a restart
 // the member has their state.
 func TestDivergedStoreIsRebuilt(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
 	victim := cluster.Follower()

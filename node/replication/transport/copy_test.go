@@ -11,6 +11,7 @@ import (
 // membership, also by a peer that has seen neither of them. If no member answers there, or only the dialer itself, the
 // dialer is accepted: it has moved or was restarted.
 func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
+	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and never answers
 	if err != nil {
 		t.Fatal(err)

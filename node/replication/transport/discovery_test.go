@@ -16,6 +16,7 @@ import (
 // TestStaleAddresses: all members restart at other addresses, so that those in the membership are outdated. The
 // members find each other only through the name in Config.Discover, as with a headless Service.
 func TestStaleAddresses(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	now := struct {
 		sync.Mutex

@@ -194,6 +194,7 @@ func (f forger) sendSnapshotOfAnotherMembership() {
 // TestForgedFrames: a program without any secret sends frames of every kind to members without TLS, in the names of the
 // other members. No member stops or records anything that outlasts a restart, and the cluster serves afterwards.
 func TestForgedFrames(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	names := []string{"a", "b", "c"}
 	var logged sync.Map
@@ -269,6 +270,7 @@ func TestForgedFrames(t *testing.T) {
 // TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a
 // dialer. It joins once it is added, and gives up its ID once it is removed.
 func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cfg := cluster.NewConfig("c")
 	cfg.InitialCluster = membership.InitialCluster{

@@ -52,6 +52,7 @@ func lossyPair(t *testing.T) (*testMember, *lossyConn) {
 // TestSilentConnectionIsReplaced: writes succeed and do not arrive, while the other direction works. That is the state
 // after a peer has lost power and returned at another address.
 func TestSilentConnectionIsReplaced(t *testing.T) {
+	t.Parallel()
 	a, c := lossyPair(t)
 	c.loses.Store(true)
 
@@ -60,6 +61,7 @@ func TestSilentConnectionIsReplaced(t *testing.T) {
 }
 
 func TestAnsweredPingsKeepConnection(t *testing.T) {
+	t.Parallel()
 	a, c := lossyPair(t)
 	for range 2 * maxPingsWithoutPong {
 		await(t, "a write on the first connection", c.writes)

@@ -257,6 +257,7 @@ func TestMessagesAndRestart(t *testing.T) {
 
 // TestStaleAddresses: all hints are wrong, and one leads to another member. Discovery returns the right address.
 func TestStaleAddresses(t *testing.T) {
+	t.Parallel()
 	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
 	c := start(t, Identity{Member: 3, Cluster: 9, Boot: 1}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, func(context.Context) ([]string, error) {
@@ -354,6 +355,7 @@ func TestSnapshotStream(t *testing.T) {
 // TestSnapshotConnectionIsReplaced: a new snapshot connection of a sender ends its previous one, which hangs, before
 // the handler is called for the new one. Both sides can send on it.
 func TestSnapshotConnectionIsReplaced(t *testing.T) {
+	t.Parallel()
 	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 1}, nil)
 	a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})

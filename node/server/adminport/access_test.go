@@ -157,6 +157,7 @@ func TestEnablingDrawsATokenKey(t *testing.T) {
 // TestAccessChangesFailNoRequest enables and disables authentication, and changes other permissions, while clients with
 // certificates use every member. Each write must be applied exactly once.
 func TestAccessChangesFailNoRequest(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	as := cluster.RequireCertificates()
 	ctx := nodetest.Context(t)

@@ -25,6 +25,7 @@ func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Acti
 
 // TestActivity: real members report a write without its key and value, and an election with its cause.
 func TestActivity(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 
 	nodetest.Eventually(t, "a trace of a write", func() error {

@@ -17,6 +17,7 @@ import (
 // TestKeptValuesAreBounded: a transaction that keeps many large values is rejected, because every member would copy
 // them at once.
 func TestKeptValuesAreBounded(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	p := nodetest.StartProcess(t)
@@ -43,6 +44,7 @@ func TestKeptValuesAreBounded(t *testing.T) {
 // TestScansAreBounded: a writing transaction that would scan the same keys again and again is rejected, because no
 // other write is applied meanwhile.
 func TestScansAreBounded(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, nil, "a")

@@ -28,6 +28,7 @@ func withMemory(bytes int64) func(*node.Config) {
 // TestLargePages: a member serves several pages at once that each take two fifths of its memory, like a page of 10,000
 // Pods of 10 KB with 256 MiB. It stays within its memory, and serves small requests on the same connection meanwhile.
 func TestLargePages(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	const keys, valueBytes = 10_000, 10_000
@@ -79,6 +80,7 @@ func startWatch(ctx context.Context, conn *grpc.ClientConn) error {
 // TestConnectionsOfAnAPIServer: with the least memory, a member serves the 160 connections and watches of a
 // kube-apiserver with 100 CRDs, and still has room for a large request.
 func TestConnectionsOfAnAPIServer(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, withMemory(config.MinMemory), "a")
 	for i := range 160 {
 		if err := startWatch(t.Context(), cluster.Dial("a")); err != nil {
@@ -90,6 +92,7 @@ func TestConnectionsOfAnAPIServer(t *testing.T) {
 
 // TestLargeWritesWait: writes that fit in the quota, but not in the log's queue together, all succeed.
 func TestLargeWritesWait(t *testing.T) {
+	t.Parallel()
 	kv := nodetest.StartCluster(t, withMemory(config.MinMemory), "a").KV("a")
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
 
@@ -106,6 +109,7 @@ func TestLargeWritesWait(t *testing.T) {
 
 // TestNoRoomForJSON: a body that finds no room gets the error after which clients retry.
 func TestNoRoomForJSON(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, withQuota(2<<20), "a")
 	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
 
@@ -146,6 +150,7 @@ func grantLargeLease(ctx context.Context, t *testing.T, conn *grpc.ClientConn) {
 // TestKeysOfLeaseAtFollower: a follower returns all keys of a lease. It charges them to its own client, instead of
 // receiving them from the leader without a reservation.
 func TestKeysOfLeaseAtFollower(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	leader, follower := cluster.Leader(), cluster.Follower()
 	grantLargeLease(nodetest.Context(t), t, cluster.Dial(leader))
@@ -162,6 +167,7 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 
 // TestPermissionComesFirst: a refused request allocates neither its response nor its own decoded form.
 func TestPermissionComesFirst(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -203,6 +209,7 @@ func TestPermissionComesFirst(t *testing.T) {
 // TestFloodOfConnections: while a certificate without a user, or a user, opens more connections than a member has room
 // for, root connects with a certificate or a password, and another user keeps its connection.
 func TestFloodOfConnections(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, withQuota(2<<20), "a")
 	certificateOf := cluster.RequireCertificates()
 	dial := func(config *tls.Config) *grpc.ClientConn {

@@ -107,6 +107,7 @@ func TestInvalidCompression(t *testing.T) {
 
 // TestCompressedFlood: requests of 1.4 KB that expand to 1.4 MB, and wait for the log, stay within the member's memory.
 func TestCompressedFlood(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 	member := nodetest.StartProcess(t)
 	encoded, err := proto.Marshal(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1_400_000)})

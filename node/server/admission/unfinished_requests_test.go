@@ -19,6 +19,7 @@ import (
 // TestUnfinishedRequests: one connection begins gRPC requests that together exceed the member's memory, and completes
 // none.
 func TestUnfinishedRequests(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	const streams, size = 400, 1_000_000

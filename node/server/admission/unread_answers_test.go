@@ -32,6 +32,7 @@ type slowClient struct {
 // TestUnreadAnswers: responses that clients do not read use no more memory than the quota allows, for every kind of
 // request. Other clients are served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	everything := &pb.WatchRequest{
@@ -70,6 +71,7 @@ func TestUnreadAnswers(t *testing.T) {
 		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
 	} {
 		t.Run(client.name, func(t *testing.T) {
+			t.Parallel()
 			p := nodetest.StartProcess(t)
 			kv := pb.NewKVClient(p.Dial())
 			for i := range 20 {
@@ -183,6 +185,7 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 // TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more memory than the quota allows
 // either.
 func TestClientMemoryOverJSON(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
@@ -251,6 +254,7 @@ func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
 // TestUnreadAnswersThatGrew: responses stay within the quota even if they are larger than when their memory was
 // reserved.
 func TestUnreadAnswersThatGrew(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	p := nodetest.StartProcess(t)

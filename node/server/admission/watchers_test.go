@@ -12,6 +12,7 @@ import (
 
 // TestWatchersAreCharged: a watcher counts towards the quota even with a short key, until it ends for whatever reason.
 func TestWatchersAreCharged(t *testing.T) {
+	t.Parallel()
 	const quotaBytes = 8 << 20
 	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
 	client := cluster.KV("a")
@@ -54,6 +55,7 @@ func TestWatchersAreCharged(t *testing.T) {
 // TestWatchedKeys: the keys of a watcher count towards the quota until the watcher is canceled or its stream ends. A
 // watcher whose keys exceed the quota is rejected.
 func TestWatchedKeys(t *testing.T) {
+	t.Parallel()
 	const quotaBytes = 16 << 20
 	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
 	used := func() int64 { return int64(cluster.Metric("a", "raftsman_request_memory_bytes")) }

@@ -46,6 +46,7 @@ func TestTLS(t *testing.T) {
 // TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA
 // file, the certificate and the key when they change. It does not load a certificate without its matching key.
 func TestTLSOfClients(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewCluster(t)
 	one := nodetest.NewAuthority(t, "one")
 	two := nodetest.NewAuthority(t, "two")
@@ -79,8 +80,10 @@ func TestTLSOfClients(t *testing.T) {
 // TestTLSBetweenMembers: with TLS, followers forward membership changes to the leader, also after a change of the
 // leader. This works with mutual TLS, and with one certificate that all members share.
 func TestTLSBetweenMembers(t *testing.T) {
+	t.Parallel()
 	for _, shared := range []bool{false, true} {
 		t.Run(fmt.Sprintf("shared=%v", shared), func(t *testing.T) {
+			t.Parallel()
 			cluster := nodetest.NewCluster(t)
 			one := nodetest.NewAuthority(t, "one")
 			cert, key := one.SignLoopback("all")

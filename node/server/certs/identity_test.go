@@ -223,6 +223,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 // TestPeersNeedNoDNSNames: members accept each other although no name resolves, and their certificates name no host
 // (etcd-io/etcd#8268).
 func TestPeersNeedNoDNSNames(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)
@@ -235,6 +236,7 @@ func TestPeersNeedNoDNSNames(t *testing.T) {
 // TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for
 // servers (etcd-io/etcd#9785).
 func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
 	_, err := pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t),
@@ -315,6 +317,7 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 // TestPortsServeDuringFlood: all ports serve their users while strangers hold more connections than the ports have
 // places.
 func TestPortsServeDuringFlood(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)

@@ -106,6 +106,7 @@ func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientCon
 // TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all client modes
 // without a failed request (gardener/etcd-druid#886).
 func TestMoveToTLSUnderLoad(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	names := []string{"a", "b", "c"}
 	secure := cluster.ClientTLS
@@ -154,6 +155,7 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 
 // TestNewRootsNeedNoRestart: both roots are replaced without a failed request (etcd-io/etcd#11555).
 func TestNewRootsNeedNoRestart(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	members := nodetest.NewAuthority(t, "members")
 	clients := nodetest.NewAuthority(t, "clients")
@@ -180,6 +182,7 @@ func TestNewRootsNeedNoRestart(t *testing.T) {
 
 // TestStartWithExpiredCertificates: the members stay alive, and recover by themselves once their files are renewed.
 func TestStartWithExpiredCertificates(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a", "b")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
@@ -202,6 +205,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 
 // TestSnapshotOverTLS: a new member catches up from a snapshot that spans many TLS records.
 func TestSnapshotOverTLS(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)

@@ -16,6 +16,7 @@ import (
 
 // TestActivatedAlarms: an alarm affects all members and survives a restart, until it is deactivated.
 func TestActivatedAlarms(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	ok := nodetest.Expect(t, nil)

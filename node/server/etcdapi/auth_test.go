@@ -165,6 +165,7 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 }
 
 func TestLeasesExpireWithAuthEnabled(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(leases.LeaseGrant(cluster.User, &pb.LeaseGrantRequest{TTL: 1}))
@@ -180,6 +181,7 @@ func TestLeasesExpireWithAuthEnabled(t *testing.T) {
 // TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation
 // cancels the watchers of all members.
 func TestAuthOnEveryMember(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b", "c")
 	ok := nodetest.Expect(t, nil)
 	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
@@ -225,6 +227,7 @@ func TestAuthOnEveryMember(t *testing.T) {
 }
 
 func TestAuthAfterRestartAndSnapshot(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a", "b", "c")
 	ok := nodetest.Expect(t, nil)
 	stopped := cluster.Follower()

@@ -35,6 +35,7 @@ func dialAsMember(t *testing.T, cluster *nodetest.Cluster, from, to string) *grp
 // TestForwardingOverPeerPort: followers forward requests without the leader's client port. The peer port serves only
 // such requests and does not forward them again.
 func TestForwardingOverPeerPort(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.AdvertiseClient = []string{"http://127.0.0.1:1"}
 	}, "a", "b")
@@ -81,6 +82,7 @@ func TestForwardingOverPeerPort(t *testing.T) {
 // TestIdleKeepAlivesDoNotBlockOthers: clients of a follower keep more streams open than the leader allows on the one
 // connection between them.
 func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
@@ -104,6 +106,7 @@ func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {
 // TestRemoveLeaderThroughFollower: the removal succeeds, although it changes the leader while the follower waits for
 // the response.
 func TestRemoveLeaderThroughFollower(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
 	follower := cluster.Follower()

@@ -307,6 +307,7 @@ func (fakeLeaseLeader) LeaseTimeToLive(
 // if no process listens at the leader's known address. A request is also repeated if its connection is closed, as at a
 // change of the TLS mode.
 func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
+	t.Parallel()
 	hung, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -67,6 +67,7 @@ func checkUnknown(t *testing.T, err error, message string) {
 // TestLockOrder: callers on different members get the lock in the order of their requests, not of their keys. The
 // revision of a response shows that it was not sent before the release.
 func TestLockOrder(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	a := cluster.Dial("a")
@@ -127,6 +128,7 @@ func TestWaitersThatLeave(t *testing.T) {
 // TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from
 // a retry with the same lease.
 func TestFirstKeyIsNotWithdrawn(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
 	conn, keys := cluster.Dial("a"), cluster.KV("a")

@@ -225,6 +225,7 @@ func TestRangeStream(t *testing.T) {
 
 // TestManagedMembership: under an operator the client API rejects membership changes and says what to do instead.
 func TestManagedMembership(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	cluster.Stop("a")
 	cfg := cluster.Config("a")

@@ -18,6 +18,7 @@ import (
 // TestStreamsEnd: if a member has no leader, streams of clients that require one end, and new ones are rejected. When
 // a member stops, all its streams end, so that clients connect to other members.
 func TestStreamsEnd(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,

@@ -75,6 +75,7 @@ func TestReadMetric(t *testing.T) {
 
 // TestPagesWithoutQuorum: a member without a quorum still serves its own state, and reports why it is not healthy.
 func TestPagesWithoutQuorum(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cluster.Stop("b")
 	url := "http://" + cluster.Member("a").ClientAddress()

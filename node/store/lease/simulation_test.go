@@ -286,6 +286,7 @@ func (w *simulation) expireAll() int {
 // and delayed work, and reused IDs. No lease may expire by a decision taken before its last confirmed renewal plus TTL,
 // in real time. Under one permanent leader all leases must expire.
 func TestNoLeaseExpiresEarly(t *testing.T) {
+	t.Parallel()
 	total := map[string]int{}
 	for seed := range uint64(seeds.Count(300)) {
 		w := newSimulation(t, seed)

@@ -258,6 +258,7 @@ func (g *watcherGroup) check(history *writeHistory) {
 // TestManyWatchers: members restart, the leader changes and history is compacted while 10,000 watchers, some of them
 // slow, receive events. No event is lost, duplicated or out of order.
 func TestManyWatchers(t *testing.T) {
+	t.Parallel()
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 

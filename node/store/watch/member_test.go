@@ -19,6 +19,7 @@ import (
 
 // TestHistory: old revisions can be read, watched and compacted through every member.
 func TestHistory(t *testing.T) {
+	t.Parallel()
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	kv := cluster.KV("a")
@@ -76,6 +77,7 @@ func TestHistory(t *testing.T) {
 // TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured
 // interval.
 func TestWatchProgressInterval(t *testing.T) {
+	t.Parallel()
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 
@@ -94,6 +96,7 @@ func TestWatchProgressInterval(t *testing.T) {
 // previous values receives all of them in fragments. A watcher that does not accept fragments is canceled with a
 // reason.
 func TestWatchALargeDeletion(t *testing.T) {
+	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	const values, size = 250, 1 << 20
@@ -151,6 +154,7 @@ func TestWatchALargeDeletion(t *testing.T) {
 // TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
 // one response or in fragments, or is canceled if its one response would be too large.
 func TestWatchManyDeletions(t *testing.T) {
+	t.Parallel()
 	const keys, perTxn = 25_600, 128
 	const largeValues = 1024
 	cluster := nodetest.StartCluster(t, func(c *node.Config) {

@@ -305,6 +305,7 @@ func (w *world) checkEnd() {
 // because its next revision was compacted or is too large for it. Progress never covers events that have not been
 // delivered.
 func TestWatchersAgainstModel(t *testing.T) {
+	t.Parallel()
 	worlds := seeds.Count(300)
 
 	total := map[string]int{}
