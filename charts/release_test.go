@@ -41,7 +41,8 @@ func makeRelease(t *testing.T, options ...string) (out, dir string, err error) {
 		}
 	}
 
-	cmd := exec.CommandContext(t.Context(), "make", append([]string{"-C", "..", "release", "DIST=" + dist}, options...)...)
+	args := append([]string{"-C", "..", "release", "DIST=" + dist}, options...)
+	cmd := exec.CommandContext(t.Context(), "make", args...)
 	cmd.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "MAKEFLAGS=", "REPOSITORY_URL=", "SIGNING_KEY=")
 	text, err := cmd.CombinedOutput()
 	return string(text), filepath.Join(dist, chartVersion(t)), err

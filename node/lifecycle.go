@@ -83,8 +83,11 @@ func Run(ctx context.Context, cfg Config) error {
 			rolledBack = true
 			restart = true
 		}
-		if !restart || ctx.Err() != nil {
+		if !restart {
 			return err
+		}
+		if ctx.Err() != nil {
+			return nil // the next start reports the rollback
 		}
 	}
 }

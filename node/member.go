@@ -395,7 +395,9 @@ func (m *Member) run() error {
 	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
 	m.runner.Start()
 	m.startBackgroundWork(guard)
-	m.bootstrap.StartAlone(m.running)
+	if err := m.bootstrap.Start(m.running); err != nil {
+		return err
+	}
 
 	if err := m.serve(guard); err != nil {
 		return err

@@ -121,27 +121,29 @@ var etcdFlags = []struct{ names, advice string }{
 // first unknown flag, and the user would have to correct a command line flag by flag.
 func registerEtcdFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	add := func(name, advice string) {
-		flags.String(name, "", advice)
-		f := flags.Lookup(name)
-		f.Hidden = true
-		f.NoOptDefVal = "true" // a value after a space becomes an argument
-	}
 
 	// Many flags had this prefix in some version of etcd.
 	const experimental = "experimental-"
 	for _, name := range []string{"snapshot-catchup-entries", "watch-progress-notify-interval"} {
-		add(experimental+name, "use --"+name)
+		addEtcdFlag(flags, experimental+name, "use --"+name)
 	}
 	for _, row := range etcdFlags {
 		for name := range strings.FieldsSeq(row.names) {
-			add(name, row.advice)
-			add(experimental+name, row.advice)
+			addEtcdFlag(flags, name, row.advice)
+			addEtcdFlag(flags, experimental+name, row.advice)
 		}
 	}
 }
 
-// rejectEtcdFlags returns an error with one line of advice for each flag of registerEtcdFlags that is set.
+// addEtcdFlag adds a flag that rejectEtcdFlags answers with the advice.
+func addEtcdFlag(flags *pflag.FlagSet, name, advice string) {
+	flags.String(name, "", advice)
+	f := flags.Lookup(name)
+	f.Hidden = true
+	f.NoOptDefVal = "true" // a value after a space becomes an argument
+}
+
+// rejectEtcdFlags returns an error with one line of advice for each flag of addEtcdFlag that is set.
 func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
 	var lines strings.Builder
 	cmd.Flags().Visit(func(f *pflag.Flag) {

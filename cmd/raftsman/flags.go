@@ -129,6 +129,11 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 	f.StringVar(&t.DataDir, "data-dir", "", "empty or missing directory for the member's data")
 	f.StringVar(&t.Name, "name", "", "name of the member")
 	registerPeerURL(cmd, &t.PeerAddress)
+
+	for _, name := range []string{"initial-cluster", "initial-cluster-token"} {
+		addEtcdFlag(f, name, "not needed: run this command for one member only, and start the others with empty "+
+			"data directories")
+	}
 }
 
 func (t *targetFlags) check() error {
@@ -311,7 +316,7 @@ func limitGarbage() {
 func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error)) *cobra.Command {
 	var file string
 	cmd.Flags().StringVar(&file, "result-file", "", "file to which the result is written as JSON")
-	cmd.Args = noArguments
+	cmd.Args = cobra.MatchAll(rejectEtcdFlags, noArguments)
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()

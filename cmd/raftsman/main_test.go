@@ -63,6 +63,8 @@ func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
 	wantError(t, "raftsman backup lsit", "`raftsman backup list`")
 	wantError(t, "raftsman help backup nothing", `has no command "nothing"`)
+	wantError(t, "raftsman snapshot import s.db --initial-cluster a=http://a:2380", "for one member only")
+	wantError(t, "raftsman restore --initial-cluster a=http://a:2380", "for one member only")
 	wantError(t, "raftsman local stop", `the argument "stop"`)
 	wantError(t, "raftsman node --initial-cluster-state new --auto-tls --name a --experimental-max-learners=2",
 		"\n  --initial-cluster-state: not needed", "\n  --auto-tls: create", "\n  --experimental-max-learners: ")

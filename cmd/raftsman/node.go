@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"os"
 	"strings"
-	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/go-logr/logr"
@@ -27,9 +26,6 @@ import (
 // limit the history fills the volume, and writes are rejected. The members apply this default, not the operator: a
 // default in the Pod template would replace all Pods.
 const managedRetention = "1h"
-
-// bootstrapDelay exceeds the longest pause between two attempts of a member to dial its peer.
-const bootstrapDelay = 1500 * time.Millisecond
 
 // nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
 type nodeOptions struct {
@@ -107,7 +103,8 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 
 	o.advertisePeer.address = &o.cfg.AdvertisePeer
 	f.Var(&o.advertisePeer, "initial-advertise-peer-urls",
-		"URL at which other members reach this one (default: that of --listen-peer-urls)")
+		"URL at which other members reach this one (default: its URL in --initial-cluster, or that of "+
+			"--listen-peer-urls)")
 	f.StringVar(&o.advertise, "advertise-client-urls", "",
 		"comma-separated URLs at which clients reach this member (default: that of --listen-client-urls; of several, "+
 			"the first beyond loopback)")
@@ -262,7 +259,6 @@ func notifySystemd(log logr.Logger) {
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg := o.cfg
 	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
-	cfg.BootstrapDelay = bootstrapDelay
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 
 	log, err := newLog(o.level)
@@ -378,7 +374,8 @@ func newLog(level string) (logr.Logger, error) {
 	}
 	at, ok := levels[level]
 	if !ok {
-		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal", level)
+		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal",
+			level)
 	}
 	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
 }

@@ -44,6 +44,9 @@ caches would keep writes that were made after the snapshot. Use --bump-revision=
 
 Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,
 		Args: func(cmd *cobra.Command, args []string) error {
+			if err := rejectEtcdFlags(cmd, args); err != nil {
+				return err
+			}
 			if len(args) != 1 {
 				return fmt.Errorf("%s needs one snapshot file, got %d: see %s --help",
 					cmd.CommandPath(), len(args), cmd.CommandPath())

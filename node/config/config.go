@@ -51,8 +51,8 @@ type Config struct {
 	// Insecure lets ports without a certificate listen beyond loopback.
 	Insecure bool
 
-	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper. Later it
-	// only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.
+	// InitialCluster lists the first members of a new cluster, including this one; see membership.Bootstrapper.
+	// Later it only helps to find peers. If it is empty, an empty member waits until it is added to a cluster.
 	InitialCluster membership.InitialCluster
 	// BootstrapDelay is membership.BootstrapConfig.Delay.
 	BootstrapDelay time.Duration

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
@@ -13,14 +14,26 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
+// A cluster may have grown beyond the list. If the listed members then lose their disks, only the calls of the others
+// show that it exists, so a member waits for these calls before it takes part in a bootstrap.
+const (
+	// dialDelay exceeds the longest pause between two attempts of a member to dial a closed port.
+	dialDelay = 1500 * time.Millisecond
+	// remoteDialDelay is for a list of one, where one lost disk is enough. Its machine may have been off, and then the
+	// others still wait on a dead connection: up to 8 s for TCP's next retransmission or for their own timeout.
+	remoteDialDelay = 12 * time.Second
+)
+
 // Alone returns the InitialCluster of a cluster of one, at the address that the member advertises.
 func Alone(name string) membership.InitialCluster {
 	return membership.InitialCluster{{Name: name}}
 }
 
-// SetInitialCluster sets InitialCluster from NAME=URL,NAME=URL. An empty text stands for a cluster of one, unless
-// Managed or Discover is set. All other settings must be complete. The error says how to correct the flag.
+// SetInitialCluster sets InitialCluster from NAME=URL,NAME=URL, and with it BootstrapDelay and the default of
+// AdvertisePeer. An empty text stands for a cluster of one, unless Managed or Discover is set. All other settings must
+// be complete. The error says how to correct the flag.
 func (c *Config) SetInitialCluster(text string) error {
+	c.BootstrapDelay = dialDelay
 	entries := SplitList(text)
 	if len(entries) == 0 {
 		return c.defaultInitialCluster()
@@ -42,8 +55,9 @@ func (c *Config) SetInitialCluster(text string) error {
 		c.InitialCluster = append(c.InitialCluster, membership.InitialMember{Name: name, Address: u.Address})
 	}
 
-	if c.ListenPeer != "" && isUnspecified(hostOf(c.ListenPeer)) {
-		c.AdvertisePeer = cmp.Or(c.AdvertisePeer, c.InitialCluster.Address(c.Name))
+	c.AdvertisePeer = cmp.Or(c.AdvertisePeer, c.InitialCluster.Address(c.Name))
+	if len(c.InitialCluster) == 1 && isBeyondLoopback(c.AdvertisePeer) {
+		c.BootstrapDelay = remoteDialDelay
 	}
 	return nil
 }

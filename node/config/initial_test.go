@@ -38,3 +38,18 @@ func TestSetInitialCluster(t *testing.T) {
 		}
 	}
 }
+
+func TestInitialClusterSetsAddressAndDelay(t *testing.T) {
+	for text, want := range map[string]Config{
+		"a=http://a:1,b=http://b:1": {AdvertisePeer: "a:1", BootstrapDelay: dialDelay},
+		"a=http://a:1":              {AdvertisePeer: "a:1", BootstrapDelay: remoteDialDelay},
+		"a=http://localhost:1":      {AdvertisePeer: "localhost:1", BootstrapDelay: dialDelay},
+		"":                          {BootstrapDelay: dialDelay},
+	} {
+		cfg := Config{Name: "a", ListenPeer: "127.0.0.1:1"}
+		err := cfg.SetInitialCluster(text)
+		if err != nil || cfg.AdvertisePeer != want.AdvertisePeer || cfg.BootstrapDelay != want.BootstrapDelay {
+			t.Errorf("%q: advertises %q, waits %v: %v", text, cfg.AdvertisePeer, cfg.BootstrapDelay, err)
+		}
+	}
+}

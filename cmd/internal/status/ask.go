@@ -46,7 +46,7 @@ func explain(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no answer in time: it is frozen, overloaded or cut off"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "connection refused: its process does not run"
+		return "connection refused: its process does not run, or its --listen-metrics-urls lack this address"
 	case strings.Contains(err.Error(), "403 Forbidden"):
 		return "it requires a client certificate"
 	}
@@ -96,6 +96,8 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:
 			m.Report, m.Silence = asked.Report, ""
 			return m
+		case asked.Name == base && asked.Report != nil && asked.Report.State == admin.StateUnjoined:
+			m.Silence = fmt.Sprintf("%s: an empty member answers there: its log says how to add it", base)
 		case asked.Name == base && asked.Report != nil:
 			m.Silence = fmt.Sprintf("%s: another member answers there", base)
 		case asked.Name == base:

@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: a7d94cedb65601ea
+    raftsman.dev/applied: bc12ce89ab4d0181
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive

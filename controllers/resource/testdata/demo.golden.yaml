@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 18cd87ad15fbd6e1
+    raftsman.dev/applied: b05ca21229e85528
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo

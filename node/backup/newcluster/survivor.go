@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
+	"path/filepath"
 	"slices"
+	"syscall"
 	"time"
 
 	"raftsman.dev/node/disk/datadir"
@@ -38,9 +41,13 @@ type Survivor struct {
 // checks before the first change fail, the directory is unchanged.
 //
 // The error matches kv.ErrCorrupt if the store is damaged, or lacks entries that the log no longer has. Other errors
-// say that the directory is in use or holds another member, that Cluster is the old ID, or that the disk fails.
+// say that the directory is in use, is another user's or holds another member, that Cluster is the old ID, or that the
+// disk fails.
 func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	if err := checkPeerAddress(s.PeerAddress); err != nil {
+		return datadir.Identity{}, err
+	}
+	if err := checkOwner(s.DataDir); err != nil {
 		return datadir.Identity{}, err
 	}
 	dir, err := datadir.OpenStopped(vfs.OS(), s.DataDir)
@@ -53,6 +60,21 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", s.DataDir, err)
 	}
 	return dir.Identity(), nil
+}
+
+// checkOwner refuses root on the data of another user, who could not read the files that root creates there. The
+// directory itself may be a mount point, so its store tells who runs the member.
+func checkOwner(dataDir string) error {
+	info, err := os.Stat(filepath.Join(dataDir, "store"))
+	if err != nil || os.Geteuid() != 0 {
+		return nil // opening the directory reports what is wrong with it
+	}
+
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {
+		return fmt.Errorf("data directory %s belongs to user %d, whose member could not read files that root writes: "+
+			"run this command as that user, for example with sudo -u '#%[2]d'", dataDir, stat.Uid)
+	}
+	return nil
 }
 
 // convertSurvivor checks the identity of the directory, and rewrites it unless an earlier call has.

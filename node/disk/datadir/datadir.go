@@ -191,6 +191,9 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 		case logDir, storeDir, damagedFile, rolledBackFile, bootGapsFile, unfinishedFile:
 			return false, fmt.Errorf("data directory %s holds %q but no identity: do not restart this member: "+
 				"remove it from the cluster and add a new one: %w", path, name, ErrCorrupt)
+		case "member":
+			return false, foreignError("%s looks like a data directory of etcd, which has another format: "+
+				"copy its data into an empty directory with `raftsman migrate` or `raftsman snapshot import`", path)
 		}
 		if !strings.HasPrefix(name, asidePrefix) {
 			return false, foreignError("%s is not a Raftsman data directory, because it contains %q: "+

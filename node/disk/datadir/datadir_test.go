@@ -117,6 +117,13 @@ func TestOpenErrors(t *testing.T) {
 	if _, err := Open(other, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
 		t.Fatalf("foreign directory: %v", err)
 	}
+
+	ofEtcd := vfs.NewMem()
+	createFile(t, ofEtcd, "data/member/snap/db")
+	_, err = Open(ofEtcd, "data", "a", 0, seededRandom(1))
+	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "raftsman migrate") {
+		t.Fatalf("directory of etcd: %v", err)
+	}
 }
 
 func TestRemovedMemberIsQuarantined(t *testing.T) {

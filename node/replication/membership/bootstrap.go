@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 	"slices"
 	"time"
 
@@ -115,16 +116,53 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 	}
 }
 
-// StartAlone bootstraps a new cluster of one before the member serves its ports, so that a client that connects early
-// waits instead of failing. It leaves everything else to Run: other lists, an obstacle, and a slow machine.
-// Call it once, after the runner has started and before Run.
-func (b *Bootstrapper) StartAlone(ctx context.Context) {
+// Start does what must precede the first client. Call it once, after the runner has started and before Run. It returns
+// an error if the member must not serve, because its list leads to a second cluster.
+func (b *Bootstrapper) Start(ctx context.Context) error {
 	close(b.running)
-	if len(b.InitialCluster) != 1 || b.service.Local.Cluster() != 0 {
-		return
-	}
 
+	isNew := b.service.Local.Cluster() == 0
+	isOnlyMember := len(b.service.Members().Members) == 1
+	switch {
+	case isNew && len(b.InitialCluster) == 1:
+		b.foundAlone(ctx)
+	case isOnlyMember && len(b.InitialCluster) > 1:
+		return b.checkNoSecondCluster(b.survey(ctx))
+	}
+	return nil
+}
+
+// checkNoSecondCluster is for the only member of a cluster, as a restore leaves it. etcd's users restore a snapshot on
+// every member, which here gives each a cluster of its own. Of any two that start at the same time, at least one gets
+// an answer from the other, because a member answers before it asks.
+//
+// The remains of a cluster without a quorum do not count: they accept no writes, and must not block a recovery. Nor
+// does a member with another list, which has only taken over an address.
+func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
+	own := b.service.Local.Cluster()
+	for _, listed := range b.InitialCluster {
+		a := seen.answers[listed.Address]
+		isListed := a.Name == listed.Name && a.InitialCluster == b.InitialCluster.String()
+		acceptsWrites := a.HasLeader || len(a.membership.Members) == 1
+		if isListed && a.hasCluster() && a.Cluster != own && acceptsWrites {
+			return fmt.Errorf("this member is the only one of cluster %v, but member %s of --initial-cluster serves "+
+				"cluster %v: unlike with etcd, restore the data on one member only. "+
+				"Keep one of the two clusters, and start the members of the other with empty data directories",
+				own, a.Name, a.Cluster)
+		}
+	}
+	return nil
+}
+
+// foundAlone bootstraps a new cluster of one before the member serves its ports, so that a client that connects early
+// waits instead of failing. It leaves an obstacle and a slow machine to Run.
+func (b *Bootstrapper) foundAlone(ctx context.Context) {
+	if b.Delay > 2*time.Second {
+		b.service.Logger.Info("waiting for calls from members of an existing cluster before founding a new one",
+			"duration", b.Delay.String())
+	}
 	_ = wait.Sleep(ctx, b.Delay-time.Since(b.started))
+
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -244,7 +282,18 @@ func (b *Bootstrapper) plan(m raft.Membership, seen survey) (change raft.Change,
 	if len(missing) > 0 {
 		return addition(m, missing...), problems
 	}
-	return promotion(m, learners...), problems
+
+	// The founder has recorded its own address, which may be another spelling of the listed one. So predecessors are
+	// found by name alone.
+	for _, x := range learners {
+		change.Promote = append(change.Promote, x.ID)
+		for _, old := range m.Members {
+			if old.Name == x.Name && old.ID != x.ID {
+				change.Remove = append(change.Remove, old.ID)
+			}
+		}
+	}
+	return change, problems
 }
 
 // change starts a change, logs it, and waits for at most an election timeout until it is complete.

@@ -74,6 +74,33 @@ func (g *listedGroup) start(names string) {
 	}
 }
 
+// startUntil starts all members, and pauses the founder when it logs a line that contains step.
+func (g *listedGroup) startUntil(step string) (resume func()) {
+	g.t.Helper()
+	reached := make(chan struct{})
+	resumed := make(chan struct{})
+	pause := sync.OnceFunc(func() {
+		close(reached)
+		select {
+		case <-resumed:
+		case <-g.t.Context().Done():
+		}
+	})
+	g.onLine = func(line string) {
+		if strings.Contains(line, step) {
+			pause()
+		}
+	}
+
+	g.start("abc")
+	select {
+	case <-reached:
+	case <-time.After(nodetest.Timeout):
+		g.t.Fatal("the founder has not reached the step")
+	}
+	return func() { close(resumed) }
+}
+
 func (g *listedGroup) wipe(names string) {
 	for name := range strings.SplitSeq(names, "") {
 		g.Stop(name)
@@ -123,13 +150,22 @@ func (g *listedGroup) awaitComplete() raft.ClusterID {
 // replace does what the command in the log of an empty member says.
 func (g *listedGroup) replace(name string) {
 	g.t.Helper()
-	match := g.awaitWaiting(name, `"etcdctl --endpoints=http://([^, ]+)\S* member add `+name+` --peer-urls=(\S+)"`)
+	match := g.awaitWaiting(name,
+		`"ETCDCTL_ENDPOINTS=http://([^, ]+)\S* etcdctl member add `+name+` --peer-urls=(\S+)"`)
 	for through, m := range g.Members() {
 		if m.ClientAddress() != match[1] {
 			continue
 		}
 
 		client := pb.NewClusterClient(g.Dial(through))
+		nodetest.Eventually(g.t, "the advice to omit --learner", func() error {
+			asLearner := &pb.MemberAddRequest{PeerURLs: match[2:], IsLearner: true}
+			_, err := client.MemberAdd(nodetest.Context(g.t), asLearner)
+			if !strings.Contains(fmt.Sprint(err), "without --learner") {
+				return fmt.Errorf("the error is %v", err)
+			}
+			return nil
+		})
 		nodetest.Eventually(g.t, "the replacement", func() error {
 			_, err := client.MemberAdd(nodetest.Context(g.t), &pb.MemberAddRequest{PeerURLs: match[2:]})
 			return err
@@ -174,40 +210,74 @@ func TestBootstrapContinuesAfterACrash(t *testing.T) {
 			t.Run(step+"/"+victim, func(t *testing.T) {
 				t.Parallel()
 				g := newListedGroup(t)
-				reached := make(chan struct{})
-				resume := make(chan struct{})
-				pause := sync.OnceFunc(func() {
-					close(reached)
-					select {
-					case <-resume:
-					case <-t.Context().Done():
-					}
-				})
-				g.onLine = func(line string) {
-					if strings.Contains(line, step) {
-						pause()
-					}
-				}
-
-				g.start("abc")
-				select {
-				case <-reached:
-				case <-time.After(nodetest.Timeout):
-					t.Fatal("the founder has not reached the step")
-				}
+				resume := g.startUntil(step)
 
 				// A crash waits for the member's goroutines, so the founder cannot crash while it is paused.
 				if victim == "a" {
-					close(resume)
+					resume()
 					g.Crash(victim)
 				} else {
 					g.Crash(victim)
-					close(resume)
+					resume()
 				}
 				g.start(victim)
 				g.awaitComplete()
 			})
 		}
+	}
+}
+
+// The founder records the cluster ID before it writes the first entry. Here it is killed exactly in between.
+func TestFounderContinuesWithAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("a")
+	founder := g.Member("a").Membership
+	recorded := membership.ClusterFoundedBy(founder.Self.ID)
+	nodetest.NoError(t, founder.Local.Join(recorded))
+	g.Crash("a")
+
+	g.start("bca")
+	if got := g.awaitComplete(); got != recorded {
+		t.Errorf("the cluster is %v, but the founder had recorded %v", got, recorded)
+	}
+}
+
+// No client has written yet, so the member is replaced without a command.
+func TestDiskLostDuringTheBootstrap(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"bootstrapped", "adding members"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			g := newListedGroup(t)
+			resume := g.startUntil(step)
+			g.Crash("b")
+			g.wipe("b")
+			resume()
+
+			g.start("b")
+			g.awaitComplete()
+		})
+	}
+}
+
+func TestListDoesNotAddARemovedMember(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+
+	removal := &pb.MemberRemoveRequest{ID: uint64(g.Member("c").Membership.Self.ID)}
+	_, err := pb.NewClusterClient(g.Dial("a")).MemberRemove(nodetest.Context(t), removal)
+	nodetest.NoError(t, err)
+
+	g.Stop("a", "b")
+	g.wipe("c")
+	g.start("abc")
+	g.AwaitReady("a", "b")
+	g.awaitWaiting("c", "member add c .* --learner")
+	if members := g.Member("a").Runner.Status().Membership.Members; len(members) != 2 {
+		t.Errorf("after a restart the members are %v", members)
 	}
 }
 
@@ -262,6 +332,43 @@ func TestTwoLostDisksNeedARecovery(t *testing.T) {
 	if got := nodetest.Get(t, g.KV("a"), "k"); got != "v" {
 		t.Errorf("the recovered cluster has %q", got)
 	}
+}
+
+// makeOnlyMember gives a stopped member a cluster of its own, as a restore does.
+func (g *listedGroup) makeOnlyMember(name string) {
+	g.t.Helper()
+	cfg := g.configs[name]
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
+	nodetest.NoError(g.t, err)
+}
+
+func TestRestoreGivesNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+	checkRefused := func(name string) {
+		t.Helper()
+		if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), "on one member only") {
+			t.Fatalf("the start of %s: %v", name, err)
+		}
+	}
+
+	// b and c still serve the old cluster.
+	g.Stop("a")
+	g.makeOnlyMember("a")
+	g.AwaitReady("b", "c")
+	g.Leader()
+	checkRefused("a")
+
+	// c alone has no quorum, so a is a recovery.
+	g.Stop("b", "c")
+	g.start("ca")
+	g.AwaitReady("a")
+
+	// The same data is restored on a second member.
+	g.makeOnlyMember("b")
+	checkRefused("b")
 }
 
 // The list of a does not name b and c. It learns of them because they dial its address.

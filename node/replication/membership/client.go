@@ -29,6 +29,11 @@ func (s *Service) Add(ctx context.Context, peerURLs []string) (raft.Member, raft
 	if err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}
+	if len(predecessors(s.Members(), x)) > 0 {
+		return raft.Member{}, raft.Membership{}, &outcome.JoinError{Problem: fmt.Sprintf(
+			"the cluster has an earlier member %s at %s: to replace it, add the new one without --learner",
+			x.Name, x.PeerAddress)}
+	}
 	if err := s.checkAddressFree(x.PeerAddress, x.ID); err != nil {
 		return raft.Member{}, raft.Membership{}, err
 	}

@@ -65,6 +65,10 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 	if o.cause != "" {
 		values = append(values, "error", o.cause)
 	}
+	if slices.Contains(values, "command") { // only a person can help
+		l.logger.Error(nil, o.message, values...)
+		return
+	}
 	l.logger.Info(o.message, values...)
 }
 
@@ -239,8 +243,8 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	return newObstacle("the cluster has lost its quorum: too many members have lost their data. "+
 		"Attach their disks again if they still exist. Otherwise recover from one survivor, which may lack "+
 		"the last writes: start the members that do not answer, because they may have newer data; then stop all "+
-		"members, run the command on the survivor's machine, and start the survivor as before and the others "+
-		"with empty data directories",
+		"members, run the command on the survivor's machine as its user, and start the survivor as before and "+
+		"the others with empty data directories",
 		"cluster", newest.Cluster.String(),
 		"lost", lost,
 		"notAnswering", silent,
@@ -258,14 +262,16 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 			endpoints[a.Endpoint] = true
 		}
 	}
-	etcdctl := "etcdctl --endpoints=" + shellWord(strings.Join(slices.Sorted(maps.Keys(endpoints)), ",")) + " "
+
+	// etcdctl rejects --endpoints in a shell that has the variable.
+	etcdctl := "ETCDCTL_ENDPOINTS=" + shellWord(strings.Join(slices.Sorted(maps.Keys(endpoints)), ",")) + " etcdctl "
 
 	i := slices.IndexFunc(newest.membership.Members, func(x raft.Member) bool {
 		return x.Name == self.Name && !seen.answered(x.ID)
 	})
 	if i < 0 {
 		return newObstacle("this member is empty, and its peers belong to a cluster: "+
-			"to add it, run the command, and then the second one",
+			"to add it, run the command, and the second one once it has caught up",
 			"cluster", newest.Cluster.String(),
 			"member", self.ID.String(),
 			"command", etcdctl+addArguments(self, self.PeerAddress)+" --learner",
@@ -280,7 +286,7 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 			etcdctl, old.ID, shellWord(PeerURL(self.PeerAddress)), etcdctl+addArguments(self, self.PeerAddress))
 	}
 	return newObstacle("this member is empty, and the cluster has a member of its name: "+
-		"if the data of that predecessor is lost, run the command to replace it",
+		"if the data of that predecessor is lost, run the command, with your certificates or --user, to replace it",
 		"cluster", newest.Cluster.String(),
 		"member", self.ID.String(),
 		"predecessor", old.ID.String(),

@@ -73,8 +73,10 @@ func (s *Service) completeReplacements(ctx context.Context, now *runner.Status) 
 			continue
 		}
 
-		change := promotion(now.Membership, x)
-		change.ExpectedConfig = now.Config
+		change := raft.Change{Promote: []raft.MemberID{x.ID}, ExpectedConfig: now.Config}
+		for _, old := range predecessors(now.Membership, x) {
+			change.Remove = append(change.Remove, old.ID)
+		}
 		if _, err := s.Change(ctx, change); err == nil {
 			s.Logger.Info("a new member has caught up, and replaces its predecessor", "member", x.ID.String())
 			return
@@ -100,17 +102,6 @@ func addition(m raft.Membership, added ...raft.Member) raft.Change {
 			if old.Suffrage == raft.SuffrageLearner {
 				change.Remove = append(change.Remove, old.ID)
 			}
-		}
-	}
-	return change
-}
-
-// promotion returns the change that promotes learners and removes their predecessors.
-func promotion(m raft.Membership, learners ...raft.Member) (change raft.Change) {
-	for _, x := range learners {
-		change.Promote = append(change.Promote, x.ID)
-		for _, old := range predecessors(m, x) {
-			change.Remove = append(change.Remove, old.ID)
 		}
 	}
 	return change

@@ -135,7 +135,8 @@ func (c scriptedConn) Write(b []byte) (int, error) { return len(b), nil }
 // so that the input gets past them. Nothing that comes from an unknown address isolates the member or is recorded.
 func FuzzHandshake(f *testing.F) {
 	for _, kind := range []uint8{
-		kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindDescription, kindAccepted, kindRefused,
+		kindMessages, kindSnapshot, kindIdentity, kindRequests, kindQuestion, kindDescription,
+		kindAccepted, kindRefused,
 	} {
 		h := (&hello{
 			kind:     kind,

@@ -204,7 +204,8 @@ func (s *Stage) takeDirectories(from, source, destination string) error {
 		}
 
 		var d Directory
-		_, err := fmt.Sscanf(run.String()+"\n", "RUN install -d -m %o -o %d -g %d %s\n", &d.Mode, &d.UID, &d.GID, &d.Path)
+		_, err := fmt.Sscanf(run.String()+"\n", "RUN install -d -m %o -o %d -g %d %s\n",
+			&d.Mode, &d.UID, &d.GID, &d.Path)
 		name, below := strings.CutPrefix(d.Path, source)
 		if err != nil || !below {
 			return fmt.Errorf("%q is not supported: write RUN install -d -m MODE -o UID -g GID %sNAME", run, source)

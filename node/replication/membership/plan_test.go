@@ -1,0 +1,34 @@
+package membership
+
+import (
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/transport"
+)
+
+// ClusterFoundedBy is clusterFoundedBy for the external tests.
+func ClusterFoundedBy(founder raft.MemberID) raft.ClusterID { return clusterFoundedBy(founder) }
+
+// The founder has lost its disk before the opening. It had advertised another spelling of its listed address.
+func TestPlanReplacesTheFounderByName(t *testing.T) {
+	list := InitialCluster{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}
+	b := NewBootstrapper(&Service{}, BootstrapConfig{InitialCluster: list})
+	members := raft.Membership{Members: []raft.Member{
+		{ID: 1, Name: "a", PeerAddress: "10.0.0.1:1", Suffrage: raft.SuffrageVoter},
+		{ID: 2, Name: "b", PeerAddress: "b:1", Suffrage: raft.SuffrageVoter},
+		{ID: 3, Name: "c", PeerAddress: "c:1", Suffrage: raft.SuffrageVoter},
+		{ID: 4, Name: "a", PeerAddress: "a:1", Suffrage: raft.SuffrageLearner},
+	}}
+
+	seen := survey{answers: map[string]answer{}}
+	for _, x := range members.Members[1:] {
+		seen.answers[x.PeerAddress] = answer{Identity: transport.Identity{Member: x.ID, Name: x.Name}}
+	}
+
+	change, _ := b.plan(members, seen)
+	if !slices.Equal(change.Promote, []raft.MemberID{4}) || !slices.Equal(change.Remove, []raft.MemberID{1}) {
+		t.Errorf("the change is %+v", change)
+	}
+}
