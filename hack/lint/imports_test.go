@@ -53,7 +53,7 @@ var pure = []string{
 
 // confined maps a library to the only packages that may import it.
 var confined = map[string][]string{
-	"github.com/cockroachdb/pebble":   {"node/store/kv", "node/sim"},
+	"github.com/cockroachdb/pebble":   {"node/store/kv", "node/sim", "node/nodetest"},
 	"github.com/hashicorp/go-msgpack": {"node/replication/transport"},
 	"github.com/minio/minio-go":       {"node/backup/objectstore"},
 	"github.com/prometheus":           {"node/metrics", "controllers"},

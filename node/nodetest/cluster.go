@@ -179,6 +179,7 @@ func (c *Cluster) TryStart(cfg node.Config) (*Member, error) {
 func (c *Cluster) Restart(name string) *Member {
 	c.t.Helper()
 	c.Stop(name)
+	awaitStoreClosed(c.t, c.Config(name).DataDir)
 	return c.Start(c.Config(name))
 }
 
@@ -188,6 +189,7 @@ func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
 	c.t.Helper()
 	c.Stop(name)
 	cfg := c.Config(name)
+	awaitStoreClosed(c.t, cfg.DataDir)
 	change(&cfg)
 	c.Start(cfg)
 	c.AwaitReady(name)

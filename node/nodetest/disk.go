@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
+
 	"raftsman.dev/node"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
@@ -109,6 +111,27 @@ func DescribeDir(t testing.TB, dir string) string {
 	}
 
 	return all.String()
+}
+
+// awaitStoreClosed waits until this process has released the store of a stopped member. After a failure of its storage
+// a member does not wait for that, because its own process ends.
+func awaitStoreClosed(t testing.TB, dataDir string) {
+	t.Helper()
+	locks, err := filepath.Glob(filepath.Join(dataDir, "store", "*", "LOCK"))
+	NoError(t, err)
+
+	for _, path := range locks {
+		Eventually(t, "the release of "+path, func() error {
+			lock, err := pebblefs.Default.Lock(path)
+			if err == nil {
+				return lock.Close()
+			}
+			if errors.As(err, new(*fs.PathError)) {
+				return nil // the test has made the file unusable, and the start reports that
+			}
+			return err
+		})
+	}
 }
 
 // AddBoots records n more starts in the data directory of the named member, which must not run.
