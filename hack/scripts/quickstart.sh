@@ -132,7 +132,7 @@ TEXT
 start_on_devcluster() {
   check_image
   announce_installation
-  say "building the tools (the first run takes about 5 minutes on two cores, if Kubernetes is prebuilt)"
+  say "building the tools (the first run takes up to 15 minutes on two cores, if Kubernetes is prebuilt)"
   download_modules &
   build_devcluster
   wait
