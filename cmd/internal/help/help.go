@@ -61,7 +61,7 @@ func Install(root *cobra.Command) {
 // paragraph matches consecutive lines that are not indented.
 var paragraph = regexp.MustCompile(`(?m)^\S.*(\n\S.*)*`)
 
-// wrap breaks the lines of a paragraph anew if one of them is too long.
+// wrap wraps a paragraph again if one of its lines is too long.
 func wrap(text string) string {
 	if !slices.ContainsFunc(strings.Split(text, "\n"), func(line string) bool { return len(line) > Width }) {
 		return text
