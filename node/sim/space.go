@@ -34,6 +34,8 @@ func (h *host) measureSpace() {
 
 	h.space = space
 	h.replica.ReportSpace(space)
+	h.replica.ReportLogRoom(h.storage.LogRoom())
+	h.replica.ReportStoreSize(h.store.Size())
 	if h.storage.Space.NeedsRetry() {
 		h.WriterReady()
 	}

@@ -13,11 +13,26 @@ func (r *Replica) ReportSpace(s raft.Space) {
 	}
 }
 
-// compactionPointWhenLow returns the index up to which the log is compacted while the disk is low on space, or 0. It
-// goes by bytes, not by entries: so the log returns the space of every command, whatever its size. Every member, not
-// only the leader, keeps what others still need, because they have no space for a snapshot.
-func (r *Replica) compactionPointWhenLow() raft.Index {
-	keep := 2
+// ReportLogRoom reports how many segments the log may have without bringing the disk close to being low on space. Until
+// the first call there is no such bound.
+func (r *Replica) ReportLogRoom(segments int) {
+	r.logRoom = segments
+	if !r.logHasRoom() {
+		r.maybeCompactLog()
+	}
+}
+
+// logHasRoom reports whether the disk can afford the log at its present size.
+func (r *Replica) logHasRoom() bool { return !r.space.Low && r.log.Stats().Segments <= r.logRoom }
+
+// compactionPointWithoutRoom returns the index up to which the log is compacted while it has no room, or 0. It goes by
+// bytes, not by entries: so the log returns the space of every command, whatever its size. Every member, not only the
+// leader, keeps what others still need, because they could store a snapshot only in place of their stores.
+func (r *Replica) compactionPointWithoutRoom() raft.Index {
+	keep := r.logRoom
+	if r.space.Low {
+		keep = 2
+	}
 	if r.space.Out {
 		keep = 1
 	}

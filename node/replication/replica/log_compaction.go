@@ -32,8 +32,8 @@ func (r *Replica) maybeCompactLog() {
 // disk space that happens once twice KeepEntries have been applied since the start of the log, and for the segments
 // beyond keepSegments: few large entries can fill those.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
-	if r.space.Low {
-		return r.compactionPointWhenLow()
+	if !r.logHasRoom() {
+		return r.compactionPointWithoutRoom()
 	}
 
 	keep := raft.Index(r.tuning.KeepEntries)
@@ -89,8 +89,8 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 // needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
 // peer has acknowledged the snapshot.
 //
-// Beyond keepSegments nothing is kept for others, so that a slow follower cannot fill the disk; it gets a snapshot
-// then. Nor is this member's last space used for a follower that lags far and has no space to catch up.
+// Beyond keepSegments nothing is kept for others, and little if the log has no room: one follower must not make the
+// whole cluster refuse writes. It gets a snapshot then.
 func (r *Replica) compactionLimit() raft.Index {
 	lowest := r.applied
 	for _, p := range r.core.Status().Progress {
@@ -99,8 +99,7 @@ func (r *Replica) compactionLimit() raft.Index {
 			delete(r.snapshotPeers, p.ID)
 			peer = nil
 		}
-		stuck := p.Space.Out && r.space.Out && r.lagsBeyondReserve(p.Match)
-		if peer == nil && p.Active && p.Mode != raft.ModeSnapshot && !stuck {
+		if peer == nil && r.keepsLogFor(p) {
 			lowest = min(lowest, p.Match)
 		}
 	}
@@ -108,9 +107,9 @@ func (r *Replica) compactionLimit() raft.Index {
 	for to, peer := range r.snapshotPeers {
 		if peer.streams == 0 && r.now >= peer.untilTick {
 			delete(r.snapshotPeers, to)
-			continue
+		} else if r.logHasRoom() {
+			lowest = min(lowest, peer.from)
 		}
-		lowest = min(lowest, peer.from)
 	}
 
 	if r.log.Stats().Segments > r.keepSegments() {
@@ -119,16 +118,31 @@ func (r *Replica) compactionLimit() raft.Index {
 	return lowest
 }
 
-// keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the
-// store if that is more and there is space. With a fixed bound, the writes during the transfer of a large snapshot
-// would exceed it every time, and the receiver would never catch up. With this one it does if the snapshot is sent
-// faster than the log grows.
-func (r *Replica) keepSegments() int {
-	if r.space.Low {
-		return r.tuning.KeepSegments
+// keepsLogFor reports whether the leader keeps the entries that a follower lacks.
+//
+// For a follower that is down it keeps them while the log is smaller than the store: until then the entries are less to
+// send than a snapshot. With a store of 10 GB, a follower that has missed a million small writes gets 100 MB.
+func (r *Replica) keepsLogFor(p raft.Progress) bool {
+	if p.Mode == raft.ModeSnapshot {
+		return false
 	}
-	return max(r.tuning.KeepSegments, int(r.storeBytes/r.log.SegmentBytes()))
+	if p.Active {
+		return r.logHasRoom() || !r.lagsBeyondReserve(p.Match)
+	}
+
+	needsSnapshot := p.Match != 0 && p.Match+1 < r.core.BasicStatus().First // 0: unknown to this leader
+	return !needsSnapshot && r.logHasRoom() && r.log.Stats().Segments <= r.storeSegments()
 }
+
+// keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the
+// store if that is more. With a fixed bound, the writes during the transfer of a large snapshot would exceed it every
+// time, and the receiver would never catch up. With this one it does if the snapshot is sent faster than the log grows.
+func (r *Replica) keepSegments() int {
+	return max(r.tuning.KeepSegments, r.storeSegments())
+}
+
+// storeSegments returns the size of the store, in segments of the log.
+func (r *Replica) storeSegments() int { return int(r.storeBytes / r.log.SegmentBytes()) }
 
 // ReportStoreSize reports the size of the store on disk, in bytes. The owner does not measure it itself, because that
 // may wait for the disk.

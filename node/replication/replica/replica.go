@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"math"
 	"cmp"
 	"fmt"
 	"sync/atomic"
@@ -34,8 +35,8 @@ type Tuning struct {
 	// MaxApplyBacklogBytes bounds the committed entries that the store has not applied. Beyond it this member takes no
 	// further entries, see raft.Core.Backlogged. Default 64 MiB.
 	MaxApplyBacklogBytes int
-	// KeepEntries is how many applied entries the log keeps for followers that lag. It is compacted when it has twice
-	// as many. Default 10000.
+	// KeepEntries is how many applied entries the log keeps although no follower is known to need them. It is compacted
+	// when it has twice as many. Default 10000.
 	KeepEntries uint64
 	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag or receive a snapshot.
 	// Beyond it they may need a snapshot, or another one. If the store is larger, its size is the bound. Default 32,
@@ -83,6 +84,7 @@ type Replica struct {
 	nextRef               uint64
 	received              *receivedSnapshot
 	storeBytes            int64 // see ReportStoreSize
+	logRoom               int   // see ReportLogRoom
 	compacting            bool
 	pendingCompaction     *pendingCompaction
 	snapshotPeers         map[raft.MemberID]*snapshotPeer
@@ -152,6 +154,7 @@ func New(cfg Config) (*Replica, error) {
 		changes:       map[uint64]chan<- ChangeOutcome{},
 		snapshotPeers: map[raft.MemberID]*snapshotPeer{},
 		nextRef:       firstChangeRef,
+		logRoom:       math.MaxInt,
 	}
 
 	core.Applied(restored.Applied, stateHashes(cfg.Store), false)

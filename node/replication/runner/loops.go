@@ -196,7 +196,11 @@ func (r *Runner) runDiskWatch() {
 			continue
 		}
 
-		r.inbox.call(func(x *replica.Replica) { x.ReportSpace(space) })
+		logRoom := r.disk.LogRoom()
+		r.inbox.call(func(x *replica.Replica) {
+			x.ReportSpace(space)
+			x.ReportLogRoom(logRoom)
+		})
 		if r.disk.Space.NeedsRetry() {
 			signal(r.wakeWriter)
 		}
@@ -240,8 +244,7 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 	})
 }
 
-// CompactLog compacts the log once the store holds the removed entries durably. Then it measures the store, whose size
-// bounds the log that is kept for other members from then on.
+// CompactLog compacts the log once the store holds the removed entries durably.
 func (e replicaEnv) CompactLog(start raft.LogStart) {
 	e.storeWork.Go(func() {
 		began := time.Now()
@@ -259,9 +262,6 @@ func (e replicaEnv) CompactLog(start raft.LogStart) {
 				e.env.StorageFailed(err)
 			}
 		})
-
-		size := e.disk.Store.Size()
-		e.inbox.call(func(x *replica.Replica) { x.ReportStoreSize(size) })
 	})
 }
 

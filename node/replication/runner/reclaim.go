@@ -1,5 +1,7 @@
 package runner
 
+import "raftsman.dev/node/replication/replica"
+
 // The store's own compactions follow its writes. They leave the space of purged history in use if few writes follow,
 // as after a large deletion or on a full disk. The reclaimer frees it.
 
@@ -20,6 +22,7 @@ func (w *waste) tooMuch(size, used int64) bool {
 }
 
 // runReclaimer frees the disk space of purged history while the disk is low on space, or most of the store is unused.
+// It also tells the replica the size of the store.
 func (r *Runner) runReclaimer() {
 	store := r.disk.Store
 	var waste waste
@@ -33,6 +36,9 @@ func (r *Runner) runReclaimer() {
 		case <-r.wakeReclaimer:
 		}
 
+		size := store.Size()
+		r.inbox.call(func(x *replica.Replica) { x.ReportStoreSize(size) })
+
 		purged := store.PurgeSteps()
 		if purged == reclaimed || store.Compacted() < 0 {
 			wasLow = wasLow && !store.Purged()
@@ -40,7 +46,7 @@ func (r *Runner) runReclaimer() {
 		}
 
 		low := r.disk.Space.State().Low
-		wasteful := store.Purged() && waste.tooMuch(store.Size(), store.UsedBytes())
+		wasteful := store.Purged() && waste.tooMuch(size, store.UsedBytes())
 		if !low && !wasLow && !wasteful {
 			continue
 		}

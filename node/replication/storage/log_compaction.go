@@ -16,6 +16,14 @@ const (
 	flushSegments = 3
 )
 
+// LogRoom returns how many segments the log may have, going by the last measurement. Entries that are only kept for
+// others must not make the volume low on space, so the log leaves that bound free, and half as much again for the
+// writes until the next compaction.
+func (d *Disk) LogRoom() int {
+	spare := d.Space.Free() - d.Space.LowBound()*3/2
+	return max(d.Log.Stats().Segments+int(spare/d.Log.SegmentBytes()), flushSegments)
+}
+
 // PrepareCompaction makes everything up to start durable in the store, so that the log can be compacted up to there.
 // keep is the number of applied entries that the log keeps. The error matches replica.ErrNotDurable if it is too
 // early for a flush.
