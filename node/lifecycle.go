@@ -74,16 +74,19 @@ func (m *Member) storageFailed(err error) {
 
 // Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back
 // to an older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
-// It also restarts after a migration. The error is that of Start, of Stop, or the one that Failed has delivered.
+// A member also restarts after a migration, and to give up an outdated store for a snapshot. The error is that of
+// Start, of Stop, or the one that Failed has delivered.
 func Run(ctx context.Context, cfg Config) error {
 	rolledBack := false
+	outdated := false
 	for {
-		restart, err := runOnce(ctx, cfg)
+		restart, err := runOnce(ctx, cfg, outdated)
+		outdated = errors.Is(err, storage.ErrOutdated)
 		if cfg.Managed && errors.Is(err, transport.ErrRolledBack) && !rolledBack {
 			rolledBack = true
 			restart = true
 		}
-		if !restart {
+		if !restart && !outdated {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -93,8 +96,8 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 // runOnce runs a member until it stops. restart is true if it has stopped for a migration.
-func runOnce(ctx context.Context, cfg Config) (restart bool, err error) {
-	m, err := Start(cfg)
+func runOnce(ctx context.Context, cfg Config, discardStore bool) (restart bool, err error) {
+	m, err := start(cfg, discardStore)
 	if err != nil {
 		return false, err
 	}

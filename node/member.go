@@ -42,6 +42,8 @@ type Member struct {
 	identity datadir.Identity // as of the start; only the name if the data directory cannot be opened
 	runID    uint64           // random, identifies this process to the peers
 
+	discardStore bool // see storage.Config.DiscardStore
+
 	ports      *listen.Ports
 	dir        *datadir.Dir
 	disk       *storage.Disk // nil while the data directory cannot be used
@@ -61,13 +63,17 @@ type Member struct {
 // Start starts a member. If it returns an error, nothing is left running. The error names the cause and the remedy. It
 // may come from the settings, the certificates, a port or the data directory. If storage.IsUnusable matches it, the
 // member must be replaced; under an operator the member then starts nevertheless, and reports the problem.
-func Start(cfg Config) (*Member, error) {
+func Start(cfg Config) (*Member, error) { return start(cfg, false) }
+
+// start is Start with the value of storage.Config.DiscardStore.
+func start(cfg Config, discardStore bool) (*Member, error) {
 	cfg.Default()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 
 	m := newMember(cfg)
+	m.discardStore = discardStore
 	if err := m.prepare(); err != nil {
 		return nil, outcome.OneLine(err)
 	}
@@ -256,6 +262,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		Home:         datadir.Home{Address: m.cfg.AdvertisePeer, DirID: dirID},
 		Managed:      m.cfg.Managed,
 		Moved:        m.cfg.Moved,
+		DiscardStore: m.discardStore,
 		Program:      m.cfg.Program,
 		Bounds:       storage.Bounds{Low: m.cfg.LowSpaceBytes, Out: m.cfg.OutOfSpaceBytes},
 		KeepBytes:    sizes.RecentBytes,

@@ -61,6 +61,15 @@ type environment struct{ *Member }
 // StorageFailed stops the member.
 func (env environment) StorageFailed(err error) { env.storageFailed(err) }
 
+// OthersHold asks the other members whether they can do without this member's store.
+func (env environment) OthersHold(ctx context.Context, index raft.Index) bool {
+	question := raft.Question{Claim: raft.ClaimOutdated, Index: index}
+	return env.transport.Poll(ctx, question, env.runner.Status().Membership).Confirmed
+}
+
+// DiscardStore makes Run start the member again without its store.
+func (env environment) DiscardStore() { env.fail(storage.ErrOutdated) }
+
 // Send sends messages to peers.
 func (env environment) Send(msgs []raft.Message) { env.transport.Send(msgs) }
 

@@ -161,6 +161,8 @@ type Disk struct {
 	LowBytes int64 `json:"lowBytes,omitempty"`
 	Low      bool  `json:"low,omitempty"`
 	Out      bool  `json:"out,omitempty"`
+	// UnfitSnapshotBytes is the size of a snapshot that the member needs to catch up, and has no room for.
+	UnfitSnapshotBytes int64 `json:"unfitSnapshotBytes,omitempty"`
 }
 
 // Membership is the Raft configuration that the reporting member uses.

@@ -19,14 +19,19 @@ const (
 	ClaimRolledBack
 	// ClaimCopy: another process runs with the ID of this member. The handshake answers it.
 	ClaimCopy
+	// ClaimOutdated: the cluster does not need the store of this member. A member agrees if it is undamaged, knows a
+	// leader, and has applied Question.Index.
+	ClaimOutdated
 )
 
 // String returns the name of the claim.
 func (c Claim) String() string {
-	if c > ClaimCopy {
+	if c > ClaimOutdated {
 		c = 0
 	}
-	return [...]string{"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy"}[c]
+	return [...]string{
+		"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy", "outdated",
+	}[c]
 }
 
 // Question asks another member whether a claim is true.
@@ -71,6 +76,9 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 		yes = own.Sum != q.Sum
 	case ClaimTerm:
 		yes = q.Term <= c.hard.Term+1
+	case ClaimOutdated:
+		healthy := c.intact() && c.stateCheck.diverged.Index == 0 && c.leader != 0
+		yes = healthy && c.applied >= q.Index
 	default:
 		known = false
 	}

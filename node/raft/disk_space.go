@@ -127,6 +127,8 @@ func (c *Core) peerLacksSpace(p *progress) bool {
 	switch {
 	case !p.space.Out || p.next > c.log.last.Index:
 		return false
+	case p.next <= c.log.start.Position.Index:
+		return false // it needs a snapshot, which may be smaller than its store
 	case p.next < c.log.firstInMemory():
 		return true
 	case c.clusterSpace.Out:

@@ -55,7 +55,7 @@ func (h *host) openTransfers() {
 		Cluster:      cluster,
 		Name:         name,
 		ResumePolicy: resumePolicy,
-		BeginImport:  h.store.BeginImport,
+		BeginImport:  func(snapshot.Meta) (*kv.Import, error) { return h.store.BeginImport() },
 	}, all)
 }
 

@@ -149,6 +149,8 @@ func (p *present) impairment(id string) string {
 		return "has a state that differs from the majority's"
 	case status.DiskHangs:
 		return "has a disk that hangs"
+	case status.Disk != nil && status.Disk.UnfitSnapshotBytes > 0:
+		return "has no room for a snapshot"
 	case status.Rebuilding:
 		return "rebuilds its store"
 	case status.Disk != nil && status.Disk.Out:

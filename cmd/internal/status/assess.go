@@ -146,7 +146,7 @@ func diskState(d *admin.Disk) string {
 	switch {
 	case d == nil:
 		return ""
-	case d.Out:
+	case d.Out || d.UnfitSnapshotBytes > 0:
 		return "full"
 	case d.Low:
 		return "low"
@@ -322,6 +322,9 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return fmt.Sprintf("its state differs from the majority's at index %d", r.Diverged.Index)
 	case r.DiskHangs:
 		return "its disk hangs"
+	case r.Disk != nil && r.Disk.UnfitSnapshotBytes > 0:
+		return fmt.Sprintf("its volume has no room for a snapshot of %s: enlarge it",
+			output.Bytes(r.Disk.UnfitSnapshotBytes))
 	case r.Rebuilding:
 		return "it has lost its store, and waits for a snapshot"
 	case r.Lost > 0:

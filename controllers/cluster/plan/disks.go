@@ -26,7 +26,7 @@ func diskState(d *admin.Disk, before string) string {
 	}
 
 	switch {
-	case d.Out:
+	case d.Out || d.UnfitSnapshotBytes > 0:
 		return diskFull
 	case d.Low:
 		return diskLow

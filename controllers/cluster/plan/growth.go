@@ -38,11 +38,12 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	return larger(want.Storage, needed)
 }
 
-// grownSize returns the size that a disk needs; zero if a quarter of it is free, or if it has reached the limit. It
-// starts from the size of the file system, not that of the claim: a report from before an expansion then does not
-// cause another one.
+// grownSize returns the size that a disk needs; zero if it has enough room, or if it has reached the limit. It starts
+// from the size of the file system, not that of the claim: a report from before an expansion then does not cause
+// another one.
 func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
-	if d.FreeBytes >= d.SizeBytes/4 || d.SizeBytes >= limit.Value() {
+	hasRoom := d.FreeBytes >= d.SizeBytes/4 && d.UnfitSnapshotBytes == 0
+	if hasRoom || d.SizeBytes >= limit.Value() {
 		return resource.Quantity{}
 	}
 	return inGrowthUnits(d.SizeBytes + d.SizeBytes/2)

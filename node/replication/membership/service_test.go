@@ -81,6 +81,9 @@ func (s *testService) MembershipChanged(m raft.Membership) {
 	s.Transport.SetPeers(peers)
 }
 
+func (s *testService) OthersHold(context.Context, raft.Index) bool { return false }
+
+func (s *testService) DiscardStore()           {}
 func (s *testService) Removed()                {}
 func (s *testService) Events([]raft.Event)     {}
 func (s *testService) StorageFailed(err error) { s.t.Errorf("storage failed: %v", err) }

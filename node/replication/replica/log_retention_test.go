@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"raftsman.dev/node/raft"
@@ -65,5 +66,62 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	write(50)
 	if first() <= from+1 {
 		t.Fatalf("too much log: it still begins at %d, in %d segments", first(), l.wal.Stats().Segments)
+	}
+}
+
+// TestLogIsKeptForAFollowerThatIsDown: the leader keeps what the follower lacks while the log is smaller than the store
+// and has room, and no longer.
+func TestLogIsKeptForAFollowerThatIsDown(t *testing.T) {
+	for name, endRetention := range map[string]func(*host){
+		"the log outgrows the store": func(l *host) { l.replica.ReportStoreSize(l.wal.SegmentBytes()) },
+		"the log has no room":        func(l *host) { l.replica.ReportLogRoom(1) },
+	} {
+		w := newCluster(t, 8, 3, Tuning{KeepEntries: 10})
+		l := w.leader()
+		l.replica.ReportStoreSize(1000 * l.wal.SegmentBytes())
+		w.putWithoutTicks(l, "first")
+
+		down := w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]
+		w.partitioned[down] = true
+		last := w.hosts[down].replica.BasicStatus().Last
+		w.until("a leader that misses the follower", func() bool {
+			return slices.ContainsFunc(l.replica.Status().Progress, func(p raft.Progress) bool { return !p.Active })
+		})
+
+		for l.wal.Stats().Segments < 4 {
+			w.putWithoutTicks(l, "k")
+		}
+		if first := l.replica.BasicStatus().First; first > last+1 {
+			t.Fatalf("%s: the log begins at %d, and the follower's log ends at %d", name, first, last)
+		}
+
+		endRetention(l)
+		for range 20 {
+			w.putWithoutTicks(l, "k")
+		}
+		if first := l.replica.BasicStatus().First; first <= last+1 {
+			t.Errorf("%s, but it still begins at %d", name, first)
+		}
+	}
+}
+
+// TestOneFollowerDoesNotFillTheLeadersDisk: the log stays within its room, although one follower answers and takes no
+// entries, and another one never completes its snapshot.
+func TestOneFollowerDoesNotFillTheLeadersDisk(t *testing.T) {
+	const room = reserveSegments + 2
+	w := newCluster(t, 8, 3, Tuning{KeepEntries: 10_000})
+	l := w.leader()
+	l.replica.ReportLogRoom(room)
+	l.replica.trackSnapshot(7)
+
+	full := w.hosts[w.ids[slices.IndexFunc(w.ids, func(id raft.MemberID) bool { return id != l.id })]]
+	full.replica.ReportSpace(raft.Space{Out: true})
+	full.replica.Pump()
+
+	for l.replica.BasicStatus().First == 1 {
+		w.putWithoutTicks(l, "k")
+		if got := l.wal.Stats().Segments; got > room+1 {
+			t.Fatalf("the log has %d segments, and room for %d", got, room)
+		}
 	}
 }

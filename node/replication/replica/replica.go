@@ -1,9 +1,9 @@
 package replica
 
 import (
-	"math"
 	"cmp"
 	"fmt"
+	"math"
 	"sync/atomic"
 
 	"raftsman.dev/node/disk/wal"

@@ -51,6 +51,12 @@ type Env interface {
 	Events(events []raft.Event)
 	// StorageFailed stops the member. It may be called on any goroutine.
 	StorageFailed(err error)
+	// OthersHold reports whether a quorum of other members is healthy and has applied an index. It waits for their
+	// answers, and the main loop does not call it.
+	OthersHold(ctx context.Context, index raft.Index) bool
+	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be called on
+	// any goroutine.
+	DiscardStore()
 }
 
 // Runner runs one replica. Its methods are safe for concurrent use.
@@ -62,6 +68,7 @@ type Runner struct {
 	inbox    *inbox
 	activity *activity.Recorder
 	snapshots
+	room snapshotRoom
 
 	status           atomic.Pointer[Status]
 	state            Status // the fields that publish does not read from the replica; only the main loop uses it
@@ -105,6 +112,8 @@ type Stats struct {
 	Forwarded uint64 // proposals that were sent to a leader
 	Installed uint64 // snapshots that were installed
 	Waiting   int    // proposals that have no outcome yet
+	// UnfitSnapshotBytes is the size of a snapshot that the member needs and has no room for; 0 if there is none.
+	UnfitSnapshotBytes int64
 }
 
 // New creates a runner for an open disk. Start starts its goroutines. Errors as for replica.New.
@@ -201,6 +210,8 @@ func (r *Runner) Stats() Stats {
 		Forwarded: r.counters.forwarded.Load(),
 		Installed: r.counters.installed.Load(),
 		Waiting:   r.replica.PendingProposals(),
+
+		UnfitSnapshotBytes: r.room.unfitBytes.Load(),
 	}
 }
 

@@ -28,7 +28,10 @@ func (alone) Send([]raft.Message)               {}
 func (alone) MembershipChanged(raft.Membership) {}
 func (alone) Removed()                          {}
 func (alone) Events([]raft.Event)               {}
+func (alone) DiscardStore()                     {}
 func (a alone) StorageFailed(err error)         { a.t.Errorf("storage failed: %v", err) }
+
+func (alone) OthersHold(context.Context, raft.Index) bool { return false }
 
 func (alone) SendSnapshot(context.Context, raft.MemberID, func(io.ReadWriter) error) error {
 	return errors.New("there is no peer")

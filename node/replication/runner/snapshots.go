@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"syscall"
 	"time"
 
 	"raftsman.dev/node/disk/datadir"
@@ -53,7 +54,7 @@ func newSnapshots(r *Runner) snapshots {
 		Cluster:      r.cfg.Cluster,
 		Name:         name,
 		ResumePolicy: policy,
-		BeginImport:  r.disk.Store.BeginImport,
+		BeginImport:  r.beginImport,
 		Install:      r.installSnapshot,
 	}, transfers)
 
@@ -83,9 +84,14 @@ func (r *Runner) Transfers() *snapshot.Transfers { return r.snapshots.transfers 
 func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), r.receiver.Close()) }
 
 // ReceiveSnapshot receives a peer's snapshot over a connection, and returns once log and store have switched to it.
-// Errors: those of snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped.
+// Errors: those of snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped, or
+// one that says that the volume has no room for it.
 func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
-	return r.snapshots.receiver.Receive(from, c)
+	err := r.snapshots.receiver.Receive(from, c)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		r.room.ranOut.Store(true)
+	}
+	return err
 }
 
 // installSnapshot passes a received snapshot to the replica. It returns nil once log and store have switched to it.

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	heldMagic = "\x00RAFTSR\x02"
+	heldMagic = "\x00RAFTSR\x03"
 	heldSize  = 36
 )
 

@@ -16,8 +16,8 @@ import (
 // ReceiverConfig configures a Receiver.
 type ReceiverConfig struct {
 	Cluster func() raft.ClusterID
-	// BeginImport prepares the store for another state.
-	BeginImport func() (*kv.Import, error)
+	// BeginImport prepares the store for the state of a snapshot.
+	BeginImport func(Meta) (*kv.Import, error)
 	// Install offers a complete, durable state to the replica. It returns nil once log and store have switched to it.
 	Install      func(from raft.MemberID, start raft.LogStart, state *kv.Import) error
 	Name         func(raft.MemberID) string
@@ -151,7 +151,7 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 		return nil, err
 	}
 
-	state, err := r.cfg.BeginImport()
+	state, err := r.cfg.BeginImport(meta)
 	if err != nil {
 		return nil, fmt.Errorf("begin to receive a snapshot: %w", err)
 	}

@@ -296,9 +296,9 @@ func encodeHeld(t testing.TB, h HeldChunks, busy bool) []byte {
 func TestHeld(t *testing.T) {
 	h := HeldChunks{ID: 0xabc, Chunks: 5, Sum: 6}
 	b := encodeHeld(t, h, false)
-	const want = "0052414654535202bc0a000000000000050000000000000006000000000000006130d65f"
+	const want = "0052414654535203bc0a00000000000005000000000000000600000000000000fcfbe271"
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the format has changed (version 2 is frozen): %s", got)
+		t.Errorf("the format has changed (version 3 is frozen): %s", got)
 	}
 	if got, err := ReadHeldChunks(bytes.NewReader(b)); err != nil || got != h {
 		t.Errorf("%+v, %v", got, err)

@@ -81,7 +81,13 @@ func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Te
 		return nil, err
 	}
 
-	meta := Meta{ID: s.cfg.NewID(), Cluster: s.cfg.Cluster(), Term: term, LogStart: start}
+	meta := Meta{
+		ID:       s.cfg.NewID(),
+		Cluster:  s.cfg.Cluster(),
+		Term:     term,
+		LogStart: start,
+		Bytes:    uint64(view.DiskBytes()),
+	}
 	return &Outgoing{
 		Source:   NewSource(meta, view.ExportFrom),
 		to:       to,

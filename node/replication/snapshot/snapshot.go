@@ -1,13 +1,13 @@
 // Package snapshot transfers the state of a member to another one as a stream of chunks with checksums. An interrupted
 // transfer can be resumed.
 //
-// # Format (version 2; integers are little-endian)
+// # Format (version 3; integers are little-endian)
 //
 // The receiver sends the first message. It says which chunks it already holds from an interrupted transfer:
 //
 //	held (36 bytes)
 //	offset size
-//	0      8    magic "\x00RAFTSR\x02": the last byte is the version
+//	0      8    magic "\x00RAFTSR\x03": the last byte is the version
 //	8      8    ID of the snapshot, 0 if no chunks are held
 //	16     8    number of chunks held, counted from the first one
 //	24     4    CRC-32C of the checksums (4 bytes each) of these chunks, in order
@@ -18,12 +18,12 @@
 // another snapshot from its first chunk. A stream is a header, any number of chunks and a footer:
 //
 //	header
-//	0      8    magic "RAFTSNP\x02": the last byte is the version
+//	0      8    magic "RAFTSNP\x03": the last byte is the version
 //	8      4    n, the length of the metadata, at most 1 MiB
 //	12     4    CRC-32C of the metadata
 //	16     n    metadata: cluster ID (8), term of the sender (8), index (8) and term (8) of the last entry in the
 //	            state, index of the entry that holds the membership (8), snapshot ID (8), number of the first chunk
-//	            in this stream (8), membership
+//	            in this stream (8), estimated size of the state on disk in bytes (8), membership
 //
 //	chunk
 //	0      4    n, the length of the content, from 1 byte to 32 MiB (MaxChunk)
@@ -50,11 +50,11 @@ import (
 )
 
 const (
-	magic = "RAFTSNP\x02"
+	magic = "RAFTSNP\x03"
 	// MaxChunk bounds a chunk in bytes.
 	MaxChunk = 32 << 20
 	maxMeta  = 1 << 20
-	metaSize = 56
+	metaSize = 64
 )
 
 var (
@@ -80,6 +80,7 @@ type Meta struct {
 	Cluster  raft.ClusterID
 	Term     raft.Term     // of the sender
 	LogStart raft.LogStart // the last entry in the state, with the membership in force there
+	Bytes    uint64        // about how much disk space the state takes; rather too little than too much
 }
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
@@ -100,6 +101,7 @@ func NewWriter(w io.Writer, m Meta, held HeldChunks) (*Writer, error) {
 		uint64(m.LogStart.Config),
 		uint64(m.ID),
 		held.Chunks,
+		m.Bytes,
 	}
 	var meta []byte
 	for _, v := range fields {
@@ -190,6 +192,7 @@ func NewReader(r io.Reader, held HeldChunks) (*Reader, error) {
 			Config:     raft.Index(u(32)),
 			Membership: membership,
 		},
+		Bytes: u(56),
 	}
 
 	out.held.ID = out.meta.ID

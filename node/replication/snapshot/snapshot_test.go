@@ -23,6 +23,7 @@ func sampleMeta() Meta {
 			Config:     4,
 			Membership: raft.Membership{Members: []raft.Member{{ID: 1, Name: "a", Suffrage: raft.SuffrageVoter}}},
 		},
+		Bytes: 6,
 	}
 }
 
@@ -176,11 +177,11 @@ func TestLengthsAllocateNothing(t *testing.T) {
 }
 
 func TestGolden(t *testing.T) {
-	const want = "52414654534e50024700000094dd11950500000000000000030000000000000009000000000000000200000000000000" +
-		"0400000000000000bc0a0000000000000000000000000000010101000000000000000201610000030000006ba721e06f" +
-		"6e6503000000e0511c0f74776f000000002cf1f18d"
+	const want = "52414654534e50034f0000002ce559a40500000000000000030000000000000009000000000000000200000000000000" +
+		"0400000000000000bc0a0000000000000000000000000000060000000000000001010100000000000000020161000003" +
+		"0000006ba721e06f6e6503000000e0511c0f74776f000000002cf1f18d"
 	if got := hex.EncodeToString(sample(t)); got != want {
-		t.Fatalf("the format has changed (version 2 is frozen): %s, want %s", got, want)
+		t.Fatalf("the format has changed (version 3 is frozen): %s, want %s", got, want)
 	}
 }
 

@@ -12,6 +12,7 @@
 //
 // The end of the free space is a reserve. The figures are the defaults, as parts of the volume:
 //
+//	below  3/16         the log gives up the entries that it keeps for other members (Disk.LogRoom)
 //	below  1/8    low   commands that add data are refused. The log keeps two segments, and the store reclaims the
 //	                    space of purged history at once
 //	below  1/16   out   only commands that repair the cluster are accepted (kv.Store.Repairs)
@@ -71,6 +72,9 @@ type Config struct {
 	Managed bool
 	// Moved says that the user has confirmed a move to another address.
 	Moved bool
+	// DiscardStore deletes the store, to make room for a peer's snapshot. A quorum of other members must have confirmed
+	// a moment ago that it holds a newer state.
+	DiscardStore bool
 	// Program is the name of this program in commands that errors recommend.
 	Program string
 	// Bounds are the free space at which the volume counts as low on space and as out of space.
@@ -128,6 +132,13 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 	restored, err := d.openUnlessCopy()
 	if err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
+	}
+	if cfg.DiscardStore {
+		if err := d.discardStore(restored.LogStart.Position.Index); err != nil {
+			return nil, raft.Restored{}, errors.Join(fmt.Errorf("delete the outdated store: %w", err), d.Close())
+		}
+		cfg.DiscardStore = false
+		return Open(cfg)
 	}
 	if err := cfg.Dir.PersistBoot(); err != nil {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())

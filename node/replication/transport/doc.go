@@ -121,10 +121,11 @@
 //	copy of another process   isolated if one known address agrees         stops
 //	committed entry differs   isolated if one known address agrees         stops
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
+//	store is outdated         refuses a snapshot that does not fit         deletes the store to make room
 //
-// For the first two, the quorum is that of the membership in the answers. There are two exceptions. A member without a
-// cluster that reaches no member of any cluster at a known address believes its dialer. An only voter that reaches none
-// is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
+// For the first two and the last, the quorum is that of the membership in the answers. There are two exceptions. A
+// member without a cluster that reaches no member of any cluster at a known address believes its dialer. An only voter
+// that reaches none is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //
 // A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or,
 // if no member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"raftsman.dev/node/raft"
@@ -105,10 +106,11 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 	return result
 }
 
-// askVoters returns the membership of which a quorum must agree with a reply. A member that was added or removed does
-// not have the current membership. It uses the one in the reply, and asks those members, too.
+// askVoters returns the membership of which a quorum must agree with a reply. A member that was added or removed, or
+// whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
+// too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
-	if p.question.Claim != raft.ClaimAdded && p.question.Claim != raft.ClaimRemoved {
+	if !slices.Contains([]raft.Claim{raft.ClaimAdded, raft.ClaimRemoved, raft.ClaimOutdated}, p.question.Claim) {
 		return p.own
 	}
 

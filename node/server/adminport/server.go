@@ -119,6 +119,8 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 		LowBytes:  space.LowBound(),
 		Low:       disk.Low,
 		Out:       disk.Out,
+
+		UnfitSnapshotBytes: stats.UnfitSnapshotBytes,
 	}
 
 	st.Ready = m.Readiness.UnreadyReason() == ""

@@ -140,6 +140,16 @@ func (v *View) eachRevoked(r *Revocation, f func(key []byte) error) error {
 // includes rows that are not flushed yet, and none that GC has removed.
 func (s *Store) UsedBytes() int64 { return s.published.Load().meta.usedBytes }
 
+// DiskBytes returns about how much disk space an import of the view takes. Each of its two measures can only be too
+// high: rows share the prefixes of their keys on disk, and the files also hold rows that were removed. It returns 0 if
+// the store was closed.
+func (v *View) DiskBytes() int64 {
+	if v.gen == nil {
+		return 0
+	}
+	return min(v.meta.usedBytes, v.gen.db.Size())
+}
+
 // Unflushed returns about how many bytes the next flushes write, or 0 once the store is closed.
 func (s *Store) Unflushed() int64 {
 	p, err := s.published.pin()

@@ -1,0 +1,86 @@
+package runner
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/store/kv"
+)
+
+// A snapshot is received beside the store that it replaces, so that the member has a store at every moment. But a
+// store that takes more than half of its volume leaves no room for that:
+//
+//	volume 128 MiB:  | outdated store 73 | log 4 | free 51 |      the snapshot needs 73
+//
+// The member then gives up its store first, and waits for the snapshot like a member whose store was damaged: it keeps
+// its log and its vote. It does so only if the snapshot fits afterwards, and if a quorum of the other members confirms
+// that it holds the snapshot's state. Otherwise the outdated store may be one of the last copies, and it stays.
+
+// noRoomPause is how long a member that cannot make room delays its refusal, and so the sender's next attempt.
+const noRoomPause = 5 * time.Second
+
+// errNoRoom: the volume has no room for a snapshot at the moment.
+var errNoRoom = errors.New("the volume has no room for the snapshot")
+
+// snapshotRoom records which snapshots did not fit.
+type snapshotRoom struct {
+	ranOut     atomic.Bool  // the last snapshot filled the volume, although its estimated size did fit
+	unfitBytes atomic.Int64 // see Stats.UnfitSnapshotBytes
+}
+
+// beginImport prepares the store for a snapshot. If the snapshot does not fit, it tries to make room for the sender's
+// next attempt, and returns an error that matches errNoRoom. Other errors are those of the disk.
+func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
+	needed := int64(meta.Bytes)
+	free, err := r.disk.SnapshotRoom()
+	if err != nil {
+		return nil, err
+	}
+
+	if r.room.ranOut.Swap(false) {
+		needed = max(needed, free+1)
+	}
+	if needed <= free {
+		r.room.unfitBytes.Store(0)
+		return r.disk.Store.BeginImport()
+	}
+
+	shortage := fmt.Errorf("%w: it needs %d bytes, and %d are free", errNoRoom, needed, max(free, 0))
+	if err := r.makeRoom(meta, needed-free); err != nil {
+		shortage = fmt.Errorf("%w; %w", shortage, err)
+		if r.room.unfitBytes.Swap(needed) == 0 {
+			r.cfg.Logger.Error(shortage, "this member cannot catch up: enlarge its volume, or delete and compact data")
+		}
+		_ = wait.Sleep(r.running, noRoomPause)
+	}
+	return nil, shortage
+}
+
+// makeRoom gives up a store so that a snapshot fits, for which some bytes are missing. The error says why it does not.
+func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
+	quarantined, err := r.disk.HasQuarantined()
+	if err != nil {
+		return err
+	}
+	if !quarantined && r.disk.DiscardableBytes() < missing {
+		return errors.New("it would not fit in place of the outdated store either")
+	}
+	if !r.env.OthersHold(r.running, meta.LogStart.Position.Index) {
+		return errors.New("the outdated store is kept, because the other members are not a healthy quorum")
+	}
+
+	if quarantined {
+		r.cfg.Logger.Info("deleting the quarantined store to make room for a snapshot", "bytes", meta.Bytes)
+		return r.disk.DeleteQuarantined()
+	}
+
+	r.cfg.Logger.Info("restarting without the outdated store to make room for a snapshot",
+		"bytes", meta.Bytes, "applied", uint64(r.Status().Applied), "index", uint64(meta.LogStart.Position.Index))
+	r.env.DiscardStore()
+	<-r.running.Done() // no other snapshot begins meanwhile
+	return nil
+}
