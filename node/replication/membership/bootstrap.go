@@ -157,10 +157,8 @@ func (b *Bootstrapper) checkNoSecondCluster(seen survey) error {
 // foundAlone bootstraps a new cluster of one before the member serves its ports, so that a client that connects early
 // waits instead of failing. It leaves an obstacle and a slow machine to Run.
 func (b *Bootstrapper) foundAlone(ctx context.Context) {
-	if b.Delay > 2*time.Second {
-		b.service.Logger.Info("waiting for calls from members of an existing cluster before founding a new one",
-			"duration", b.Delay.String())
-	}
+	b.service.Logger.Info("waiting for calls from members of an existing cluster before founding a new one",
+		"duration", b.Delay.String())
 	_ = wait.Sleep(ctx, b.Delay-time.Since(b.started))
 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

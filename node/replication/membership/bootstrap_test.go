@@ -369,6 +369,12 @@ func TestRestoreGivesNoSecondCluster(t *testing.T) {
 	// The same data is restored on a second member.
 	g.makeOnlyMember("b")
 	checkRefused("b")
+
+	// With a list of its own, b is another cluster that only names the same address.
+	other := g.configs["b"]
+	other.InitialCluster = other.InitialCluster[:2]
+	g.Start(other)
+	g.AwaitReady("b")
 }
 
 // The list of a does not name b and c. It learns of them because they dial its address.
