@@ -382,6 +382,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		Log:          m.cfg.Log.V(1).Info,
 		Warn:         m.cfg.Log.Info,
 		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
+		PingInterval: max(m.cfg.ElectionTimeout/2, transport.MinPingInterval),
 	})
 }
 

@@ -234,3 +234,13 @@ type Output struct {
 
 // Event is a change of the core's state. String returns one line of stable text.
 type Event interface{ String() string }
+
+// CarriesData reports whether a message is of a kind that holds entries or proposals. A transport must not let other
+// messages wait behind these, and should deliver these in the order in which they were sent.
+func (m *Message) CarriesData() bool {
+	switch m.Body.(type) {
+	case Append, Forward, RepairReply:
+		return true
+	}
+	return false
+}

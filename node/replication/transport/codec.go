@@ -106,9 +106,6 @@ func (e *encoder) add(m raft.Message) error {
 	return nil
 }
 
-// keepAliveFrame returns an empty frame of kind 0, which a reader skips.
-func keepAliveFrame() []byte { return appendSum(make([]byte, frameHeader-4)) }
-
 func frameSum(head, body []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli()), castagnoli(), body)
 }

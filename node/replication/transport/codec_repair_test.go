@@ -32,7 +32,7 @@ func TestGoldenRepair(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := hex.EncodeToString(enc.buf.Bytes()); got != c.want {
-			t.Errorf("the frame of %T has changed (version 4 is frozen): %s", c.body, got)
+			t.Errorf("the frame of %T has changed (version 5 is frozen): %s", c.body, got)
 		}
 	}
 }

@@ -14,10 +14,13 @@
 // # Connections
 //
 // Every member dials every other one, and sends messages only on connections that it has opened itself. On accepted
-// connections it only receives. Names are resolved at every dial. A member tries the address at which the peer answered
-// last, then the addresses in the membership, then all addresses from discovery, then the one that the peer has sent
-// itself. The handshake shows which member answers, so the addresses of members are learned, not configured. After a
-// failed dial the member waits for up to a second, or until that peer connects to it.
+// connections it only receives, and sends pongs. It opens two to each peer, the lanes: one for entries and proposals,
+// and one for all other messages, so that heartbeats, votes and reads never wait behind data. Both end together.
+//
+// Names are resolved at every dial. A member tries the address at which the peer answered last, then the addresses in
+// the membership, then all addresses from discovery, then the one that the peer has sent itself. The handshake shows
+// which member answers, so the addresses of members are learned, not configured. After a failed dial the member waits
+// for up to a second, or until that peer connects to it.
 //
 // Every snapshot has a connection of its own, on which both sides send (see package snapshot). At the end the receiver
 // answers with one zero byte, or with an error: its length (1 byte, not 0) and its text. A new snapshot connection from
@@ -37,12 +40,12 @@
 //
 // When a machine loses power, nothing closes its connections, and its member may return at another IP address. Writes
 // to the old connection succeed until the buffers of the kernel or of a proxy are full, which takes an idle cluster
-// many minutes. So a dialer closes a connection after ten pings without a pong, about 20 s, and dials again.
+// many minutes. So a dialer closes a connection on which nothing has arrived for 4 s, and dials again (ping.go).
 //
 // # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the
-// protocol. The other formats are those of version 4, the only one that this program supports. After a refusal neither
+// protocol. The other formats are those of version 5, the only one that this program supports. After a refusal neither
 // side sends anything more.
 //
 //	offset size
@@ -146,12 +149,11 @@
 //
 // # Limits
 //
-// A handshake may take 3 s, a write 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without
-// progress. A connection for messages is closed after a minute without a frame. Dialers send a keep-alive frame every
-// 20 s.
+// A handshake may take 3 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. An
+// accepted connection for messages is closed after a minute without a frame.
 //
 // Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a
-// connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. The send
+// connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. Each send
 // queue of a member accepts messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer
 // up to 1 MiB. One snapshot chunk is received at a time. The listener limits the number of connections.
 //
@@ -169,7 +171,6 @@
 // byte strings payloads. Unused elements are 0 or nil. Package raft documents the meaning of the messages.
 //
 //	kind  message           content
-//	0     keep-alive        no body
 //	1     VoteRequest       a campaign, b index and c term of the last entry; flags 1 pre-vote, 2 leadership transfer
 //	2     VoteReply         a campaign; flags 1 pre-vote, 2 granted
 //	3     Append            a index and b term of the previous entry, c commit index; raw entries
@@ -186,8 +187,8 @@
 //	13    RepairRequest     a first and b last index of the damaged entries
 //	14    RepairReply       a first index in the log of the sender; raw entries
 //	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
-//	16    ping              no array, but 8 bytes that only the sender interprets; sent every 2 s
-//	17    pong              the body of the newest ping that the sender has received
+//	16    ping              no array, but 8 bytes that only the sender interprets; sent twice a second
+//	17    pong              the body of a ping, or zeros if other bytes have arrived; the only frame of the acceptor
 //
 // Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
 // of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.

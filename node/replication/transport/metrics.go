@@ -55,7 +55,7 @@ func (t *Transport) RegisterMetrics(r *metrics.Registry) {
 		Name:   "etcd_network_peer_round_trip_time_seconds",
 		Type:   metrics.TypeHistogram,
 		Labels: []string{"To"},
-		Help:   "Round-trip time to a member, measured every 2 s on the connections that carry Raft's messages.",
+		Help:   "Round-trip time to a member, measured on the connection that carries the heartbeats.",
 	}, func(s metrics.Series) {
 		for _, p := range t.members() {
 			s.Histogram(p.metrics.roundTrips, p.id.String())

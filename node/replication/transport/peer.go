@@ -1,32 +1,33 @@
 package transport
 
 import (
-	"cmp"
 	"context"
-	"io"
+	"errors"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
 )
 
-// peer is the sending side of the connection to one member: a bounded queue and a goroutine that sends from it.
+// peer is the sending side of the connections to one member: two lanes, each with a bounded queue and a goroutine that
+// sends from it.
 type peer struct {
 	t      *Transport
 	id     raft.MemberID
 	ctx    context.Context
 	cancel context.CancelFunc
-	wake   chan struct{}
+	wake   [lanes]chan struct{}
 	dialed chan struct{} // the peer has connected to this member
 
-	boot             atomic.Uint64 // see verifiedBoot
-	unansweredPing   atomic.Uint64 // the body of the peer's newest ping, 0 for none
-	pingsWithoutPong atomic.Int32  // pings sent since the last pong
-	metrics          peerMetrics
+	boot    atomic.Uint64      // see verifiedBoot
+	stalled [lanes]atomic.Bool // see watch
+	metrics peerMetrics
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -37,14 +38,31 @@ type peer struct {
 		sync.Mutex
 		connected  bool
 		clientURLs string // from its last answer
-		queue      []raft.Message
-		bytes      int
+		queues     [lanes]queue
 		reported   bool // the handler was notified that messages are lost
 	}
 }
 
+// lane is one of the two connections on which a member sends messages to a peer.
+type lane int
+
+const (
+	controlLane lane = iota // heartbeats, votes, acknowledgements and reads
+	dataLane                // entries and proposals
+	lanes
+)
+
+// queue holds the messages that wait for a lane.
+type queue struct {
+	msgs  []raft.Message
+	bytes int
+}
+
 func newPeer(t *Transport, id raft.MemberID) *peer {
-	p := &peer{t: t, id: id, wake: make(chan struct{}, 1), dialed: make(chan struct{}, 1)}
+	p := &peer{t: t, id: id, dialed: make(chan struct{}, 1)}
+	for l := range lanes {
+		p.wake[l] = make(chan struct{}, 1)
+	}
 	p.metrics.roundTrips = newRoundTrips()
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	return p
@@ -60,56 +78,71 @@ func (p *peer) status() PeerStatus {
 // verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.
 func (p *peer) verifiedBoot() raft.Boot { return raft.Boot(p.boot.Load()) }
 
-// send queues messages. If the queue holds maxBytes, or the peer is not connected, it drops all of them and notifies
-// the handler.
+// send queues messages. If their queue holds maxBytes, or the peer is not connected, it drops them and notifies the
+// handler.
 func (p *peer) send(msgs []raft.Message, maxBytes int) {
-	bytes := 0
-	for i := range msgs {
-		bytes += messageBytes(&msgs[i])
-	}
-
-	queued, notify := p.enqueue(msgs, bytes, maxBytes)
+	queued, notify := p.enqueue(msgs, maxBytes)
 	if notify {
 		p.t.cfg.Handler.Unreachable(p.id)
 	}
-	if queued {
-		p.signal()
-	} else {
-		p.metrics.dropped.Add(uint64(len(msgs)))
+
+	for l := range lanes {
+		if queued[l] > 0 {
+			p.signal(l)
+		}
 	}
+	p.metrics.dropped.Add(uint64(len(msgs) - queued[controlLane] - queued[dataLane]))
 }
 
-// enqueue adds messages to the queue if they fit. notify reports whether the handler must learn that they do not.
-func (p *peer) enqueue(msgs []raft.Message, bytes, maxBytes int) (queued, notify bool) {
+// enqueue adds the messages that fit to their queues, and counts them. notify reports whether the handler must learn
+// that some do not fit.
+func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, notify bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	full := len(p.mu.queue)+len(msgs) > maxQueueMessages || p.mu.bytes >= maxBytes
-	if full || !p.mu.connected {
+	if !p.mu.connected {
 		notify = !p.mu.reported
-		p.mu.reported = !p.mu.connected // a full queue is reported every time, because each time messages are missing
-		return false, notify
+		p.mu.reported = true
+		return queued, notify
 	}
 
-	p.mu.queue = append(p.mu.queue, msgs...)
-	p.mu.bytes += bytes
-	return true, false
+	for i := range msgs {
+		m := &msgs[i]
+		l := controlLane
+		if m.CarriesData() {
+			l = dataLane
+		}
+		_, isHeartbeat := m.Body.(raft.Heartbeat)
+
+		q := &p.mu.queues[l]
+		switch {
+		case isHeartbeat && p.stalled[dataLane].Load():
+			// A leader whose entries do not arrive must not keep its followers from electing another one.
+		case len(q.msgs) >= maxQueueMessages || q.bytes >= maxBytes:
+			notify = true // every time, because each time messages are missing
+		default:
+			q.msgs = append(q.msgs, *m)
+			q.bytes += messageBytes(m)
+			queued[l]++
+		}
+	}
+	return queued, notify
 }
 
-// takeQueue returns the queued messages. The queue continues in the memory of spare.
-func (p *peer) takeQueue(spare []raft.Message) []raft.Message {
+// takeQueue returns the queued messages of a lane. The queue continues in the memory of spare.
+func (p *peer) takeQueue(l lane, spare []raft.Message) []raft.Message {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	msgs := p.mu.queue
-	p.mu.queue, p.mu.bytes = spare[:0], 0
+	msgs := p.mu.queues[l].msgs
+	p.mu.queues[l] = queue{msgs: spare[:0]}
 	return msgs
 }
 
-// signal wakes the goroutine that writes.
-func (p *peer) signal() {
+// signal wakes the goroutine that writes to a lane.
+func (p *peer) signal(l lane) {
 	select {
-	case p.wake <- struct{}{}:
+	case p.wake[l] <- struct{}{}:
 	default:
 	}
 }
@@ -150,11 +183,11 @@ func entrySizes(entries []raft.Entry) (n int) {
 	return n
 }
 
-// run keeps one connection to the peer until the context is canceled.
+// run keeps both lanes to the peer until the context is canceled.
 func (p *peer) run() {
 	backoff := minBackoff
 	for p.ctx.Err() == nil {
-		c, answer, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
+		conns, answer, err := p.dial()
 		if err != nil {
 			p.t.cfg.Log("cannot connect to peer",
 				"peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
@@ -164,12 +197,29 @@ func (p *peer) run() {
 		}
 		backoff = minBackoff
 
-		err = p.use(c, answer)
+		err = p.use(conns, answer)
 		if p.ctx.Err() == nil {
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
 			_ = wait.Sleep(p.ctx, minBackoff)
 		}
 	}
+}
+
+// dial opens both lanes to one process of the peer.
+func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
+	control, answer, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
+	if err != nil {
+		return conns, hello{}, err
+	}
+
+	data, second, err := p.t.dialPeer(p.ctx, kindMessages, p.id)
+	if err != nil {
+		return conns, hello{}, errors.Join(err, control.Close())
+	}
+	if second.Identity != answer.Identity {
+		return conns, hello{}, errors.Join(errors.New("the peer has changed meanwhile"), control.Close(), data.Close())
+	}
+	return [lanes]net.Conn{controlLane: control, dataLane: data}, answer, nil
 }
 
 // awaitRetry waits for the backoff, or until the peer connects to this member, as it does when it has started.
@@ -189,15 +239,22 @@ func (p *peer) endBackoff() {
 	}
 }
 
-// use sends messages on a new connection, and reports its beginning and its end. It returns why it has ended.
-func (p *peer) use(c net.Conn, answer hello) error {
+// use sends messages on new connections until one of them fails, and reports their beginning and their end. It returns
+// why they have ended.
+func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	if answer.unknownAddress == "" {
 		p.boot.Store(uint64(answer.Boot))
 	}
 	p.setConnected(true, answer.ClientURLs)
 	p.t.cfg.Handler.Connected(p.id, answer.Boot)
 
-	err := p.write(c, answer)
+	group, ctx := errgroup.WithContext(p.ctx)
+	for l, c := range conns {
+		context.AfterFunc(ctx, func() { c.Close() })
+		group.Go(func() error { return p.watch(lane(l), c) })
+		group.Go(func() error { return p.write(ctx, lane(l), c, answer) })
+	}
+	err := group.Wait()
 
 	p.boot.Store(0)
 	p.setConnected(false, answer.ClientURLs)
@@ -205,64 +262,45 @@ func (p *peer) use(c net.Conn, answer hello) error {
 	return err
 }
 
-// setConnected begins with an empty queue after the connection was made or lost.
+// setConnected begins with empty queues after the connections were made or lost.
 func (p *peer) setConnected(up bool, clientURLs string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.connected = up
 	p.mu.clientURLs = clientURLs
 	p.mu.reported = !up
-	p.mu.queue, p.mu.bytes = nil, 0
+	p.mu.queues = [lanes]queue{}
 }
 
-// write sends the queued messages until the connection fails or the peer is canceled.
-func (p *peer) write(c net.Conn, answer hello) error {
-	broken := make(chan error, 1)
-	p.t.wg.Go(func() { // the other side never sends data here, so a read returns only when the connection ends
-		_, err := io.ReadFull(c, make([]byte, 1))
-		broken <- cmp.Or(err, ErrFrame)
-	})
-	defer c.Close()
-
+// write sends the queued messages of a lane, and its pings, until the connection fails or the context ends. A write has
+// no deadline: it may take long on a slow link, and watch ends a connection that delivers nothing.
+func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) error {
 	enc := newEncoder()
 	var spare []raft.Message
-	keepAlive := time.NewTicker(p.t.cfg.idleTimeout / 3)
-	defer keepAlive.Stop()
-	ping := time.NewTicker(p.t.cfg.pingInterval)
+	ping := time.NewTicker(p.t.cfg.PingInterval)
 	defer ping.Stop()
-	p.unansweredPing.Store(0) // its pong would report the time without a connection
-	p.pingsWithoutPong.Store(0)
 
-	for {
+	for idle := true; ; {
 		select {
-		case <-p.ctx.Done():
-			return p.ctx.Err()
-		case err := <-broken:
-			return err
-		case <-keepAlive.C:
-			enc = newEncoder() // frees buffers that large messages have left
-			if err := writeFrames(c, keepAliveFrame()); err != nil {
-				return err
-			}
+		case <-ctx.Done():
+			return ctx.Err()
 		case <-ping.C:
-			if err := p.sendPing(c); err != nil {
+			if _, err := c.Write(pingFrame(framePing, uint64(p.t.clock()))); err != nil {
 				return err
 			}
-		case <-p.wake:
+			if idle && enc.buf.Cap() > readBufferBytes {
+				enc = newEncoder() // frees the buffers that large messages have left
+			}
+			idle = true
+		case <-p.wake[l]:
+			idle = false
 		}
 
-		if p.ctx.Err() != nil {
-			return p.ctx.Err()
-		}
-		if answer.unknownAddress != "" {
+		if l == controlLane && answer.unknownAddress != "" {
 			p.verifyAddress(&answer)
 		}
 
-		if err := p.answerPing(c); err != nil {
-			return err
-		}
-
-		msgs := p.takeQueue(spare)
+		msgs := p.takeQueue(l, spare)
 		if err := p.flush(c, enc, msgs); err != nil {
 			return err
 		}
@@ -286,19 +324,11 @@ func (p *peer) flush(c net.Conn, enc *encoder, msgs []raft.Message) error {
 
 		p.t.writes.Add(1)
 		p.metrics.sentBytes.Add(uint64(enc.buf.Len()))
-		if err := writeFrames(c, enc.buf.Bytes()); err != nil {
+		if _, err := c.Write(enc.buf.Bytes()); err != nil {
 			return err
 		}
 
 		enc.buf.Reset()
 	}
 	return nil
-}
-
-func writeFrames(c net.Conn, frames []byte) error {
-	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
-		return err
-	}
-	_, err := c.Write(frames)
-	return err
 }

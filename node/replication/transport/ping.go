@@ -1,28 +1,41 @@
 package transport
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"io"
 	"net"
+	"os"
 	"time"
 )
 
-// Pings measure the round-trip time, and detect a connection that delivers nothing. Heartbeats cannot: a reply does not
-// name its heartbeat, and only the leader sends them. A ping holds the sender's clock, which the pong returns on the
-// connection in the other direction.
+// A slow connection and a dead one look the same to their writer. So the receiver reports that bytes arrive: it answers
+// each ping with a pong on the same connection, and sends pongs of its own while it reads other data. A ping may wait
+// behind megabytes, but the pongs continue for as long as any of them arrive. With the default interval:
+//
+//	1.5 s without a pong   the lane is stalled. If it is the data lane, heartbeats are dropped
+//	4 s without a pong     both lanes are closed and dialed again
+//
+// The time between the two exceeds the longest election timeout. So a leader is replaced if only its small packets
+// arrive, as behind a link with a wrong MTU, although every new connection works for a moment.
 
 const (
-	pingInterval  = 2 * time.Second
-	pingBodyBytes = 8
+	// MinPingInterval is the default and the lowest useful value of Config.PingInterval.
+	MinPingInterval = 500 * time.Millisecond
+	// stalledIntervals and lostIntervals are ping intervals without a pong. They are counted instead of the time, so
+	// that a pause of this process counts as one.
+	stalledIntervals = 3
+	lostIntervals    = 8
+	// progressInterval is the time between the pongs that report arriving data.
+	progressInterval = MinPingInterval / 4
+	pingBodyBytes    = 8
 )
 
-// maxPingsWithoutPong is the number of pings after which a connection counts as lost. They are counted instead of the
-// time, so that a pause of this process or a long write does not end the connection.
-const maxPingsWithoutPong = 10
+var errNoPong = errors.New("nothing arrives at the peer")
 
-var errNoPong = errors.New("the peer does not answer pings")
-
-// clock returns the time since the transport was created. It is never 0, which stands for no ping.
+// clock returns the time since the transport was created. It is never 0, which stands for a pong without a ping.
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }
 
 // pingFrame returns a frame of the kind framePing or framePong.
@@ -34,38 +47,83 @@ func pingFrame(kind uint8, clock uint64) []byte {
 	return frame
 }
 
-// sendPing sends a ping. It returns errNoPong if the last maxPingsWithoutPong have not been answered.
-func (p *peer) sendPing(c net.Conn) error {
-	if p.pingsWithoutPong.Add(1) > maxPingsWithoutPong {
-		return errNoPong
+func writeFrames(c net.Conn, frames []byte) error {
+	if err := c.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
+		return err
 	}
-	return writeFrames(c, pingFrame(framePing, uint64(p.t.clock())))
+	_, err := c.Write(frames)
+	return err
 }
 
-// receivePing handles a ping or a pong of the peer, and ignores all other frames.
-func (p *peer) receivePing(kind uint8, body []byte) {
-	if len(body) != pingBodyBytes {
-		return
-	}
-	clock := binary.LittleEndian.Uint64(body)
+// watch reads the pongs of a lane until its connection fails, or is silent for too long.
+func (p *peer) watch(l lane, c net.Conn) error {
+	defer p.stalled[l].Store(false)
 
-	switch kind {
-	case framePing:
-		p.unansweredPing.Store(clock)
-		p.signal()
-	case framePong:
-		p.pingsWithoutPong.Store(0)
-		if took := p.t.clock() - time.Duration(clock); took >= 0 && took < idleTimeout {
-			p.metrics.roundTrips.Observe(took)
+	var pong [frameHeader + pingBodyBytes]byte
+	filled := 0
+	for silent := 0; silent < lostIntervals; {
+		p.stalled[l].Store(silent >= stalledIntervals)
+		if err := c.SetReadDeadline(time.Now().Add(p.t.cfg.PingInterval)); err != nil {
+			return err
+		}
+
+		n, err := io.ReadFull(c, pong[filled:])
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			filled += n
+			silent++
+			continue
+		}
+		if err != nil {
+			return err
+		}
+
+		filled = 0
+		silent = 0
+		if err := p.receivePong(l, pong[:]); err != nil {
+			return err
 		}
 	}
+	return errNoPong
 }
 
-// answerPing sends a pong for the peer's newest ping, unless that is answered.
-func (p *peer) answerPing(c net.Conn) error {
-	clock := p.unansweredPing.Swap(0)
-	if clock == 0 {
+// receivePong checks a frame, and records the round-trip time of the control lane. The error matches ErrFrame.
+func (p *peer) receivePong(l lane, frame []byte) error {
+	clock := binary.LittleEndian.Uint64(frame[frameHeader:])
+	if !bytes.Equal(frame, pingFrame(framePong, clock)) {
+		return fmt.Errorf("the peer sends %x instead of a pong: %w", frame, ErrFrame)
+	}
+
+	took := p.t.clock() - time.Duration(clock)
+	if l == controlLane && clock != 0 && took >= 0 {
+		p.metrics.roundTrips.Observe(took)
+	}
+	return nil
+}
+
+// pongingConn is an accepted connection for messages. It tells the dialer that its bytes arrive.
+type pongingConn struct {
+	net.Conn
+	lastPong time.Time
+}
+
+// Read implements net.Conn.
+func (c *pongingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == nil && time.Since(c.lastPong) >= progressInterval {
+		err = c.pong(0)
+	}
+	return n, err
+}
+
+// answerPing answers a ping, and ignores all other frames.
+func (c *pongingConn) answerPing(kind uint8, body []byte) error {
+	if kind != framePing || len(body) != pingBodyBytes {
 		return nil
 	}
-	return writeFrames(c, pingFrame(framePong, clock))
+	return c.pong(binary.LittleEndian.Uint64(body))
+}
+
+func (c *pongingConn) pong(clock uint64) error {
+	c.lastPong = time.Now()
+	return writeFrames(c.Conn, pingFrame(framePong, clock))
 }

@@ -3,71 +3,130 @@ package transport
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"raftsman.dev/node/raft"
 )
 
-// lossyConn is a connection that can begin to lose all writes without an error.
-type lossyConn struct {
+// faultyConn is a connection that can begin to lose all writes without an error, or to deliver them slowly.
+type faultyConn struct {
 	net.Conn
-	loses  atomic.Bool
-	writes chan struct{} // one element for each of the first writes
+	loses atomic.Bool
+	slow  atomic.Bool
 }
 
-func (c *lossyConn) Write(p []byte) (int, error) {
-	select {
-	case c.writes <- struct{}{}:
-	default:
-	}
+// A slow faultyConn delivers slowBytes in every slowInterval.
+const (
+	slowBytes    = 1000
+	slowInterval = 10 * time.Millisecond
+)
 
+func (c *faultyConn) Write(p []byte) (int, error) {
 	if c.loses.Load() {
 		return len(p), nil
 	}
-	return c.Conn.Write(p)
+	if !c.slow.Load() {
+		return c.Conn.Write(p)
+	}
+
+	pace := time.NewTicker(slowInterval)
+	defer pace.Stop()
+	for part := range slices.Chunk(p, slowBytes) {
+		<-pace.C
+		if _, err := c.Conn.Write(part); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
 }
 
-// lossyPair returns a member that pings often, and its connection to a running peer.
-func lossyPair(t *testing.T) (*testMember, *lossyConn) {
+// testPingInterval is short, and still longer than progressInterval.
+const testPingInterval = 200 * time.Millisecond
+
+// faultyPair returns two members, and the first connection of a lane from a to b.
+func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 	t.Helper()
-	first := &lossyConn{writes: make(chan struct{}, 100)}
-	var dialed atomic.Bool
+	faulty = &faultyConn{}
+	var dials atomic.Int32
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
-		if err != nil || dialed.Swap(true) {
+		if err != nil || lane(dials.Add(1)-1) != l {
 			return c, err
 		}
-		first.Conn = c
-		return first, nil
+		faulty.Conn = c
+		return faulty, nil
 	}
 
-	config := Config{Dial: dial, pingInterval: 200 * time.Millisecond}
-	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, config)
-	b := start(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, nil)
+	// b cannot dial, so a has no reason to open other connections than its lanes.
+	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
+	b = startWith(t, Identity{Member: 2, Cluster: 9, Boot: 5, Name: "b"}, Config{Dial: refuse})
+	a = startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{
+		Dial:         dial,
+		PingInterval: testPingInterval,
+	})
+
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
-	return a, first
+	return a, b, faulty
 }
 
-// TestSilentConnectionIsReplaced: writes succeed and do not arrive, while the other direction works. That is the state
-// after a peer has lost power and returned at another address.
+func (e *testMember) sendTo(to raft.MemberID, body raft.Body) {
+	e.Send([]raft.Message{{From: e.self().Member, To: to, FromBoot: e.self().Boot, Term: 3, Body: body}})
+}
+
+// TestSilentConnectionIsReplaced: writes succeed and do not arrive, as after a peer has lost power and returned at
+// another address, or after a firewall has forgotten the connection.
 func TestSilentConnectionIsReplaced(t *testing.T) {
 	t.Parallel()
-	a, c := lossyPair(t)
-	c.loses.Store(true)
+	for l := range lanes {
+		a, _, c := faultyPair(t, l)
+		c.loses.Store(true)
 
-	await(t, "the call of Unreachable", a.unreachable)
-	await(t, "a new connection", a.connected)
+		await(t, "the call of Unreachable", a.unreachable)
+		await(t, "a new connection", a.connected)
+	}
 }
 
-func TestAnsweredPingsKeepConnection(t *testing.T) {
+// TestHeartbeatsOvertakeData: one message takes twice as long as a connection may be silent. Heartbeats arrive all the
+// time, and the connection stays.
+func TestHeartbeatsOvertakeData(t *testing.T) {
 	t.Parallel()
-	a, c := lossyPair(t)
-	for range 2 * maxPingsWithoutPong {
-		await(t, "a write on the first connection", c.writes)
+	a, b, c := faultyPair(t, dataLane)
+	c.slow.Store(true)
+
+	payload := make([]byte, slowBytes*(2*lostIntervals*testPingInterval/slowInterval))
+	a.sendTo(2, raft.Forward{Proposals: []raft.Proposal{{Payload: payload}}})
+	a.sendTo(2, raft.Heartbeat{})
+	if m := await(t, "the heartbeat", b.received); m.CarriesData() {
+		t.Fatal("the heartbeat has waited for the data")
 	}
 
+	await(t, "the data", b.received)
 	if len(a.unreachable) > 0 {
 		t.Error("the peer is reported as unreachable")
 	}
+}
+
+// TestHeartbeatsEndWhileDataIsLost: votes still arrive then, so that another leader can be elected.
+func TestHeartbeatsEndWhileDataIsLost(t *testing.T) {
+	t.Parallel()
+	a, b, c := faultyPair(t, dataLane)
+	c.loses.Store(true)
+
+	pace := time.NewTicker(slowInterval)
+	defer pace.Stop()
+	for len(a.unreachable) == 0 {
+		<-pace.C
+		a.sendTo(2, raft.Heartbeat{})
+		a.sendTo(2, raft.VoteReply{})
+
+		if _, overtaken := await(t, "a message", b.received).Body.(raft.VoteReply); overtaken {
+			return
+		}
+		await(t, "the vote", b.received)
+	}
+	t.Error("heartbeats have arrived until the connection was closed")
 }

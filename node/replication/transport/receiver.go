@@ -15,8 +15,7 @@ import (
 
 const (
 	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to
-	// Config.ReceiveBytes, so that heartbeats and votes wait for the budget only behind a large frame of their own
-	// connection.
+	// Config.ReceiveBytes, so that heartbeats and votes never wait for the budget.
 	readBufferBytes = 64 << 10
 	maxBatch        = 256
 	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member.
@@ -27,7 +26,7 @@ const (
 type receiver struct {
 	t    *Transport
 	peer *peer
-	conn net.Conn
+	conn *pongingConn
 	in   *bufio.Reader
 	dec  *decoder
 	from Identity
@@ -48,11 +47,12 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 			from.Member, ErrHandshake)
 	}
 
+	conn := &pongingConn{Conn: c, lastPong: time.Now()}
 	r := receiver{
 		t:    t,
 		peer: p,
-		conn: c,
-		in:   bufio.NewReaderSize(c, readBufferBytes),
+		conn: conn,
+		in:   bufio.NewReaderSize(conn, readBufferBytes),
 		dec:  newDecoder(),
 		from: from,
 		self: t.cfg.Self().Member,
@@ -117,8 +117,8 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 			m.From, m.To = r.from.Member, r.self
 			batch = append(batch, m)
 			r.peer.metrics.receivedBytes.Add(uint64(frameHeader + len(body)))
-		} else {
-			r.peer.receivePing(kind, body)
+		} else if err := r.conn.answerPing(kind, body); err != nil {
+			return nil, err
 		}
 
 		nextArrived := r.in.Buffered() >= frameHeader

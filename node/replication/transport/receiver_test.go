@@ -60,17 +60,6 @@ func TestStalledConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-func TestIdleDialerSendsKeepAlives(t *testing.T) {
-	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1}, Config{idleTimeout: 3 * time.Millisecond})
-	ours, theirs := net.Pipe()
-	defer theirs.Close()
-	a.wg.Go(func() { _ = newPeer(a.Transport, 2).write(ours, hello{}) })
-	_ = theirs.SetDeadline(time.Now().Add(10 * time.Second))
-	if kind, body, err := readFrame(theirs); err != nil || kind != 0 || len(body) != 0 {
-		t.Errorf("frame of kind %d with %x: %v", kind, body, err)
-	}
-}
-
 // TestLargeFramesShareABudget: a large frame holds its memory until it is handled. Other large frames wait, small ones
 // do not.
 func TestLargeFramesShareABudget(t *testing.T) {
@@ -146,7 +135,7 @@ func FuzzHandshake(f *testing.F) {
 		}).encode()
 		for _, seen := range []raft.Boot{0, 99} {
 			r := (&recollection{Record: PeerRecord{Boot: seen}}).encode()
-			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, keepAliveFrame()))
+			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, pingFrame(framePing, 1)))
 			f.Add(h[:len(h)-4], r[:len(r)-4], encodeQuestion(raft.Question{}))
 		}
 	}

@@ -64,6 +64,9 @@ type Config struct {
 	// ReceiveBytes bounds the large frames of all peers that are being read or wait for the handler. A frame above this
 	// size is read alone. Default 16 MiB.
 	ReceiveBytes int64
+	// PingInterval is the time between two pings on a connection. It must be at least half of the election timeout.
+	// Default MinPingInterval.
+	PingInterval time.Duration
 	// Log receives debug messages, and Warn those about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
 
@@ -72,7 +75,6 @@ type Config struct {
 	// Zero for the constants of these names.
 	idleTimeout  time.Duration
 	frameTimeout time.Duration
-	pingInterval time.Duration
 }
 
 // The limits of the transport.
@@ -83,11 +85,11 @@ const (
 	maxNonMembers    = 64 // with this many peers, no further sender outside the membership is accepted
 	dialTimeout      = 2 * time.Second
 	helloTimeout     = 3 * time.Second
-	writeTimeout     = 5 * time.Second
+	writeTimeout     = 5 * time.Second // of a pong
 	streamTimeout    = 30 * time.Second
 	identityTimeout  = time.Second      // for the check which process answers at the address of a member
-	frameTimeout     = 2 * writeTimeout // from the header of a frame to its end
-	idleTimeout      = time.Minute      // a dialer sends three keep-alive frames in this time
+	frameTimeout     = 10 * time.Second // from the header of a frame to its end
+	idleTimeout      = time.Minute      // of an accepted connection; a dialer sends pings
 	maxBootLead      = time.Hour        // of a boot over this member's clock, unless it answers at a known address
 	minBackoff       = 50 * time.Millisecond
 	maxBackoff       = time.Second
@@ -173,7 +175,7 @@ func (c *Config) setDefaults() {
 	c.supported = cmp.Or(c.supported, supportedVersions())
 	c.idleTimeout = cmp.Or(c.idleTimeout, idleTimeout)
 	c.frameTimeout = cmp.Or(c.frameTimeout, frameTimeout)
-	c.pingInterval = cmp.Or(c.pingInterval, pingInterval)
+	c.PingInterval = cmp.Or(c.PingInterval, MinPingInterval)
 }
 
 func (t *Transport) isPeer(id raft.MemberID) bool {
@@ -198,7 +200,7 @@ func (t *Transport) SetPeers(peers []Peer) {
 		}
 		p := t.ensureLocked(x.ID)
 		p.isMember, p.hints = true, slices.Clone(x.Addresses)
-		p.signal() // its address may be known now
+		p.signal(controlLane) // its address may be known now
 	}
 
 	t.sweepLocked()

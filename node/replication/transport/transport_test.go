@@ -213,7 +213,7 @@ func TestGolden(t *testing.T) {
 	}
 	const want = "0b00000005000000fcea8b2e9a03010206090000c0c0c0"
 	if got := hex.EncodeToString(enc.buf.Bytes()); got != want {
-		t.Errorf("the frame has changed (version 4 is frozen): %s", got)
+		t.Errorf("the frame has changed (version 5 is frozen): %s", got)
 	}
 }
 
