@@ -171,7 +171,6 @@ func (c *Core) tickLeader() {
 		c.sinceHeartbeat = 0
 		c.tickStateCheck()
 		for _, p := range c.peers {
-			p.probeSent = false // the last probe may be lost: send another one
 			c.heartbeat(p)
 			c.detectLostAppends(p)
 			c.maybeFinishTransfer(p)
@@ -319,7 +318,7 @@ func (c *Core) takeBatch() {
 // maxCommitBytes bounds the payload of one Output's Commit. The rest follows with the next Take.
 const maxCommitBytes = 4 << 20
 
-// maxProbeBytes bounds the payload of a probe, which may be sent many times to a peer that does not answer.
+// maxProbeBytes bounds the payload of a probe, which the peer may reject.
 const maxProbeBytes = 64 << 10
 
 // takeCommitted hands out entries that are committed and also durable here.

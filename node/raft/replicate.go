@@ -238,17 +238,22 @@ func (c *Core) Unreachable(peer MemberID) {
 	}
 }
 
-// detectLostAppends sends an empty append to a streaming peer that has acknowledged nothing since the last heartbeat.
-// If the appends in flight were lost, the peer rejects it.
+// detectLostAppends sends an empty append to a peer that has not answered its probe, or has acknowledged nothing of its
+// stream since the last heartbeat. The answer shows whether entries were lost. They are not simply sent again, because
+// they may still be on their way: one large entry can take many heartbeat intervals on a slow link.
 func (c *Core) detectLostAppends(p *progress) {
-	if p.mode == ModeStream && p.match == p.matchAtHeartbeat && p.match+1 < p.next {
-		if term, ok := c.log.term(p.next - 1); ok {
-			c.send(p.id, Append{Prev: Position{p.next - 1, term}, Commit: c.commit})
-		} else {
-			c.startSnapshot(p)
-		}
-	}
+	probeWaits := p.mode == ModeProbe && p.probeSent
+	streamWaits := p.mode == ModeStream && p.match == p.matchAtHeartbeat && p.match+1 < p.next
 	p.matchAtHeartbeat = p.match
+	if !probeWaits && !streamWaits {
+		return
+	}
+
+	if term, ok := c.log.term(p.next - 1); ok {
+		c.send(p.id, Append{Prev: Position{p.next - 1, term}, Commit: c.commit})
+	} else {
+		c.startSnapshot(p)
+	}
 }
 
 // handleAppend handles an append on a follower (thesis §3.5).

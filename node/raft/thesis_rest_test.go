@@ -42,7 +42,7 @@ func TestSection34VotesCountForTheirCampaign(t *testing.T) {
 
 // ---- §3.7, §3.8: crashes
 
-// §3.7: lost messages are sent again: a leader repeats an append at every heartbeat until it is answered.
+// §3.7: lost messages are sent again: until a follower answers, the leader asks at every heartbeat what it holds.
 func TestSection37AppendsAreRepeated(t *testing.T) {
 	l := newHarness(t, 1, voters(3))
 	l.lead()
@@ -51,9 +51,15 @@ func TestSection37AppendsAreRepeated(t *testing.T) {
 		l.takeSent()
 		l.tick(l.cfg.HeartbeatTicks)
 		l.ack(3)
-		if a := onlySent[Append](l, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 1 {
-			t.Fatalf("sends %+v to 2, want its no-op again", a)
+		if a := onlySent[Append](l, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 0 {
+			t.Fatalf("sends %+v to 2, want an empty append", a)
 		}
+	}
+
+	l.takeSent()
+	l.step(2, l.hard.Term, AppendReply{Match: 1})
+	if a := onlySent[Append](l, 2); a.Prev != (Position{1, 1}) || len(a.Entries) != 1 {
+		t.Fatalf("sends %+v to 2, want its no-op again", a)
 	}
 }
 

@@ -80,6 +80,9 @@
 // lost, late or false. failover_test.go checks that true ones lead to a new leader at once, and that false ones at a
 // minority do not.
 //
+// Links may have a bandwidth and a queue. steady_load_test.go checks that a load which such a cluster serves is served
+// again after a burst or a fault, although it never pauses.
+//
 // A fault is counted when it has taken effect. The data of a member is destroyed only if each half of the current
 // membership keeps a majority of intact copies; the simulated operator then replaces the member by one with a new ID
 // and an empty disk. Damage to a log is first tried on a copy of the disk. The damaged log must refuse to open, report

@@ -23,6 +23,8 @@ type FaultPlan struct {
 	// the number of concurrent clients.
 	Members     int
 	KeepEntries uint64
+	// InflightBytes is raft.Config.MaxInflightBytes; 0 is its default.
+	InflightBytes int
 	// TailBytes is the size of the log's tail that members keep in memory. Older entries are read from the disk.
 	TailBytes int
 	Clients   int

@@ -141,13 +141,14 @@ func (h *host) start() {
 func (h *host) newReplica(restored raft.Restored) error {
 	r, err := replica.New(replica.Config{
 		Core: raft.Config{
-			ID:             h.id,
-			Boot:           h.boot,
-			ElectionTicks:  10,
-			HeartbeatTicks: 1,
-			CaughtUpLag:    8,
-			TailBytes:      h.w.plan.TailBytes,
-			Rand:           rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
+			ID:               h.id,
+			Boot:             h.boot,
+			ElectionTicks:    10,
+			HeartbeatTicks:   1,
+			CaughtUpLag:      8,
+			TailBytes:        h.w.plan.TailBytes,
+			MaxInflightBytes: h.w.plan.InflightBytes,
+			Rand:             rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
 		},
 		Log:      h.log,
 		Store:    h.store,

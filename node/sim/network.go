@@ -16,13 +16,18 @@ type linkState struct {
 	// cloggedUntil: until then messages wait, and then they all arrive at once.
 	cloggedUntil int64
 	waiting      []func()
-	// rate is the bandwidth in bytes per second, 0 for no limit. busyUntil is the time at which the queued messages
-	// are sent.
-	rate, busyUntil int64
+	// wire limits the bandwidth; nil is no limit.
+	wire *wire
 	// misdirectedTo is the member that answers at the address that the sender has for the receiver, 0 for the receiver.
 	misdirectedTo raft.MemberID
 	// connection counts the connections: messages in flight on an earlier one are lost.
 	connection int
+}
+
+// wire is a bandwidth with a queue. Several links may share one, as the links from one machine do.
+type wire struct {
+	rate      int64 // bytes per second
+	busyUntil int64 // the time at which the queued messages are sent
 }
 
 // network delivers messages, each with its own random delay, so that they may arrive in any order.
@@ -116,14 +121,20 @@ const maxLatency = 500
 
 func (n *network) delay(x *linkState, m raft.Message) (delay int64, fits bool) {
 	d := n.w.between(50, maxLatency)
-	if x.rate > 0 {
-		busy := max(x.busyUntil, n.w.now)
-		if busy-n.w.now > maxBacklog {
+	if x.wire != nil {
+		queued := max(x.wire.busyUntil-n.w.now, 0)
+		if queued > maxBacklog && m.CarriesData() {
 			return 0, false
 		}
+
+		// As in the transport, data stays in order, and other messages take bandwidth but do not wait behind it.
 		n.w.countFault("message throttled")
-		x.busyUntil = busy + messageBytes(m)*second/x.rate
-		d += x.busyUntil - n.w.now
+		sending := messageBytes(m) * second / x.wire.rate
+		x.wire.busyUntil = n.w.now + queued + sending
+		d = maxLatency + sending
+		if m.CarriesData() {
+			d += queued
+		}
 	}
 
 	if !n.w.noFaults && n.w.chance(n.w.plan.Delay) {
@@ -215,8 +226,19 @@ func (n *network) unclog(x *linkState) {
 // throttle limits the bandwidth of a link for a while.
 func (n *network) throttle(l link) {
 	x := n.link(l)
-	x.rate = n.w.between(1<<10, 64<<10)
-	n.w.after(n.w.between(second, 20*second), func() { x.rate = 0 })
+	x.wire = &wire{rate: n.w.between(1<<10, 64<<10)}
+	n.w.after(n.w.between(second, 20*second), func() { x.wire = nil })
+}
+
+// limitMachines gives each host one bandwidth for all that it sends, in bytes per second.
+func (n *network) limitMachines(rate int64) {
+	wires := map[raft.MemberID]*wire{}
+	for l, x := range n.all() {
+		if wires[l.from] == nil {
+			wires[l.from] = &wire{rate: rate}
+		}
+		x.wire = wires[l.from]
+	}
 }
 
 // misdirect makes the address that one member has for another lead to a third member for a while, as when a Pod's IP is

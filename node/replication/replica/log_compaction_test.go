@@ -258,7 +258,7 @@ func TestAnswersMatchRequests(t *testing.T) {
 	r := l.replica
 	p, err := r.Register(put(), r.Now())
 	l.must(err)
-	r.proposals.recordAttempt([]*Proposal{p}, 99)
+	r.proposals.recordAttempt([]*Proposal{p})
 	b := addBarrier(&r.reads, 1000)
 	r.reads.next = firstReadRef
 	ref, _ := r.reads.begin(r.now)

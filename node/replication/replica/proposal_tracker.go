@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -21,9 +22,19 @@ type Proposal struct {
 	// Guarded by the lock of proposalTracker:
 	attempts     int    // attempts whose result is unknown
 	deadlineTick uint64 // tick at which it times out
-	retryTick    uint64 // tick at which it is proposed again
+	retryTick    uint64 // tick at which it is proposed again; 0 before its first attempt, inFlight during one
 	busy         bool   // the last attempt was refused as busy
 }
+
+// A proposal is sent again only if it was refused or may be lost: the leader has changed, or the connection to it was
+// replaced. That it takes long is no reason. On a link that is saturated for two seconds, every waiting proposal would
+// be sent twice, the copies would saturate the link for longer, and no write would succeed until the load ends.
+
+// inFlight is the retryTick of a proposal that waits for the result of an attempt.
+const inFlight = math.MaxUint64
+
+// maxRefusalDoublings bounds how often the pause after a leader's refusal doubles, from one tick on.
+const maxRefusalDoublings = 3
 
 // Done delivers the outcome, once.
 func (p *Proposal) Done() <-chan Outcome { return p.done }
@@ -141,7 +152,7 @@ func (t *proposalTracker) finishLocked(p *Proposal, o Outcome) {
 
 // recordAttempt records one more attempt for each proposal, and returns the proposals that are to be sent. It skips
 // those that have an outcome, since their clients may have got an error which means that the command has no effect.
-func (t *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Proposal {
+func (t *proposalTracker) recordAttempt(ps []*Proposal) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -151,16 +162,16 @@ func (t *proposalTracker) recordAttempt(ps []*Proposal, retryAt uint64) []*Propo
 			continue
 		}
 		p.attempts++
-		p.retryTick = retryAt
+		p.retryTick = inFlight
 		waiting = append(waiting, p)
 	}
 
 	return waiting
 }
 
-// refusedByLeader makes a proposal that another member has refused wait for the next tick. The refusal is about one
-// copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a lack of
-// space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
+// refusedByLeader makes a proposal that another member has refused wait, longer after each refusal. The refusal is
+// about one copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a
+// lack of space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
 func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,7 +181,7 @@ func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now u
 	case reason == raft.RefusedNoSpace && p.attempts == 1:
 		t.finishLocked(p, Outcome{Err: errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)})
 	default:
-		p.retryTick = now + 1
+		p.retryTick = now + 1<<min(max(p.attempts-1, 0), maxRefusalDoublings)
 	}
 }
 

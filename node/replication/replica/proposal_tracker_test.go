@@ -147,13 +147,10 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 		ps = append(ps, mustRegister(t, w, 50))
 	}
 
-	w.recordAttempt(ps[1:], 20)
-	w.recordAttempt(ps[5:], 20) // a second attempt
-	if got := due(w, 19, false); len(got) != 0 {
-		t.Fatalf("%v are tried again before their time", got)
-	}
-	if got := due(w, 20, false); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
-		t.Fatalf("%v are tried again at 20", got)
+	w.recordAttempt(ps[1:])
+	w.recordAttempt(ps[5:]) // a second attempt
+	if got := due(w, 29, false); len(got) != 0 {
+		t.Fatalf("%v are tried again only because they take long", got)
 	}
 	if got := due(w, 5, true); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
 		t.Fatalf("%v are tried again with a new leader; 1 was never tried", got)
@@ -167,13 +164,13 @@ func TestAttemptsAndOutcomes(t *testing.T) {
 	w.refusedByLeader(5, raft.RefusedNoLeader, 40)
 	w.refusedByLeader(9, raft.RefusedNoLeader, 40)
 
-	if got := due(w, 31, false); !slices.Equal(got, []uint64{2, 3, 4, 6}) {
+	if got := due(w, 31, false); !slices.Equal(got, []uint64{3, 4, 6}) {
 		t.Fatalf("%v are tried again at 31", got)
 	}
-	if got := due(w, 41, false); !slices.Equal(got, []uint64{2, 3, 4, 5, 6}) {
+	if got := due(w, 41, false); !slices.Equal(got, []uint64{3, 4, 5, 6}) {
 		t.Fatalf("%v are tried again at 41", got)
 	}
-	if got := due(w, 49, false); len(got) != 5 || w.count() != 6 {
+	if got := due(w, 49, false); len(got) != 4 || w.count() != 6 {
 		t.Fatalf("%v tried again, %d wait just before the deadline", got, w.count())
 	}
 	if got := due(w, 50, false); len(got) != 0 || w.count() != 0 {

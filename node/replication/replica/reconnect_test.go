@@ -6,7 +6,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestReconnectRepeatsRequests: after a new connection to the leader, lost requests do not wait for Tuning.RetryTicks.
+// TestReconnectRepeatsRequests: after a new connection to the leader, the requests that may be lost are sent again.
 func TestReconnectRepeatsRequests(t *testing.T) {
 	for _, toLeader := range []bool{false, true} {
 		w := newCluster(t, 1, 3, Tuning{})

@@ -26,7 +26,7 @@ type Config struct {
 type Tuning struct {
 	// RequestTicks is the timeout of a proposal or barrier. Default 70.
 	RequestTicks uint64
-	// RetryTicks is how long a proposal or read round may wait for an answer before it is sent again. Default 20.
+	// RetryTicks is how long a read round may wait for an answer before it is sent again. Default 20.
 	RetryTicks uint64
 	// MaxProposals and MaxProposalBytes bound the proposals that wait on this member. More are refused as busy.
 	// MaxProposals is at most kv.MaxInFlight. Defaults 8192 and 64 MiB.
@@ -239,7 +239,7 @@ func (r *Replica) propose(ps []*Proposal) {
 		return
 	}
 
-	ps = r.proposals.recordAttempt(ps, r.now+r.tuning.RetryTicks)
+	ps = r.proposals.recordAttempt(ps)
 	proposals := make([]raft.Proposal, 0, len(ps))
 	for _, p := range ps {
 		proposals = append(proposals, p.encoded)
