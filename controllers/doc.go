@@ -21,7 +21,7 @@
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters,verbs=get;list;watch
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters/status,verbs=update
 // +kubebuilder:rbac:groups=raftsman.dev,resources=raftclusters/finalizers,verbs=update
-// +kubebuilder:rbac:groups=batch,resources=jobs,verbs=get;create;delete
+// +kubebuilder:rbac:groups=batch,resources=jobs,verbs=get;create;patch;delete
 // +kubebuilder:rbac:groups=apps,resources=statefulsets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=services;serviceaccounts,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete

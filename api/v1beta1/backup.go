@@ -42,6 +42,9 @@ const (
 const (
 	// AnnotationScheduleGeneration on a RaftBackup is the generation of the schedule that has created it.
 	AnnotationScheduleGeneration = "raftsman.dev/schedule-generation"
+	// AnnotationRecord on a RaftBackup shows that it has begun, and how it has ended. Unlike the status, it survives
+	// when a tool such as Velero creates the object again.
+	AnnotationRecord = "raftsman.dev/record"
 	// AnnotationPublicKey on the Job of a backup is the public key of the signing key that it was given.
 	AnnotationPublicKey = "raftsman.dev/public-key"
 	// AnnotationTrustedKeys on the Pod of a restore has the public keys that it trusts, in PEM.

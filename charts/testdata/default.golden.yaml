@@ -141,6 +141,7 @@ rules:
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -183,6 +184,7 @@ rules:
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev

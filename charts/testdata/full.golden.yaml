@@ -180,6 +180,7 @@ rules:
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -222,6 +223,7 @@ rules:
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev

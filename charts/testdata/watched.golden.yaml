@@ -143,6 +143,7 @@ rules:
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -185,6 +186,7 @@ rules:
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev
@@ -301,6 +303,7 @@ rules:
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -343,6 +346,7 @@ rules:
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev

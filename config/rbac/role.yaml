@@ -92,6 +92,7 @@ rules:
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -134,6 +135,7 @@ rules:
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -51,8 +52,7 @@ func message(b *api.RaftBackup) string {
 	return "it has not begun"
 }
 
-// reconcileBackup creates the Job of a backup and copies its outcome to the status. It then deletes the Job, unless
-// that has failed and its log may be needed.
+// reconcileBackup creates the Job of a backup and copies its outcome to the status.
 func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) (time.Duration, error) {
 	b := &api.RaftBackup{}
 	if err := c.Live.Get(ctx, key, b); err != nil { // with a status from the cache the Job could run again
@@ -62,13 +62,13 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 		return 0, nil
 	}
 
+	if isUnfinished(*b) && endAsRecorded(b) {
+		return 0, c.Objects.Status().Update(ctx, b)
+	}
+
 	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
-	if isComplete(b) || isFailed(b) {
-		deletable := job != nil && !job.Foreign && !job.Terminating && !job.Failed
-		if !deletable {
-			return 0, err
-		}
-		return 0, act.DeleteJob(ctx, c.Objects, b.Namespace, *job)
+	if !isUnfinished(*b) {
+		return 0, errors.Join(err, c.retireJob(ctx, b, job), c.saveRecord(ctx, b))
 	}
 
 	before := b.Status.DeepCopy()
@@ -82,6 +82,18 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 
 	c.recordEnd(b)
 	return jobInterval, nil
+}
+
+// retireJob deletes the Job of a backup that has ended. A failed Job stays for its log, and is suspended: only its
+// status says that it has ended, so a copy of it would run and prune again.
+func (c *Controller) retireJob(ctx context.Context, b *api.RaftBackup, job *plan.Job) error {
+	switch {
+	case job == nil || job.Foreign || job.Terminating:
+		return nil
+	case !job.Failed:
+		return act.DeleteJob(ctx, c.Objects, b.Namespace, *job)
+	}
+	return act.SuspendJob(ctx, c.Objects, b.Namespace, *job)
 }
 
 // recordEnd records an event if a backup has ended.
@@ -149,7 +161,14 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 			return err
 		}
 	}
+	if !metav1.IsControlledBy(b, schedule) || !hasNameOf(schedule, b) {
+		// Anyone can copy the label. Such a backup neither prunes, nor takes the place of a scheduled one.
+		delete(completed.Labels, api.LabelSchedule)
+	}
 
+	if err := c.saveRecord(ctx, b); err != nil {
+		return err
+	}
 	job := resource.BackupJob(completed, schedule.Spec.Keep, cluster, c.Defaults)
 	if err := c.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return fmt.Errorf("cannot create Job %s: %w", job.Name, err)

@@ -155,6 +155,24 @@ func backupName(s *api.RaftBackupSchedule, at time.Time) string {
 	return s.Name + "-" + at.UTC().Format(nameTime)
 }
 
+// hasNameOf reports whether a RaftBackup has a name that backupName returns for a schedule.
+func hasNameOf(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+	at, hasPrefix := strings.CutPrefix(b.Name, s.Name+"-")
+	_, err := time.Parse(nameTime, at)
+	return hasPrefix && err == nil
+}
+
+// belongsTo reports whether a RaftBackup with the label of a schedule is part of its history. Those that were restored
+// with the schedule have lost their owner.
+func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+	if metav1.GetControllerOf(b) != nil {
+		return metav1.IsControlledBy(b, s)
+	}
+
+	r, _ := recordOf(b)
+	return hasNameOf(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
+}
+
 // createBackup creates the RaftBackup for a time, unless it exists.
 func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule, at time.Time) error {
 	b := &api.RaftBackup{
@@ -252,7 +270,7 @@ func (c *Controller) history(ctx context.Context, owner *api.RaftBackupSchedule)
 	}
 
 	for _, b := range expired {
-		if err := c.Objects.Delete(ctx, &b); client.IgnoreNotFound(err) != nil {
+		if err := c.Objects.Delete(ctx, &b, client.Preconditions{UID: &b.UID}); client.IgnoreNotFound(err) != nil {
 			return nil, err
 		}
 	}
@@ -268,6 +286,12 @@ func listBackups(
 	if err := from.List(ctx, list, client.InNamespace(owner.Namespace), labelled); err != nil {
 		return nil, nil, err
 	}
+
+	for i := range list.Items { // restored RaftBackups are created in any order
+		if r, exists := recordOf(&list.Items[i]); exists {
+			list.Items[i].CreationTimestamp = r.CreatedAt
+		}
+	}
 	slices.SortFunc(list.Items, func(a, b api.RaftBackup) int {
 		return cmp.Or(b.CreationTimestamp.Compare(a.CreationTimestamp.Time), strings.Compare(b.Name, a.Name))
 	})
@@ -275,7 +299,7 @@ func listBackups(
 	var pruned []string
 	complete, failed := 0, 0
 	for _, b := range list.Items {
-		if !metav1.IsControlledBy(&b, owner) {
+		if !belongsTo(owner, &b) {
 			continue
 		}
 		pruned = append(pruned, b.Status.Pruned...)

@@ -88,6 +88,19 @@ func (c *cluster) waitBackups(t *testing.T, n int) []api.RaftBackup {
 	return list.Items
 }
 
+// recreateBackup deletes a RaftBackup that has ended, and creates it again as Velero does.
+func (c *cluster) recreateBackup(t *testing.T, name string) {
+	t.Helper()
+	b := &api.RaftBackup{}
+	c.waitFor(t, "the outcome of "+name+" is recorded", func(*api.RaftCluster) bool {
+		return c.exists(t, name, b) && strings.Contains(b.Annotations[api.AnnotationRecord], `"status"`)
+	})
+
+	c.kubectl(t, "delete", "raftbackup/"+name)
+	b.ObjectMeta = metav1.ObjectMeta{Namespace: c.namespace, Name: name, Annotations: b.Annotations}
+	c.create(t, b)
+}
+
 // TestBackup takes a backup, and restores it by its name into another cluster. Both are applied before they can begin.
 func TestBackup(t *testing.T) {
 	c := newCluster(t, "")
@@ -124,6 +137,9 @@ func TestBackup(t *testing.T) {
 	}
 
 	c.waitGone(t, "first-backup", &batchv1.Job{})
+	c.recreateBackup(t, "first")
+	c.waitBackup(t, "first", api.BackupReasonSucceeded, "7 is stored in s3://one/a.db")
+
 	p = clone.waitJob(t, "clone-restore")
 	checkArguments(t, p, "--from="+c.directory("one"), "--backup=first", "--from-cluster="+id,
 		"--identity=/run/raftsman/identity-secret/identity", "--branch="+id+"-2")
@@ -186,9 +202,10 @@ func TestBackupFails(t *testing.T) {
 	}
 
 	c.waitGone(t, "slow-backup", &batchv1.Job{})
-	if !c.exists(t, "denied-backup", &batchv1.Job{}) {
-		t.Error("the failed Job is deleted")
-	}
+	c.waitFor(t, "the failed Job is suspended, so that no copy of it runs", func(*api.RaftCluster) bool {
+		job := &batchv1.Job{}
+		return c.exists(t, "denied-backup", job) && *job.Spec.Suspend
+	})
 }
 
 // TestBackupRefusals checks the validation of RaftBackups and RaftBackupSchedules.

@@ -177,6 +177,8 @@ func unlogged(r right) (why string, ok bool) {
 			true
 	case r.resource == "signers":
 		return "checked when a certificate or a trust bundle is written", true
+	case r.resource == "jobs" && r.verb == "patch":
+		return "only for the Job of a backup that has failed four times, which the integration tests cover", true
 	case r.resource == "events":
 		return "the client library chooses the API group, and creates an event or patches a repeated one",
 			r.verb != "create" || r.group == ""

@@ -75,6 +75,7 @@
   - create
   - delete
   - get
+  - patch
 - apiGroups:
   - monitoring.coreos.com
   resources:
@@ -117,6 +118,7 @@
   - delete
   - get
   - list
+  - patch
   - watch
 - apiGroups:
   - raftsman.dev

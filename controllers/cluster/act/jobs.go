@@ -57,6 +57,18 @@ func DeleteJob(ctx context.Context, objects client.Writer, namespace string, j p
 	return changed("delete Job "+j.Name, client.IgnoreNotFound(err))
 }
 
+// SuspendJob suspends an observed Job unless it is suspended. The error matches ErrChanged if the Job is missing.
+func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j plan.Job) error {
+	if j.Suspended {
+		return nil
+	}
+
+	job := &batchv1.Job{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: j.Name}}
+	patch := fmt.Appendf(nil, `{"metadata":{"uid":%q},"spec":{"suspend":true}}`, j.UID)
+	err := objects.Patch(ctx, job, client.RawPatch(types.MergePatchType, patch), client.FieldOwner(resource.FieldOwner))
+	return changed("suspend Job "+j.Name, err)
+}
+
 // maxAbandoned is how many abandoned clusters the status and the Pod template name. Members of older ones are still
 // rejected by their peers.
 const maxAbandoned = 8

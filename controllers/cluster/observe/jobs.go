@@ -39,6 +39,7 @@ func Job(ctx context.Context, live client.Reader, owner metav1.Object, name stri
 		Key:         j.Annotations[api.AnnotationChecksum],
 		PublicKey:   api.PublicKey(j.Annotations[api.AnnotationPublicKey]),
 		Terminating: j.DeletionTimestamp != nil,
+		Suspended:   j.Spec.Suspend != nil && *j.Spec.Suspend,
 	}
 	if !metav1.IsControlledBy(j, owner) {
 		seen.Foreign = true

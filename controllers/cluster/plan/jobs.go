@@ -17,6 +17,8 @@ type Job struct {
 	PublicKey api.PublicKey
 	// Foreign reports that it has another owner. Terminating is true while it is being deleted with its Pods.
 	Foreign, Terminating bool
+	// Suspended reports that Kubernetes starts no Pod for it.
+	Suspended bool
 	// Failed is true once Kubernetes has given up.
 	Succeeded, Failed bool
 	// Problem is the error of the last attempt.

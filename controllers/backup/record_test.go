@@ -1,0 +1,231 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+	clientscheme "k8s.io/client-go/kubernetes/scheme"
+	"k8s.io/client-go/tools/events"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/resource"
+)
+
+// fixture is a controller with an available RaftCluster in each of the namespaces n and copy, and a schedule in n.
+type fixture struct {
+	*Controller
+	t        *testing.T
+	schedule *api.RaftBackupSchedule
+	created  int
+}
+
+func newFixture(t *testing.T) *fixture {
+	f := &fixture{t: t}
+	scheme := runtime.NewScheme()
+	f.must(errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)))
+
+	f.schedule = &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "daily", UID: "schedule"}}
+	f.schedule.Spec.Keep.Count = 2
+	f.schedule.Spec.Backup = api.RaftBackupSpec{
+		ClusterName: "demo",
+		Target:      &api.Location{S3: &api.S3Location{Bucket: "one"}},
+		Timeout:     "1h",
+	}
+
+	builder := fake.NewClientBuilder().WithScheme(scheme).WithObjects(f.schedule)
+	for _, namespace := range []string{"n", "copy"} {
+		c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: namespace, Name: "demo"}}
+		c.Status.Signing.PublicKey = "key"
+		c.Status.Conditions = []metav1.Condition{
+			{Type: api.ConditionInitialized, Status: metav1.ConditionTrue},
+			{Type: api.ConditionAvailable, Status: metav1.ConditionTrue},
+		}
+		builder.WithObjects(c)
+	}
+
+	objects := builder.WithStatusSubresource(&api.RaftBackup{}).Build()
+	f.Controller = &Controller{Objects: objects, Live: objects, Events: &events.FakeRecorder{}}
+	return f
+}
+
+func (f *fixture) must(err error) {
+	f.t.Helper()
+	if err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+// scheduled returns the RaftBackup that the schedule creates on a day.
+func (f *fixture) scheduled(day int) *api.RaftBackup {
+	b := &api.RaftBackup{Spec: f.schedule.Spec.Backup}
+	b.Namespace = "n"
+	b.Name = backupName(f.schedule, time.Date(2026, 1, day, 0, 0, 0, 0, time.UTC))
+	b.Labels = map[string]string{api.LabelSchedule: "daily"}
+	b.OwnerReferences = []metav1.OwnerReference{resource.Controller(f.schedule, api.KindBackupSchedule)}
+	return b
+}
+
+// create creates a RaftBackup with a new UID and without status, and reconciles it.
+func (f *fixture) create(b *api.RaftBackup) {
+	f.t.Helper()
+	f.created++
+	b.UID = types.UID(fmt.Sprint("uid-", f.created))
+	b.CreationTimestamp = metav1.NewTime(time.Now().Add(time.Duration(f.created) * time.Minute))
+	b.ResourceVersion = ""
+	b.Status = api.RaftBackupStatus{}
+
+	f.must(f.Objects.Create(f.t.Context(), b))
+	f.reconcile(b)
+}
+
+// reconcile reconciles a RaftBackup until it waits for its Job, and reads it again.
+func (f *fixture) reconcile(b *api.RaftBackup) {
+	f.t.Helper()
+	for range 3 {
+		_, err := f.reconcileBackup(f.t.Context(), client.ObjectKeyFromObject(b))
+		f.must(err)
+	}
+	f.must(f.Objects.Get(f.t.Context(), client.ObjectKeyFromObject(b), b))
+}
+
+// job returns the Job of a RaftBackup; nil if it has none.
+func (f *fixture) job(b *api.RaftBackup) *batchv1.Job {
+	job := &batchv1.Job{}
+	key := client.ObjectKey{Namespace: b.Namespace, Name: resource.BackupJobName(b)}
+	if err := f.Objects.Get(f.t.Context(), key, job); err != nil {
+		f.must(client.IgnoreNotFound(err))
+		return nil
+	}
+	return job
+}
+
+// end ends the Job of a RaftBackup with a condition.
+func (f *fixture) end(b *api.RaftBackup, outcome batchv1.JobConditionType) {
+	f.t.Helper()
+	job := f.job(b)
+	job.Status.Conditions = []batchv1.JobCondition{{Type: outcome, Status: corev1.ConditionTrue, Message: "denied"}}
+	f.must(f.Objects.Status().Update(f.t.Context(), job))
+	f.reconcile(b)
+}
+
+// delete deletes a RaftBackup with its Job.
+func (f *fixture) delete(b *api.RaftBackup) {
+	f.t.Helper()
+	if job := f.job(b); job != nil {
+		f.must(f.Objects.Delete(f.t.Context(), job))
+	}
+	f.must(f.Objects.Delete(f.t.Context(), b))
+}
+
+func TestRecreatedBackupDoesNotRunAgain(t *testing.T) {
+	for _, c := range []struct {
+		name, namespace string
+		outcome         batchv1.JobConditionType
+		state, message  string
+	}{
+		{"complete", "n", batchv1.JobComplete, "complete", "the backup is complete"},
+		{"failed", "n", batchv1.JobFailed, "failed", "denied"},
+		{"running", "n", "", "failed", "had not ended"},
+		{"in another namespace", "copy", batchv1.JobComplete, "failed", "in namespace n"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t)
+			b := f.scheduled(1)
+			f.create(b)
+			f.end(b, c.outcome)
+
+			for range 2 { // a copy is copied again after the next disaster
+				f.delete(b)
+				b.Namespace = c.namespace
+				f.create(b)
+
+				if f.job(b) != nil || state(b) != c.state || !strings.Contains(message(b), c.message) {
+					t.Errorf("it is %s (%s), and has a Job: %v", state(b), message(b), f.job(b) != nil)
+				}
+			}
+		})
+	}
+}
+
+// TestRecordAndStatusRestoreEachOther loses the annotations, as kubectl replace does, and then the status.
+func TestRecordAndStatusRestoreEachOther(t *testing.T) {
+	f := newFixture(t)
+	b := f.scheduled(1)
+	f.create(b)
+	f.end(b, batchv1.JobComplete)
+
+	b.Annotations = nil
+	f.must(f.Objects.Update(t.Context(), b))
+	f.reconcile(b)
+
+	b.Status = api.RaftBackupStatus{}
+	f.must(f.Objects.Status().Update(t.Context(), b))
+	f.reconcile(b)
+
+	if f.job(b) != nil || !isComplete(b) || b.Status.Target == nil {
+		t.Errorf("the status is %+v", b.Status)
+	}
+}
+
+func TestOnlyScheduledBackupsPrune(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(b *api.RaftBackup)
+		prunes bool
+	}{
+		{"created by the schedule", func(*api.RaftBackup) {}, true},
+		{"only the label", func(b *api.RaftBackup) { b.OwnerReferences = nil }, false},
+		{"of an earlier schedule of that name", func(b *api.RaftBackup) { b.OwnerReferences[0].UID = "old" }, false},
+		{"copied under another name", func(b *api.RaftBackup) {
+			b.Annotations = map[string]string{api.AnnotationRecord: fmt.Sprintf(`{"name":%q}`, b.Name)}
+			b.Name = "daily-again"
+		}, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := newFixture(t)
+			b := f.scheduled(1)
+			c.change(b)
+			f.create(b)
+
+			job := f.job(b)
+			if job == nil {
+				t.Fatalf("it does not run: %s", message(b))
+			}
+			args := job.Spec.Template.Spec.Containers[0].Args
+			if slices.Contains(args, "--schedule=daily") != c.prunes || slices.Contains(args, "--keep=2") != c.prunes {
+				t.Errorf("its Job has the arguments %q", args)
+			}
+		})
+	}
+}
+
+// TestRestoredHistory restores the RaftBackups of a schedule without their owner, the newest first.
+func TestRestoredHistory(t *testing.T) {
+	f := newFixture(t)
+	older, newer := f.scheduled(1), f.scheduled(2)
+	for _, b := range []*api.RaftBackup{older, newer} {
+		f.create(b)
+		f.end(b, batchv1.JobComplete)
+		f.delete(b)
+	}
+	for _, b := range []*api.RaftBackup{newer, older} {
+		b.OwnerReferences = nil
+		f.create(b)
+	}
+
+	kept, err := f.history(t.Context(), f.schedule)
+	if err != nil || len(kept) != 2 || kept[0].Name != newer.Name {
+		t.Errorf("the history has %d backups, want 2 with %s first: %v", len(kept), newer.Name, err)
+	}
+}
