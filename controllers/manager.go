@@ -245,6 +245,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 			NoSigner: o.noSigner,
 			Reports:  &observe.Reports{},
 			Nodes:    nodes,
+			Absences: &observe.Absences{Poll: o.Poll},
 		},
 		Actor: act.Actor{
 			Objects:      m.GetClient(),

@@ -44,6 +44,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
 		r.Observer.Reports.Forget(request.NamespacedName)
+		r.Observer.Absences.Forget(request.NamespacedName)
 		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
 	}
 	if err != nil {

@@ -61,6 +61,34 @@ func KeepImmutable(set, live *appsv1.StatefulSet) {
 	set.Spec.ServiceName, set.Spec.PodManagementPolicy = live.Spec.ServiceName, live.Spec.PodManagementPolicy
 }
 
+// Pod returns the Pod with a name as Kubernetes would create it for a StatefulSet. It is only for checks and dry runs.
+func Pod(set *appsv1.StatefulSet, name string) *corev1.Pod {
+	template := set.Spec.Template.DeepCopy()
+	pod := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
+	pod.Namespace, pod.Name = set.Namespace, name
+	pod.Spec.Hostname, pod.Spec.Subdomain = name, set.Spec.ServiceName
+	pod.Labels = merged(pod.Labels, map[string]string{
+		appsv1.StatefulSetPodNameLabel:        name,
+		appsv1.PodIndexLabel:                  strings.TrimPrefix(name, set.Name+"-"),
+		appsv1.ControllerRevisionHashLabelKey: set.Status.UpdateRevision,
+	})
+
+	if set.UID != "" { // policies often reject Pods without a controller
+		owner := Controller(set, "StatefulSet")
+		owner.APIVersion = appsv1.SchemeGroupVersion.String()
+		pod.OwnerReferences = []metav1.OwnerReference{owner}
+	}
+
+	for _, claim := range set.Spec.VolumeClaimTemplates {
+		source := &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name + "-" + name}
+		pod.Spec.Volumes = append(pod.Spec.Volumes, corev1.Volume{
+			Name:         claim.Name,
+			VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: source},
+		})
+	}
+	return pod
+}
+
 // PodTemplate returns the template of a StatefulSet as an object of its own, with the volumes that Kubernetes adds for
 // the claims. It is only for validation.
 func PodTemplate(set *appsv1.StatefulSet) *corev1.PodTemplate {

@@ -51,6 +51,8 @@ type Observer struct {
 	// Reports remembers the members' last reports; nil remembers none.
 	Reports *Reports
 	Nodes   *Nodes
+	// Absences measures how long members wait for their nodes.
+	Absences *Absences
 }
 
 // memberImage returns the image of the member's container; empty if there is none. Admission may add other
@@ -114,6 +116,8 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	o.tryExpansion(ctx, s)
 	s.Seen.ClassProblem = o.classProblem(ctx, s)
 	o.placement(ctx, s)
+	o.Absences.record(key, s.Seen, time.Now())
+	o.candidates(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil

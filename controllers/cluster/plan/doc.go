@@ -6,5 +6,5 @@
 // and the member on which the cluster is bootstrapped; that the cluster once had all its voters; the size before
 // hibernation; and the announced operation. Everything else is what the members and the API server report now. The
 // state of a member that does not answer is unknown: projections count it as failed, and no rule treats its volume as
-// empty.
+// empty. The caller keeps one more thing in memory, whose loss only delays a replacement: Absences.
 package plan

@@ -59,6 +59,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	step = addCopiedVolumes(want, seen, step)
 	step = addLostNodes(want, seen, step)
 	step = addBlockedPod(seen, step)
+	step = addPlacementProblem(want, seen, step)
 	step = addUnsupportedUpgrade(want, seen, step)
 	step = addDeadline(want, seen, step, now)
 	step = addWithheldTemplate(seen, step)

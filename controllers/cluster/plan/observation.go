@@ -185,6 +185,12 @@ type Pod struct {
 	// NodeLostFor is how long it has had a node that is gone or not ready; 0 if that is not known to be so. The node of
 	// a Pod that is not scheduled is the one that has its local volume.
 	NodeLostFor time.Duration
+	// AwaitedFor is the part of that time which counts towards a replacement, see Absences.
+	AwaitedFor time.Duration
+	// Candidates are the nodes that could run its successor. They are set only if Spec.GivesUpNode holds.
+	// CandidatesProblem says why they are not known.
+	Candidates        []Node
+	CandidatesProblem string
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
 	// Image is the member's image. Version is its tag; empty if it has none.
@@ -209,6 +215,9 @@ type Pod struct {
 	Report            *admin.Status
 	UnreachableReason string
 }
+
+// Node is a node of Kubernetes. Zone is empty if it has none.
+type Node struct{ Name, Zone string }
 
 // Claim is the PersistentVolumeClaim of one member.
 type Claim struct {

@@ -37,7 +37,7 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 
 	for _, e := range m.Members {
 		p, _ := seen.pod(e.Name)
-		if !want.givesUpNode(p) || progress(leader, e.ID).Active {
+		if !movesOffLostNode(want, seen, p) || progress(leader, e.ID).Active {
 			continue
 		}
 		if s, ok := beginReplacement(want, seen, leader, e, causeNodeLoss); ok {
@@ -45,11 +45,6 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 		}
 	}
 	return Step{}, false
-}
-
-// givesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
-func (s Spec) givesUpNode(p Pod) bool {
-	return s.ReplaceAfterNodeLoss > 0 && p.NodeLostFor >= s.ReplaceAfterNodeLoss && p.Report == nil
 }
 
 // beginReplacement removes a desired member while all others are healthy. If it is the leader, it transfers leadership
@@ -123,7 +118,9 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 		return causeRequest
 	case !hasSpareCopy(leader):
 		return ""
-	case want.givesUpNode(p) && (c.MemberID != "" || c.Fresh):
+	case want.GivesUpNode(p) && c.Terminating:
+		return causeNodeLoss
+	case movesOffLostNode(want, seen, p) && (c.MemberID != "" || c.Fresh):
 		return causeNodeLoss
 	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
 		return causeClass

@@ -19,6 +19,9 @@ type snapshot struct {
 	pods              [slots]Pod
 	reports           [slots]admin.Status
 	claims            [slots]Claim
+	// missedTurns and noSpareNode are those of the world, for the checks.
+	missedTurns [slots]int
+	noSpareNode bool
 }
 
 // observe returns what the operator sees now. The result is overwritten after a few more calls.
@@ -64,6 +67,7 @@ func (w *world) observe() *snapshot {
 	}
 
 	w.observeVolumes(s)
+	w.observeNodes(s)
 
 	if w.garbageTurns > 0 {
 		s.seen.Garbage = []string{"StatefulSet db"}
@@ -83,6 +87,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 	seen := Pod{
 		Name:        w.names[n],
 		UID:         p.uid,
+		Node:        c.node(),
 		Revision:    p.revision,
 		Version:     tagOf(p.minor),
 		Terminating: p.terminating,
@@ -91,7 +96,6 @@ func (w *world) pod(s *snapshot, n int) Pod {
 	}
 
 	if c.isLost() {
-		seen.Node = "of-" + c.uid
 		seen.NodeNotReady = true
 		seen.NodeLostFor = w.now.Sub(c.nodeLostAt)
 		seen.ForceDeleted = p.forceDeleted

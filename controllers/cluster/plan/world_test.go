@@ -36,6 +36,10 @@ type world struct {
 	templateClass string
 	// expansionRejected is true while volumes cannot be expanded.
 	expansionRejected bool
+	// noSpareNode is true while every node that runs has a member.
+	noSpareNode bool
+	// absences is the operator's memory.
+	absences Absences
 	// members is the list in the last status.
 	members []api.MemberStatus
 	// revision is that of the template in the spec. The next ApplyObjects sets it on the StatefulSet.
@@ -127,6 +131,8 @@ type claimState struct {
 	fresh         bool
 	// nodeLostAt is when the node of the volume was powered off; zero while it runs.
 	nodeLostAt time.Time
+	// missedTurns counts the operator's observations since then in which the cluster had a quorum.
+	missedTurns int
 	// size is the requested size, capacity that of the volume.
 	size, capacity resource.Quantity
 	boot           uint64

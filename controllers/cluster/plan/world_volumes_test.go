@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"time"
-
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
@@ -137,26 +135,10 @@ func (w *world) changeClass(int) bool {
 	return true
 }
 
-// togglePower powers the node of a Pod off, or on again.
-func (w *world) togglePower(n int) bool {
-	switch {
-	case w.pods[n] == nil || w.serving == nil:
-		return false
-	case w.claims[n].isLost():
-		w.claims[n].nodeLostAt = time.Time{}
-	default:
-		w.claims[n].nodeLostAt = w.now
-		w.pods[n].running = false
-	}
-	return true
-}
-
 // mayReplace reports whether the spec calls for the replacement of a member whose data is intact.
 func mayReplace(at *snapshot, e admin.Member) bool {
-	p, _ := at.seen.pod(e.Name)
 	c, _ := at.seen.claim(e.Name)
-
-	nodeLost := at.want.ReplaceAfterNodeLoss > 0 && p.NodeLostFor >= at.want.ReplaceAfterNodeLoss
+	nodeLost := at.mayGiveUpNode(e.Name)
 	otherClass := c.OtherClass && (at.want.Class != "" || !votes(e)) && at.want.Class != missingClass
 	return e.ID == at.want.ReplaceMember || nodeLost || otherClass
 }

@@ -1,0 +1,132 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+)
+
+// Absences measures how long members have been awaited after the loss of their nodes. The zero value has seen nothing.
+//
+// The time since a node was lost says too little. After a power cut, all nodes have been lost for an hour, and the
+// slowest of them is two seconds behind the others:
+//
+//	db-1      off-----------------on
+//	db-2      off--------------------on
+//	quorum    lost----------------back
+//	counted                       |--|
+//
+// So time counts only while the operator sees that this member alone is missing. The rest says nothing about its node.
+type Absences struct {
+	// at is the time of the last observation.
+	at time.Time
+	// members are those without a node at that time, by name.
+	members map[string]absence
+}
+
+type absence struct {
+	total time.Duration
+	// counting reports that the member alone was missing at the last observation.
+	counting bool
+}
+
+// Record sets Pod.AwaitedFor in the Pods of an observation, and returns the state for the next one. The time since the
+// last observation counts up to maxGap: if more has passed, the operator was not looking.
+func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) Absences {
+	next := Absences{at: now}
+	for i := range seen.Pods {
+		p := &seen.Pods[i]
+		if p.NodeLostFor <= 0 {
+			continue
+		}
+
+		last, counting := a.members[p.Name], seen.missesOnly(*p)
+		total := last.total
+		if last.counting && counting {
+			total += min(now.Sub(a.at), maxGap)
+		}
+		p.AwaitedFor = min(total, p.NodeLostFor) // the node may have been back in between
+
+		if next.members == nil {
+			next.members = map[string]absence{}
+		}
+		next.members[p.Name] = absence{total: p.AwaitedFor, counting: counting}
+	}
+	return next
+}
+
+// missesOnly reports whether the member of a Pod answers nobody, while all other voters answer a leader with a quorum.
+func (o Observation) missesOnly(p Pod) bool {
+	leader, ok := o.Leader()
+	if !ok || p.Report != nil {
+		return false
+	}
+
+	return !slices.ContainsFunc(leader.membership().Members, func(e admin.Member) bool {
+		answers := e.ID == leader.Report.MemberID || progress(leader, e.ID).Active
+		if e.Name == p.Name {
+			return answers
+		}
+		return isVoter(e) && !answers
+	})
+}
+
+// GivesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
+func (s Spec) GivesUpNode(p Pod) bool {
+	return s.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= s.ReplaceAfterNodeLoss && p.Report == nil
+}
+
+// placementProblem returns why the successor of a Pod with a lost node has no good place; empty if it has one.
+//
+// The old node may still return. A successor beside another member would stay there with its local volume, and the next
+// failure of that node would stop the cluster. The same holds for a zone, if the cluster survives the loss of one.
+func placementProblem(want Spec, seen Observation, lost Pod) string {
+	tolerated := max(int(want.Replicas-quorum(int(want.Replicas))), 1)
+	inNode, inZone := map[string]int{}, map[string]int{}
+	for _, p := range seen.Pods {
+		if p.Name != lost.Name && want.isDesired(p.Name) {
+			inNode[p.Node]++
+			inZone[p.Zone]++
+		}
+	}
+	delete(inZone, "")
+
+	survivesZone := seen.Zones >= 3 && inZone[lost.Zone] < tolerated
+	for _, members := range inZone {
+		survivesZone = survivesZone && members <= tolerated
+	}
+
+	isGood := func(n Node) bool {
+		return inNode[n.Name] < tolerated && (!survivesZone || inZone[n.Zone] < tolerated)
+	}
+	switch {
+	case len(lost.Candidates) == 0:
+		return cmp.Or(lost.CandidatesProblem, "no node is ready for its successor")
+	case !slices.ContainsFunc(lost.Candidates, isGood):
+		return "its successor would put a majority on one node or in one zone"
+	}
+	return ""
+}
+
+// movesOffLostNode reports whether a Pod has waited long enough for its node, and its successor has a good place.
+func movesOffLostNode(want Spec, seen Observation, p Pod) bool {
+	return want.GivesUpNode(p) && placementProblem(want, seen, p) == ""
+}
+
+// addPlacementProblem adds to a step that waits why a member is not replaced although its time is over.
+func addPlacementProblem(want Spec, seen Observation, step Step) Step {
+	p, found := find(seen.Pods, want.GivesUpNode)
+	if !found || !step.Waiting() {
+		return step
+	}
+
+	if problem := placementProblem(want, seen, p); problem != "" {
+		step.Message = fmt.Sprintf("%s is not replaced, because %s: to replace it anyway, run "+
+			"kubectl raft replace %s %s; %s",
+			p.Name, problem, want.Name, p.Name, step.Message)
+	}
+	return step
+}
