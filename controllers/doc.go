@@ -14,7 +14,7 @@
 // The markers here and in packages backup and signer list the operator's permissions; config/ and the chart are
 // generated from them. The operator never deletes Services, ServiceAccounts or disruption budgets. It still needs the
 // permission: where Kubernetes checks it, as on OpenShift, only a client that may delete an object may become its
-// owner. It creates PodTemplates only in dry runs.
+// owner. It creates Pods only in dry runs.
 //
 // The permissions to check the tokens of requests for metrics are optional, and are in config/rbac/metrics_roles.yaml.
 //
@@ -27,10 +27,9 @@
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=policy,resources=poddisruptionbudgets,verbs=get;list;watch;create;patch;delete
-// +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;patch;delete
+// +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=secrets,verbs=get;list;watch;create;update;delete
 // +kubebuilder:rbac:groups="",resources=pods/eviction,verbs=create
-// +kubebuilder:rbac:groups="",resources=podtemplates,verbs=create
 // +kubebuilder:rbac:groups="",resources=persistentvolumeclaims,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="";events.k8s.io,resources=events,verbs=create;patch;update
 // +kubebuilder:rbac:groups="",resources=events,verbs=list

@@ -76,6 +76,7 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -88,18 +89,7 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -115,6 +115,7 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -127,18 +128,7 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -78,6 +78,7 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -90,18 +91,7 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:
@@ -238,6 +228,7 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -250,18 +241,7 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -21,6 +21,7 @@ rules:
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -39,18 +40,7 @@ rules:
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:

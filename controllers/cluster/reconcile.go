@@ -60,7 +60,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 // takeStep plans one step, performs it and reports the result. It announces an operation in status before the first
 // step. Otherwise it writes status once, at the end, and only if it has changed.
 func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation) (ctrl.Result, error) {
-	step := r.next(observed)
+	step := r.next(ctx, observed)
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
 
@@ -128,7 +128,7 @@ func (r *Reconciler) handleResult(
 
 	if backsOff {
 		log.Error(err, "cannot perform a step, retrying later")
-		return r.next(observed), nil // the status shows the next step, which the next reconcile performs
+		return r.next(ctx, observed), nil // the status shows the next step, which the next reconcile performs
 	}
 	if rejected, ok := r.withRejection(ctx, observed, step, err); ok {
 		log.Error(err, "the API server rejected a step, retrying later")
@@ -149,12 +149,16 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 	}
 }
 
-// next plans the next step. It skips deferred steps.
-func (r *Reconciler) next(s *observe.Observation) plan.Step {
-	const most = 32 // more than the number of steps that can be deferred at the same time
+// next plans the next step. It skips deferred steps, and those that destroy what Kubernetes would not create again.
+func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
+	const most = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()
 	for range most {
 		step := plan.Next(s.Want, s.Seen, now)
+		if !r.Observer.TryRenewal(ctx, s, step) {
+			continue
+		}
+
 		deferred, mustWait := r.backoff.deferred(s.Cluster, step, now)
 		if !mustWait {
 			return step

@@ -38,7 +38,10 @@ func TestTemplates(t *testing.T) {
 	c.waitReady(t)
 
 	c.setSpec(t, templates)
-	c.waitReason(t, api.ReasonPodBlocked, `serviceaccount "cloud" not found`)
+	c.waitFor(t, "the missing ServiceAccount stops no member", func(r *api.RaftCluster) bool {
+		stalled := condition(r, api.ConditionStalled)
+		return strings.Contains(stalled.Message, `serviceaccount "cloud" not found`) && r.Status.ReadyReplicas == 3
+	})
 	c.kubectl(t, "create", "serviceaccount", "cloud")
 	r := c.waitReady(t)
 	if message := condition(r, api.ConditionReady).Message; strings.Contains(message, "admission") {

@@ -89,25 +89,6 @@ func Pod(set *appsv1.StatefulSet, name string) *corev1.Pod {
 	return pod
 }
 
-// PodTemplate returns the template of a StatefulSet as an object of its own, with the volumes that Kubernetes adds for
-// the claims. It is only for validation.
-func PodTemplate(set *appsv1.StatefulSet) *corev1.PodTemplate {
-	template := set.Spec.Template.DeepCopy()
-	for _, claim := range set.Spec.VolumeClaimTemplates {
-		template.Spec.Volumes = append(template.Spec.Volumes, corev1.Volume{
-			Name: claim.Name,
-			VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name},
-			},
-		})
-	}
-
-	return &corev1.PodTemplate{
-		ObjectMeta: metav1.ObjectMeta{Namespace: set.Namespace, Name: set.Name},
-		Template:   *template,
-	}
-}
-
 func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeClaim {
 	if size.IsZero() {
 		size = c.Spec.Storage.Size

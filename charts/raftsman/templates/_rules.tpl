@@ -10,6 +10,7 @@
   - ""
   resources:
   - persistentvolumeclaims
+  - pods
   - serviceaccounts
   - services
   verbs:
@@ -22,18 +23,7 @@
 - apiGroups:
   - ""
   resources:
-  - pods
-  verbs:
-  - delete
-  - get
-  - list
-  - patch
-  - watch
-- apiGroups:
-  - ""
-  resources:
   - pods/eviction
-  - podtemplates
   verbs:
   - create
 - apiGroups:

@@ -56,7 +56,7 @@ func examples() []example {
 		}},
 		{applyObjects, []string{
 			"apply ServiceAccount", "apply Service", "apply Service", "apply PodDisruptionBudget",
-			"create PodTemplate demo", "apply StatefulSet",
+			"create Pod demo-0", "apply StatefulSet",
 		}},
 		{plan.SetMinAvailable{MinAvailable: 2}, []string{"apply PodDisruptionBudget"}},
 		{plan.PatchStatus{Initialized: true}, []string{"update the status"}},

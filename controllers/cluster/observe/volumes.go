@@ -18,7 +18,6 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
-	"raftsman.dev/controllers/resource"
 )
 
 // VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.
@@ -105,21 +104,7 @@ func (o Observer) classProblem(ctx context.Context, s *Observation) string {
 	if s.set == nil || !s.Seen.ChangesClass(s.Want) {
 		return ""
 	}
-	if problem := o.missingClass(ctx, s.Want.Class); problem != "" || !s.Seen.StatefulSet.OtherClass {
-		return problem
-	}
-
-	// The old StatefulSet must be deleted first. Admission sees this request before the name is found to be taken.
-	sizes := resource.Sizes{Replicas: s.Seen.StatefulSet.Replicas, Storage: s.Want.Storage}
-	set := resource.StatefulSet(s.Cluster, o.Defaults, sizes)
-	err := ValidateTemplate(ctx, o.DryRun, set)
-	if err == nil {
-		err = o.DryRun.Create(ctx, set)
-	}
-	if client.IgnoreAlreadyExists(err) != nil {
-		return Truncate("a StatefulSet with the new one cannot be created: "+err.Error(), maxQuote)
-	}
-	return ""
+	return o.missingClass(ctx, s.Want.Class)
 }
 
 // missingClass returns why a StorageClass is not known to exist. An operator without rights outside its namespaces

@@ -45,6 +45,7 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 
 	return Step{
 		Action:    RecreateStatefulSet{set},
+		Renews:    Renewal{Member: want.Pod(0), Claim: true, StatefulSet: true},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
 		Message:   "storage.storageClassName has changed: recreating the StatefulSet without restarting its Pods",

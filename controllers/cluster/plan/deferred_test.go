@@ -19,7 +19,7 @@ type rejectedAttempt struct {
 // next plans like the operator: steps that were rejected recently are deferred.
 func (w *world) next(s *snapshot) Step {
 	for {
-		step := Next(s.want, s.seen, w.now)
+		step := s.plan(w.now)
 		t, ok := w.attempts[step.RetryKey()]
 		if !ok || !w.now.Before(t.until) || !step.Housekeeping() {
 			return step

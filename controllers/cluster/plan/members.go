@@ -139,6 +139,7 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			Reason:    api.ReasonReplacingMember,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
 			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
+			Renews:    renewalOfVolume(seen, p),
 		}
 		ids := m.ids(func(e admin.Member) bool { return e.Name == p.Name })
 		if len(ids) == 0 {

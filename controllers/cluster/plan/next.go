@@ -45,7 +45,9 @@ var quorumRules = []quorumRule{
 
 // Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.
 func Next(want Spec, seen Observation, now time.Time) Step {
-	step := firstStep(want, seen.withoutRollout(), now)
+	withheld := withholding{refused: seen.Refused}
+	step := firstStep(want, seen.withoutRollout(), now, &withheld)
+	step = withheld.explain(step)
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
@@ -66,10 +68,10 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	return addTLS(want, seen, step)
 }
 
-// firstStep returns the step of the first rule that returns one.
-func firstStep(want Spec, seen Observation, now time.Time) Step {
+// firstStep returns the step of the first rule that returns one which is not withheld.
+func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding) Step {
 	for _, r := range rules {
-		if s, ok := r(want, seen); ok {
+		if s, ok := r(want, seen); ok && withheld.allows(s) {
 			return s
 		}
 	}
@@ -82,7 +84,7 @@ func firstStep(want Spec, seen Observation, now time.Time) Step {
 		return awaitQuorum(want, seen)
 	}
 	for _, r := range quorumRules {
-		if s, ok := r(want, seen, leader, leader.membership()); ok {
+		if s, ok := r(want, seen, leader, leader.membership()); ok && withheld.allows(s) {
 			return s
 		}
 	}
@@ -400,6 +402,7 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 				Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 				Event:     api.EventPodRolled,
 				Message:   fmt.Sprintf("Pod %s has an outdated revision and no running member", p.Name),
+				Renews:    newPod(p.Name), // its member may only be restarting
 			}, true
 		}
 	}

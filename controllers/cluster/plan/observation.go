@@ -91,6 +91,8 @@ type Observation struct {
 	ChangedByAdmission []string
 	// Deferred are the housekeeping steps that are not retried yet, see AssumeDone.
 	Deferred []DeferredStep
+	// Refused says for some renewals why Kubernetes would not create the new objects.
+	Refused map[Renewal]string
 	// StatefulSet is the StatefulSet; nil if there is none.
 	StatefulSet *StatefulSet
 	// MinAvailable is minAvailable of the PodDisruptionBudget; nil if there is none.

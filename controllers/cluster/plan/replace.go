@@ -61,6 +61,7 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 		Operation: api.OperationReplaceMember,
 		Event:     api.EventMemberRemoved,
 		Message:   fmt.Sprintf("replacing %s %s: removing member %s", e.Name, cause, e.ID),
+		Renews:    newMember(e.Name),
 	}
 	if e.ID == leader.Report.MemberID {
 		return transferLeadership(seen, leader, without(m.Voters(), []string{e.ID}), s), true
@@ -101,9 +102,19 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 			Reason:    api.ReasonDeletingVolume,
 			Operation: api.OperationReplaceMember,
 			Message:   fmt.Sprintf("replacing %s %s: deleting volume claim %s, then the Pod", p.Name, cause, c.Name),
+			Renews:    renewalOfVolume(seen, p),
 		}, true
 	}
 	return Step{}, false
+}
+
+// renewalOfVolume returns the renewal that deleteVolumeThenPod begins. Once the claim is being deleted, nothing is left
+// to keep.
+func renewalOfVolume(seen Observation, p Pod) Renewal {
+	if c, _ := seen.claim(p.Name); c.Terminating {
+		return Renewal{}
+	}
+	return newMember(p.Name)
 }
 
 // replacementCause returns why a Pod needs a new volume. It is empty if the Pod needs none, or if the volume may still

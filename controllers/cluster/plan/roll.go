@@ -21,6 +21,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event:     api.EventPodRolled,
 		Message:   fmt.Sprintf("updating Pod %s to the new revision", next.Name),
+		Renews:    newPod(next.Name),
 	}
 
 	voters := m.Voters()
@@ -29,6 +30,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: "+
 			"too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
+	s.Renews.Claim = claim.Terminating
 
 	anyHeldBack := false
 	for _, p := range seen.Pods {
@@ -87,6 +89,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 			Event:     api.EventPodRolled,
 			Message: fmt.Sprintf(
 				"volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
+			Renews: newMember(p.Name),
 		}
 		if need := budgetFor(m); *seen.MinAvailable > need {
 			// It was raised for voters that have not joined yet, and would always refuse the eviction.

@@ -33,6 +33,7 @@ import (
 //	corrupt disk=N                   corrupt the data of a member
 //	disconnect pod=N | reconnect pod=N   the member does not answer the operator, or answers again
 //	block pod=N | unblock pod=N      Kubernetes refuses to create the Pod, or accepts it again
+//	refuse [KIND]                    the API server refuses to create every Pod, claim or StatefulSet; or nothing
 //	stray pod=N cluster=ID           the Pod starts with the data of another cluster
 //	restore disk=N                   restore a snapshot of another cluster's member, on the claim if there is one
 //	storage size=N                   change the volume size
@@ -135,6 +136,11 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.unreachable[at] = d.Cmd == "disconnect"
 	case "block", "unblock":
 		w.blocked[at] = d.Cmd == "block"
+	case "refuse":
+		w.refusedKind = ""
+		if len(d.CmdArgs) > 0 {
+			w.refusedKind = d.CmdArgs[0].Key
+		}
 	case "stray":
 		var cluster string
 		d.ScanArgs(t, "cluster", &cluster)

@@ -50,6 +50,7 @@ func faults() []fault {
 		{"the status is lost", (*world).loseStatus},
 		{"an object is deleted", (*world).deleteObject},
 		{"housekeeping is rejected, or accepted again", (*world).rejectWrites},
+		{"new objects are refused, or accepted again", (*world).refuseCreation},
 		{"a claim with wrong owners or labels", func(w *world, n int) bool {
 			if w.claims[n] != nil {
 				w.claims[n].wrongMetadata = true
@@ -230,6 +231,7 @@ func (w *world) revertVersion() {
 // heal ends all faults.
 func (w *world) heal() {
 	w.rejected = nil
+	w.refusedKind = ""
 	w.unreachable, w.expansionRejected = [slots]bool{}, false
 	if slices.Contains(w.badRevisions, w.revision) {
 		w.template(w.id("r"), false)

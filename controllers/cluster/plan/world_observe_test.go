@@ -19,9 +19,10 @@ type snapshot struct {
 	pods              [slots]Pod
 	reports           [slots]admin.Status
 	claims            [slots]Claim
-	// missedTurns and noSpareNode are those of the world, for the checks.
+	// The remaining fields are those of the world, for the checks.
 	missedTurns [slots]int
 	noSpareNode bool
+	refusedKind string
 }
 
 // observe returns what the operator sees now. The result is overwritten after a few more calls.
@@ -34,6 +35,7 @@ func (w *world) observe() *snapshot {
 
 	s := *at
 	s.want, s.version = w.want, w.resourceVersion
+	s.refusedKind = w.refusedKind
 	s.seen = Observation{Persisted: w.persisted, Pods: s.pods[:0], Claims: s.claims[:0]}
 	s.seen.TLS = TLS{WantedClients: api.TLSAllow, PublishedClients: api.TLSAllow} // see observeAccess for Require
 	if w.persisted.Operation != nil {

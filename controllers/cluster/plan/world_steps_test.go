@@ -51,7 +51,7 @@ func (w *world) resumeOldOperator() {
 	if s.version != w.resourceVersion {
 		return
 	}
-	step := Next(s.want, s.seen, w.now)
+	step := s.plan(w.now)
 	w.logf("    an operator wakes: %s", step)
 	w.perform(s, step)
 }
@@ -101,6 +101,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	if s.Event != "" {
 		w.tally.events[s.Event]++
 	}
+	w.checkSuccessors(at, s)
 
 	switch a := s.Action.(type) {
 	case ApplyObjects:

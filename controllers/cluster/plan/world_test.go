@@ -36,6 +36,8 @@ type world struct {
 	templateClass string
 	// expansionRejected is true while volumes cannot be expanded.
 	expansionRejected bool
+	// refusedKind is the kind of objects that the API server refuses to create; empty for none.
+	refusedKind string
 	// noSpareNode is true while every node that runs has a member.
 	noSpareNode bool
 	// absences is the operator's memory.
@@ -321,6 +323,9 @@ func (w *world) runStatefulSet() {
 	}
 
 	for n := range w.statefulSet.Replicas {
+		if w.claims[n] == nil && w.refusedKind == kindClaim {
+			continue
+		}
 		if w.claims[n] == nil {
 			w.claims[n] = &claimState{
 				uid:      w.id("claim"),
@@ -330,7 +335,7 @@ func (w *world) runStatefulSet() {
 				capacity: w.statefulSet.Storage,
 			}
 		}
-		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] {
+		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
 			w.pods[n] = &podState{
 				uid:      w.id("pod"),
 				revision: w.statefulSet.Revision,

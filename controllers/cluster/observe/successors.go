@@ -1,0 +1,139 @@
+package observe
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/utils/ptr"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/resource"
+)
+
+// annotationProvisioner is on every claim whose volume a StorageClass has provided.
+const annotationProvisioner = "volume.kubernetes.io/storage-provisioner"
+
+// TryRenewal asks the API server whether it would accept the successors of what a step destroys. If not, or if it does
+// not answer, TryRenewal records that in the observation and returns false.
+func (o Observer) TryRenewal(ctx context.Context, s *Observation, step plan.Step) bool {
+	if step.Renews == (plan.Renewal{}) || !step.Acts() {
+		return true
+	}
+	err := o.trySuccessors(ctx, s, step.Renews)
+	if err == nil {
+		return true
+	}
+
+	if s.Seen.Refused == nil {
+		s.Seen.Refused = map[plan.Renewal]string{}
+	}
+	s.Seen.Refused[step.Renews] = Truncate(err.Error(), maxQuote)
+	return false
+}
+
+func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Renewal) error {
+	set := s.set
+	if r.StatefulSet {
+		c := s.Cluster.DeepCopy()
+		c.Spec.Image = s.Seen.Image(s.Want)
+		sizes := resource.Sizes{Replicas: s.Seen.StatefulSet.Replicas, Storage: s.Want.Storage}
+		set = resource.StatefulSet(c, o.Defaults, sizes)
+
+		freed := corev1.ResourceList{"count/statefulsets.apps": quantity.MustParse("1")}
+		if err := tryCreate(ctx, o.DryRun, set.DeepCopy(), freed); err != nil {
+			return fmt.Errorf("a new one is refused: %w", err)
+		}
+	}
+
+	if r.Pod {
+		var old *corev1.Pod
+		if i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == r.Member }); i >= 0 {
+			old = &s.pods[i]
+		}
+		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member), podUsage(old)); err != nil {
+			return fmt.Errorf("a new Pod is refused: %w", err)
+		}
+	}
+
+	if r.Claim && len(set.Spec.VolumeClaimTemplates) > 0 {
+		return o.tryClaim(ctx, set, r.Member, s.claims[r.Member])
+	}
+	return nil
+}
+
+// tryClaim returns why a member would get no new volume from a StatefulSet. old is its claim; nil if it has none.
+func (o Observer) tryClaim(
+	ctx context.Context, set *appsv1.StatefulSet, member string, old *corev1.PersistentVolumeClaim,
+) error {
+	claim := set.Spec.VolumeClaimTemplates[0].DeepCopy()
+	claim.Namespace = set.Namespace
+	claim.Name = resource.ClaimName(member) + "-new" // only with a free name does the answer show the default class
+	if err := tryCreate(ctx, o.DryRun, claim, claimUsage(old)); err != nil {
+		return fmt.Errorf("a new volume claim is refused: %w", err)
+	}
+
+	// The API server accepts any class, because volumes that a person provides need no StorageClass object.
+	if old == nil || old.Annotations[annotationProvisioner] == "" {
+		return nil
+	}
+	answered := claim.UID != "" // not under a full quota
+	if answered && claim.Spec.StorageClassName == nil {
+		return errors.New("there is no default StorageClass: set storage.storageClassName")
+	}
+	if problem := o.missingClass(ctx, ptr.Deref(claim.Spec.StorageClassName, "")); problem != "" {
+		return errors.New(problem)
+	}
+	return nil
+}
+
+// CheckTemplate returns the error of the API server if a StatefulSet must not get a Pod template. live is the existing
+// StatefulSet, and first its first Pod; each is nil if there is none.
+//
+// The API server accepts StatefulSets whose Pods it refuses. With such a template, no member returns after the drain of
+// its node. So a template must be valid, and must not be refused where the present one is accepted. If both are
+// refused, nothing is lost, and the new one may be the first half of a correction.
+func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet, first *corev1.Pod) error {
+	try := func(set *appsv1.StatefulSet) error {
+		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"), podUsage(first))
+	}
+
+	next := set.DeepCopy()
+	if live != nil {
+		next.UID, next.Status = live.UID, live.Status
+	}
+	err := try(next)
+	if err == nil || namesField(err) || (live != nil && try(live) == nil) {
+		return err
+	}
+	return nil
+}
+
+// namesField reports whether an error comes from the validation of an object, not from admission.
+func namesField(err error) bool {
+	answer, ok := errors.AsType[*apierrors.StatusError](err)
+	if !ok || answer.Status().Details == nil {
+		return false
+	}
+	return slices.ContainsFunc(answer.Status().Details.Causes, func(c metav1.StatusCause) bool { return c.Field != "" })
+}
+
+// tryCreate returns why an object could not be created once its predecessor is gone, by a dry run. freed is what the
+// predecessor uses of quotas.
+//
+// The API server checks in this order: admission and validation, quotas, the name. So neither a name that is taken nor
+// a full quota hides another refusal. Warnings, such as those of Pod Security in the mode warn, refuse nothing.
+func tryCreate(ctx context.Context, objects client.Writer, o client.Object, freed corev1.ResourceList) error {
+	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
+	if apierrors.IsAlreadyExists(err) || (apierrors.IsForbidden(err) && fitsQuota(err.Error(), freed)) {
+		return nil
+	}
+	return err
+}

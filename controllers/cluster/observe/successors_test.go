@@ -1,0 +1,143 @@
+package observe
+
+import (
+	"context"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+)
+
+// answering returns an API server that only answers dry runs.
+func answering(t *testing.T, answer func(client.Object) error) client.Writer {
+	create := func(_ context.Context, _ client.WithWatch, o client.Object, with ...client.CreateOption) error {
+		if !slices.Contains(with, client.CreateOption(client.DryRunAll)) {
+			t.Error("the request is not a dry run")
+		}
+		return answer(o)
+	}
+	return interceptor.NewClient(nil, interceptor.Funcs{Create: create})
+}
+
+func TestCheckTemplate(t *testing.T) {
+	kind, pods := schema.GroupKind{Kind: "Pod"}, corev1.Resource("pods")
+	noImage := field.Required(field.NewPath("spec", "containers").Index(1).Child("image"), "")
+	invalid := apierrors.NewInvalid(kind, "demo-0", field.ErrorList{noImage})
+	denied := apierrors.NewInvalid(kind, "demo-0", nil)
+	taken := apierrors.NewAlreadyExists(pods, "demo-0")
+
+	for _, c := range []struct {
+		name          string
+		next, present error
+		first         bool
+		accepted      bool
+	}{
+		{name: "accepted", next: taken, present: taken, accepted: true},
+		{name: "a correction", next: taken, present: denied, accepted: true},
+		{name: "denied", next: denied, present: taken},
+		{name: "both are denied", next: denied, present: denied, accepted: true},
+		{name: "the first is denied", next: denied, first: true, accepted: true},
+		{name: "the first is invalid", next: invalid, first: true},
+		{name: "invalid instead of denied", next: invalid, present: denied},
+		{name: "no answer", next: io.ErrUnexpectedEOF, present: taken},
+	} {
+		server := answering(t, func(o client.Object) error {
+			if o.GetAnnotations()["present"] != "" {
+				return c.present
+			}
+			return c.next
+		})
+
+		live := &appsv1.StatefulSet{}
+		live.Spec.Template.Annotations = map[string]string{"present": "yes"}
+		if c.first {
+			live = nil
+		}
+		if err := CheckTemplate(t.Context(), server, &appsv1.StatefulSet{}, live, nil); (err == nil) != c.accepted {
+			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}
+
+// TestFitsQuota replaces a Pod with a limit of 1Gi, and a claim of 1Gi of the class slow.
+func TestFitsQuota(t *testing.T) {
+	var pod corev1.Pod
+	var claim corev1.PersistentVolumeClaim
+	decodeInto(t, "containers: [{name: a, resources: {requests: {cpu: 100m}, limits: {memory: 1Gi}}}]", &pod.Spec)
+	decodeInto(t, "storageClassName: slow, resources: {requests: {storage: 1Gi}}", &claim.Spec)
+	ended := pod.DeepCopy()
+	ended.Status.Phase = corev1.PodFailed
+	const ofClass = ".storageclass.storage.k8s.io/requests.storage"
+
+	for _, c := range []struct {
+		name     string
+		freed    corev1.ResourceList
+		resource string
+		numbers  [3]string // requested, used, limited
+		fits     bool
+	}{
+		{"exactly full", podUsage(&pod), "pods", [3]string{"1", "3", "3"}, true},
+		{"lowered", podUsage(&pod), "pods", [3]string{"1", "3", "2"}, false},
+		{"another scope", podUsage(&pod), "pods", [3]string{"1", "0", "0"}, false},
+		{"not counted any more", podUsage(ended), "pods", [3]string{"1", "3", "3"}, false},
+		{"equal requests", podUsage(&pod), "requests.cpu", [3]string{"100m", "300m", "300m"}, true},
+		{"room for the growth", podUsage(&pod), "limits.memory", [3]string{"2Gi", "3Gi", "4Gi"}, true},
+		{"no room for it", podUsage(&pod), "limits.memory", [3]string{"2Gi", "3Gi", "4095Mi"}, false},
+		{"the same class", claimUsage(&claim), "slow" + ofClass, [3]string{"1Gi", "3Gi", "3Gi"}, true},
+		{"another class", claimUsage(&claim), "fast" + ofClass, [3]string{"1Gi", "3Gi", "3Gi"}, false},
+	} {
+		refusal := `"demo-0" is forbidden: exceeded quota: small`
+		for i, word := range []string{"requested", "used", "limited"} {
+			refusal += ", " + word + ": " + c.resource + "=" + c.numbers[i]
+		}
+		if fitsQuota(refusal, c.freed) != c.fits {
+			t.Errorf("%s: want %v for %s", c.name, c.fits, refusal)
+		}
+	}
+
+	for _, refusal := range []string{"failed quota: small: must specify limits.cpu", "exceeded quota: other words"} {
+		if fitsQuota(refusal, podUsage(&pod)) {
+			t.Errorf("this is taken for a full quota: %s", refusal)
+		}
+	}
+}
+
+// TestClassOfNewClaim has no StorageClass at all.
+func TestClassOfNewClaim(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		class       *string
+		provisioner string
+		problem     string
+	}{
+		{"deleted", new("gone"), "csi", "StorageClass gone does not exist"},
+		{"no default any more", nil, "csi", "no default StorageClass"},
+		{"volumes that a person provides", new("manual"), "", ""},
+	} {
+		set := &appsv1.StatefulSet{}
+		set.Spec.VolumeClaimTemplates = make([]corev1.PersistentVolumeClaim, 1)
+		set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName = c.class
+		old := &corev1.PersistentVolumeClaim{}
+		old.Annotations = map[string]string{annotationProvisioner: c.provisioner}
+
+		accept := func(o client.Object) error {
+			o.SetUID("new")
+			return nil
+		}
+		o := Observer{DryRun: answering(t, accept), Live: fake.NewFakeClient(), Nodes: &Nodes{}}
+
+		err := o.tryClaim(t.Context(), set, "demo-0", old)
+		if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
+			t.Errorf("%s: got %v, want %q", c.name, err, c.problem)
+		}
+	}
+}

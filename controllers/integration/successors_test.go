@@ -1,0 +1,133 @@
+//go:build integration
+
+package integration
+
+import (
+	"maps"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// fillQuota sets the limits of a ResourceQuota, and how much of them is used.
+func (c *cluster) fillQuota(t *testing.T, hard, used string) {
+	t.Helper()
+	if !c.exists(t, "small", &corev1.ResourceQuota{}) {
+		c.setQuota(t, corev1.ResourcePods, "100")
+	}
+	c.kubectl(t, "patch", "quota/small", "--subresource=status", "--type=merge",
+		"-p", "status: {hard: "+hard+", used: "+used+"}")
+}
+
+// TestPodSecurityStopsRollout lets the namespace forbid what its members do, first with a warning.
+func TestPodSecurityStopsRollout(t *testing.T) {
+	const (
+		label    = "pod-security.kubernetes.io/"
+		unsafe   = "{replicas: 3, podTemplate: {spec: {securityContext: {runAsNonRoot: false}}}}"
+		violates = "violates PodSecurity"
+	)
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	c.waitReady(t)
+	set, pods := c.statefulSet(t), c.podUIDs(t)
+
+	c.setSpec(t, unsafe)
+	c.waitFor(t, "the template is refused", func(r *api.RaftCluster) bool {
+		return strings.Contains(condition(r, api.ConditionStalled).Message, violates)
+	})
+	if c.statefulSet(t).Generation != set.Generation || !maps.Equal(c.podUIDs(t), pods) {
+		t.Fatal("the StatefulSet or a Pod was changed for a template whose Pods are refused")
+	}
+
+	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce-", label+"warn=restricted")
+	c.waitReady(t)
+	pods = c.podUIDs(t)
+
+	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce=restricted")
+	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
+	c.waitReason(t, api.ReasonRequestRefused, violates)
+	if !maps.Equal(c.podUIDs(t), pods) {
+		t.Fatal("a member was stopped although its successor is refused")
+	}
+
+	c.setSpec(t, "replicas: 3")
+	c.waitReady(t)
+}
+
+// TestQuotaAndSuccessors restarts a member under a quota that was lowered, and then under one that is exactly full.
+func TestQuotaAndSuccessors(t *testing.T) {
+	const one = "{pods: 1, requests.memory: 256Mi}"
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+	before := c.pod(t, "demo-0").UID
+
+	c.fillQuota(t, "{pods: 1, requests.memory: 255Mi}", one)
+	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
+	c.waitReason(t, api.ReasonRequestRefused, "Pod demo-0 is not restarted, because a new Pod is refused")
+	if c.pod(t, "demo-0").UID != before {
+		t.Fatal("the member was stopped although the quota has no room for its successor")
+	}
+
+	// No controller frees the quota in these tests.
+	c.fillQuota(t, one, one)
+	c.waitGone(t, "demo-0", &corev1.Pod{})
+}
+
+// TestPolicyKeepsStatefulSet enlarges the volumes while a policy refuses new StatefulSets.
+func TestPolicyKeepsStatefulSet(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, storage: {size: 1Gi}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	before := c.statefulSet(t).UID
+
+	allow := c.policy(t, "Validating", "apps", "statefulsets", `
+  validations: [{expression: "request.operation != 'CREATE'", message: "needs an owner"}]`,
+		refusedWith("needs an owner"), trialSet(t))
+	c.setSpec(t, "{replicas: 1, storage: {size: 2Gi}}")
+	c.waitReason(t, api.ReasonRequestRefused, "needs an owner")
+	if set := c.statefulSet(t); set.UID != before || set.DeletionTimestamp != nil {
+		t.Fatal("the StatefulSet was deleted although a new one is refused")
+	}
+
+	allow()
+	c.waitReady(t)
+	if size := c.templateVolumeSize(t); size != "2Gi" {
+		t.Errorf("new members would get a volume of %s", size)
+	}
+}
+
+// TestLimitRangeKeepsMember requests a replacement while new claims are too large.
+func TestLimitRangeKeepsMember(t *testing.T) {
+	c := newCluster(t, "{replicas: 3, storage: {size: 2Gi}}")
+	c.runOperator(t)
+	c.waitReady(t)
+	old := c.suite.world.ids(c.namespace)["demo-1"]
+
+	limits := &corev1.LimitRange{}
+	limits.Namespace, limits.Name = c.namespace, "small"
+	limits.Spec.Limits = []corev1.LimitRangeItem{{
+		Type: corev1.LimitTypePersistentVolumeClaim,
+		Max:  corev1.ResourceList{corev1.ResourceStorage: resource.MustParse("1Gi")},
+	}}
+	c.create(t, limits)
+
+	c.kubectl(t, "annotate", "raft/demo", api.AnnotationReplaceMember+"="+old)
+	r := c.waitReason(t, api.ReasonRequestRefused, "maximum storage usage per PersistentVolumeClaim is 1Gi")
+	if r.Status.VotingMembers != 3 {
+		t.Fatalf("the member was removed although its new claim is refused: %s", describe(r))
+	}
+
+	c.kubectl(t, "delete", "limitrange/small")
+	c.waitReplaced(t, "demo-1", old)
+}
+
+// refusedWith returns a check that a trial write is refused with a text.
+func refusedWith(text string) func(error, client.Object) bool {
+	return func(err error, _ client.Object) bool { return err != nil && strings.Contains(err.Error(), text) }
+}
