@@ -23,6 +23,8 @@ type heldLease struct {
 	// expiryDecided is when a leader last decided that the lease has expired.
 	expiryDecided int64
 	revoked       bool
+	// released is set once the holder has asked to revoke the lease.
+	released bool
 }
 
 // openLeases lets a process count the time of leases with the production code.
@@ -44,7 +46,9 @@ func (l leaseLog) Propose(context.Context, kv.Command) (kv.Result, error) {
 	return kv.Result{}, outcome.ErrStopped
 }
 
-func (l leaseLog) Barrier(context.Context) error { return outcome.ErrStopped }
+func (l leaseLog) Barrier(context.Context) error       { return outcome.ErrStopped }
+func (l leaseLog) ConfirmLeader(context.Context) error { return outcome.ErrStopped }
+func (l leaseLog) MayRevoke(id int64) bool             { return l.replica.MayRevoke(id) }
 
 func (l leaseLog) LeaderTerm() uint64 {
 	if !l.up() || !l.leads() {
@@ -67,7 +71,7 @@ func (h *host) applyLeaseChanges(c kv.Changes) error {
 
 		held.revoked = true
 		h.w.countFault("lease expired")
-		if held.expiryDecided < held.promisedUntil {
+		if held.expiryDecided < held.promisedUntil && !held.released {
 			h.w.fail("lease %d was revoked by a decision at %d us, and was promised until %d us",
 				x.ID, held.expiryDecided, held.promisedUntil)
 		}
@@ -140,6 +144,10 @@ func (w *World) renewLease(held *heldLease) {
 	if w.noFaults || held.revoked || w.rng.IntN(8) == 0 { // the holder is gone
 		return
 	}
+	if w.rng.IntN(8) == 0 {
+		w.releaseLease(held)
+		return
+	}
 
 	retry := func() { w.after(w.between(0, held.ttl*second), func() { w.renewLease(held) }) }
 	leaders := w.selectHosts(func(h *host) bool { return h.up() && h.leads() && w.now >= h.pausedUntil })
@@ -151,11 +159,59 @@ func (w *World) renewLease(held *heldLease) {
 	h, requested := pick(w, leaders), w.now
 	confirm := h.inThisRun(func() { w.confirmRenewal(h, held, requested, 20) })
 
-	await(w, h.barrier(), func(err error) {
-		if err == nil {
-			confirm()
+	h.renewAhead(held.id, func(renewed bool) {
+		if renewed {
+			held.promisedUntil = max(held.promisedUntil, requested+held.ttl*second)
+			w.countFault("lease renewed")
+			return
 		}
-		retry()
+		await(w, h.barrier(), func(err error) {
+			if err == nil {
+				confirm()
+			}
+		})
+	})
+	retry()
+}
+
+// renewAhead confirms the leader and tries to renew a lease without waiting for the store. It calls then with the
+// result, unless the process ends first or finds no leader.
+func (h *host) renewAhead(id int64, then func(renewed bool)) {
+	b := replica.NewConfirmation()
+	h.stepLater(0, func() { h.replica.Barrier([]*replica.Barrier{b}) })
+
+	renew := h.inThisRun(func() { then(h.leases.RenewAhead(id) != 0) })
+	await(h.w, b.Done(), func(err error) {
+		if err == nil {
+			renew()
+		}
+	})
+}
+
+// releaseLease revokes a lease through any member. Once that is acknowledged, no leader may renew the lease, although
+// its own store may still have it.
+func (w *World) releaseLease(held *heldLease) {
+	running := w.runningHosts()
+	if len(running) == 0 {
+		return
+	}
+
+	held.released = true
+	p, err := pick(w, running).propose(kv.Command{Revoke: &kv.Revocation{Leases: []int64{held.id}}})
+	if err != nil {
+		return
+	}
+
+	await(w, p.Done(), func(o replica.Outcome) {
+		l := w.leader()
+		if o.Err != nil || o.Result.Err != nil || l == nil {
+			return
+		}
+		l.renewAhead(held.id, func(renewed bool) {
+			if renewed {
+				w.fail("member %d has renewed lease %d after its revocation was acknowledged", l.id, held.id)
+			}
+		})
 	})
 }
 
@@ -185,7 +241,7 @@ func (w *World) unexpiredLease() int64 {
 // happens if an only member loses power after its store has written the batch.
 func (w *World) revokedUnreported(held *heldLease) bool {
 	l := w.leader()
-	if l == nil || held.expiryDecided < held.promisedUntil {
+	if l == nil || (held.expiryDecided < held.promisedUntil && !held.released) {
 		return false
 	}
 

@@ -96,6 +96,8 @@ func (r *Replica) write(b raft.Batch, delayed []raft.Message) {
 	if b.Empty() && len(delayed) == 0 {
 		return
 	}
+
+	r.revocations.add(b.Entries)
 	if r.switching() {
 		r.received.held = append(r.received.held, heldBatch{b, delayed})
 		return

@@ -11,13 +11,17 @@ import (
 // Barrier is one request for a linearizable read. Done delivers nil once this member's store has applied everything
 // that was committed when the barrier was requested.
 type Barrier struct {
-	done     chan error
-	deadline uint64
-	index    raft.Index // the read index, once granted
+	done      chan error
+	deadline  uint64
+	index     raft.Index // the read index, once granted
+	skipApply bool       // see NewConfirmation
 }
 
 // NewBarrier returns a barrier for Replica.Barrier.
 func NewBarrier() *Barrier { return &Barrier{done: make(chan error, 1)} }
+
+// NewConfirmation returns a barrier that only waits until a quorum has confirmed the leader, and not for the store.
+func NewConfirmation() *Barrier { return &Barrier{done: make(chan error, 1), skipApply: true} }
 
 // Done delivers the result, once: nil, ErrNoLeader or ErrStopped.
 func (b *Barrier) Done() <-chan error { return b.done }
@@ -72,7 +76,9 @@ func (r *readRounds) begin(now uint64) (ref uint64, ok bool) {
 // grant sets the read index of a round's barriers, and answers them if the store has applied it.
 func (r *readRounds) grant(g raft.ReadGrant, applied raft.Index) {
 	for _, b := range r.rounds[g.Ref].barriers {
-		b.index = g.Index
+		if !b.skipApply {
+			b.index = g.Index
+		}
 		r.granted = append(r.granted, b)
 	}
 	delete(r.rounds, g.Ref)

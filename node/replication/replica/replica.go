@@ -61,16 +61,17 @@ func (t *Tuning) Default() {
 // Replica connects one member's core with its log and its store. It has one owner, which calls its methods from one
 // goroutine. Register, Writer and Applier are exceptions: see there.
 type Replica struct {
-	core      *raft.Core
-	coreCfg   raft.Config
-	log       *wal.Log
-	env       Env
-	tuning    Tuning
-	proposals *proposalTracker
-	writer    Writer
-	applier   Applier
-	reads     readRounds
-	batcher   proposalBatcher
+	core        *raft.Core
+	coreCfg     raft.Config
+	log         *wal.Log
+	env         Env
+	tuning      Tuning
+	proposals   *proposalTracker
+	writer      Writer
+	applier     Applier
+	reads       readRounds
+	batcher     proposalBatcher
+	revocations revocations
 	// The state of the cluster's free disk space, shared with the goroutines of clients.
 	clusterSpace atomic.Pointer[raft.Space]
 	space        raft.Space // of this member's own disk
@@ -150,6 +151,7 @@ func New(cfg Config) (*Replica, error) {
 		writer:        Writer{log: cfg.Log},
 		applier:       Applier{store: cfg.Store, proposals: proposals},
 		reads:         newReadRounds(),
+		revocations:   revocations{byLease: map[int64]raft.Index{}},
 		applied:       restored.Applied,
 		changes:       map[uint64]chan<- ChangeOutcome{},
 		snapshotPeers: map[raft.MemberID]*snapshotPeer{},
@@ -343,6 +345,7 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 	r.core.Applied(t.Index, t.StateHashes, t.Installed)
 	r.reportBacklog()
 	r.reads.serve(r.applied)
+	r.revocations.forget(r.applied)
 	r.maybeCompactLog()
 }
 

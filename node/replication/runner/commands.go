@@ -3,6 +3,7 @@ package runner
 import (
 	"context"
 
+	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -13,6 +14,14 @@ type Commands struct{ *Runner }
 func (c Commands) Propose(ctx context.Context, command kv.Command) (kv.Result, error) {
 	return c.Runner.Propose(ctx, command, 0)
 }
+
+// ConfirmLeader is Barrier without the wait for this member's store.
+func (c Commands) ConfirmLeader(ctx context.Context) error {
+	return c.awaitBarrier(ctx, replica.NewConfirmation())
+}
+
+// MayRevoke reports whether an entry that this member has not applied yet may revoke a lease.
+func (c Commands) MayRevoke(lease int64) bool { return c.replica.MayRevoke(lease) }
 
 // Leads reports whether this member leads.
 func (c Commands) Leads() bool { return c.Status().Leads() }

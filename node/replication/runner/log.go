@@ -69,8 +69,9 @@ func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int, end
 // store is linearizable (ReadIndex, thesis §6.4). Clients' reads use it through ClientBarrier; the start of a member,
 // probes, leases and the admin endpoint use it as well. Errors: outcome.ErrNoLeader, outcome.ErrStopped, or the
 // context's.
-func (r *Runner) Barrier(ctx context.Context) error {
-	b := replica.NewBarrier()
+func (r *Runner) Barrier(ctx context.Context) error { return r.awaitBarrier(ctx, replica.NewBarrier()) }
+
+func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {
 	r.inbox.put(func(a *arrivals) { a.barriers = append(a.barriers, b) })
 	result, err := awaitResult(ctx, r, b.Done())
 	return cmp.Or(err, result)

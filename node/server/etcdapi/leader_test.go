@@ -65,10 +65,12 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 	return c, err
 }
 
-func (f *fakeFollower) Serving() error                              { return nil }
-func (f *fakeFollower) Stopping() <-chan struct{}                   { return f.stopping }
-func (f *fakeFollower) Header() Header                              { return Header{} }
-func (f *fakeFollower) Renew(context.Context, int64) (int64, error) { return 0, outcome.ErrNotLeader }
+func (f *fakeFollower) Serving() error            { return nil }
+func (f *fakeFollower) Stopping() <-chan struct{} { return f.stopping }
+func (f *fakeFollower) Header() Header            { return Header{} }
+func (f *fakeFollower) Renew(context.Context, []int64) ([]int64, error) {
+	return nil, outcome.ErrNotLeader
+}
 
 func (f *fakeFollower) TimeLeft(context.Context, int64) (int64, int64, error) {
 	return 0, 0, outcome.ErrNotLeader
@@ -333,8 +335,11 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 	defer cancel()
 	for name, request := range map[string]func() (int64, error){
 		"LeaseKeepAlive": func() (int64, error) {
-			r, err := s.keepAlive(ctx, toLeader, &pb.LeaseKeepAliveRequest{ID: 1})
-			return r.GetTTL(), err
+			ttls, err := s.renewOrForward(ctx, toLeader, []int64{1})
+			if err != nil {
+				return 0, err
+			}
+			return ttls[0], nil
 		},
 		"LeaseTimeToLive": func() (int64, error) {
 			r, err := s.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})

@@ -6,14 +6,11 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
-	"io"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 
-	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -27,6 +24,8 @@ type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	services Services
 	leader   *leaderConn
+	// readAhead counts the keep-alives of all streams that wait for their next round.
+	readAhead atomic.Int64
 }
 
 // newLeaseID returns a positive ID for a lease whose client chooses none. It is random, so that a client cannot guess
@@ -212,142 +211,4 @@ func (s *leaseServer) timeToLive(
 	out.TTL = remaining
 	out.GrantedTTL = granted
 	return out, nil
-}
-
-// LeaseKeepAlive renews leases one after the other. The header is created before the renewal: a lease that is gone at
-// some revision never appears as renewed at a later one.
-func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	if err := s.services.Serving(); err != nil {
-		return err
-	}
-
-	ctx := stream.Context()
-	toLeader := &leaderStream{open: &s.leader.renewing}
-	defer toLeader.close()
-
-	requests := make(chan *pb.LeaseKeepAliveRequest)
-	failed := make(chan error, 1)
-	go receiveKeepAlives(stream, requests, failed)
-
-	for {
-		select {
-		case r := <-requests:
-			out, err := s.keepAlive(ctx, toLeader, r)
-			if err != nil {
-				return err
-			}
-			if err := stream.Send(out); err != nil {
-				return err
-			}
-		case err := <-failed:
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			return err
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-s.services.Stopping():
-			return outcome.ErrStopped
-		}
-	}
-}
-
-// receiveKeepAlives passes on the requests of a stream, and then the error with which it ends. Recv cannot be part of a
-// select, and the handler must also react when the member stops.
-func receiveKeepAlives(
-	stream pb.Lease_LeaseKeepAliveServer,
-	requests chan<- *pb.LeaseKeepAliveRequest,
-	failed chan<- error,
-) {
-	for {
-		r, err := stream.Recv()
-		if err != nil {
-			failed <- err
-			return
-		}
-
-		select {
-		case requests <- r:
-		case <-stream.Context().Done():
-			return
-		}
-	}
-}
-
-func (s *leaseServer) keepAlive(
-	ctx context.Context,
-	toLeader *leaderStream,
-	r *pb.LeaseKeepAliveRequest,
-) (*pb.LeaseKeepAliveResponse, error) {
-	out := &pb.LeaseKeepAliveResponse{Header: header(s.services, s.services.Header().Revision), ID: r.GetID()}
-	local := func() (int64, error) {
-		if err := s.authorize(ctx, auth.Write, r.GetID()); err != nil {
-			return 0, err
-		}
-		ttl, err := s.services.Renew(ctx, r.GetID())
-		if errors.Is(err, kv.ErrLeaseNotFound) {
-			return 0, nil
-		}
-		return ttl, err
-	}
-
-	remote := func(ctx context.Context, conn *grpc.ClientConn) (int64, error) { return toLeader.renew(ctx, conn, r) }
-	var err error
-	out.TTL, err = serveOrForward(ctx, s.leader, repeatable, local, remote)
-	return out, err
-}
-
-// maxKeptStreams is how many streams to the leader stay open between renewals. Others are opened for each renewal. All
-// forwarded requests share one connection, on which the leader allows as few as 1,500 streams.
-const maxKeptStreams = 512
-
-// leaderStream is a stream of keep-alives to the leader, opened for a client of a member that does not lead.
-type leaderStream struct {
-	open   *atomic.Int64    // how many this member has
-	conn   *grpc.ClientConn // nil before the first renewal, and after an error
-	ctx    context.Context  // of the stream, which outlives the individual requests
-	cancel context.CancelFunc
-	stream pb.Lease_LeaseKeepAliveClient
-}
-
-// renew returns the lease's TTL in seconds, 0 if the lease does not exist. If ctx ends first, the stream is canceled.
-func (l *leaderStream) renew(
-	ctx context.Context,
-	conn *grpc.ClientConn,
-	r *pb.LeaseKeepAliveRequest,
-) (ttl int64, err error) {
-	if l.conn != conn {
-		l.close()
-		l.open.Add(1)
-		l.conn = conn
-		l.ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	}
-	defer context.AfterFunc(ctx, l.cancel)()
-	defer func() {
-		if err != nil || l.open.Load() > maxKeptStreams {
-			l.close()
-		}
-	}()
-
-	if l.stream == nil {
-		if l.stream, err = pb.NewLeaseClient(conn).LeaseKeepAlive(l.ctx); err != nil {
-			return 0, err
-		}
-	}
-
-	// When the stream has ended, Send returns only io.EOF, and Recv returns the reason.
-	if err = l.stream.Send(r); err != nil && !errors.Is(err, io.EOF) {
-		return 0, err
-	}
-
-	response, err := l.stream.Recv()
-	return response.GetTTL(), err
-}
-
-func (l *leaderStream) close() {
-	if l.conn != nil {
-		l.cancel()
-		l.open.Add(-1)
-	}
-	*l = leaderStream{open: l.open}
 }

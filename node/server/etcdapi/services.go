@@ -134,9 +134,10 @@ type Auth interface {
 
 // Leases serves leases. TTLs are in seconds.
 type Leases interface {
-	// Renew restarts a lease's time to live and returns the granted TTL. TimeLeft returns the granted and the remaining
-	// TTL. Only the leader can serve both (ErrNotLeader). They return kv.ErrLeaseNotFound if the lease does not exist.
-	Renew(ctx context.Context, id int64) (ttl int64, err error)
+	// Renew restarts the time to live of leases and returns their granted TTLs, 0 for one that does not exist. With an
+	// error it returns those of the first leases. Only the leader can serve it (ErrNotLeader).
+	Renew(ctx context.Context, ids []int64) (ttls []int64, err error)
+	// TimeLeft returns the granted and the remaining TTL, or kv.ErrLeaseNotFound. Only the leader can serve it.
 	TimeLeft(ctx context.Context, id int64) (granted, remaining int64, err error)
 	// SortByExpiry sorts leases by their expiry, to the second. Only the leader knows the expiry; on other members the
 	// order stays as it is.

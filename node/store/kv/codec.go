@@ -356,6 +356,26 @@ func IDOf(b []byte) CommandID {
 	return id
 }
 
+// LeasesRevokedBy returns the leases that an encoded command revokes, or nil. It decodes only the header of any other
+// command.
+func LeasesRevokedBy(b []byte) []int64 {
+	d := codec.NewDecoder(b)
+	d.Byte() // the version
+	decodeID(&d)
+	d.Uvarint() // the floor
+	d.Bytes()   // the caller's name
+	d.Uvarint() // and number
+	if d.Byte() != kindRevoke {
+		return nil
+	}
+
+	c, err := DecodeCommand(b)
+	if err != nil {
+		return nil
+	}
+	return c.Revoke.Leases
+}
+
 func decodeID(d *codec.Decoder) CommandID {
 	return CommandID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
 }

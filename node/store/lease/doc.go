@@ -10,7 +10,8 @@
 //  1. now comes from a monotonic clock of this process that is not faster than real time. It is read for the call,
 //     after the event that the call reports: the arrival of a keep-alive or the application of an entry.
 //  2. Renew is called for a request only after a ReadIndex round that began after its arrival has confirmed this
-//     member's leadership, and after the store has applied everything that was committed then.
+//     member's leadership. Its answer counts only if the store has applied everything that was committed then, or if
+//     the lease exists and no entry that waits for the store revokes it. So a lagging applier delays no usual renewal.
 //  3. BeginTerm is called after the no-op of the term is applied and ApplyChanges has received all changes before it.
 //  4. Only this member proposes the result of Work; it is never forwarded. The command has no effect unless its entry
 //     has the term in which it was decided, and no effect on leases that were granted by entries which this member had

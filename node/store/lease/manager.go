@@ -18,8 +18,12 @@ import (
 type Log interface {
 	// Propose replicates a command and returns its result once this member has applied it.
 	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
-	// Barrier confirms that this member led after it was called, or that it knows the leader that did.
+	// ConfirmLeader confirms that this member led after it was called, or that it knows the leader that did.
+	ConfirmLeader(ctx context.Context) error
+	// Barrier is ConfirmLeader, and also waits until the store has applied everything that was committed then.
 	Barrier(ctx context.Context) error
+	// MayRevoke reports whether an entry of this leader's term that is not applied yet may revoke a lease.
+	MayRevoke(id int64) bool
 	// LeaderTerm is the term in which this member leads, 0 while it does not.
 	LeaderTerm() uint64
 }
@@ -257,17 +261,62 @@ func decisions(w Work, seen uint64) (all []Decision) {
 // MinTTL is the shortest time that a lease is granted for, in seconds: one and a half election timeouts, as in etcd.
 func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.election.Seconds())) }
 
-// Renew restarts the time of a lease and returns for how many seconds it was granted. Errors: outcome.ErrNotLeader,
-// kv.ErrLeaseNotFound, those of Barrier, or the context's.
-func (m *Manager) Renew(ctx context.Context, id int64) (ttl int64, err error) {
-	err = m.asLeader(ctx, func() (changed <-chan struct{}, err error) {
-		ttl, changed, err = m.RenewConfirmed(id)
-		return changed, err
-	})
-	return ttl, err
+// Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
+// if it does not exist. With an error it returns the results of the first leases. Errors: outcome.ErrNotLeader,
+// outcome.ErrUnknown after a timeout, those of Barrier, or the context's.
+func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
+	if m.log.LeaderTerm() == 0 {
+		return nil, outcome.ErrNotLeader
+	}
+
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, outcome.ErrUnknown)
+	defer cancel()
+
+	if err := m.log.ConfirmLeader(ctx); err != nil {
+		return nil, err
+	}
+
+	// Every lease is extended before any of them waits for the store.
+	ttls = make([]int64, len(ids))
+	for i, id := range ids {
+		ttls[i] = m.RenewAhead(id)
+	}
+	first := slices.Index(ttls, 0)
+	if first < 0 {
+		return ttls, nil
+	}
+
+	if err := m.log.Barrier(ctx); err != nil {
+		return ttls[:first], err
+	}
+	for i, id := range ids {
+		if ttls[i] != 0 {
+			continue
+		}
+		err := m.awaitAnswer(ctx, func() (changed <-chan struct{}, err error) {
+			ttls[i], changed, err = m.RenewConfirmed(id)
+			return changed, err
+		})
+		if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
+			return ttls[:i], err
+		}
+	}
+	return ttls, nil
 }
 
-// RenewConfirmed renews a lease for a request that arrived before a read round confirmed this member's leadership.
+// RenewAhead renews a lease ahead of the store, for a request that arrived before Log.ConfirmLeader. It returns the TTL
+// in seconds, or 0 if the answer depends on entries that are not applied yet: see RenewConfirmed.
+func (m *Manager) RenewAhead(id int64) int64 {
+	// In the other order, a revocation could be applied between the two steps, and neither would see it.
+	revoking := m.log.MayRevoke(id)
+	ttl, _, err := m.RenewConfirmed(id)
+	if revoking || err != nil {
+		return 0
+	}
+	return ttl
+}
+
+// RenewConfirmed renews a lease for a request that arrived before Log.Barrier.
 // Errors are those of Lessor.Renew; changed is closed when a retry may have another result.
 func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
 	changed, err = m.query(func(le *Lessor, now time.Duration) (err error) {
@@ -277,7 +326,8 @@ func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, 
 	return ttl, changed, err
 }
 
-// TimeLeft returns for how many seconds a lease was granted and how many are left. Errors as for Renew.
+// TimeLeft returns for how many seconds a lease was granted and how many are left. Errors:
+// kv.ErrLeaseNotFound, and those of Renew.
 func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
 	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
 		return m.query(func(le *Lessor, now time.Duration) (err error) {
@@ -303,8 +353,7 @@ func (m *Manager) SortByExpiry(ids []int64) {
 	}
 }
 
-// asLeader queries the lessor once a read round has confirmed this member's leadership, and again while its answer is
-// to wait.
+// asLeader queries the lessor once a read round has confirmed this member's leadership.
 func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	if m.log.LeaderTerm() == 0 {
 		return outcome.ErrNotLeader
@@ -316,7 +365,11 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	if err := m.log.Barrier(ctx); err != nil {
 		return err
 	}
+	return m.awaitAnswer(ctx, query)
+}
 
+// awaitAnswer repeats a query of the lessor while its answer is to wait.
+func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	for {
 		changed, err := query()
 		inFlight := errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending)

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"raftsman.dev/node/metrics/metricstest"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -126,5 +127,46 @@ func TestLeasesAreListedSoonestFirst(t *testing.T) {
 
 	if !slices.Equal(ids, []int64{6, 7, 5}) {
 		t.Errorf("listed as %v", ids)
+	}
+}
+
+// TestRenewalsOfAStreamShareRounds: a client sends many requests without waiting. Each gets its own answer, in order.
+// One round for each request would need several messages of the leader for each.
+func TestRenewalsOfAStreamShareRounds(t *testing.T) {
+	t.Parallel()
+	const requests = 10_000
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	ctx := nodetest.Context(t)
+	leader := cluster.Leader()
+
+	ttls := []int64{0, 100, 200} // by ID; the first lease does not exist
+	for id := 1; id < len(ttls); id++ {
+		grant := &pb.LeaseGrantRequest{ID: int64(id), TTL: ttls[id]}
+		_, err := pb.NewLeaseClient(cluster.Dial(leader)).LeaseGrant(ctx, grant)
+		nodetest.NoError(t, err)
+	}
+
+	sent := func() float64 {
+		return metricstest.Scrape(t, cluster.Member(leader).Metrics)["raftsman_peer_messages_sent_total"]
+	}
+	for _, name := range []string{leader, cluster.Follower()} {
+		before := sent()
+		stream, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
+		nodetest.NoError(t, err)
+		go func() {
+			for i := range int64(requests) {
+				_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: i % 3}) // Recv reports an error
+			}
+		}()
+
+		for i := range int64(requests) {
+			r, err := stream.Recv()
+			if err != nil || r.ID != i%3 || r.TTL != ttls[i%3] {
+				t.Fatalf("response %d of %s: %v, %v", i, name, r, err)
+			}
+		}
+		if messages := sent() - before; messages == 0 || messages > requests {
+			t.Errorf("through %s, the leader sends %v messages for %d renewals", name, messages, requests)
+		}
 	}
 }

@@ -1,0 +1,221 @@
+package etcdapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"sync/atomic"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/auth"
+)
+
+// A client renews all its leases on one stream, and each renewal needs a round trip to a quorum. So the requests that
+// arrive during one round share the next one. With 60 ms between the members, a stream on a follower then renews
+// thousands of leases in a round instead of one.
+
+const (
+	// maxKeepAliveBatch bounds the requests of one stream that wait for the next round.
+	maxKeepAliveBatch = 8192
+	// maxReadAhead bounds them for all streams of a member. Beyond it, each stream still has one.
+	maxReadAhead = 32 * maxKeepAliveBatch
+)
+
+// LeaseKeepAlive renews leases, and responds in the order of the requests.
+func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	if err := s.services.Serving(); err != nil {
+		return err
+	}
+
+	ctx := stream.Context()
+	toLeader := &leaderStream{open: &s.leader.renewing}
+	defer toLeader.close()
+
+	batches := make(chan []int64)
+	failed := make(chan error, 1)
+	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
+
+	for {
+		select {
+		case ids := <-batches:
+			if err := s.keepAlive(stream, toLeader, ids); err != nil {
+				return err
+			}
+		case err := <-failed:
+			if errors.Is(err, io.EOF) {
+				return nil
+			}
+			return err
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-s.services.Stopping():
+			return outcome.ErrStopped
+		}
+	}
+}
+
+// receiveKeepAlives passes on the leases of a stream's requests: in each batch those that have arrived since the last
+// one was taken. After the last batch it returns the error with which the stream has ended.
+func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, batches chan<- []int64) error {
+	ctx := stream.Context()
+	requests := make(chan int64)
+	var ended error
+	go func() { // Recv cannot be part of a select
+		defer close(requests)
+		for {
+			r, err := stream.Recv()
+			if err != nil {
+				ended = err
+				return
+			}
+			select {
+			case requests <- r.GetID():
+			case <-ctx.Done():
+				return
+			}
+		}
+	}()
+
+	var batch []int64
+	defer func() { s.readAhead.Add(-int64(len(batch))) }()
+	for open := true; open || len(batch) > 0; {
+		in, out := requests, batches
+		if len(batch) == 0 {
+			out = nil
+		} else if !open || len(batch) == maxKeepAliveBatch || s.readAhead.Load() >= maxReadAhead {
+			in = nil
+		}
+
+		select {
+		case id, ok := <-in:
+			open = ok
+			if ok {
+				batch = append(batch, id)
+				s.readAhead.Add(1)
+			}
+		case out <- batch:
+			s.readAhead.Add(-int64(len(batch)))
+			batch = nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return cmp.Or(ended, context.Cause(ctx))
+}
+
+// keepAlive renews a batch of leases and responds. The header is created before the renewal: a lease that is gone at
+// some revision never appears as renewed at a later one.
+func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *leaderStream, ids []int64) error {
+	before := s.services.Header().Revision
+	ttls, failure := s.renewOrForward(stream.Context(), toLeader, ids)
+
+	for i, ttl := range ttls {
+		response := &pb.LeaseKeepAliveResponse{Header: header(s.services, before), ID: ids[i], TTL: ttl}
+		if err := stream.Send(response); err != nil {
+			return err
+		}
+	}
+	return failure
+}
+
+// renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next
+// one continues after them.
+func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
+	var ttls []int64
+	collect := func(more []int64, err error) ([]int64, error) {
+		ttls = append(ttls, more...)
+		return ttls, err
+	}
+
+	local := func() ([]int64, error) { return collect(s.renew(ctx, ids[len(ttls):])) }
+	remote := func(ctx context.Context, conn *grpc.ClientConn) ([]int64, error) {
+		return collect(toLeader.renew(ctx, conn, ids[len(ttls):]))
+	}
+	return serveOrForward(ctx, s.leader, repeatable, local, remote)
+}
+
+// renew is Leases.Renew for the leases before the first one that the caller may not renew.
+func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
+	var refusal error
+	for i, id := range ids {
+		if refusal = s.authorize(ctx, auth.Write, id); refusal != nil {
+			ids = ids[:i]
+			break
+		}
+	}
+	if len(ids) == 0 {
+		return nil, refusal
+	}
+
+	ttls, err := s.services.Renew(ctx, ids)
+	return ttls, cmp.Or(err, refusal)
+}
+
+// maxKeptStreams is how many streams to the leader stay open between renewals. Others are opened for each renewal. All
+// forwarded requests share one connection, on which the leader allows as few as 1,500 streams.
+const maxKeptStreams = 512
+
+// leaderStream is a stream of keep-alives to the leader, opened for a client of a member that does not lead.
+type leaderStream struct {
+	open   *atomic.Int64    // how many this member has
+	conn   *grpc.ClientConn // nil before the first renewal, and after an error
+	ctx    context.Context  // of the stream, which outlives the individual requests
+	cancel context.CancelFunc
+	stream pb.Lease_LeaseKeepAliveClient
+}
+
+// renew is Leases.Renew on the leader. If ctx ends first, the stream is canceled.
+func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []int64) (ttls []int64, err error) {
+	if l.conn != conn {
+		l.close()
+		l.open.Add(1)
+		l.conn = conn
+		l.ctx, l.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	}
+	defer context.AfterFunc(ctx, l.cancel)()
+	defer func() {
+		if err != nil || l.open.Load() > maxKeptStreams {
+			l.close()
+		}
+	}()
+
+	if l.stream == nil {
+		if l.stream, err = pb.NewLeaseClient(conn).LeaseKeepAlive(l.ctx); err != nil {
+			return nil, err
+		}
+	}
+
+	// The leader stops reading while its responses are not read, so both happen at the same time. A Send that fails
+	// ends the stream, and Recv returns the reason.
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	sending.Go(func() {
+		for _, id := range ids {
+			if l.stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) != nil {
+				return
+			}
+		}
+	})
+
+	for range ids {
+		response, err := l.stream.Recv()
+		if err != nil {
+			return ttls, err
+		}
+		ttls = append(ttls, response.GetTTL())
+	}
+	return ttls, nil
+}
+
+func (l *leaderStream) close() {
+	if l.conn != nil {
+		l.cancel()
+		l.open.Add(-1)
+	}
+	*l = leaderStream{open: l.open}
+}
