@@ -22,13 +22,15 @@ const (
 	FileClientMode = "client-mode"
 	// FileClientCRL holds revocation lists for the certificates of clients. It may be missing or empty.
 	FileClientCRL = "client.crl"
+	// FileClientGrants holds Grants. It may be missing or empty.
+	FileClientGrants = "client-grants.json"
 )
 
 // Files returns the names of all files of a TLS directory.
 func Files() []string {
 	return []string{
 		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileClientMode,
-		FileClientCRL,
+		FileClientCRL, FileClientGrants,
 	}
 }
 
@@ -37,8 +39,12 @@ func Files() []string {
 func Digest(files map[string][]byte) string {
 	sum := sha256.New()
 	for _, name := range Files() {
-		if name == FileClientCRL && len(files[name]) == 0 {
+		optional := name == FileClientCRL || name == FileClientGrants
+		if optional && len(files[name]) == 0 {
 			continue // members that do not know this file report the same digest
+		}
+		if name == FileClientGrants {
+			fmt.Fprint(sum, name) // it must not look like the other optional file
 		}
 		fmt.Fprintf(sum, "%d:%s", len(files[name]), files[name])
 	}

@@ -74,6 +74,8 @@ type Leaf struct {
 	Hosts []string
 	// Server and Client are the sides of a connection on which the certificate may be used.
 	Server, Client bool
+	// Grant is the result of Grants.Of, and becomes the Organizational Unit; empty for none.
+	Grant string
 }
 
 // Issue creates an ECDSA P-256 key and a certificate for it, as Sign does. It fails like Sign.
@@ -98,6 +100,9 @@ func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime tim
 		BasicConstraintsValid: true,
 		NotBefore:             now.Add(-Backdate),
 		NotAfter:              now.Add(min(lifetime, r.Certificate.NotAfter.Sub(now))),
+	}
+	if leaf.Grant != "" {
+		template.Subject.OrganizationalUnit = []string{leaf.Grant}
 	}
 	if leaf.URI != nil {
 		template.URIs = []*url.URL{leaf.URI}

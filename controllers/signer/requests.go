@@ -170,16 +170,19 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 			key, r.Spec.ServiceAccountName, r.Namespace, errNoEntry)
 	}
 
-	root, err := secrets.ClientRoot(ctx, s.Live, s.Namespace, c)
+	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
+	root, leaf, err := secrets.PodIssuer(ctx, s.Live, s.Namespace, c, account)
 	if err != nil {
 		return fmt.Errorf("waiting for the client root of RaftCluster %s: %w", key, err)
 	}
-	return sign(r, root, authority.PodCertificateLifetime(c), time.Now())
+	return sign(r, root, leaf, authority.PodCertificateLifetime(c), time.Now())
 }
 
 // sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server
 // has checked the type of this key, and that the kubelet holds it.
-func sign(r *certificatesv1.PodCertificateRequest, root *pki.Root, lifetime time.Duration, now time.Time) error {
+func sign(
+	r *certificatesv1.PodCertificateRequest, root *pki.Root, leaf pki.Leaf, lifetime time.Duration, now time.Time,
+) error {
 	stub, err := x509.ParseCertificateRequest(r.Spec.StubPKCS10Request)
 	if err != nil {
 		return fmt.Errorf("cannot read the key of the request; the kubelet must be of version 1.37 or later: %w", err)
@@ -190,9 +193,8 @@ func sign(r *certificatesv1.PodCertificateRequest, root *pki.Root, lifetime time
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
-	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
 	// Kubernetes counts from NotBefore
-	cert, err := root.Sign(account.Leaf(), stub.PublicKey, now, lifetime-pki.Backdate)
+	cert, err := root.Sign(leaf, stub.PublicKey, now, lifetime-pki.Backdate)
 	if err != nil {
 		return err
 	}

@@ -157,8 +157,10 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 	if took > revocationLimit {
 		t.Errorf("the watches ended after %v, want at most %v", took, revocationLimit)
 	}
-	expect("permission denied", "put shop/a pears", "get shop/a")
-	c.watchShop(t, pod, files, c.service())("permission denied")
+
+	// The members reject the revoked certificate in the handshake, which etcdctl repeats until its timeout.
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=AccessControlled", "raftcluster/"+c.name, "--timeout=2m")
+	expect("context deadline exceeded", "put shop/a pears")
 }
 
 // watchShop runs etcdctl watch in a Pod. The returned function waits until it has printed a text.

@@ -210,3 +210,46 @@ func TestRevocationList(t *testing.T) {
 		t.Error("the members keep the list after the removal of the field")
 	}
 }
+
+// TestRevocationWaitsForMembers: a revocation is in force once all members that may serve have the files. A new entry
+// and a renewal are no revocation.
+func TestRevocationWaitsForMembers(t *testing.T) {
+	w := running(t)
+	want := func(when string, revoking bool) {
+		t.Helper()
+		w.reconcile()
+		if (w.tls.Revoking != "") != revoking {
+			t.Errorf("%s: the revocation waits for %q", when, w.tls.Revoking)
+		}
+	}
+
+	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
+	want("after a new entry", false)
+	w.settle()
+
+	w.Cluster.Spec.Access = nil
+	want("after its removal", true)
+	want("before the members load the files", true)
+	w.down = 1
+	w.load()
+	want("with a member that does not run", false)
+
+	w.Now = w.Now.Add(61 * day)
+	want("after a renewal", false)
+}
+
+// TestRemovedFieldWithdrawsRoots: members close the connections of a CA that is removed, until it is added again.
+func TestRemovedFieldWithdrawsRoots(t *testing.T) {
+	w := running(t)
+	w.Own["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)
+
+	for i, name := range []string{"company", "", "company"} {
+		w.Cluster.Spec.TLS.ClientCASecretName = name
+		w.settle()
+
+		grants, _ := pki.ParseGrants(w.members[0][pki.FileClientGrants])
+		if err := grants.Check(parse(w.Own["company"][keyCA])); (err != nil) != (name == "") {
+			t.Errorf("step %d, with the field %q: %v", i, name, err)
+		}
+	}
+}

@@ -43,6 +43,7 @@ func Describe(s *State, in Input) plan.TLS {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
 
+	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }

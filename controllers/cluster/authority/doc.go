@@ -15,6 +15,9 @@
 //  3. Retiring: once every member has reported those, the previous root is removed. A root of client certificates stays
 //     until they have expired.
 //
+// Every client certificate carries the grant of its holder, see pki.Grants. A grant ends when its holder leaves the
+// spec, which revokes all certificates that the holder has ever got.
+//
 // Each step may wait for any length of time. Renewal never waits: a certificate that is about to expire is replaced
 // even if the new one's root is not established.
 package authority

@@ -24,6 +24,9 @@ func Next(stored *State, in Input) (*State, error) {
 	if s.delivered(in) {
 		s.confirm(in)
 	}
+	if s.revocationWaitsFor(in) == "" {
+		s.Revoking = false
+	}
 	if !in.Cluster.Spec.Paused {
 		s.advanceMode(in)
 	}
@@ -55,6 +58,9 @@ func first(in Input, own ownSecrets) (*State, error) {
 		RevocationList:  in.Directory[pki.FileClientCRL],
 		Mode:            mode,
 		RotationRequest: in.Cluster.Annotations[api.AnnotationRotateRoots],
+	}
+	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
+		s.Grants = grants
 	}
 	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
 	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
@@ -164,8 +170,9 @@ func (s *State) trust(in Input, own ownSecrets) {
 		s.RevocationList = own.revocationList
 	}
 	if own.clientCA.name == "" { // removing the field revokes access
-		s.ClientCA = slices.DeleteFunc(s.ClientCA, func(r trustedRoot) bool { return r.Own })
+		s.withdrawRoots(func(r trustedRoot) bool { return r.Own })
 	}
+	s.readmitRoots()
 
 	for i, r := range s.ClientCA {
 		if len(in.Cluster.Spec.Access) > 0 && !r.Own && !r.Shared && r.UnusedAt.IsZero() {
@@ -187,11 +194,15 @@ func (s *State) issue(in Input, own ownSecrets) (err error) {
 		return err
 	}
 
+	s.grant(in)
 	revoked, _ := pki.ParseRevoked(s.RevocationList) // fails if there is none
 	for name, leaf := range in.Clients {
-		if revoked.Check(parse(s.Clients[name].Cert)) != nil {
-			delete(s.Clients, name)
+		chain := parse(s.Clients[name].Cert)
+		if revoked.Check(chain) != nil || s.Grants.Check(chain) != nil {
+			delete(s.Clients, name) // renew might keep it during a rotation
 		}
+
+		leaf.Grant = s.Grants.Of(secretHolder(name, leaf))
 		if s.Clients[name], err = s.ClientIssuer.renew(in, s.Clients[name], leaf, s.ClientCA); err != nil {
 			return err
 		}

@@ -22,7 +22,7 @@ func (s *State) rotateShared(in Input, requested bool) (err error) {
 	name := string(in.Cluster.Spec.TLS.SharedRootSecretName)
 	if name == "" { // removing the field revokes access
 		s.Shared = sharedRoot{}
-		s.ClientCA = slices.DeleteFunc(s.ClientCA, func(r trustedRoot) bool { return r.Shared })
+		s.withdrawRoots(func(r trustedRoot) bool { return r.Shared })
 		return nil
 	}
 

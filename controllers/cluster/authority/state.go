@@ -28,6 +28,10 @@ type State struct {
 	Clients map[string]certificate `json:"clients"`
 	// RevocationList is the last usable list of revoked client certificates.
 	RevocationList []byte `json:"revocationList,omitempty"`
+	// Grants say which client certificates are in force. Their map and their list are replaced, never changed.
+	Grants pki.Grants `json:"grants"`
+	// Revoking is true from the end of a grant until all members that run have reported the new files.
+	Revoking bool `json:"revoking,omitempty"`
 	// Passwords are those of spec.access by user. The map is replaced, never changed.
 	Passwords map[string]password `json:"passwords,omitempty"`
 
@@ -87,14 +91,15 @@ func (s *State) clone() *State {
 // Directory returns the contents of the members' Secret.
 func (s *State) Directory() Data {
 	return Data{
-		pki.FileMemberCert: s.Member.Cert,
-		pki.FileMemberKey:  s.Member.Key,
-		pki.FileMemberCA:   s.MemberCA.PEM(),
-		pki.FileServerCert: s.Server.Cert,
-		pki.FileServerKey:  s.Server.Key,
-		pki.FileClientCA:   s.ClientCA.PEM(),
-		pki.FileClientMode: []byte(s.Mode),
-		pki.FileClientCRL:  s.RevocationList,
+		pki.FileMemberCert:   s.Member.Cert,
+		pki.FileMemberKey:    s.Member.Key,
+		pki.FileMemberCA:     s.MemberCA.PEM(),
+		pki.FileServerCert:   s.Server.Cert,
+		pki.FileServerKey:    s.Server.Key,
+		pki.FileClientCA:     s.ClientCA.PEM(),
+		pki.FileClientMode:   []byte(s.Mode),
+		pki.FileClientCRL:    s.RevocationList,
+		pki.FileClientGrants: s.Grants.Encode(),
 	}
 }
 

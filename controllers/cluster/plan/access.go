@@ -150,9 +150,9 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 
 	action, known := wantedAccess(want, seen)
 	switch {
-	case lacksHashes(want, seen):
+	case lacksHashes(want, seen), seen.TLS.Unreadable:
 		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
-			"the users are not updated until the operator can read and write its Secrets: see status.tls.problem"
+			"access is not fully updated until the operator can read and write its Secrets: see status.tls.problem"
 	case !known:
 		return metav1.ConditionUnknown, api.ReasonUpdatingAccess,
 			"no member with a quorum reports its users and permissions"
@@ -166,6 +166,8 @@ func accessControl(want Spec, seen Observation) (is metav1.ConditionStatus, reas
 		deferred, _ := seen.deferredAccess()
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
 			"the members do not check permissions as the spec says yet" + withReason(deferred.Refusal)
+	case seen.TLS.Revoking != "":
+		return metav1.ConditionFalse, api.ReasonUpdatingAccess, seen.TLS.Revoking
 	case seen.TLS.PublishedClients == api.TLSDisable && !want.HasPasswords:
 		return metav1.ConditionFalse, api.ReasonUpdatingAccess,
 			"authentication is enabled, but backups and the clients of the spec cannot log in while tls.clients is " +

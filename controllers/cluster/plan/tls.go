@@ -18,6 +18,10 @@ type TLS struct {
 	Pending, Refusal string
 	Status           api.TLSStatus
 	Passwords        Passwords
+	// Revoking says why members may still accept a certificate that the spec revokes; empty if none does.
+	Revoking string
+	// Unreadable reports that the Secrets could not be read, so that Revoking is unknown.
+	Unreadable bool
 }
 
 // Passwords is the state of the passwords of spec.access.

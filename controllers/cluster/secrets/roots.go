@@ -61,20 +61,31 @@ func getRoots(
 	return secret, err
 }
 
-// ClientRoot returns the root that signs the client certificates of a RaftCluster now. namespace is the operator's.
-// Certificates may live for up to authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist
-// yet, and another error if their Secret cannot be read or has another owner.
-func ClientRoot(ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster) (*pki.Root, error) {
+// PodIssuer returns the root that signs the client certificates of a RaftCluster now, and describes those of the Pods
+// of a ServiceAccount. namespace is the operator's. Certificates may live for up to authority.PodCertificateLifetime.
+// It returns ErrNoRoots if the roots do not exist yet or the ServiceAccount has no grant yet, and another error if
+// their Secret cannot be read or has another owner.
+func PodIssuer(
+	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
+) (*pki.Root, pki.Leaf, error) {
 	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
-		return nil, err
+		return nil, pki.Leaf{}, err
 	}
+
+	var state *authority.State
 	if secret != nil && secret.Labels[labelUID] == string(c.UID) {
-		if state := authority.Decode(secret.Data); state != nil {
-			return state.ClientIssuer.Root, nil
-		}
+		state = authority.Decode(secret.Data)
 	}
-	return nil, ErrNoRoots
+	if state == nil {
+		return nil, pki.Leaf{}, ErrNoRoots
+	}
+
+	leaf, granted := state.PodLeaf(account)
+	if !granted { // a certificate without a grant could not be revoked
+		return nil, pki.Leaf{}, fmt.Errorf("%w for ServiceAccount %s", ErrNoRoots, account.Name)
+	}
+	return state.ClientIssuer.Root, leaf, nil
 }
 
 // Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan:

@@ -124,12 +124,14 @@ func TestFailedWrites(t *testing.T) {
 func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
 	for _, orphaned := range []bool{false, true} {
 		s, _, reconcile := start(t)
+		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
+		reconcile(0)
 		root := s.secrets[rootsName].Data["client-root.crt"]
 		s.cluster.UID = "2"
 		if orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
 		}
-		if _, err := ClientRoot(t.Context(), s, "operator", s.cluster); !errors.Is(err, ErrNoRoots) {
+		if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoRoots) {
 			t.Errorf("before the first reconcile: %v", err)
 		}
 

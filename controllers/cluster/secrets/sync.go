@@ -56,6 +56,7 @@ func (s *Set) Sync(ctx context.Context, want plan.Spec, seen plan.Observation, n
 	if s.err != nil { // the certificates still expire
 		r.TLS.Status = *s.cluster.Status.TLS.DeepCopy()
 		r.TLS.Status.Problem = ""
+		r.TLS.Unreadable = true
 	}
 
 	changed := func(file string) bool { return !bytes.Equal(before.Directory[file], after.Directory[file]) }

@@ -28,6 +28,7 @@
 // member must keep running to load its replacement.
 //
 // A reload closes the connections that the new mode forbids, and peer and admin connections whose root is no longer
-// trusted. Clients with a certificate stay connected unless it is revoked, so that a new root interrupts no request;
-// their permissions are checked for every request. The expiry of a certificate closes no connection.
+// trusted. Clients with a certificate stay connected unless it is revoked, by a revocation list or by pki.Grants, so
+// that a new root interrupts no request; their permissions are checked for every request. The expiry of a certificate
+// closes no connection.
 package certs

@@ -112,6 +112,7 @@ func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error)
 func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *policy) (net.Conn, error) {
 	err := secure.HandshakeContext(ctx)
 	c.chain = secure.ConnectionState().PeerCertificates // also after an error, for the log
+	c.verified = secure.ConnectionState().VerifiedChains
 	c.since = k.now()
 	if err != nil {
 		return nil, err
@@ -144,8 +145,9 @@ type conn struct {
 	unread []byte // the first bytes, which Read returns again
 
 	secure    bool
-	chain     []*x509.Certificate // of the other side
-	since     time.Time           // when the chain was verified
+	chain     []*x509.Certificate   // of the other side
+	verified  [][]*x509.Certificate // from a client's certificate to its roots
+	since     time.Time             // when the chain was verified
 	protocols []string
 }
 

@@ -22,6 +22,7 @@ type policy struct {
 	cluster string              // named in pair, if any; only on the peer and admin ports
 	roots   []*x509.Certificate
 	revoked pki.Revoked // only on the client and metrics ports
+	grants  pki.Grants  // likewise
 	server  *tls.Config
 
 	ordinary bool // certificates without an identity may stand for a member
@@ -57,6 +58,9 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 
 	if port.role() == "" {
 		if p.revoked, err = o.revoked(c); err != nil {
+			return nil, err
+		}
+		if p.grants, err = o.grants(c); err != nil {
 			return nil, err
 		}
 	}
@@ -97,6 +101,20 @@ func (o Options) revoked(c contents) (pki.Revoked, error) {
 		return nil, fmt.Errorf("%s %s: %w: use a certificate revocation list in DER or PEM", flag, path, err)
 	}
 	return revoked, nil
+}
+
+// grants returns the grants of the TLS directory.
+func (o Options) grants(c contents) (pki.Grants, error) {
+	if o.Dir == "" {
+		return pki.Grants{}, nil
+	}
+
+	path := o.path(pki.FileClientGrants)
+	grants, err := pki.ParseGrants(c[path])
+	if err != nil {
+		return grants, fmt.Errorf("--tls-dir: %s: %w: restore the file that the operator has written", path, err)
+	}
+	return grants, nil
 }
 
 // mode returns the mode of a port that has a certificate.
@@ -144,7 +162,7 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 		c.ClientCAs = pki.NewPool(p.roots)
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 		c.VerifyConnection = func(s tls.ConnectionState) error {
-			return errors.Join(rejectMembers(s), p.revoked.Check(s.PeerCertificates))
+			return errors.Join(rejectMembers(s), p.revoked.Check(s.PeerCertificates), p.checkGrants(s.VerifiedChains))
 		}
 		if p.port == Client && p.needsCertificate() {
 			c.ClientAuth = tls.RequireAndVerifyClientCert
@@ -182,7 +200,17 @@ func (p *policy) recheck(c *conn) error {
 	case p.port == Client && p.needsCertificate() && len(c.chain) == 0:
 		return errors.New("the port requires a client certificate")
 	}
-	return p.revoked.Check(c.chain)
+	return errors.Join(p.revoked.Check(c.chain), p.checkGrants(c.verified))
+}
+
+// checkGrants returns an error if the operator has revoked the certificate of some verified chains, or their roots.
+func (p *policy) checkGrants(chains [][]*x509.Certificate) (err error) {
+	for _, chain := range chains {
+		if err = p.grants.Check(chain); err == nil {
+			break // one chain is enough
+		}
+	}
+	return err
 }
 
 // warning returns why others will reject the port's certificate, or "".

@@ -44,7 +44,14 @@ func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config)
 
 func clientOf(t *testing.T, a *nodetest.Authority) *tls.Config {
 	t.Helper()
-	pair, err := tls.X509KeyPair(a.Sign(nodetest.ClientLeaf()))
+	return clientWithGrant(t, a, "")
+}
+
+func clientWithGrant(t *testing.T, a *nodetest.Authority, grant string) *tls.Config {
+	t.Helper()
+	leaf := nodetest.ClientLeaf()
+	leaf.Grant = grant
+	pair, err := tls.X509KeyPair(a.Sign(leaf))
 	nodetest.NoError(t, err)
 
 	client := a.Client(nil)
@@ -119,6 +126,58 @@ func TestRevocationInDirectory(t *testing.T) {
 	cluster.RollOut(map[string][]byte{pki.FileClientCRL: nil}, func() {
 		nodetest.NoError(t, cluster.TryRead("a", stolen))
 	})
+}
+
+// TestGrants: the end of a grant and the withdrawal of a root reject new connections and close open ones. Other
+// certificates of the same user keep working.
+func TestGrants(t *testing.T) {
+	cluster := nodetest.NewTLSCluster(t)
+	own, company := cluster.ClientRoot, nodetest.NewAuthority(t, "company")
+	cluster.Files[pki.FileClientCA] = slices.Concat(own.Cert, company.Cert)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+
+	issued := pki.Grants{Series: "own", Holders: map[string]uint64{"removed": 1, "kept": 2, "new": 3}}
+	foreign := issued
+	foreign.Series = "other"
+	clients := map[string]*tls.Config{
+		"removed":            clientWithGrant(t, own, issued.Of("removed")),
+		"withdrawn":          clientOf(t, company),
+		"kept":               clientWithGrant(t, own, issued.Of("kept")),
+		"newer than a file":  clientWithGrant(t, own, issued.Of("new")),
+		"of another cluster": clientWithGrant(t, own, foreign.Of("removed")),
+		"without a grant":    clientOf(t, own),
+	}
+	clients["withdrawn"].RootCAs = clients["kept"].RootCAs
+
+	watches := map[string]pb.Watch_WatchClient{}
+	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
+	useWatch := func(name string) error {
+		_ = watches[name].Send(create) // Recv returns the reason
+		_, err := watches[name].Recv()
+		return err
+	}
+	for name, client := range clients {
+		stream, err := pb.NewWatchClient(cluster.DialTLS("a", client)).Watch(nodetest.Context(t))
+		nodetest.NoError(t, err)
+		watches[name] = stream
+		nodetest.NoError(t, useWatch(name))
+	}
+
+	grants := pki.Grants{
+		Series:         "own",
+		Last:           2,
+		Holders:        map[string]uint64{"kept": 2},
+		WithdrawnRoots: []string{pki.Fingerprint(company.Certificate)},
+	}
+	cluster.RollOut(map[string][]byte{pki.FileClientGrants: grants.Encode()}, func() {})
+
+	for name, client := range clients {
+		revoked := name == "removed" || name == "withdrawn"
+		open, dialed := useWatch(name), cluster.TryRead("a", client)
+		if (open != nil) != revoked || (dialed != nil) != revoked {
+			t.Errorf("%s: the open watch returns %v, a new connection %v", name, open, dialed)
+		}
+	}
 }
 
 func TestRevocationNeedsRoots(t *testing.T) {

@@ -1,0 +1,152 @@
+package secrets
+
+import (
+	"crypto/x509"
+	"errors"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// podCertificate returns a certificate as the signer issues it.
+func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
+	name := pki.ServiceAccount{Namespace: s.cluster.Namespace, Name: account}
+	root, leaf, err := PodIssuer(t.Context(), s, "operator", s.cluster, name)
+	if err != nil {
+		return nil, err
+	}
+
+	pair, err := root.Issue(leaf, time.Now(), time.Hour)
+	return pair.Cert, err
+}
+
+// admit returns why members with the current Secret reject a client certificate, apart from its expiry.
+func (s *server) admit(text []byte) error {
+	files := s.secrets["demo-member"].Data
+	chain, chainErr := pki.ParseCertificates(text)
+	roots, rootsErr := pki.ParseCertificates(files[pki.FileClientCA])
+	grants, grantsErr := pki.ParseGrants(files[pki.FileClientGrants])
+	if err := errors.Join(chainErr, rootsErr, grantsErr); err != nil {
+		return err
+	}
+
+	issuedAt := chain[0].NotBefore.Add(pki.Backdate)
+	return errors.Join(grants.Check(chain), pki.VerifyChain(chain, roots, issuedAt, x509.ExtKeyUsageClientAuth))
+}
+
+func certificateEntry(user, secret string) api.AccessEntry {
+	return api.AccessEntry{User: user, Certificate: &api.CertificateSecret{
+		SecretName:     api.ObjectName(secret),
+		CAKey:          "ca.crt",
+		CertificateKey: "tls.crt",
+		PrivateKeyKey:  "tls.key",
+	}}
+}
+
+// TestChangedEntryRevokes: all certificates that an entry has ever got are revoked when it changes its holder, also
+// after the entry is back and the roots are lost. No other certificate is.
+func TestChangedEntryRevokes(t *testing.T) {
+	root, shop := certificateEntry("root", "app"), certificateEntry("shop", "app")
+	password := api.AccessEntry{User: "shop", Password: &api.PasswordSource{SecretName: "login", Key: "p"}}
+	readOnly := shop
+	readOnly.Permission = api.PermissionRead
+	account := shop
+	account.User, account.ServiceAccount = "", "shop"
+
+	for name, c := range map[string]struct {
+		before  api.AccessEntry
+		after   []api.AccessEntry
+		revoked bool
+	}{
+		"root is removed":           {root, nil, true},
+		"root becomes another user": {root, []api.AccessEntry{shop}, true},
+		"moved to a password":       {shop, []api.AccessEntry{password}, true},
+		"moved to a ServiceAccount": {shop, []api.AccessEntry{account}, true},
+		"moved to a user":           {account, []api.AccessEntry{shop}, true},
+		"the Secret is renamed":     {shop, []api.AccessEntry{certificateEntry("shop", "renamed")}, true},
+		"another permission":        {shop, []api.AccessEntry{readOnly}, false},
+		"a password is added":       {shop, []api.AccessEntry{password, shop}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, _, reconcile := start(t)
+			inSecret := func(name string) []byte { return s.secrets[name].Data["tls.crt"] }
+			apply := func(days time.Duration, entries ...api.AccessEntry) {
+				s.cluster.Spec.Access = append([]api.AccessEntry{certificateEntry("root", "other")}, entries...)
+				reconcile(days)
+			}
+
+			apply(0, c.before)
+			copies := [][]byte{inSecret("app")}
+			others := [][]byte{inSecret("other"), inSecret("demo-client")}
+			apply(61, c.before)
+			copies = append(copies, inSecret("app"))
+
+			check := func(when string, revoked bool) {
+				t.Helper()
+				for i, text := range copies {
+					if err := s.admit(text); errors.Is(err, pki.ErrGrantEnded) != revoked {
+						t.Errorf("%s, certificate %d: %v; want it to be revoked: %t", when, i, err, revoked)
+					}
+				}
+				for i, text := range others {
+					if err := s.admit(text); err != nil {
+						t.Errorf("%s, certificate %d of another holder: %v", when, i, err)
+					}
+				}
+			}
+			check("after a renewal", false)
+
+			apply(61, c.after...)
+			check("after the change", c.revoked)
+
+			apply(61, c.before)
+			others = append(others, inSecret("app"))
+			check("with the entry back", c.revoked)
+
+			delete(s.secrets, rootsName)
+			apply(61, c.before)
+			check("after the loss of the roots", c.revoked)
+		})
+	}
+}
+
+func TestPodCertificatesStayRevoked(t *testing.T) {
+	s, _, reconcile := start(t)
+	if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoRoots) {
+		t.Errorf("a certificate without a grant: %v", err)
+	}
+
+	var issued [][]byte
+	for range 2 {
+		s.cluster.Spec.Access = nil
+		reconcile(0)
+		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
+		reconcile(0)
+
+		text, err := s.podCertificate(t, "app")
+		if err != nil {
+			t.Fatal(err)
+		}
+		issued = append(issued, text)
+	}
+
+	if old, current := s.admit(issued[0]), s.admit(issued[1]); !errors.Is(old, pki.ErrGrantEnded) || current != nil {
+		t.Errorf("the certificate of the removed entry: %v; of the new entry: %v", old, current)
+	}
+}
+
+// TestRevocationIsNotConfirmedEarly: the status waits for every write on which a revocation depends.
+func TestRevocationIsNotConfirmedEarly(t *testing.T) {
+	s, _, reconcile := start(t)
+	s.cluster.Spec.Access = []api.AccessEntry{certificateEntry("root", "app")}
+	reconcile(0)
+
+	s.cluster.Spec.Access = nil
+	for _, s.unwritable = range []string{rootsName, "demo-member", ""} {
+		if got := reconcile(0).Revoking; (got != "") != (s.unwritable != "") {
+			t.Errorf("Secret %q cannot be written, and the revocation waits for %q", s.unwritable, got)
+		}
+	}
+}
