@@ -126,9 +126,6 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	sameSpec := checksum == want.GetAnnotations()[api.AnnotationChecksum]
 	if edit != "" && (sameSpec || !strings.HasPrefix(edit, ownership.UnknownManager)) {
 		s.Edits = append(s.Edits, Edit{Object: want, Change: edit})
-	}
-
-	if edit != "" {
 		return edit, nil
 	}
 	if !sameSpec {

@@ -51,10 +51,18 @@ func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
 		}
 	}
 
-	if at := lacks(own.set, want, ""); at != "" {
-		return UnknownManager + " has changed or removed " + strings.TrimPrefix(at, "."), nil
+	at := lacks(own.set, want, "")
+	if at == "" {
+		return "", nil
 	}
-	return "", nil
+
+	field := strings.TrimPrefix(at, ".")
+	for _, e := range others {
+		if lacks(own.set.Union(e.set), want, "") != at { // it has taken over a label or an annotation
+			return fmt.Sprintf("%s has changed %s", e.entry.Manager, field), nil
+		}
+	}
+	return UnknownManager + " has changed or removed " + field, nil
 }
 
 // Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those

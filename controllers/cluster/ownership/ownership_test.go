@@ -134,6 +134,15 @@ func TestEdit(t *testing.T) {
 			[]string{strings.Replace(ours, `"f:a": {}`, `"f:c": {}`, 1)},
 			"an unknown manager has changed or removed metadata.labels.a",
 		},
+		{
+			"a label taken over",
+			[]string{
+				strings.Replace(ours, `"f:a": {}`, `"f:c": {}`, 1),
+				entry("controller", "status", `{"f:status": {"f:replicas": {}}}`),
+				entry("kubectl-label", "", `{"f:metadata": {"f:labels": {"f:a": {}}}}`),
+			},
+			"kubectl-label has changed metadata.labels.a",
+		},
 		{"nothing recorded", nil, "an unknown manager has changed or removed metadata"},
 	} {
 		got, err := Edit(object(t, c.entries...), fields, "operator")
