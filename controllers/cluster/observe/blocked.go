@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
@@ -181,16 +182,9 @@ func notRunningReason(p *corev1.Pod) string {
 		return quote(p.Status.Reason, p.Status.Message)
 	}
 
-	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
-		w, last := c.State.Waiting, c.LastTerminationState.Terminated
-		switch {
-		case w == nil:
-		case w.Reason == "CrashLoopBackOff" && last != nil:
-			return quote(w.Reason, fmt.Sprintf(
-				"container %s stopped with exit code %d (%s), see: kubectl logs --previous -n %s %s -c %s",
-				c.Name, last.ExitCode, last.Reason, p.Namespace, p.Name, c.Name))
-		case w.Message != "" || strings.HasPrefix(w.Reason, "Err") || strings.HasSuffix(w.Reason, "BackOff"):
-			return quote(w.Reason, w.Message)
+	for _, c := range containerStatuses(p) {
+		if why := containerFailure(p, c); why != "" {
+			return why
 		}
 	}
 
@@ -201,6 +195,71 @@ func notRunningReason(p *corev1.Pod) string {
 	}
 
 	return ""
+}
+
+func containerStatuses(p *corev1.Pod) []corev1.ContainerStatus {
+	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses)
+}
+
+// containerFailure returns why a container fails; empty if it does not.
+func containerFailure(p *corev1.Pod, c corev1.ContainerStatus) string {
+	stopped := func(end *corev1.ContainerStateTerminated, flag string) string {
+		return fmt.Sprintf("container %s stopped with exit code %d (%s), see: kubectl logs %s-n %s %s -c %s",
+			c.Name, end.ExitCode, end.Reason, flag, p.Namespace, p.Name, c.Name)
+	}
+	added := !slices.Contains([]string{"", api.MemberContainer, api.JobContainer}, c.Name)
+	// The kubelet stops the sidecars of a Pod that is deleted, or whose Job has ended.
+	ending := p.DeletionTimestamp != nil || containerState(p, api.JobContainer).Terminated != nil
+
+	w := c.State.Waiting
+	end, last := c.State.Terminated, c.LastTerminationState.Terminated
+	switch {
+	case end != nil && end.ExitCode != 0 && added && !ending: // a crash loop is in this state, too
+		return stopped(end, "")
+	case w == nil:
+		return ""
+	case w.Reason == "CrashLoopBackOff" && last != nil:
+		return quote(w.Reason, stopped(last, "--previous "))
+	case w.Message == "" && !strings.HasPrefix(w.Reason, "Err") && !strings.HasSuffix(w.Reason, "BackOff"):
+		return ""
+	case added:
+		return "container " + c.Name + ": " + quote(w.Reason, w.Message)
+	}
+	return quote(w.Reason, w.Message)
+}
+
+// notReadyReason returns what keeps a Pod from being ready, other than its member; empty if nothing does.
+func notReadyReason(p *corev1.Pod) string {
+	added := slices.DeleteFunc(containerStatuses(p), func(c corev1.ContainerStatus) bool {
+		return c.Name == api.MemberContainer || c.Ready
+	})
+	for _, c := range added {
+		if why := containerFailure(p, c); why != "" {
+			return why
+		}
+	}
+	for _, c := range added {
+		finished := c.State.Terminated != nil && slices.ContainsFunc(p.Spec.InitContainers,
+			func(init corev1.Container) bool { return init.Name == c.Name })
+		if c.State.Waiting == nil && !finished {
+			return fmt.Sprintf("container %s is not ready, see: kubectl logs -n %s %s -c %s",
+				c.Name, p.Namespace, p.Name, c.Name)
+		}
+	}
+
+	memberStarted := containerState(p, api.MemberContainer).Running != nil
+	for _, gate := range p.Spec.ReadinessGates {
+		if memberStarted && !hasCondition(p, gate.ConditionType) {
+			return fmt.Sprintf("its readiness gate %s is not True", gate.ConditionType)
+		}
+	}
+	return ""
+}
+
+func hasCondition(p *corev1.Pod, kind corev1.PodConditionType) bool {
+	return slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
+		return c.Type == kind && c.Status == corev1.ConditionTrue
+	})
 }
 
 func quote(word, message string) string {
@@ -226,7 +285,7 @@ func unreachableReason(p *corev1.Pod) string {
 
 	for _, c := range p.Status.ContainerStatuses {
 		if w := c.State.Waiting; w != nil && w.Reason != "" {
-			return w.Reason
+			return cmp.Or(notReadyReason(p), w.Reason) // the member may wait for an init container
 		}
 		if c.State.Terminated != nil {
 			return "its container has stopped"

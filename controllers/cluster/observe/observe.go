@@ -260,9 +260,10 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		seen.TerminatingReason = terminatingReason(p)
 		seen.ForceDeleted = ptr.Deref(p.DeletionGracePeriodSeconds, 0) == 0
 	}
-	seen.Ready = slices.ContainsFunc(p.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	seen.Ready = hasCondition(p, corev1.PodReady)
+	if !seen.Ready && !seen.Terminating {
+		seen.NotReadyReason = notReadyReason(p)
+	}
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
 
 	seen.Report, seen.UnreachableReason = s.requestStatus(ctx, p, AdminURL(seen))

@@ -1,6 +1,7 @@
 package observe
 
 import (
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -26,5 +27,44 @@ func TestMemberBesideASidecar(t *testing.T) {
 	p.Spec = spec
 	if seen := (&Observation{Cluster: c}).pod(t.Context(), &p); seen.Version != "1.5.0" || seen.Running {
 		t.Errorf("version %s, running %v; want 1.5.0 of a member that has ended", seen.Version, seen.Running)
+	}
+}
+
+// TestAddedContainersAreNamed covers the states that a failing container passes through, as a sidecar beside a running
+// member and as an init container before it.
+func TestAddedContainersAreNamed(t *testing.T) {
+	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
+	crashed := corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1}}
+	waiting := func(reason string) corev1.ContainerState {
+		return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
+	}
+
+	for name, c := range map[string]struct {
+		status corev1.ContainerStatus
+		named  bool
+	}{
+		"crashed":   {corev1.ContainerStatus{State: crashed}, true},
+		"backoff":   {corev1.ContainerStatus{State: waiting("CrashLoopBackOff"), LastTerminationState: crashed}, true},
+		"no image":  {corev1.ContainerStatus{State: waiting("ImagePullBackOff")}, true},
+		"not ready": {corev1.ContainerStatus{State: running}, true},
+		"starting":  {corev1.ContainerStatus{State: waiting("PodInitializing")}, false},
+		"recovered": {corev1.ContainerStatus{State: running, LastTerminationState: crashed, Ready: true}, false},
+	} {
+		c.status.Name = "proxy"
+		sidecar := podWith("demo-0", func(s *corev1.PodStatus) {
+			s.ContainerStatuses = []corev1.ContainerStatus{{Name: "member", State: running}, c.status}
+		})
+		initializing := podWith("demo-0", func(s *corev1.PodStatus) {
+			s.InitContainerStatuses = []corev1.ContainerStatus{c.status}
+			s.ContainerStatuses = []corev1.ContainerStatus{{Name: "member", State: waiting("PodInitializing")}}
+		})
+
+		s := &Observation{Cluster: &api.RaftCluster{}}
+		reasons := []string{s.pod(t.Context(), &sidecar).NotReadyReason, unreachableReason(&initializing)}
+		for i, why := range reasons {
+			if strings.Contains(why, "container proxy") != c.named {
+				t.Errorf("%s: reason %d is %q", name, i, why)
+			}
+		}
 	}
 }

@@ -200,6 +200,8 @@ type Pod struct {
 	// TLSAnnotation is its annotation api.AnnotationTLSDigest.
 	TLSAnnotation string
 	Ready         bool
+	// NotReadyReason names the sidecar, the init container or the readiness gate that keeps it from being ready.
+	NotReadyReason string
 	// Running reports that the kubelet runs the member's container, whether or not the member answers.
 	Running bool
 	// Terminating is true while it is being deleted.

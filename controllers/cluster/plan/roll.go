@@ -39,7 +39,8 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 
 		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && isHealthy(leader, p.Report.MemberID)
 		if p.Name != next.Name && !serves {
-			return s.wait("waiting for %s to be healthy before %s is updated", p.Name, next.Name)
+			return s.wait("waiting for %s to be healthy before %s is updated%s",
+				p.Name, next.Name, withReason(p.NotReadyReason))
 		}
 	}
 	if len(seen.Pods) < int(seen.StatefulSet.Replicas) || next.Terminating {
@@ -151,7 +152,7 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 		case !isHealthy(leader, p.Report.MemberID):
 			return s.wait("%s has not caught up with the leader", p.Name)
 		case !p.Ready || !p.Report.Ready:
-			return s.wait("%s does not serve clients yet", p.Name)
+			return s.wait("%s does not serve clients yet%s", p.Name, withReason(p.NotReadyReason))
 		case seen.claimDeletion(p.Name) != "":
 			advice := ""
 			if len(m.Voters()) < 3 {

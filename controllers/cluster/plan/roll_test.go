@@ -31,3 +31,21 @@ func TestMessageForUnhealthyFollower(t *testing.T) {
 		}
 	}
 }
+
+// TestSidecarIsNamed: the status names the container that holds up an update, and one that fails after it.
+func TestSidecarIsNamed(t *testing.T) {
+	for _, updating := range []bool{true, false} {
+		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+		w.startCluster()
+		at := w.observe()
+		at.seen.Pods[2].Ready = false
+		at.seen.Pods[2].NotReadyReason = "container proxy stopped"
+		if updating {
+			at.seen.Pods[1].Revision = "old"
+		}
+
+		if step := w.next(at); step.Acts() || !strings.Contains(step.Message, "container proxy stopped") {
+			t.Errorf("updating %t: the step is %s", updating, step)
+		}
+	}
+}
