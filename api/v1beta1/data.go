@@ -246,18 +246,22 @@ const (
 	PhasePlanned  Phase = "Planned"  // a recovery waits for its confirmation
 	PhaseStopping Phase = "Stopping" // a confirmed recovery stops the Pods, and can still be canceled
 	PhaseRunning  Phase = "Running"  // the Pods are stopped, and the Job runs
+	PhaseFailed   Phase = "Failed"   // the Job has failed; the phase is Running again once that is corrected
 	PhaseStarting Phase = "Starting" // the Job has succeeded, and the Pods are started
 	PhaseComplete Phase = "Complete"
 	// A restore or a migration did not begin, because the volumes already held a cluster.
 	PhaseSkipped Phase = "Skipped"
 )
 
+// AwaitsJob reports whether a restore or a recovery has begun, and its Job has not succeeded yet.
+func (p Phase) AwaitsJob() bool { return p == PhaseRunning || p == PhaseFailed }
+
 // RestoreStatus is the state of a restore. The operator relies on its phase.
 type RestoreStatus struct {
-	// Phase is Running, Starting or Complete; or Skipped, if the volumes already held a cluster.
+	// Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster.
 	Phase Phase `json:"phase"`
-	// Message says why the restore has failed, cannot run or was skipped. A failed restore stays Running, because it
-	// continues once it is corrected.
+	// Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
+	// corrected.
 	// +optional
 	Message string `json:"message,omitempty"`
 	// StartedEmpty is true if the cluster's directory in spec.backup.target had no backups, so nothing was restored.
@@ -358,8 +362,8 @@ type RecoverySpec struct {
 
 // RecoveryStatus is the plan of a recovery, and its progress. The operator relies on it.
 type RecoveryStatus struct {
-	// Phase is Planned, Stopping, Running, Starting or Complete. From Running on the survivor's volume may have been
-	// changed, and the recovery can no longer be canceled.
+	// Phase is Planned, Stopping, Running, Failed, Starting or Complete. From Running on the survivor's volume may have
+	// been changed, and the recovery can no longer be canceled.
 	Phase Phase `json:"phase"`
 	// Plan is the hash to quote in spec.recovery.confirm. It changes with the facts on which the plan is based.
 	Plan string `json:"plan"`
@@ -384,10 +388,10 @@ type RecoveryStatus struct {
 
 // InProgress reports whether the Pods are stopped for the recovery.
 func (s *RecoveryStatus) InProgress() bool {
-	return s != nil && (s.Phase == PhaseStopping || s.Phase == PhaseRunning || s.Phase == PhaseStarting)
+	return s != nil && (s.Phase == PhaseStopping || s.Phase.AwaitsJob() || s.Phase == PhaseStarting)
 }
 
 // InProgress reports whether the Pods are stopped for the restore.
 func (s *RestoreStatus) InProgress() bool {
-	return s != nil && (s.Phase == PhaseRunning || s.Phase == PhaseStarting)
+	return s != nil && (s.Phase.AwaitsJob() || s.Phase == PhaseStarting)
 }

@@ -10934,14 +10934,14 @@ spec:
           rule: has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
             || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)
-            && (oldSelf.status.restore.phase == 'Running' || !(has(self.spec.bootstrap.restore.from)
+            && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from)
             || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch)
             || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))
         - message: 'a restore has begun: correct spec.backup or set bootstrap.restore;
             to start empty, delete the RaftCluster and its volume claims, and apply
             it with bootstrap.empty'
           rule: '!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
-            == ''Running'') || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
+            in [''Running'', ''Failed'']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
             && !has(self.spec.bootstrap.empty))'
         - message: 'the operator already writes the Secrets NAME-client, NAME-member,
             NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName

@@ -259,7 +259,7 @@ func continueRecovery(want Spec, seen Observation) (Step, bool) {
 		Message:   "recovering from the volume of " + status.Survivor,
 	}
 	switch status.Phase {
-	case api.PhaseStopping, api.PhaseRunning:
+	case api.PhaseStopping, api.PhaseRunning, api.PhaseFailed:
 		return runRecovery(want, seen, s), true
 	case api.PhaseStarting:
 		return finishRecovery(want, seen, s), true

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -81,7 +82,7 @@ func continueRestore(want Spec, seen Observation) (Step, bool) {
 	}
 
 	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring a backup"}
-	if status.Phase == api.PhaseRunning {
+	if status.Phase.AwaitsJob() {
 		return runRestore(want, seen, s), true
 	}
 	if s, ok := startAfterJob(seen, s, want.Replicas); ok {
@@ -210,12 +211,36 @@ func restoredStatus(r admin.JobResult) *api.RestoreStatus {
 	return status
 }
 
-// describeRestore sets the message of a restore, if there is one.
+// jobPhase returns the phase of a restore or a recovery after a step. failed reports that the step waits for a person
+// to correct it. A step of another kind, such as a pause, says nothing about the Job.
+func jobPhase(before api.Phase, step Step, failed bool) api.Phase {
+	continues := slices.Contains([]string{api.ReasonRestoring, api.ReasonBackupsUnreachable, api.ReasonRecovering,
+		api.ReasonPodBlocked}, step.Reason)
+
+	switch {
+	case before.AwaitsJob() && failed:
+		return api.PhaseFailed
+	case before.AwaitsJob() && continues:
+		return api.PhaseRunning
+	}
+	return before
+}
+
+// describeRecovery shows whether the Job of a recovery has failed.
+func describeRecovery(status *api.RecoveryStatus, step Step) {
+	if status != nil {
+		failed := step.Operation == api.OperationRecover && step.Stalled == api.ReasonQuorumLost
+		status.Phase = jobPhase(status.Phase, step, failed)
+	}
+}
+
+// describeRestore shows whether a restore has failed, and sets its message.
 func describeRestore(status *api.RestoreStatus, step Step) {
 	if status == nil {
 		return
 	}
 
+	status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
 	held := step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {
 	case status.Phase == api.PhaseSkipped:
@@ -223,7 +248,7 @@ func describeRestore(status *api.RestoreStatus, step Step) {
 			"to give up its data, delete the RaftCluster and its volume claims, and apply it again"
 	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && held:
 		status.Message = step.Message
-	default:
+	case status.Phase != api.PhaseFailed:
 		status.Message = ""
 	}
 }

@@ -132,3 +132,43 @@ func TestBlockedRestoreStalls(t *testing.T) {
 		}
 	}
 }
+
+// TestPhaseFollowsTheJob: the phase of a restore or a recovery is Failed from the failure of its Job until the next
+// attempt, also during a pause.
+func TestPhaseFollowsTheJob(t *testing.T) {
+	restore := &api.RestoreStatus{Phase: api.PhaseRunning}
+	recovery := &api.RecoveryStatus{Phase: api.PhaseRunning, Survivor: "db-0", NewClusterID: "c-"}
+	failed := &Job{Key: "c-", Failed: true}
+
+	for phase, status := range map[*api.Phase]*api.RaftClusterStatus{
+		&restore.Phase:  {Restore: restore},
+		&recovery.Phase: {Recovery: recovery},
+	} {
+		for i, r := range []struct {
+			job    *Job
+			paused bool
+			step   string
+			phase  api.Phase
+		}{
+			{&Job{Key: "c-"}, false, "Wait", api.PhaseRunning},
+			{failed, false, "None", api.PhaseFailed},
+			{failed, false, "None", api.PhaseFailed},
+			{failed, true, "None", api.PhaseFailed},
+			{nil, false, "RunJob", api.PhaseRunning},
+		} {
+			want := Spec{Name: "db", Replicas: 3, Restore: &Restore{}, Paused: r.paused}
+			seen := Observation{
+				Persisted:   PersistedState{ClusterID: "c", Restore: status.Restore, Recovery: status.Recovery},
+				StatefulSet: &StatefulSet{Revision: "r"},
+				Claims:      []Claim{{Name: "data-db-0", Pod: "db-0"}},
+				Job:         r.job,
+			}
+
+			step := Next(want, seen, time.Time{})
+			Describe(status, 1, want, seen, step, time.Time{})
+			if *phase != r.phase || step.Kind() != r.step {
+				t.Errorf("row %d: the phase is %s after the step %s", i, *phase, step)
+			}
+		}
+	}
+}

@@ -38,6 +38,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.Operation = operation(seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
 	describeRestore(status.Restore, step)
+	describeRecovery(status.Recovery, step)
 	describeArchive(status, generation, want, seen, now)
 
 	conditions(status, generation, want, seen, step, now)
