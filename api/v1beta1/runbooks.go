@@ -2,13 +2,14 @@ package v1beta1
 
 import "strings"
 
-// DetailsMarker ends the text of a message that was cut. status.details has the whole text.
-const DetailsMarker = "… (see status.details)"
+// DetailsMarker ends the text of a message whose middle is left out. status.details has the whole text.
+const DetailsMarker = " (see status.details)"
 
 // FullMessage returns the whole text of the message of one of the conditions, without the name of the runbook.
 func (s *RaftClusterStatus) FullMessage(message string) string {
 	text, _, _ := strings.Cut(message, RunbookMarker)
-	beginning, isCut := strings.CutSuffix(text, DetailsMarker)
+	short, isCut := strings.CutSuffix(text, DetailsMarker)
+	beginning, _, _ := strings.Cut(short, " … ")
 
 	for _, whole := range s.Details {
 		if isCut && strings.HasPrefix(whole, beginning) {

@@ -423,7 +423,7 @@ type RaftClusterStatus struct {
 	// RollingUpdate,ArchiveFailing. It is QuorumHealthy if there is neither. Programs should read the conditions.
 	// +optional
 	Reason string `json:"reason,omitempty"`
-	// Details are the whole texts of the conditions' messages that were cut to about 200 characters.
+	// Details are the whole texts of the conditions' messages that were shortened to 900 characters.
 	// +optional
 	// +listType=atomic
 	Details []string `json:"details,omitempty"`

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -283,15 +282,9 @@ func (f bumpFlag) String() string {
 
 func (bumpFlag) Type() string { return "number" }
 
-// shorten returns the first of some sentences, cut to a length at which they fit into the result of a Job.
+// shorten returns the first of some sentences, for the result of a Job.
 func shorten(sentences []string, count int) []string {
-	const maxBytes = 300
-
-	var short []string
-	for _, s := range sentences[:min(len(sentences), count)] {
-		short = append(short, fmt.Sprintf("%.*s", maxBytes, s))
-	}
-	return short
+	return sentences[:min(len(sentences), count)]
 }
 
 // printAll prints sentences, each on a line with a label.
@@ -300,9 +293,6 @@ func printAll(cmd *cobra.Command, label string, sentences []string) {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", label, s)
 	}
 }
-
-// maxResultError is the length of an error in a result, in bytes. A termination message has at most 4 KiB.
-const maxResultError = 2000
 
 // limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit
 // is unknown.
@@ -336,13 +326,13 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 			}
 
 			err = outcome.OneLine(err)
-			result.Error = fmt.Sprintf("%.*s", maxResultError, err)
+			result.Error = err.Error()
 		}
 		if file == "" {
 			return err
 		}
 
-		text, encodeErr := json.Marshal(result)
+		text, encodeErr := result.Encode()
 		return errors.Join(err, encodeErr, os.WriteFile(file, text, 0o600))
 	}
 

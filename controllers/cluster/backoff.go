@@ -10,11 +10,15 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
 // maxDelay is the maximum delay between two attempts at the same write.
 const maxDelay = time.Minute
+
+// maxRefusal is the maximum length of a kept error, in bytes. The API server lists every invalid field of a template.
+const maxRefusal = 4000
 
 // writeBackoff delays repeated writes of Kubernetes objects: the same write is repeated after 1 s, 2 s, 4 s and so on
 // up to maxDelay. The reason for the repetition does not matter: the API server rejected the write, another controller
@@ -29,7 +33,9 @@ type writeBackoff struct {
 type attempt struct {
 	until time.Time
 	delay time.Duration
-	err   error
+	// refusal and permanent are those of plan.DeferredStep.
+	refusal   string
+	permanent bool
 }
 
 func writeKey(c *api.RaftCluster, step plan.Step) string {
@@ -47,7 +53,11 @@ func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now ti
 
 	key := writeKey(c, step)
 	delay := min(max(2*b.last[key].delay, operationInterval), maxDelay)
-	b.last[key] = attempt{until: now.Add(delay), delay: delay, err: err}
+	next := attempt{until: now.Add(delay), delay: delay, permanent: errors.Is(err, act.ErrInvalid)}
+	if err != nil {
+		next.refusal = observe.Truncate(strings.ReplaceAll(err.Error(), "\n", "; "), maxRefusal)
+	}
+	b.last[key] = next
 }
 
 // deferred reports whether a step must wait, and the error of its last attempt.
@@ -56,10 +66,6 @@ func (b *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Tim
 	defer b.mu.Unlock()
 	last, attempted := b.last[writeKey(c, step)]
 
-	deferred := plan.DeferredStep{Step: step}
-	if last.err != nil {
-		deferred.Refusal = strings.ReplaceAll(last.err.Error(), "\n", "; ")
-		deferred.Permanent = errors.Is(last.err, act.ErrInvalid)
-	}
+	deferred := plan.DeferredStep{Step: step, Refusal: last.refusal, Permanent: last.permanent}
 	return deferred, attempted && now.Before(last.until)
 }

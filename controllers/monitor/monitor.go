@@ -34,6 +34,9 @@ import (
 // EventFailed is the reason of the warning that a RaftCluster gets if its PodMonitor cannot be written.
 const EventFailed = "PodMonitorFailed"
 
+// maxError is the maximum length of an error in an event, in bytes.
+const maxError = 800
+
 // Controller creates the PodMonitors, or deletes them.
 type Controller struct {
 	// Objects reads from the cache, and writes. Live reads from the API server.
@@ -91,7 +94,7 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	}
 	if err := m.apply(ctx, c, want); err != nil && ctx.Err() == nil {
 		m.Events.Eventf(raw, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
-			"the members may not be scraped: PodMonitor %s: %.800v", want.GetName(), err)
+			"the members may not be scraped: PodMonitor %s: %s", want.GetName(), observe.Truncate(err.Error(), maxError))
 	}
 	return ctrl.Result{RequeueAfter: m.Interval}, nil
 }

@@ -19,6 +19,7 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
@@ -27,6 +28,9 @@ import (
 
 // eventPending is the reason of the event that says why a Pod has no certificate yet.
 const eventPending = "CertificatePending"
+
+// maxNote is the maximum length of an event's note, in bytes.
+const maxNote = 1000
 
 // errNotWatched means that a request is left to other operators.
 var errNotWatched = errors.New("the request is not for a RaftCluster in a watched namespace")
@@ -76,7 +80,8 @@ func (s *Signer) recordPending(r *certificatesv1.PodCertificateRequest, cause er
 		Name:       r.Spec.PodName,
 		UID:        r.Spec.PodUID,
 	}
-	s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(cause), "%.900s", cause.Error())
+	s.Events.Eventf(pod, nil, corev1.EventTypeWarning, eventPending, actionOf(cause), "%s",
+		admin.Shorten(cause.Error(), maxNote))
 }
 
 // actionOf returns the action of the event about an error. The recorder only counts further events with the same

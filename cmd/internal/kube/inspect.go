@@ -294,7 +294,7 @@ func (c *Client) nodeIsNotReady(ctx context.Context, pod *corev1.Pod) bool {
 // whyNotRunning returns why the member's container of a Pod does not run; empty if it does.
 func whyNotRunning(pod *corev1.Pod) string {
 	if scheduled := podCondition(pod, corev1.PodScheduled); scheduled.Status == corev1.ConditionFalse {
-		return fmt.Sprintf("its Pod has no node: %.200s", scheduled.Message)
+		return "its Pod has no node: " + admin.Shorten(scheduled.Message, 400)
 	}
 
 	for _, container := range pod.Status.ContainerStatuses {

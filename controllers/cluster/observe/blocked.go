@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
@@ -269,13 +270,8 @@ func quote(word, message string) string {
 	return Truncate(word+": "+message, maxQuote)
 }
 
-// Truncate truncates a text to a number of bytes.
-func Truncate(text string, most int) string {
-	if len(text) <= most {
-		return text
-	}
-	return strings.ToValidUTF8(text[:most], "") + "…"
-}
+// Truncate shortens a text to a number of bytes. It keeps both ends, see admin.Shorten.
+func Truncate(text string, most int) string { return admin.Shorten(text, most) }
 
 // unreachableReason returns why a member does not answer. The text must be the same as long as nothing changes.
 func unreachableReason(p *corev1.Pod) string {

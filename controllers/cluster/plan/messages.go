@@ -7,42 +7,28 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
-// A message of more than maxMessage bytes is cut to at most cutMessage, which leaves room for api.DetailsMarker. It is
-// cut after a clause if at least minMessage bytes remain. So what a person must not miss belongs to the beginning of a
-// message.
-const (
-	maxMessage = 200
-	cutMessage = maxMessage - len(api.DetailsMarker)
-	minMessage = 120
-)
+// maxMessage is the length in bytes up to which a condition has its whole message. The operator's own sentences fit
+// with a quoted error. With the markers it stays below the 1024 bytes of an event.
+const maxMessage = 900
 
-// brief returns a message as a condition shows it: short, and with the runbook of its reason. If it has to cut the
-// message, it adds the whole to status.details.
+// brief returns a message as a condition shows it, with the runbook of its reason. If it has to leave out the middle of
+// the message, it adds the whole to status.details.
 func brief(status *api.RaftClusterStatus, reason, message string) string {
 	if len(message) > maxMessage {
 		if !slices.Contains(status.Details, message) {
 			status.Details = append(status.Details, message)
 		}
-		message = beginning(message) + api.DetailsMarker
+		message = admin.Shorten(message, maxMessage-len(api.DetailsMarker)) + api.DetailsMarker
 	}
 
 	if slices.Contains(api.Runbooks(), reason) {
 		message += api.RunbookMarker + reason
 	}
 	return message
-}
-
-func beginning(message string) string {
-	message = message[:cutMessage]
-	for _, boundary := range []string{"; ", " "} {
-		if end := strings.LastIndex(message, boundary); end >= minMessage {
-			return message[:end]
-		}
-	}
-	return strings.ToValidUTF8(message, "")
 }
 
 // shortenMessages applies brief to conditions that have just been set.

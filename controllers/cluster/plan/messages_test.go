@@ -15,9 +15,9 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 	messages := []string{
 		"short",
 		strings.Repeat("x", maxMessage),
-		strings.Repeat("a clause of several words; ", 30),
+		strings.Repeat("a clause of several words; ", 50) + "do this",
 		strings.Repeat("word ", 200),
-		"x" + strings.Repeat("ä", 300),
+		"x" + strings.Repeat("ä", 600),
 	}
 
 	for _, message := range messages {
@@ -28,8 +28,11 @@ func TestMessagesAreBriefAndLoseNothing(t *testing.T) {
 		shortenMessages(status)
 
 		needsPerson, other := status.Conditions[0].Message, status.Conditions[1].Message
-		if needsPerson != other+"; runbook: QuorumLost" || len(other) > maxMessage || !utf8.ValidString(other) {
+		if needsPerson != other+"; runbook: QuorumLost" || len(needsPerson) > 1024 || !utf8.ValidString(other) {
 			t.Errorf("%q has become %q and %q", message, needsPerson, other)
+		}
+		if !strings.Contains(other, message[len(message)-4:]+api.DetailsMarker) && other != message {
+			t.Errorf("%q has lost its end: %q", message, other)
 		}
 		if got := status.FullMessage(needsPerson); got != message || len(status.Details) > 1 {
 			t.Errorf("%q is restored as %q from %d details", message, got, len(status.Details))
@@ -43,8 +46,10 @@ func TestWarningsSurviveTheCut(t *testing.T) {
 	stray := Pod{Name: "a-cluster-with-a-long-name-0", Report: &admin.Status{ClusterID: "fedcba9876543210"}}
 
 	message := brief(&api.RaftClusterStatus{}, api.ReasonClusterIDMismatch, otherClusterMessage(seen, stray))
-	if !strings.Contains(message, "do not delete any volume") {
-		t.Errorf("the warning is cut off: %s", message)
+	for _, advice := range []string{"do not delete any volume", "--cascade=orphan", "restore the volumes"} {
+		if !strings.Contains(message, advice) {
+			t.Errorf("%q is cut off: %s", advice, message)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -36,7 +37,7 @@ type Passwords struct {
 func (t *TLS) Warn(problem string) {
 	const maxBytes = 2000
 	all := strings.TrimPrefix(t.Status.Problem+"; "+strings.ReplaceAll(problem, "\n", "; "), "; ")
-	t.Status.Problem = strings.ToValidUTF8(all[:min(len(all), maxBytes)], "")
+	t.Status.Problem = admin.Shorten(all, maxBytes)
 }
 
 // Refuse adds a problem that keeps the spec from taking effect until a person acts.
