@@ -8,6 +8,8 @@
 //   - signer issues the client certificates of Pods.
 //   - resource builds the Kubernetes objects, as pure functions.
 //   - readcache caches the objects that are read by name, such as Secrets.
+//   - watchcache caches the objects that are watched, in bounded memory.
+//   - tenancy limits the memory and the workers that one namespace can use.
 //   - ports serves the operator's own probes and metrics.
 //   - integration tests all of them on a real API server.
 //

@@ -1,6 +1,7 @@
 package controllers
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -15,25 +16,18 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/wait"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
-	"sigs.k8s.io/controller-runtime/pkg/cache"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
-	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
-	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1beta1"
@@ -48,6 +42,8 @@ import (
 	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/signer"
+	"raftsman.dev/controllers/tenancy"
+	"raftsman.dev/controllers/watchcache"
 )
 
 const (
@@ -58,6 +54,15 @@ const (
 	maxErrorDelay = 10 * time.Second
 	// pollsPerMonitorCheck is how many polls pass between two checks of a PodMonitor: a minute by default.
 	pollsPerMonitorCheck = 6
+
+	// defaultMemory is the memory limit in the chart.
+	defaultMemory = 256 << 20
+	// cacheShare divides the memory to give the budget of the caches. The rest is for the program, for the objects
+	// that the workers decode, and for garbage.
+	cacheShare = 4
+	// memoryPerCluster divides the memory to give the number of RaftClusters in one namespace. Outside the caches a
+	// cluster takes at most a quarter of this.
+	memoryPerCluster = 512 << 10
 )
 
 // Options are the operator's settings.
@@ -83,7 +88,8 @@ type Options struct {
 	Signer bool
 	// noSigner says why it is not; empty if it is. NewManager sets it.
 	noSigner string
-	// Concurrency is how many RaftClusters of each watched namespace are reconciled at the same time; at least 1.
+	// Concurrency is how many RaftClusters of one namespace are reconciled at the same time; at least 1. An
+	// operator for all namespaces has one more worker, see tenancy.Workers.
 	Concurrency int
 	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by
 	// the labels that the chart and config/ give its Pods.
@@ -93,7 +99,11 @@ type Options struct {
 	Scraping    resource.Scraping
 	// Poll is the interval between status requests to the members while no operation is in progress; at least 1 s.
 	Poll time.Duration
-	Log  logr.Logger
+	// Memory is what the process may use, in bytes; 0 means 256 MiB.
+	Memory int64
+	// budget is shared by all caches. NewManager sets it.
+	budget *tenancy.Budget
+	Log    logr.Logger
 }
 
 // Validate returns an error for invalid settings. It names the flag to change.
@@ -124,9 +134,8 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		return nil, fmt.Errorf("register types: %w", err)
 	}
 
-	m, err := ctrl.NewManager(config, manager.Options{
+	m, err := ctrl.NewManager(guarded(config), manager.Options{
 		Scheme:                  scheme,
-		Cache:                   signer.Cached(), // all other objects are in the caches of the namespaces
 		Logger:                  o.Log,
 		LeaderElection:          o.LeaderElect,
 		LeaderElectionID:        o.LeaseName,
@@ -139,13 +148,15 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		return nil, fmt.Errorf("create the manager: %w", err)
 	}
 
-	if o.noSigner, err = addSigner(m, o); err != nil {
+	o.Memory = cmp.Or(o.Memory, defaultMemory)
+	o.budget = tenancy.NewBudget(o.Memory / cacheShare)
+	if o.noSigner, err = addSigner(m, config, o); err != nil {
 		return nil, err
 	}
 
 	all := newNamespaces(config, m, o)
 	all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected()),
-		backup.NewCollector(all.backupCaches))
+		backup.NewCollector(cachedOf(all, &api.RaftBackup{}), cachedOf(all, &api.RaftBackupSchedule{})))
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +171,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 }
 
 // addSigner adds the signer of Pod certificates to the outer manager, or returns why the operator is not a signer.
-func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
+func addSigner(m manager.Manager, config *rest.Config, o Options) (whyNot string, err error) {
 	if !o.Signer {
 		return "the operator's signer is disabled (chart value signer.enabled)", nil
 	}
@@ -176,30 +187,29 @@ func addSigner(m manager.Manager, o Options) (whyNot string, err error) {
 		WatchNamespaces: o.WatchNamespaces,
 		Poll:            o.Poll,
 	}
-	return "", s.AddTo(m)
+	return "", s.AddTo(m, config, o.budget)
 }
 
-// cached returns cache options that select RaftClusters and their objects, in one namespace or, if it is empty, in all.
-func cached(namespace string, withBackups bool) cache.Options {
-	var ours client.ListOptions
-	client.HasLabels{api.LabelCluster}.ApplyToList(&ours)
-	options := cache.Options{
-		DefaultLabelSelector: ours.LabelSelector,
-		ByObject:             map[client.Object]cache.ByObject{observe.Raw(): {Label: labels.Everything()}},
+// objectKinds returns the kinds of a RaftCluster's objects that the operator watches.
+func objectKinds() []client.Object {
+	return []client.Object{
+		&appsv1.StatefulSet{}, &corev1.Pod{}, &corev1.PersistentVolumeClaim{}, &corev1.Service{},
+		&corev1.ServiceAccount{}, &policyv1.PodDisruptionBudget{}, &networkingv1.NetworkPolicy{},
 	}
-	if withBackups {
-		options.ByObject[&api.RaftBackup{}] = cache.ByObject{Label: labels.Everything()}
-		options.ByObject[&api.RaftBackupSchedule{}] = cache.ByObject{Label: labels.Everything()}
-	}
+}
 
-	if namespace != "" {
-		options.DefaultNamespaces = map[string]cache.Config{namespace: {}}
-	}
-	return options
+// guarded returns a configuration whose clients refuse responses that would take too much memory.
+func guarded(config *rest.Config) *rest.Config {
+	config = rest.CopyConfig(config)
+	config.ContentType = runtime.ContentTypeJSON
+	config.Wrap(tenancy.Guard)
+	return config
 }
 
 // setUp adds the reconciler and its watches to the manager of a namespace; "" stands for all namespaces.
-func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step), withBackups bool) error {
+func setUp(
+	m manager.Manager, cached *watchcache.Cache, namespace string, o Options, steps func(plan.Step), withBackups bool,
+) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
 		return err
@@ -258,7 +268,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		Poll:   o.Poll,
 	}
 
-	if err := watchClusters(m, r, o.Concurrency); err != nil {
+	if err := watchClusters(m, cached, r, o.Concurrency); err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)
 	}
 
@@ -271,7 +281,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		Scraping: o.Scraping,
 		Interval: pollsPerMonitorCheck * o.Poll,
 	}
-	if err := monitors.AddTo(m); err != nil {
+	if err := monitors.AddTo(m, cached); err != nil {
 		return fmt.Errorf("add the controller of PodMonitors: %w", err)
 	}
 
@@ -284,7 +294,7 @@ func setUp(m manager.Manager, namespace string, o Options, steps func(plan.Step)
 		Events:   r.Events,
 		Defaults: defaults,
 	}
-	return backups.AddTo(m)
+	return backups.AddTo(m, cached)
 }
 
 // addReadCache returns the cache for the objects that are read by name, and adds its watches to a namespace's manager.
@@ -306,7 +316,7 @@ func addReadCache(m manager.Manager, namespace string, o Options) (*readcache.Ca
 		scopes = append(scopes, readcache.Scope{Kind: monitor.Kind(), Namespace: namespace})
 	}
 
-	reads := readcache.New(m.GetScheme())
+	reads := readcache.New(m.GetScheme(), o.budget)
 	for _, scope := range scopes {
 		watch := manager.RunnableFunc(func(ctx context.Context) error {
 			reads.Watch(logr.NewContext(ctx, o.Log), server, scope, o.Poll)
@@ -320,38 +330,26 @@ func addReadCache(m manager.Manager, namespace string, o Options) (*readcache.Ca
 }
 
 // watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes.
-func watchClusters(m manager.Manager, r *cluster.Reconciler, concurrency int) error {
-	// The RaftCluster is not the controller of its Pods and claims, so their label leads to it.
-	byLabel := handler.EnqueueRequestsFromMapFunc(func(_ context.Context, o client.Object) []reconcile.Request {
-		key := types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetLabels()[api.LabelCluster]}
-		return []reconcile.Request{{NamespacedName: key}}
-	})
-	edited := predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{})
+func watchClusters(m manager.Manager, cached *watchcache.Cache, r *cluster.Reconciler, concurrency int) error {
 	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
-
-	return ctrl.NewControllerManagedBy(m).
+	b := ctrl.NewControllerManagedBy(m).
 		Named("raftcluster").
-		For(observe.Raw(), builder.WithPredicates(edited)).
-		Owns(&appsv1.StatefulSet{}).
-		Owns(&corev1.Service{}).
-		Owns(&corev1.ServiceAccount{}).
-		Owns(&policyv1.PodDisruptionBudget{}).
-		Owns(&networkingv1.NetworkPolicy{}).
-		Watches(&corev1.Pod{}, byLabel).
-		Watches(&corev1.PersistentVolumeClaim{}, byLabel).
-		WithOptions(controller.Options{
-			MaxConcurrentReconciles: concurrency,
-			SkipNameValidation:      new(true),
-			RateLimiter:             retries,
-		}).
-		Complete(r)
+		WatchesRawSource(cached.Source(&api.RaftCluster{}, watchcache.Edited)).
+		WithOptions(tenancy.Workers(concurrency, retries))
+
+	for _, kind := range objectKinds() {
+		b.WatchesRawSource(cached.Source(kind, watchcache.ItsCluster))
+	}
+	return b.Complete(r)
 }
 
 // releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
 func releaseRoots(store *secrets.Store, cached client.Reader, namespace string, log logr.Logger) manager.RunnableFunc {
 	return func(ctx context.Context) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			exists := func(key client.ObjectKey) bool { return cached.Get(ctx, key, observe.Raw()) == nil }
+			exists := func(key client.ObjectKey) bool {
+				return cached.Get(ctx, key, &api.RaftCluster{}, watchcache.Outline{}) == nil
+			}
 			if err := store.ReleaseAll(ctx, namespace, exists); err != nil && ctx.Err() == nil {
 				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
 			}

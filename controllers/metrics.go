@@ -1,9 +1,9 @@
 package controllers
 
 import (
-	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"time"
 
@@ -39,7 +39,7 @@ func register(registry prometheus.Registerer, collectors ...prometheus.Collector
 
 // source provides the data of a clusterCollector.
 type source interface {
-	clusters(ctx context.Context) []api.RaftCluster
+	clusters() iter.Seq[*api.RaftCluster]
 	watched() map[string]float64
 }
 
@@ -99,14 +99,12 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
 	for ns, is := range c.source.watched() {
 		metrics <- gauge(c.namespaces, is, ns)
 	}
-	for _, r := range c.source.clusters(ctx) {
-		c.collectCluster(&r, metrics)
-		c.collectTLS(&r, metrics)
+	for r := range c.source.clusters() {
+		c.collectCluster(r, metrics)
+		c.collectTLS(r, metrics)
 		if r.Archives() {
 			metrics <- gauge(c.rpo, archiveRPO(r.Status.Archive), r.Namespace, r.Name)
 		}

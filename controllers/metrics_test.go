@@ -2,8 +2,9 @@ package controllers
 
 import (
 	"bytes"
-	"context"
+	"iter"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,10 +17,10 @@ import (
 )
 
 // found is a source with the given RaftClusters.
-type found struct{ items []api.RaftCluster }
+type found struct{ items []*api.RaftCluster }
 
-func (f *found) clusters(context.Context) []api.RaftCluster { return f.items }
-func (f *found) watched() map[string]float64                { return map[string]float64{"a": 1, "gone": 0} }
+func (f *found) clusters() iter.Seq[*api.RaftCluster] { return slices.Values(f.items) }
+func (f *found) watched() map[string]float64          { return map[string]float64{"a": 1, "gone": 0} }
 
 func TestCensus(t *testing.T) {
 	r := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
@@ -44,7 +45,7 @@ func TestCensus(t *testing.T) {
 
 	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored
 
-	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
+	objects, elected := &found{items: []*api.RaftCluster{&r}}, make(chan struct{})
 	c := newClusterCollector(objects, elected)
 	if n := testutil.CollectAndCount(c); n != 0 {
 		t.Errorf("an operator that is not elected exports %d metrics", n)

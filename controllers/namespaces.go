@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"sync"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
-	networkingv1 "k8s.io/api/networking/v1"
-	policyv1 "k8s.io/api/policy/v1"
+	"github.com/go-logr/logr"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/client-go/rest"
@@ -22,8 +20,8 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/backup"
-	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/watchcache"
 )
 
 // namespaceInterval is the interval between checks of a namespace, and between retries if the operator cannot manage
@@ -47,12 +45,11 @@ type namespaces struct {
 	state map[string]namespaceState
 }
 
-// namespaceState is the state of one namespace. err is why it cannot be managed; nil if it can. reader reads its
-// RaftClusters then and, if withBackups is true, its RaftBackups and RaftBackupSchedules.
+// namespaceState is the state of one namespace. err is why it cannot be managed; nil if it can. cached has its
+// objects then.
 type namespaceState struct {
-	err         error
-	reader      client.Reader
-	withBackups bool
+	err    error
+	cached *watchcache.Cache
 }
 
 func newNamespaces(config *rest.Config, m manager.Manager, o Options) *namespaces {
@@ -109,19 +106,26 @@ func (n *namespaces) run(ctx context.Context, ns string) error {
 			"cannot take backups in this namespace: install the CRDs and the role of this version", "namespace", ns)
 	}
 
-	m, err := ctrl.NewManager(n.config, manager.Options{
-		Scheme: n.outer.GetScheme(),
-		Logger: n.options.Log,
-		Cache:  cached(ns, withBackups),
-		// RaftClusters, see observe.Raw
-		Client:                 client.Options{Cache: &client.CacheOptions{Unstructured: true}},
+	kinds := append(objectKinds(), &api.RaftCluster{})
+	if withBackups {
+		kinds = append(kinds, &api.RaftBackup{}, &api.RaftBackupSchedule{})
+	}
+	cached, err := n.newCache(ns, kinds...)
+	if err != nil {
+		return err
+	}
+
+	m, err := ctrl.NewManager(guarded(n.config), manager.Options{
+		Scheme:                 n.outer.GetScheme(),
+		Logger:                 n.options.Log,
+		Client:                 client.Options{Cache: &client.CacheOptions{Reader: cached}},
 		HealthProbeBindAddress: "0",
 		Metrics:                metricsserver.Options{BindAddress: "0"},
 	})
 	if err != nil {
 		return fmt.Errorf("create the manager: %w", err)
 	}
-	if err := setUp(m, ns, n.options, n.steps, withBackups); err != nil {
+	if err := setUp(m, cached, ns, n.options, n.steps, withBackups); err != nil {
 		return err
 	}
 
@@ -129,10 +133,11 @@ func (n *namespaces) run(ctx context.Context, ns string) error {
 	var checks sync.WaitGroup
 	defer checks.Wait()
 	defer cancel(nil)
+	checks.Go(func() { cached.Run(logr.NewContext(ctx, n.options.Log)) })
 	checks.Go(func() {
-		m.GetCache().WaitForCacheSync(ctx)
+		cached.WaitForLists(ctx)
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
-			if cause := n.check(ctx, ns, m.GetClient(), withBackups); cause != nil {
+			if cause := n.check(ctx, ns, cached, withBackups); cause != nil {
 				cancel(cause)
 			}
 		}, namespaceInterval)
@@ -140,8 +145,18 @@ func (n *namespaces) run(ctx context.Context, ns string) error {
 	return errors.Join(m.Start(ctx), context.Cause(ctx))
 }
 
+func (n *namespaces) newCache(ns string, kinds ...client.Object) (*watchcache.Cache, error) {
+	return watchcache.New(n.config, watchcache.Options{
+		Scheme:      n.outer.GetScheme(),
+		Namespace:   ns,
+		Kinds:       kinds,
+		Budget:      n.options.budget,
+		MaxClusters: max(int(n.options.Memory/memoryPerCluster), 1),
+	})
+}
+
 // check records that a namespace is managed, or returns why its manager must stop.
-func (n *namespaces) check(ctx context.Context, ns string, cached client.Reader, withBackups bool) error {
+func (n *namespaces) check(ctx context.Context, ns string, cached *watchcache.Cache, withBackups bool) error {
 	err := n.readable(ctx, ns)
 	if apierrors.IsForbidden(err) {
 		return err
@@ -153,32 +168,38 @@ func (n *namespaces) check(ctx context.Context, ns string, cached client.Reader,
 	if !withBackups && backup.Readable(ctx, n.outer.GetAPIReader(), ns) == nil {
 		return errors.New("restarting, because backups have become available")
 	}
-	n.record(ns, namespaceState{reader: cached, withBackups: withBackups})
+	n.record(ns, namespaceState{cached: cached})
 	return nil
 }
 
 // markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator
 // may not access RaftClusters either, only its log and metrics report the namespace.
 func (n *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
-	for _, c := range listClusters(ctx, n.outer.GetAPIReader(), ns) {
+	live, err := n.newCache(ns, &api.RaftCluster{})
+	if err != nil {
+		return // run reports it
+	}
+
+	// After an error the log and the metrics remain.
+	_ = watchcache.VisitOutlines(ctx, live, &api.RaftCluster{}, func(c *api.RaftCluster) {
 		if !plan.DescribeUnwatched(&c.Status, cause, time.Now()) {
-			continue
+			return
 		}
-		if err := n.outer.GetClient().Status().Update(ctx, &c); err != nil {
+		if err := n.outer.GetClient().Status().Update(ctx, c); err != nil {
 			n.options.Log.Error(err, "cannot mark the status as out of date, retrying later",
 				"namespace", c.Namespace, "name", c.Name)
 		}
-	}
+	})
 }
 
 // readable lists each kind that the cache holds and returns the first error.
 func (n *namespaces) readable(ctx context.Context, ns string) error {
-	for _, list := range []client.ObjectList{
-		observe.RawList(), &appsv1.StatefulSetList{}, &corev1.PodList{}, &corev1.PersistentVolumeClaimList{},
-		&corev1.ServiceList{}, &corev1.ServiceAccountList{}, &policyv1.PodDisruptionBudgetList{},
-		&networkingv1.NetworkPolicyList{},
-	} {
-		if err := n.outer.GetAPIReader().List(ctx, list, client.InNamespace(ns), client.Limit(1)); err != nil {
+	for _, kind := range append([]client.Object{&api.RaftCluster{}}, objectKinds()...) {
+		gvk, err := n.outer.GetClient().GroupVersionKindFor(kind)
+		if err == nil {
+			err = watchcache.Listable(ctx, n.outer.GetAPIReader(), gvk, ns)
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -227,44 +248,27 @@ func (n *namespaces) ready() bool {
 }
 
 // clusters returns the RaftClusters of all managed namespaces.
-func (n *namespaces) clusters(ctx context.Context) []api.RaftCluster {
-	n.mu.Lock()
-	states := maps.Clone(n.state)
-	n.mu.Unlock()
-	var all []api.RaftCluster
-	for ns, state := range states {
-		if state.err == nil {
-			all = append(all, listClusters(ctx, state.reader, ns)...)
-		}
-	}
-	return all
-}
+func (n *namespaces) clusters() iter.Seq[*api.RaftCluster] { return cachedOf(n, &api.RaftCluster{}) }
 
-// backupCaches returns the caches of the namespaces in which the operator manages backups; none unless it is elected.
-func (n *namespaces) backupCaches() (caches []client.Reader) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, state := range n.state {
-		if state.withBackups {
-			caches = append(caches, state.reader)
-		}
-	}
-	return caches
-}
+// cachedOf returns the objects of a kind in all managed namespaces, as watchcache.All does; none unless the operator is
+// elected. Each iteration reads the current ones.
+func cachedOf[T client.Object](n *namespaces, kind T) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		n.mu.Lock()
+		states := maps.Clone(n.state)
+		n.mu.Unlock()
 
-// listClusters returns the RaftClusters of a namespace that can be decoded; none if the namespace cannot be read.
-func listClusters(ctx context.Context, reader client.Reader, ns string) []api.RaftCluster {
-	list := observe.RawList()
-	if reader.List(ctx, list, client.InNamespace(ns)) != nil {
-		return nil
-	}
-	var all []api.RaftCluster
-	for i := range list.Items {
-		if c, err := observe.Decode(&list.Items[i]); err == nil {
-			all = append(all, *c)
+		for _, state := range states {
+			if state.cached == nil {
+				continue
+			}
+			for object := range watchcache.All(state.cached, kind) {
+				if !yield(object) {
+					return
+				}
+			}
 		}
 	}
-	return all
 }
 
 // watched returns 1 for each namespace that is managed, else 0.

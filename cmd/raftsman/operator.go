@@ -32,9 +32,11 @@ func newOperatorCommand() *cobra.Command {
 			}
 			o.Log = log
 
-			if _, err := limitMemory(log); err != nil {
+			limit, err := limitMemory(log)
+			if err != nil {
 				return err
 			}
+			o.Memory = limit.Memory
 
 			ctx, stop := untilSignal(cmd)
 			defer stop()
@@ -70,8 +72,8 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 		"sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write "+
 			"Secrets for spec.access")
 	f.IntVar(&o.Concurrency, "concurrency", 4,
-		"number of RaftClusters that are reconciled at the same time: in all namespaces together, or in each of "+
-			"--watch-namespaces")
+		"number of RaftClusters of one namespace that are reconciled at the same time; without --watch-namespaces, "+
+			"all namespaces together get one more")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
 		"interval between status requests to the members while no operation is in progress")
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false,

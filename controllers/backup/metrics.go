@@ -1,31 +1,36 @@
 package backup
 
 import (
-	"context"
+	"iter"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 )
 
+// maxSeries bounds the schedules, and the series of backups, that one namespace has metrics for. Their labels are
+// chosen by its tenant.
+const maxSeries = 1000
+
 // Collector is a Prometheus collector for RaftBackups and RaftBackupSchedules. It reads their status at every scrape,
 // so that the values survive a restart of the operator, and deleted objects leave no metrics behind.
 type Collector struct {
-	caches func() []client.Reader
+	allBackups   iter.Seq[*api.RaftBackup]
+	allSchedules iter.Seq[*api.RaftBackupSchedule]
 
 	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
 }
 
-// NewCollector returns a collector for the objects in the caches, which must not overlap.
-func NewCollector(caches func() []client.Reader) *Collector {
+// NewCollector returns a collector for the objects of two sequences, which it reads at every scrape.
+func NewCollector(backups iter.Seq[*api.RaftBackup], schedules iter.Seq[*api.RaftBackupSchedule]) *Collector {
 	describe := func(name, help string, more ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace", "name", "schedule"}, more...), nil)
 	}
 	return &Collector{
-		caches: caches,
+		allBackups:   backups,
+		allSchedules: schedules,
 		ready: describe("raftsman_backup_schedule_ready",
 			"1 while the condition Ready of a RaftBackupSchedule is True, else 0."),
 		failures: describe("raftsman_backup_schedule_failures_total",
@@ -46,29 +51,46 @@ func (c *Collector) Describe(descriptions chan<- *prometheus.Desc) {
 	}
 }
 
-// Collect implements prometheus.Collector. It omits what a cache cannot provide.
+// Collect implements prometheus.Collector.
 func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
+	schedules := map[string]int{} // by namespace
+	for s := range c.allSchedules {
+		schedules[s.Namespace]++
+		if schedules[s.Namespace] <= maxSeries {
+			c.collectSchedule(s, metrics)
+		}
+	}
 
-	for _, cache := range c.caches() {
-		schedules, backups := &api.RaftBackupScheduleList{}, &api.RaftBackupList{}
-		if cache.List(ctx, schedules) != nil || cache.List(ctx, backups) != nil {
-			continue
+	bySeries := map[series]*summary{}
+	inNamespace := map[string]int{}
+	for b := range c.allBackups {
+		of := series{b.Namespace, b.Spec.ClusterName, b.Labels[api.LabelSchedule]}
+		if bySeries[of] == nil && inNamespace[b.Namespace] < maxSeries {
+			inNamespace[b.Namespace]++
+			bySeries[of] = &summary{counts: map[string]float64{"pending": 0, "running": 0, "complete": 0, "failed": 0}}
 		}
+		if s := bySeries[of]; s != nil {
+			s.add(b)
+		}
+	}
 
-		for _, s := range schedules.Items {
-			c.collectSchedule(&s, metrics)
-		}
+	for of, s := range bySeries {
+		c.collectBackups(of, s, metrics)
+	}
+}
 
-		bySeries := map[series][]api.RaftBackup{}
-		for _, b := range backups.Items {
-			of := series{b.Namespace, b.Spec.ClusterName, b.Labels[api.LabelSchedule]}
-			bySeries[of] = append(bySeries[of], b)
-		}
-		for of, backups := range bySeries {
-			c.collectBackups(of, backups, metrics)
-		}
+// summary describes the backups of a series.
+type summary struct {
+	counts map[string]float64 // by state
+	newest api.RaftBackupStatus
+}
+
+func (s *summary) add(b *api.RaftBackup) {
+	s.counts[state(b)]++
+	if isComplete(b) && (s.newest.StartedAt == nil || s.newest.StartedAt.Before(b.Status.StartedAt)) {
+		s.newest.StartedAt = b.Status.StartedAt
+		s.newest.Duration = b.Status.Duration
+		s.newest.Bytes = b.Status.Bytes
 	}
 }
 
@@ -92,17 +114,9 @@ func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- pr
 	metrics <- of.metric(c.failures, prometheus.CounterValue, float64(s.Status.FailedBackups))
 }
 
-func (c *Collector) collectBackups(of series, backups []api.RaftBackup, metrics chan<- prometheus.Metric) {
-	counts := map[string]float64{"pending": 0, "running": 0, "complete": 0, "failed": 0}
-	var newest api.RaftBackupStatus
-	for _, b := range backups {
-		counts[state(&b)]++
-		if isComplete(&b) && (newest.StartedAt == nil || newest.StartedAt.Before(b.Status.StartedAt)) {
-			newest = b.Status
-		}
-	}
-
-	for state, n := range counts {
+func (c *Collector) collectBackups(of series, s *summary, metrics chan<- prometheus.Metric) {
+	newest := s.newest
+	for state, n := range s.counts {
 		metrics <- of.metric(c.backups, prometheus.GaugeValue, n, state)
 	}
 	if newest.StartedAt != nil {

@@ -2,25 +2,18 @@ package backup
 
 import (
 	"os"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
 func TestMetrics(t *testing.T) {
-	scheme := runtime.NewScheme()
-	if err := api.AddToScheme(scheme); err != nil {
-		t.Fatal(err)
-	}
-
 	backup := func(name, schedule, reason string, started int64) *api.RaftBackup {
 		b := &api.RaftBackup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name},
@@ -41,15 +34,14 @@ func TestMetrics(t *testing.T) {
 	schedule.Status.Conditions = []metav1.Condition{notReady(api.ScheduleReasonBlocked, "")}
 	schedule.Status.FailedBackups = 5
 
-	cache := fake.NewClientBuilder().WithScheme(scheme).WithObjects(
-		schedule,
+	backups := []*api.RaftBackup{
 		backup("b1", "daily", api.BackupReasonSucceeded, 100),
 		backup("b2", "daily", api.BackupReasonSucceeded, 300),
 		backup("b3", "daily", api.BackupReasonSucceeded, 200),
 		backup("b4", "daily", api.BackupReasonFailed, 0),
 		backup("b5", "daily", api.BackupReasonPending, 0),
 		backup("by-hand", "", api.BackupReasonRunning, 0),
-	).Build()
+	}
 
 	want, err := os.Open("testdata/metrics.txt")
 	if err != nil {
@@ -57,7 +49,7 @@ func TestMetrics(t *testing.T) {
 	}
 	defer want.Close()
 
-	collector := NewCollector(func() []client.Reader { return []client.Reader{cache} })
+	collector := NewCollector(slices.Values(backups), slices.Values([]*api.RaftBackupSchedule{schedule}))
 	if err := testutil.CollectAndCompare(collector, want); err != nil {
 		t.Error(err)
 	}

@@ -9,22 +9,18 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
-	"sigs.k8s.io/controller-runtime/pkg/event"
-	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
-	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/tenancy"
+	"raftsman.dev/controllers/watchcache"
 )
 
 // Controller has the two reconcilers of this package.
@@ -40,63 +36,60 @@ type Controller struct {
 // are missing.
 func Readable(ctx context.Context, live client.Reader, namespace string) error {
 	return errors.Join(
-		live.List(ctx, &api.RaftBackupList{}, client.InNamespace(namespace), client.Limit(1)),
-		live.List(ctx, &api.RaftBackupScheduleList{}, client.InNamespace(namespace), client.Limit(1)),
+		watchcache.Listable(ctx, live, api.GroupVersion().WithKind(api.KindBackup), namespace),
+		watchcache.Listable(ctx, live, api.GroupVersion().WithKind(api.KindBackupSchedule), namespace),
 	)
 }
 
 // AddTo adds the reconcilers to a manager. It returns an error if the manager rejects a controller or a watch.
-func (c *Controller) AddTo(m manager.Manager) error {
+func (c *Controller) AddTo(m manager.Manager, cached *watchcache.Cache) error {
 	named := func(name string) *builder.Builder {
 		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](100*time.Millisecond,
 			30*time.Second)
-		return ctrl.NewControllerManagedBy(m).Named(name).WithOptions(controller.Options{
-			SkipNameValidation: new(true),
-			RateLimiter:        retries,
-		})
+		return ctrl.NewControllerManagedBy(m).Named(name).WithOptions(tenancy.Workers(1, retries))
 	}
 	return errors.Join(
 		named("raftbackup").
-			// The periodic resync of the cache would cause requests for every finished backup.
-			For(&api.RaftBackup{}, builder.WithPredicates(predicate.ResourceVersionChangedPredicate{})).
-			Complete(quiet(c.reconcileBackup)),
+			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.Itself)).
+			Complete(quiet(c.unlessRefused(&api.RaftBackup{}, c.reconcileBackup))),
 		named("raftbackupschedule").
-			For(&api.RaftBackupSchedule{}).
-			Owns(&api.RaftBackup{}).
-			Watches(observe.Raw(), handler.EnqueueRequestsFromMapFunc(c.schedulesOf),
-				builder.WithPredicates(predicate.Funcs{UpdateFunc: backupProblemChanged})).
-			Complete(quiet(c.reconcileSchedule)),
+			WatchesRawSource(cached.Source(&api.RaftBackupSchedule{}, watchcache.Itself)).
+			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.ItsSchedule)).
+			WatchesRawSource(cached.Source(&api.RaftCluster{}, schedulesOf(cached))).
+			Complete(quiet(c.unlessRefused(&api.RaftBackupSchedule{}, c.reconcileSchedule))),
 	)
 }
 
-// schedulesOf returns the schedules of a RaftCluster. If they cannot be listed, their next regular reconcile notices
-// the change.
-func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (requests []reconcile.Request) {
-	list := &api.RaftBackupScheduleList{}
-	if err := c.Objects.List(ctx, list, client.InNamespace(cluster.GetNamespace())); err != nil {
-		return nil
-	}
-
-	for _, s := range list.Items {
-		if s.Spec.Backup.ClusterName == cluster.GetName() {
-			requests = append(requests, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(&s)})
+// schedulesOf maps the changes of a RaftCluster to the schedules that they concern.
+func schedulesOf(cached *watchcache.Cache) watchcache.Mapping {
+	return func(before, after *watchcache.Entry) (names []string) {
+		cluster := cmp.Or(after, before)
+		for _, s := range cached.Entries(&api.RaftBackupSchedule{}, cluster.Namespace) {
+			if s.BackupOf == cluster.Name {
+				names = append(names, s.Name)
+			}
 		}
+
+		if len(names) == 0 || !backupProblemChanged(before, after) {
+			return nil
+		}
+		return names
 	}
-	return requests
 }
 
-// backupProblemChanged reports whether an update of a RaftCluster concerns its schedules. Most do not: with an archive,
-// the status changes at every observation.
-func backupProblemChanged(e event.UpdateEvent) bool {
-	problem := func(o client.Object) string {
-		cluster, err := observe.Decode(o.(*unstructured.Unstructured))
+// backupProblemChanged reports whether a change of a RaftCluster concerns its schedules. Most do not: with an archive,
+// the status changes at every observation. If the cache has no room for the cluster, the next regular reconcile of a
+// schedule notices a new status.
+func backupProblemChanged(before, after *watchcache.Entry) bool {
+	problem := func(e *watchcache.Entry) string {
+		cluster := &api.RaftCluster{}
+		err := e.Decode(cluster)
 		if err == nil {
 			err = checkCluster(cluster)
 		}
 		return fmt.Sprint(err)
 	}
-	specChanged := e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration()
-	return specChanged || problem(e.ObjectOld) != problem(e.ObjectNew)
+	return watchcache.Edited(before, after) != nil || problem(before) != problem(after)
 }
 
 // quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the
@@ -119,18 +112,13 @@ func quiet(f func(context.Context, client.ObjectKey) (time.Duration, error)) rec
 func (c *Controller) usableCluster(
 	ctx context.Context, namespace string, b api.RaftBackupSpec,
 ) (*api.RaftCluster, error) {
-	raw, name := observe.Raw(), b.ClusterName
-	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, raw)
+	cluster, name := &api.RaftCluster{}, b.ClusterName
+	err := c.Objects.Get(ctx, client.ObjectKey{Namespace: namespace, Name: name}, cluster)
 	if apierrors.IsNotFound(err) {
 		return nil, fmt.Errorf("RaftCluster %s does not exist", name)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read RaftCluster %s: %w", name, err)
-	}
-
-	cluster, err := observe.Decode(raw)
-	if err != nil {
-		return nil, err
 	}
 	return cluster, cmp.Or(checkSettings(withDefaultsOf(cluster, b)), checkCluster(cluster))
 }

@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/controllers/cluster/act"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/tenancy"
 )
 
 // operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay
@@ -46,6 +47,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		r.Observer.Reports.Forget(request.NamespacedName)
 		r.Observer.Absences.Forget(request.NamespacedName)
 		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
+	}
+	if errors.Is(err, tenancy.ErrRefused) {
+		return r.reportRefusal(ctx, request.NamespacedName, err)
 	}
 	if err != nil {
 		return ctrl.Result{}, err

@@ -6,12 +6,24 @@ import (
 	"context"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-
-	"raftsman.dev/controllers/cluster/observe"
 
 	api "raftsman.dev/api/v1beta1"
 )
+
+// rawList returns a list of RaftClusters that can hold those that cannot be decoded.
+func rawList() *unstructured.UnstructuredList {
+	l := &unstructured.UnstructuredList{}
+	l.SetGroupVersionKind(api.GroupVersion().WithKind(api.Kind + "List"))
+	return l
+}
+
+func decode(raw *unstructured.Unstructured) (*api.RaftCluster, error) {
+	c := &api.RaftCluster{}
+	return c, runtime.DefaultUnstructuredConverter.FromUnstructured(raw.Object, c)
+}
 
 // TestQuantitiesThatCannotBeDecoded checks that the API server rejects quantities that Go cannot decode.
 func TestQuantitiesThatCannotBeDecoded(t *testing.T) {
@@ -40,7 +52,8 @@ func TestUndecodableRaftCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	o := observe.Raw()
+	o := &unstructured.Unstructured{}
+	o.SetGroupVersionKind(api.GroupVersion().WithKind(api.Kind))
 	o.SetNamespace(c.namespace)
 	o.SetName(bad.name)
 
@@ -59,9 +72,11 @@ func TestUndecodableRaftCluster(t *testing.T) {
 		}
 	})
 
-	if _, err := observe.Decode(o); err == nil {
+	if _, err := decode(o); err == nil {
 		t.Fatal("the RaftCluster can be decoded")
 	}
+
+	c.waitEventMessage(t, api.ReasonInvalidSpec, "RaftCluster bad cannot be decoded")
 
 	grown := func(n int32) func(*api.RaftCluster) bool {
 		return func(r *api.RaftCluster) bool { return r.Status.VotingMembers == n && r.Status.ReadyReplicas == n }

@@ -34,7 +34,6 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"raftsman.dev/controllers/backup"
-	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/signer"
 
 	api "raftsman.dev/api/v1beta1"
@@ -233,7 +232,7 @@ func (s *history) watch(ctx context.Context, c client.WithWatch) {
 	s.words, s.statuses = map[string]bool{}, map[string][]api.RaftCluster{}
 	s.mu.Unlock()
 	var both sync.WaitGroup
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return observe.RawList() }, s.cluster) })
+	both.Go(func() { follow(ctx, c, func() client.ObjectList { return rawList() }, s.cluster) })
 	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
 	both.Wait()
 }
@@ -258,7 +257,7 @@ func (s *history) cluster(o runtime.Object) {
 		return
 	}
 
-	c, err := observe.Decode(raw)
+	c, err := decode(raw)
 	if err != nil {
 		return
 	}

@@ -19,16 +19,15 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
-	"sigs.k8s.io/controller-runtime/pkg/predicate"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/controllers/tenancy"
+	"raftsman.dev/controllers/watchcache"
 )
 
 // EventFailed is the reason of the warning that a RaftCluster gets if its PodMonitor cannot be written.
@@ -61,29 +60,29 @@ func Kind() schema.GroupVersionKind {
 }
 
 // AddTo adds the controller to a manager. It returns an error if the manager rejects it.
-func (m *Controller) AddTo(to manager.Manager) error {
+func (m *Controller) AddTo(to manager.Manager, cached *watchcache.Cache) error {
 	return ctrl.NewControllerManagedBy(to).
 		Named("podmonitor").
-		For(observe.Raw(), builder.WithPredicates(predicate.GenerationChangedPredicate{})).
-		WithOptions(controller.Options{SkipNameValidation: new(true)}).
+		WatchesRawSource(cached.Source(&api.RaftCluster{}, watchcache.Edited)).
+		WithOptions(tenancy.Workers(1, nil)).
 		Complete(m)
 }
 
 // Reconcile implements reconcile.Reconciler.
 func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
-	raw := observe.Raw()
-	if err := m.Objects.Get(ctx, request.NamespacedName, raw); err != nil {
+	c := &api.RaftCluster{}
+	err := m.Objects.Get(ctx, request.NamespacedName, c)
+	if errors.Is(err, tenancy.ErrRefused) { // its status says so
+		return ctrl.Result{RequeueAfter: m.Interval}, nil
+	}
+	if err != nil {
 		m.applied.Delete(request.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
-	if raw.GetDeletionTimestamp() != nil {
+	if c.DeletionTimestamp != nil {
 		return ctrl.Result{}, nil
 	}
 
-	// A PodMonitor does not depend on the spec, which may be invalid.
-	c := &api.RaftCluster{}
-	c.Namespace, c.Name = raw.GetNamespace(), raw.GetName()
-	c.UID = raw.GetUID()
 	want := resource.PodMonitor(c, m.Scraping)
 
 	if !m.Enabled {
@@ -93,8 +92,9 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{RequeueAfter: m.Interval}, nil
 	}
 	if err := m.apply(ctx, c, want); err != nil && ctx.Err() == nil {
-		m.Events.Eventf(raw, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
-			"the members may not be scraped: PodMonitor %s: %s", want.GetName(), observe.Truncate(err.Error(), maxError))
+		m.Events.Eventf(c, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
+			"the members may not be scraped: PodMonitor %s: %s",
+			want.GetName(), observe.Truncate(err.Error(), maxError))
 	}
 	return ctrl.Result{RequeueAfter: m.Interval}, nil
 }

@@ -10,23 +10,28 @@ package readcache
 
 import (
 	"context"
-	"maps"
+	"encoding/json"
 	"reflect"
 	"sync"
 	"time"
 
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/apiutil"
+
+	"raftsman.dev/controllers/tenancy"
 )
 
 // absent stands for the resource version of an object that does not exist.
 const absent = "absent"
 
+// entryWeight is the memory of an entry without its object, in bytes.
+const entryWeight = 1000
+
 // Cache is safe for concurrent use. A nil Cache holds nothing. Each kind must always be read into the same Go type.
 type Cache struct {
 	scheme *runtime.Scheme
+	budget *tenancy.Budget
 
 	mu sync.Mutex
 	// watched has the entries of each scope whose watch works.
@@ -38,6 +43,8 @@ type entry struct {
 	// object is nil if notFound is set.
 	object   runtime.Object
 	notFound error
+	// weight is what the entry holds of the budget.
+	weight int64
 	// version is the resource version that was read; empty until the response has arrived.
 	version string
 	// eventVersion is that of the latest event; empty if there was none.
@@ -49,17 +56,19 @@ func (e *entry) isValid() bool {
 	return e.version != "" && (e.eventVersion == "" || e.eventVersion == e.version)
 }
 
-// New returns a cache for the types of a scheme, and for unstructured objects. It holds nothing until Watch runs.
-func New(scheme *runtime.Scheme) *Cache {
-	return &Cache{scheme: scheme, watched: map[Scope]map[client.ObjectKey]*entry{}}
+// New returns a cache for the types of a scheme, and for unstructured objects. It holds nothing until Watch runs,
+// and only what the budget has room for.
+func New(scheme *runtime.Scheme, budget *tenancy.Budget) *Cache {
+	return &Cache{scheme: scheme, budget: budget, watched: map[Scope]map[client.ObjectKey]*entry{}}
 }
 
-// get reads an object from the cache, or else from live. hit reports the former.
+// get reads an object from the cache, or else from live. hit reports the former. weight is that of the result.
 func (c *Cache) get(
 	ctx context.Context, live client.Reader, key client.ObjectKey, into client.Object,
-) (hit bool, err error) {
+) (hit bool, weight int64, err error) {
 	if c == nil {
-		return false, live.Get(ctx, key, into)
+		err = live.Get(ctx, key, into)
+		return false, weigh(into), err
 	}
 
 	e, valid := c.lookUp(key, into)
@@ -67,20 +76,35 @@ func (c *Cache) get(
 		if e.object != nil {
 			reflect.ValueOf(into).Elem().Set(reflect.ValueOf(e.object.DeepCopyObject()).Elem())
 		}
-		return true, e.notFound
+		return true, e.weight, e.notFound
 	}
 
 	err = live.Get(ctx, key, into)
+	weight = weigh(into)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	switch {
-	case err == nil:
+	entries := c.entriesLocked(key, into)
+	if entries[key] != e {
+		return false, weight, err
+	}
+	if client.IgnoreNotFound(err) != nil || !c.budget.Take(key.Namespace, weight) {
+		delete(entries, key)
+		return false, weight, err
+	}
+
+	e.weight = weight
+	if err == nil {
 		e.object, e.version = into.DeepCopyObject(), into.GetResourceVersion()
-	case apierrors.IsNotFound(err):
+	} else {
 		e.notFound, e.version = err, absent
 	}
-	return false, err
+	return false, weight, err
+}
+
+func weigh(o client.Object) int64 {
+	text, _ := json.Marshal(o) // it was decoded from JSON
+	return entryWeight + tenancy.Weigh(text)
 }
 
 // lookUp returns the valid entry of an object, or else a new one for the caller to fill.
@@ -96,6 +120,7 @@ func (c *Cache) lookUp(key client.ObjectKey, kind client.Object) (e *entry, vali
 
 	e = &entry{usedAt: time.Now()}
 	if entries != nil {
+		c.dropLocked(entries, key)
 		entries[key] = e
 	}
 	return e, false
@@ -122,7 +147,15 @@ func (c *Cache) Forget(o client.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	key := client.ObjectKeyFromObject(o)
-	delete(c.entriesLocked(key, o), key)
+	c.dropLocked(c.entriesLocked(key, o), key)
+}
+
+// dropLocked removes an entry, if it exists.
+func (c *Cache) dropLocked(entries map[client.ObjectKey]*entry, key client.ObjectKey) {
+	if e := entries[key]; e != nil {
+		c.budget.Return(key.Namespace, e.weight)
+		delete(entries, key)
+	}
 }
 
 // enable begins to cache a scope. The caller must pass every later change to record, or call disable.
@@ -137,6 +170,9 @@ func (c *Cache) enable(scope Scope) {
 func (c *Cache) disable(scope Scope) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	for key := range c.watched[scope] {
+		c.dropLocked(c.watched[scope], key)
+	}
 	delete(c.watched, scope)
 }
 
@@ -153,5 +189,9 @@ func (c *Cache) record(scope Scope, key client.ObjectKey, version string) {
 func (c *Cache) evict(scope Scope, before time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	maps.DeleteFunc(c.watched[scope], func(_ client.ObjectKey, e *entry) bool { return e.usedAt.Before(before) })
+	for key, e := range c.watched[scope] {
+		if e.usedAt.Before(before) {
+			c.dropLocked(c.watched[scope], key)
+		}
+	}
 }

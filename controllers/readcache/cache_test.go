@@ -15,9 +15,15 @@ import (
 	"k8s.io/client-go/kubernetes/scheme"
 	"k8s.io/client-go/metadata"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/controllers/tenancy"
 )
 
-const retry = 10 * time.Second
+const (
+	retry = 10 * time.Second
+	// budget has room for ten small Secrets of one namespace.
+	budget = 40 * entryWeight
+)
 
 // server is an API server whose Secrets have only a resource version. The test sends the events of its watch.
 type server struct {
@@ -43,6 +49,9 @@ func (s *server) Get(_ context.Context, key client.ObjectKey, into client.Object
 		return apierrors.NewNotFound(corev1.Resource("secrets"), key.Name)
 	}
 	into.SetResourceVersion(version)
+	if key.Name == "large" {
+		into.(*corev1.Secret).Data = map[string][]byte{"key": make([]byte, 1<<20)}
+	}
 	return s.readErr
 }
 
@@ -99,7 +108,7 @@ func run(t *testing.T, test func(*testing.T, *server)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &server{
 			t:        t,
-			cache:    New(scheme.Scheme),
+			cache:    New(scheme.Scheme, tenancy.NewBudget(budget)),
 			watch:    &watchServer{results: make(chan error)},
 			versions: map[string]string{"a": "1"},
 		}
@@ -247,5 +256,26 @@ func TestErrorsAreNotCached(t *testing.T) {
 			t.Errorf("Confirm returns %v", err)
 		}
 		s.expect("a", "1", 2)
+	})
+}
+
+func TestLargeSecrets(t *testing.T) {
+	run(t, func(t *testing.T, s *server) {
+		s.versions["large"] = "1"
+		session := s.expect("large", "1", 2)
+
+		var err error
+		for range 10 {
+			o := secret("large")
+			err = session.Get(t.Context(), client.ObjectKeyFromObject(o), o)
+		}
+		if !errors.Is(err, tenancy.ErrRefused) {
+			t.Errorf("a session reads without limit: %v", err)
+		}
+
+		for range budget / entryWeight { // each version returns its room
+			s.cache.Forget(secret("a"))
+			s.expect("a", "1", 1)
+		}
 	})
 }

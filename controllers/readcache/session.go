@@ -9,7 +9,12 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/controllers/tenancy"
 )
+
+// maxWeight bounds what one session reads. A spec can name more than a hundred Secrets, of 1 MiB each.
+const maxWeight = tenancy.MaxList / 2
 
 // Session is the reads and writes of one reconcile. Its writes are as safe as if there were no cache: each one calls
 // Confirm first, and all later reads of the Cache see its result. A write returns the error of Confirm, or that of the
@@ -22,6 +27,8 @@ type Session struct {
 	writer client.Writer
 	// unconfirmed are the objects that came from the cache, with only their names and resource versions.
 	unconfirmed []client.Object
+	// weight is that of all objects that were read.
+	weight int64
 	// err is the first error of Confirm.
 	err error
 }
@@ -31,10 +38,16 @@ func (c *Cache) Session(live client.Reader, writer client.Writer) *Session {
 	return &Session{Reader: live, cache: c, writer: writer}
 }
 
-// Get reads an object, from the cache if possible. It ignores options, and returns the errors of the API server.
+// Get reads an object, from the cache if possible. It ignores options, and returns the errors of the API server,
+// or tenancy.ErrRefused once the session has read too much.
 func (s *Session) Get(ctx context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	if s.weight > maxWeight {
+		return tenancy.TooLarge("the set of the cluster's Secrets", maxWeight)
+	}
+
 	read := into.DeepCopyObject().(client.Object)
-	hit, err := s.cache.get(ctx, s.Reader, key, into)
+	hit, weight, err := s.cache.get(ctx, s.Reader, key, into)
+	s.weight += weight
 	if hit {
 		read.SetNamespace(key.Namespace)
 		read.SetName(key.Name)

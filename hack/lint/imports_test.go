@@ -37,6 +37,8 @@ var stacks = [][]string{
 		"controllers/cluster",
 		"controllers/resource",
 		"controllers/readcache",
+		"controllers/watchcache",
+		"controllers/tenancy",
 		"controllers/ports",
 		"api",
 	},

@@ -184,7 +184,7 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 	maps.Copy(all, r.clusters[key])
 	for _, p := range seen.Pods {
 		if p.Report != nil && p.Report.State == admin.StateJoined {
-			all[p.Name] = plan.LastReport{Status: p.Report, At: now}
+			all[p.Name] = plan.LastReport{Status: logOf(p.Report), At: now}
 		}
 	}
 	maps.DeleteFunc(all, func(_ string, last plan.LastReport) bool {
@@ -196,6 +196,20 @@ func (r *Reports) record(key types.NamespacedName, seen plan.Observation, now ti
 	}
 	r.clusters[key] = all
 	return all
+}
+
+// logOf returns the part of a report that describes the member's log. Its size is fixed, whichever program has sent it.
+func logOf(r *admin.Status) *admin.Status {
+	return &admin.Status{
+		MemberID:  fmt.Sprintf("%.16s", r.MemberID),
+		ClusterID: fmt.Sprintf("%.16s", r.ClusterID),
+		Boot:      r.Boot,
+		Term:      r.Term,
+		LastTerm:  r.LastTerm,
+		Last:      r.Last,
+		Commit:    r.Commit,
+		Revision:  r.Revision,
+	}
 }
 
 // Forget drops the reports of a deleted RaftCluster.

@@ -132,6 +132,7 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 		return "applied from another spec", nil
 	}
 
+	have.SetManagedFields(nil) // decoded, they would take more memory than the rest
 	content, err := runtime.DefaultUnstructuredConverter.ToUnstructured(have)
 	if err != nil {
 		return "", err

@@ -86,16 +86,12 @@ func AdminURL(p plan.Pod) string {
 	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
-// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist or cannot be decoded, or if
-// the API server cannot be read.
+// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist, if it or one of its objects
+// is refused (tenancy.ErrRefused), or if the API server cannot be read.
 func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Observation, error) {
-	raw := Raw()
-	if err := o.Objects.Get(ctx, key, raw); err != nil {
-		return nil, fmt.Errorf("read RaftCluster %s: %w", key, err)
-	}
-	c, err := Decode(raw)
-	if err != nil {
-		return nil, err
+	c := &api.RaftCluster{}
+	if err := o.Objects.Get(ctx, key, c); err != nil {
+		return nil, fmt.Errorf("read the RaftCluster: %w", err)
 	}
 
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}

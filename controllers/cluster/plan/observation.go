@@ -120,7 +120,7 @@ type Observation struct {
 	LastReports map[string]LastReport
 }
 
-// LastReport is a member's report, and when it was received.
+// LastReport is the IDs and the position of the log from a member's report, and when it was received.
 type LastReport struct {
 	*admin.Status
 	At time.Time

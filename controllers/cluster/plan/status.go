@@ -78,7 +78,29 @@ func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time
 func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
 	message := brief(status, api.ReasonNotWatched,
 		fmt.Sprintf("this status is out of date until the operator gets the missing permission: %v", cause))
-	status.Reason = api.ReasonNotWatched
+	return describeUnobserved(status, api.ReasonNotWatched, message, now)
+}
+
+// DescribeRefused is DescribeUnwatched for a cluster whose objects the operator refuses to read. It also sets Stalled.
+func DescribeRefused(status *api.RaftClusterStatus, generation int64, cause error, now time.Time) (changed bool) {
+	message := brief(status, api.ReasonInvalidSpec,
+		fmt.Sprintf("the operator does not manage this cluster, nor renew its certificates: %v", cause))
+	status.ObservedGeneration = generation
+	meta.RemoveStatusCondition(&status.Conditions, api.ConditionReconciling)
+
+	stalled := meta.SetStatusCondition(&status.Conditions, metav1.Condition{
+		Type:               api.ConditionStalled,
+		Status:             metav1.ConditionTrue,
+		Reason:             api.ReasonInvalidSpec,
+		Message:            message,
+		ObservedGeneration: generation,
+		LastTransitionTime: statusTime(now),
+	})
+	return describeUnobserved(status, api.ReasonInvalidSpec, message, now) || stalled
+}
+
+func describeUnobserved(status *api.RaftClusterStatus, reason, message string, now time.Time) (changed bool) {
+	status.Reason = reason
 	kinds := []string{
 		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
 		api.ConditionAccessControlled,
@@ -92,7 +114,7 @@ func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time
 		unknown := metav1.Condition{
 			Type:               kind,
 			Status:             metav1.ConditionUnknown,
-			Reason:             api.ReasonNotWatched,
+			Reason:             reason,
 			Message:            message,
 			ObservedGeneration: status.ObservedGeneration,
 			LastTransitionTime: statusTime(now),

@@ -40,7 +40,7 @@ func (w stalledWatch) Watch(ctx context.Context, _ metav1.ListOptions) (watch.In
 func TestOutdatedRootsAreNotPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, reconcileOther := start(t)
-		store := &Store{Objects: s, Live: s, Cache: readcache.New(scheme.Scheme), Namespace: "operator"}
+		store := &Store{Objects: s, Live: s, Cache: readcache.New(scheme.Scheme, nil), Namespace: "operator"}
 		scope := readcache.Scope{Kind: corev1.SchemeGroupVersion.WithKind("Secret")}
 		go store.Cache.Watch(t.Context(), stalledWatch{}, scope, time.Second)
 		synctest.Wait()

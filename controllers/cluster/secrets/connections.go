@@ -2,9 +2,7 @@ package secrets
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"net/http"
 	"sync"
@@ -16,10 +14,18 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/controllers/tenancy"
 )
 
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
 const operatorLifetime = time.Hour
+
+// A tenant chooses the program that answers in a member's place. A report of the largest cluster weighs about a tenth
+// of maxReportWeight, see tenancy.Weigh.
+const (
+	maxReportWeight = 1 << 20
+	maxHeaderBytes  = 16 << 10
+)
 
 // httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the
 // roots cannot be read. The zero value is ready to use.
@@ -28,12 +34,26 @@ type httpClients struct {
 	all map[client.ObjectKey]httpClient
 }
 
-// httpClient is an HTTP client with the state from which it was made.
+// httpClient is an HTTP client with the roots from which it was made.
 type httpClient struct {
 	http     *http.Client
 	uid      types.UID
-	state    *authority.State
+	roots    memberRoots
 	issuedAt time.Time
+}
+
+// memberRoots is the part of a state that connections to the members need. The zero value stands for none.
+type memberRoots struct {
+	issuer *pki.Root
+	// trusted stays in PEM: it may have the user's roots, which take several times the memory when they are parsed.
+	trusted []byte
+}
+
+func (r memberRoots) equal(other memberRoots) bool {
+	if r.issuer == nil || other.issuer == nil {
+		return r.issuer == other.issuer
+	}
+	return bytes.Equal(r.issuer.Cert, other.issuer.Cert) && bytes.Equal(r.trusted, other.trusted)
 }
 
 // client returns the client for a cluster, also with an error. The client is replaced when the roots change or its
@@ -43,24 +63,33 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
+	var roots memberRoots
+	if state != nil {
+		roots = memberRoots{issuer: state.MemberIssuer.Root, trusted: state.MemberCA.PEM()}
+	}
+
 	key := client.ObjectKeyFromObject(c)
 	if last, exists := cs.all[key]; exists && last.uid == c.UID {
-		state = cmp.Or(state, last.state)
+		if state == nil {
+			roots = last.roots
+		}
 		age := now.Sub(last.issuedAt)
 		fresh := age >= 0 && age < operatorLifetime*2/3
-		if fresh && sameRoots(state, last.state) {
+		if fresh && roots.equal(last.roots) {
 			return last.http, nil
 		}
 	}
 
-	own, roots, err := credentials(c, state, now)
+	config, err := roots.dialConfig(authority.Name(c), now)
 	// Requests to members never use a proxy. The admin port serves one request per connection.
+	transport := &http.Transport{
+		TLSClientConfig:        config,
+		TLSHandshakeTimeout:    10 * time.Second,
+		DisableKeepAlives:      true,
+		MaxResponseHeaderBytes: maxHeaderBytes,
+	}
 	next := &http.Client{
-		Transport: &http.Transport{
-			TLSClientConfig:     pki.DialConfig(authority.Name(c), own, roots, time.Now),
-			TLSHandshakeTimeout: 10 * time.Second,
-			DisableKeepAlives:   true,
-		},
+		Transport:     tenancy.Limit(transport, maxReportWeight),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	if err != nil {
@@ -71,7 +100,7 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 		cs.all = map[client.ObjectKey]httpClient{}
 	}
 	// Certificates expire by the wall clock, so the monotonic reading is removed.
-	cs.all[key] = httpClient{http: next, uid: c.UID, state: state, issuedAt: now.Round(0)}
+	cs.all[key] = httpClient{http: next, uid: c.UID, roots: roots, issuedAt: now.Round(0)}
 	return next, nil
 }
 
@@ -81,32 +110,29 @@ func (cs *httpClients) forget(key client.ObjectKey) {
 	delete(cs.all, key)
 }
 
-func sameRoots(a, b *authority.State) bool {
-	if a == nil || b == nil {
-		return a == b
+// dialConfig returns the configuration for connections to the members of a cluster, with a new certificate of the
+// operator. After an error it has no certificate.
+func (r memberRoots) dialConfig(cluster string, now time.Time) (*tls.Config, error) {
+	own, err := r.issue(cluster, now)
+	config := pki.DialConfig(cluster, own, nil, time.Now)
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		trusted, _ := pki.ParseCertificates(r.trusted) // the next state repairs an empty bundle
+		member := pki.Identity{Cluster: cluster, Role: pki.RoleMember}
+		return pki.Verify(s.PeerCertificates, trusted, time.Now(), member)
 	}
-	return bytes.Equal(a.MemberIssuer.Root.Cert, b.MemberIssuer.Root.Cert) &&
-		bytes.Equal(a.MemberCA.PEM(), b.MemberCA.PEM())
+	return config, err
 }
 
-// credentials returns a new certificate of the operator, and the roots of the members.
-func credentials(
-	c *api.RaftCluster,
-	state *authority.State,
-	now time.Time,
-) (own tls.Certificate, roots []*x509.Certificate, err error) {
-	if state == nil {
-		return own, nil, nil
+func (r memberRoots) issue(cluster string, now time.Time) (tls.Certificate, error) {
+	if r.issuer == nil {
+		return tls.Certificate{}, nil
 	}
 
-	id := pki.Identity{Cluster: authority.Name(c), Role: pki.RoleOperator}
+	id := pki.Identity{Cluster: cluster, Role: pki.RoleOperator}
 	leaf := pki.Leaf{CommonName: string(id.Role), URI: id.URI(), Client: true}
-	pair, err := state.MemberIssuer.Root.Issue(leaf, now, operatorLifetime)
+	pair, err := r.issuer.Issue(leaf, now, operatorLifetime)
 	if err != nil {
-		return own, nil, err
+		return tls.Certificate{}, err
 	}
-
-	roots, _ = pki.ParseCertificates(state.MemberCA.PEM()) // the next state repairs an empty bundle
-	own, err = tls.X509KeyPair(pair.Cert, pair.Key)
-	return own, roots, err
+	return tls.X509KeyPair(pair.Cert, pair.Key)
 }
