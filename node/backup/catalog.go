@@ -7,7 +7,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -29,22 +28,17 @@ type Catalog struct {
 	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
 	unverified *Catalog
 
-	// damaged are the manifests that cannot be decoded.
-	damaged []damagedManifest
+	// unlisted is the error if the cluster's directories cannot be listed. The catalog is empty then.
+	unlisted error
+	// unreadable are the backups whose manifests cannot be read or decoded.
+	unreadable []unreadableBackup
+	// unknownSegment is the newest object that is named like a segment, but not by this version of Raftsman.
+	unknownSegment objectstore.Object
 	// untrusted are the manifests, and untrustedSegments the number of segments, that no trusted key has signed.
 	untrusted         []Manifest
 	untrustedSegments int
 	// orphans are the objects in the directory data that no manifest names.
 	orphans []objectstore.Object
-}
-
-// damagedManifest is a manifest that cannot be decoded.
-type damagedManifest struct {
-	name   string
-	stored time.Time
-	// hasData says that a snapshot is named after it. Otherwise it is only junk.
-	hasData bool
-	err     error
 }
 
 // Catalogs lists all clusters that have objects in the repository. Errors are those of the store.
@@ -61,10 +55,12 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 	var all []*Catalog
 	for _, id := range ids {
 		c, err := r.catalog(ctx, id, earlierSegments)
-		if err != nil {
+		switch {
+		case isInaccessible(err):
+			all = append(all, &Catalog{Cluster: id, unlisted: err})
+		case err != nil:
 			return nil, err
-		}
-		if len(c.Branches)+len(c.damaged)+len(c.orphans)+c.ignored() > 0 {
+		case len(c.Branches)+len(c.unreadable)+len(c.orphans)+c.ignored() > 0, c.unknownSegment.Name != "":
 			all = append(all, c)
 		}
 	}
@@ -151,9 +147,9 @@ func (r Repository) listManifests(ctx context.Context, c *Catalog) ([]Manifest, 
 			// It was pruned after the listing.
 		case errors.Is(err, errUntrusted):
 			c.untrusted = append(c.untrusted, manifests[i])
-		case errors.Is(err, errDamaged):
+		case isLost(err):
 			name := strings.TrimSuffix(objects[i].Name, ".json")
-			c.damaged = append(c.damaged, damagedManifest{name: name, stored: objects[i].Modified, err: err})
+			c.unreadable = append(c.unreadable, unreadableBackup{name: name, stored: objects[i].Modified, err: err})
 		default:
 			return nil, err
 		}
@@ -186,9 +182,9 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []Manifest
 		if named[o.Name] || o.IsDir {
 			continue
 		}
-		owner := slices.IndexFunc(c.damaged, func(d damagedManifest) bool { return d.name == backupOfData(o.Name) })
+		owner := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == backupOfData(o.Name) })
 		if owner >= 0 {
-			c.damaged[owner].hasData = true
+			c.unreadable[owner].addData(o)
 		} else {
 			c.orphans = append(c.orphans, o)
 		}
@@ -219,7 +215,7 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	}
 
 	earlier := map[int][]Segment{}
-	err := r.eachSegment(ctx, c.Cluster, func(s Segment) {
+	err := r.eachSegment(ctx, c, func(s Segment) {
 		if !s.precedes(newest[s.Branch]) {
 			addIfTrusted(s)
 			return
@@ -243,11 +239,15 @@ func (r Repository) listSegments(ctx context.Context, c *Catalog, backups []Mani
 	return all, nil
 }
 
-// eachSegment lists the segments of a cluster in any order, without verifying them.
-func (r Repository) eachSegment(ctx context.Context, cluster string, visit func(Segment)) error {
-	return r.Store.Each(ctx, path.Join(cluster, archiveDir), func(o objectstore.Object) {
-		s, err := parseSegmentName(cluster, o.Name)
+// eachSegment lists the segments of a cluster in any order, without verifying them. It sets c.unknownSegment.
+func (r Repository) eachSegment(ctx context.Context, c *Catalog, visit func(Segment)) error {
+	return r.Store.Each(ctx, path.Join(c.Cluster, archiveDir), func(o objectstore.Object) {
+		s, err := parseSegmentName(c.Cluster, o.Name)
 		if err != nil {
+			looksLikeSegment := strings.HasSuffix(strings.TrimSuffix(o.Name, encryptedSuffix), segmentSuffix)
+			if looksLikeSegment && o.Modified.After(c.unknownSegment.Modified) {
+				c.unknownSegment = o
+			}
 			return
 		}
 
@@ -284,7 +284,7 @@ func (c *Catalog) NewestEnd() []int64 {
 // Distrust treats a segment as damaged, although the listing shows nothing wrong with it.
 func (c *Catalog) Distrust(s Segment) { c.setSuspect(map[string]bool{s.path: true}) }
 
-// setSuspect records for some snapshots and segments, by their paths, whether they are missing or damaged.
+// setSuspect records for some snapshots and segments, by their paths, whether they cannot be used.
 func (c *Catalog) setSuspect(lost map[string]bool) {
 	for _, b := range c.Branches {
 		for i, m := range b.Backups {

@@ -18,7 +18,7 @@ import (
 
 // Findings are the result of Check. Each is a sentence.
 type Findings struct {
-	// Problems are objects that are missing or damaged.
+	// Problems are objects that are missing, damaged or inaccessible.
 	Problems []string
 	// Warnings are objects that a restore ignores.
 	Warnings []string
@@ -32,13 +32,17 @@ const ReadEverything = math.MaxInt64
 // minObjectCost is what Check counts for reading a small object, in bytes: a request takes about as long as these.
 const minObjectCost = 64 << 10
 
-// Check finds missing and damaged objects. It compares all sizes, and the checksums of as many of the newest objects as
-// fit into readBytes. It needs no private key. It cannot notice that the newest segment is gone. The branches of the
-// catalogs no longer count on the objects that it has found. Errors are those of the store.
+// Check finds missing, damaged and inaccessible objects. It compares all sizes, opens all snapshots, and compares the
+// checksums of as many of the newest objects as fit into readBytes. It needs no private key. It cannot notice that the
+// newest segment is gone. The branches of the catalogs no longer count on the objects that it has found. Errors are
+// those of the store.
 func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
 	var findings Findings
 	var objects []checkedObject
 	for _, c := range all {
+		if err := r.probeSnapshots(ctx, c); err != nil {
+			return Findings{}, err
+		}
 		c.addFindings(&findings, r.now())
 		objects = append(objects, r.objectsOf(c)...)
 	}
@@ -75,8 +79,11 @@ const manifestDelay = time.Hour
 
 // addFindings adds what the listing itself shows.
 func (c *Catalog) addFindings(f *Findings, now time.Time) {
-	for _, d := range c.damaged {
-		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", d.name, d.err))
+	if c.unlisted != nil {
+		f.Problems = append(f.Problems, fmt.Sprintf("cluster %s: %v", c.Cluster, c.unlisted))
+	}
+	for _, u := range c.unreadable {
+		f.Problems = append(f.Problems, fmt.Sprintf("manifest of backup %s: %v", u.name, u.err))
 	}
 	for _, b := range c.Branches {
 		f.Problems = append(f.Problems, b.missingSegments()...)
@@ -93,6 +100,9 @@ func (c *Catalog) addFindings(f *Findings, now time.Time) {
 	if c.untrustedSegments > 0 {
 		f.Warnings = append(f.Warnings, fmt.Sprintf("%d segments of cluster %s are ignored: they fail verification",
 			c.untrustedSegments, c.Cluster))
+	}
+	if c.unknownSegment.Name != "" {
+		f.Warnings = append(f.Warnings, c.describeUnknownSegment())
 	}
 	for _, o := range c.orphans {
 		missing := fmt.Sprintf("the manifest of backup %s of cluster %s is missing", backupOfData(o.Name), c.Cluster)
@@ -214,7 +224,7 @@ func selectNewest(objects []checkedObject, budget int64) (selected []checkedObje
 	return selected, totalBytes
 }
 
-// readAll reads objects, and returns the error of each one that is missing or damaged. Other errors end it.
+// readAll reads objects, and returns the error of each one that is lost. Other errors end it.
 func (r Repository) readAll(ctx context.Context, objects []checkedObject, totalBytes int64) ([]error, error) {
 	if len(objects) == 0 {
 		return nil, nil

@@ -42,7 +42,7 @@ const cleanupTimeout = 10 * time.Second
 // If an earlier attempt with the same RequestID has succeeded, it returns that manifest.
 //
 // It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
-// complete snapshot, if the verification fails, or if the store fails.
+// complete snapshot, if the verification fails, or if the store fails or refuses to return the snapshot.
 func (r Repository) Create(ctx context.Context, req Request) (Created, error) {
 	if !namePattern.MatchString(req.Name) {
 		return Created{}, fmt.Errorf("the name of the backup is %q: "+
@@ -63,6 +63,9 @@ func (r Repository) Create(ctx context.Context, req Request) (Created, error) {
 
 	r.Progress.Printf("backing up cluster %s from %s to %s", m.ClusterID, m.Member, r.Location(m))
 	diverged, err := r.upload(ctx, req.Source, &m)
+	if err == nil {
+		err = r.checkReadBack(ctx, m)
+	}
 	if err == nil && req.VerifyIn != "" {
 		err = r.VerifyBackup(ctx, m, req.VerifyIn)
 		m.Verified = true

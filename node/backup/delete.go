@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 )
 
-// Delete deletes the backup with a name, also if it is damaged or not trusted. It returns the ID of its cluster.
-// cluster may be "" if only one has such a backup.
+// Delete deletes the backup with a name, also if it is damaged, unreadable or not trusted. It returns the ID of its
+// cluster. cluster may be "" if only one has such a backup.
 //
 // It returns an error if there is not exactly one such backup, if it is the last intact one of a branch that is not
 // replaced, or if the store fails.
@@ -31,13 +31,30 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	}
 	c := owners[0]
 
+	// The first check protects the only backup even if it is in cold storage. The second one protects the only
+	// readable one.
+	if err := checkNotLast(all, c.Cluster, name); err != nil {
+		return "", err
+	}
+	if err := r.probeSnapshots(ctx, c); err != nil {
+		return "", err
+	}
+	if err := checkNotLast(all, c.Cluster, name); err != nil {
+		return "", err
+	}
+
+	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
+}
+
+// checkNotLast returns an error if a backup is the last intact one of a branch that is not replaced.
+func checkNotLast(all []*Catalog, cluster, name string) error {
 	for _, b := range unreplaced(branchesOf(all)) {
-		intact := slices.DeleteFunc(b.OwnBackups(), func(m Manifest) bool { return m.suspect })
-		if b.Cluster == c.Cluster && len(intact) == 1 && intact[0].Name == name {
-			return "", fmt.Errorf("backup %s is the last intact one of branch %s: take another one first", name, b.ID)
+		intact := b.intactBackups()
+		if b.Cluster == cluster && len(intact) == 1 && intact[0].Name == name {
+			return fmt.Errorf("backup %s is the last intact one of branch %s: take another one first", name, b.ID)
 		}
 	}
-	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
+	return nil
 }
 
 // hasBackup reports whether the catalog has a manifest or a snapshot with a name, in any condition.
@@ -45,7 +62,7 @@ func (c *Catalog) hasBackup(name string) bool {
 	isNamed := func(m Manifest) bool { return m.Name == name }
 	return slices.ContainsFunc(c.untrusted, isNamed) ||
 		slices.ContainsFunc(c.orphans, func(o objectstore.Object) bool { return backupOfData(o.Name) == name }) ||
-		slices.ContainsFunc(c.damaged, func(d damagedManifest) bool { return d.name == name }) ||
+		slices.ContainsFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == name }) ||
 		slices.ContainsFunc(c.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.Backups, isNamed) })
 }
 

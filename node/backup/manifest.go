@@ -69,7 +69,7 @@ type Manifest struct {
 	signer ed25519.PublicKey
 	// stored is when the manifest was written, by the clock of the store.
 	stored time.Time
-	// suspect says that the listing lacks the data, or shows it with another size.
+	// suspect says that the listing lacks the data or shows it with another size, or that it has failed a check.
 	suspect bool
 }
 
@@ -209,12 +209,15 @@ func (m Manifest) valid() bool {
 	return complete && dataIsOwn && !slices.ContainsFunc(m.Ancestors, isNoClusterID)
 }
 
+// errOtherVersion matches the error for a manifest that another version of Raftsman may be able to read.
+var errOtherVersion = errors.New("use the version of Raftsman that wrote it")
+
 // otherVersionOrDamaged returns the error for a manifest that cannot be decoded.
 func otherVersionOrDamaged(text []byte) error {
 	var other struct{ Version int }
 	if err := json.Unmarshal(text, &other); err != nil || other.Version == layoutVersion || other.Version == 0 {
 		return errDamaged
 	}
-	return fmt.Errorf("%w, or has layout version %d: use the version of Raftsman that wrote it, "+
-		"or restore its snapshot in the directory data as a file", errDamaged, other.Version)
+	return fmt.Errorf("%w, or has layout version %d: %w, or restore its snapshot in the directory data as a file",
+		errDamaged, other.Version, errOtherVersion)
 }

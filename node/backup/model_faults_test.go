@@ -44,6 +44,8 @@ func allFaults() []fault {
 		{name: "late object", inject: (*world).delayObject, harms: true},
 		{name: "returned object", inject: (*world).returnObject, harms: true},
 		{name: "damaged object", inject: (*world).damageObject, harms: true},
+		{name: "unreadable object", inject: (*world).hideObject},
+		{name: "readable again", inject: (*world).revealObjects},
 		{name: "overwritten object", inject: (*world).overwriteObject, harms: true},
 	}
 }

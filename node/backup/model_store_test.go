@@ -35,6 +35,8 @@ type storedObject struct {
 	content []byte
 	// original is the content before it was overwritten; nil if it was not.
 	original []byte
+	// inaccessible says that it is listed, but cannot be read.
+	inaccessible bool
 	// number counts the writes. Names contain random parts, so a seed chooses objects by their numbers.
 	number   int
 	modified time.Time
@@ -153,6 +155,9 @@ func (c connection) get(ctx context.Context, name string, version func(*storedOb
 		o := c.find(name)
 		if o == nil || version(o) == nil {
 			return objectstore.ErrNotFound
+		}
+		if o.inaccessible {
+			return objectstore.ErrInaccessible
 		}
 		content = version(o)
 		return nil

@@ -101,8 +101,11 @@ func (r Repository) errNoBackup(all []*Catalog) error {
 			return fmt.Errorf("%s has no backup that the given public keys verify: backup %s of cluster %s %s",
 				r.Store, c.untrusted[0].Name, c.Cluster, describeSigner(c.untrusted[0]))
 		}
-		if len(c.damaged) > 0 {
-			return fmt.Errorf("%s has no backup with an intact manifest: %w", r.Store, c.damaged[0].err)
+		if len(c.unreadable) > 0 {
+			return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.unreadable[0].err)
+		}
+		if c.unlisted != nil {
+			return c.unlisted
 		}
 	}
 	return fmt.Errorf("%s has no backup: check the location", r.Store)

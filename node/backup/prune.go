@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -36,6 +37,9 @@ type Pruned struct {
 	Segments int
 	// Locked is the number of backups that are kept only because of Object Lock.
 	Locked int
+	// Unreadable are the names of the backups that are kept because their manifests cannot be read now. The archives of
+	// their clusters are kept too.
+	Unreadable []string
 }
 
 // Describe says what was deleted and what was not. err is that of Prune.
@@ -43,6 +47,10 @@ func (p Pruned) Describe(err error) string {
 	text := fmt.Sprintf("deleted %d older backups and %d segments of the archive", len(p.Backups), p.Segments)
 	if p.Locked > 0 {
 		text += fmt.Sprintf("; %d backups are still protected by Object Lock", p.Locked)
+	}
+	if n := len(p.Unreadable); n > 0 {
+		text += fmt.Sprintf("; kept %d backups whose manifests cannot be read, such as %.128s, and the archive that "+
+			"they may need: see raftsman backup list, and make them readable or delete them", n, p.Unreadable[0])
 	}
 	if err != nil {
 		text += fmt.Sprintf("; the rest could not be deleted: %.500v", err)
@@ -58,33 +66,74 @@ func (p Pruned) Describe(err error) string {
 // once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown that by
 // then, and is not replaced.
 //
-// Errors are those of the store. The result then says what was deleted before the error.
+// A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
+// manifest cannot be read, because it may be of another schedule, or of none.
+//
+// Errors are those of the store. The result then says what was deleted. An object that the store refuses to delete does
+// not prevent the deletion of the others.
 func (r Repository) Prune(ctx context.Context, newest Manifest, keep Keep) (Pruned, error) {
 	catalogs, series, err := r.series(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
 		return Pruned{}, err
 	}
-
-	plan := planPrune(series, newest, keep, r.Store.LockPeriod())
-	pruned := Pruned{Locked: plan.locked}
-	for _, m := range plan.expired {
-		if err := r.deleteBackup(ctx, m); err != nil {
-			return pruned, err
+	for _, c := range catalogs {
+		if err := r.probeSnapshots(ctx, c); err != nil {
+			return Pruned{}, err
 		}
-		pruned.Backups = append(pruned.Backups, m.Name)
+	}
+	isNewest := func(m Manifest) bool { return m.Name == newest.Name }
+	if !slices.ContainsFunc(series[0].intactBackups(), isNewest) {
+		return Pruned{}, fmt.Errorf("the snapshot of backup %s cannot be read: see raftsman backup list", newest.Name)
+	}
+
+	p := pruner{Repository: r, plan: planPrune(series, newest, keep, r.Store.LockPeriod())}
+	p.pruned.Locked = p.plan.locked
+	err = p.run(ctx, catalogs)
+	return p.pruned, cmp.Or(err, p.refused)
+}
+
+// pruner carries out a plan.
+type pruner struct {
+	Repository
+	plan   *prunePlan
+	pruned Pruned
+	// refused is the error of the first object that the store has refused to delete.
+	refused error
+}
+
+func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
+	for _, m := range p.plan.expired {
+		if err := p.deleteBackup(ctx, m); err != nil {
+			return err
+		}
 	}
 
 	for _, c := range catalogs {
-		if err := r.deleteOrphans(ctx, c, plan.now); err != nil {
-			return pruned, err
+		if err := p.deleteOrphans(ctx, c); err != nil {
+			return err
 		}
-		deleted, err := r.deleteSegments(ctx, c, plan)
-		pruned.Segments += deleted
-		if err != nil {
-			return pruned, err
+
+		// The revision of an unreadable backup is unknown, so it may need any segment.
+		unreadable := c.returningBackups()
+		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
+		if len(unreadable) > 0 {
+			continue
+		}
+		if err := p.deleteSegments(ctx, c); err != nil {
+			return err
 		}
 	}
-	return pruned, nil
+	return nil
+}
+
+// delete deletes an object. It returns no error if the store refuses only that object.
+func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ error) {
+	err := p.Store.Delete(ctx, object)
+	if isInaccessible(err) {
+		p.refused = cmp.Or(p.refused, err)
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It
@@ -106,10 +155,13 @@ func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []
 	if slices.ContainsFunc(current.Backups, hasRunBefore) {
 		for _, cluster := range newest.replacedClusters() {
 			c, err := r.unverified().RecentCatalog(ctx, cluster)
+			if isInaccessible(err) {
+				continue
+			}
 			if err != nil {
 				return nil, nil, err
 			}
-			if c.hasMissed(newest.Schedule, current.lastStored()) {
+			if c.hasMissed(newest.Schedule, current.lastStored()) && !c.mayHaveGrown() {
 				catalogs = append(catalogs, c)
 			}
 		}
@@ -118,6 +170,11 @@ func (r Repository) series(ctx context.Context, newest Manifest) ([]*Catalog, []
 	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !current.Replaces(b) })
 	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
 	return catalogs, slices.Insert(replaced, 0, current), nil
+}
+
+// mayHaveGrown reports whether an unreadable backup may show that the cluster still runs.
+func (c *Catalog) mayHaveGrown() bool {
+	return len(c.Branches) > 0 && c.unreadableSince(c.Branches[len(c.Branches)-1].lastStored()) != nil
 }
 
 // hasMissed reports whether the cluster has missed a backup of a schedule by some time, as the last two let expect it.
@@ -161,9 +218,10 @@ type prunePlan struct {
 
 	// expired are the backups to delete, the newest first.
 	expired []Manifest
-	// counted is the number of kept backups that count for the limit, and locked that of the backups that are kept only
-	// because of Object Lock.
-	counted, locked int
+	// counted is the number of kept intact backups that count for the limit, and suspect that of the other ones.
+	counted, suspect int
+	// locked is the number of backups that are kept only because of Object Lock.
+	locked int
 	// oldest has the backup before which the archive of a branch is deleted. ended are the branches whose whole archive
 	// is.
 	oldest map[*Branch]Manifest
@@ -196,16 +254,15 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 		first := len(plan.expired)
 		plan.decide(b.OwnBackups())
 
-		// An archive that stays needs a backup.
-		if _, found := plan.oldestKept(b); !found && !plan.ended[b] && first < len(plan.expired) {
-			plan.expired = slices.Delete(plan.expired, first, first+1)
+		if !plan.ended[b] {
+			plan.keepBase(b, first)
 		}
 	}
 
 	for _, b := range series {
 		plan.continued[b] = b.continuedSegment()
-		if oldest, found := plan.oldestKept(b); found {
-			plan.oldest[b] = oldest
+		if kept := plan.kept(b); len(kept) > 0 {
+			plan.oldest[b] = kept[0]
 			plan.ended[b] = false
 		}
 	}
@@ -214,34 +271,59 @@ func planPrune(series []*Branch, newest Manifest, keep Keep, lockPeriod time.Dur
 
 func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
 
+// keepBase makes sure that an archive that stays has a backup, and an intact one if there is any. The expired backups
+// of its branch begin at the index first.
+func (p *prunePlan) keepBase(b *Branch, first int) {
+	kept := p.kept(b)
+	spared := slices.IndexFunc(p.expired[first:], Manifest.Intact)
+	if len(kept) == 0 && first < len(p.expired) {
+		spared = max(spared, 0)
+	}
+
+	if spared >= 0 && !slices.ContainsFunc(kept, Manifest.Intact) {
+		p.expired = slices.Delete(p.expired, first+spared, first+spared+1)
+	}
+}
+
 // decide decides about the backups of a branch, which are older than all that it has seen before.
+//
+// Only intact backups push out an intact one. But any backups push out one that is not, or those in cold storage would
+// never expire. With a count of 3, the newest first:
+//
+//	intact  cold  cold  cold     intact  intact  intact
+//	kept    kept  kept  expired  kept    kept    expired
 func (p *prunePlan) decide(backups []Manifest) {
 	for _, m := range slices.Backward(backups) {
 		if m.Schedule != p.schedule && m.Schedule != AnySchedule {
 			continue
 		}
 
-		expired := p.keep.expires(p.counted, p.age(m.stored))
+		newer := p.counted
+		if m.suspect {
+			newer += p.suspect
+		}
+
+		expired := p.keep.expires(newer, p.age(m.stored))
 		switch {
 		case expired && p.age(m.stored) >= p.lockPeriod:
 			p.expired = append(p.expired, m)
 		case expired:
 			p.locked++
-		case m.Schedule != AnySchedule && !m.suspect: // neither gaps nor damage may push out the scheduled backups
+		case m.Schedule == AnySchedule: // gaps must not push out the scheduled backups
+		case m.suspect:
+			p.suspect++
+		default:
 			p.counted++
 		}
 	}
 }
 
-// oldestKept returns the first of a branch's remaining backups of any schedule.
-func (p *prunePlan) oldestKept(b *Branch) (_ Manifest, found bool) {
-	for _, m := range b.Backups {
-		isExpired := func(expired Manifest) bool { return expired.dataPath() == m.dataPath() }
-		if m.Schedule != "" && !slices.ContainsFunc(p.expired, isExpired) {
-			return m, true
-		}
-	}
-	return Manifest{}, false
+// kept returns a branch's remaining backups of any schedule, the oldest first.
+func (p *prunePlan) kept(b *Branch) []Manifest {
+	return slices.DeleteFunc(slices.Clone(b.Backups), func(m Manifest) bool {
+		isSame := func(expired Manifest) bool { return expired.dataPath() == m.dataPath() }
+		return m.Schedule == "" || slices.ContainsFunc(p.expired, isSame)
+	})
 }
 
 // needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later one has inherited
@@ -265,27 +347,30 @@ func (p *prunePlan) needs(c *Catalog, s Segment) bool {
 	return !known
 }
 
-// deleteSegments deletes the segments of a cluster that a plan does not need, the oldest first, and returns their
-// number. It lists them again, because the catalog has only the recent ones.
-func (r Repository) deleteSegments(ctx context.Context, c *Catalog, plan *prunePlan) (deleted int, _ error) {
+// deleteSegments deletes the segments of a cluster that the plan does not need, the oldest first. It lists them again,
+// because the catalog has only the recent ones.
+func (p *pruner) deleteSegments(ctx context.Context, c *Catalog) error {
 	var unneeded []Segment
-	err := r.eachSegment(ctx, c.Cluster, func(s Segment) {
-		if !plan.needs(c, s) && c.keys.trustsSegment(s) {
+	err := p.eachSegment(ctx, c, func(s Segment) {
+		if !p.plan.needs(c, s) && c.keys.trustsSegment(s) {
 			unneeded = append(unneeded, s)
 		}
 	})
 	if err != nil {
-		return 0, err
+		return err
 	}
 
 	slices.SortFunc(unneeded, compareSegments)
 	for _, s := range unneeded {
-		if err := r.Store.Delete(ctx, s.path); err != nil {
-			return deleted, err
+		deleted, err := p.delete(ctx, s.path)
+		if err != nil {
+			return err
 		}
-		deleted++
+		if deleted {
+			p.pruned.Segments++
+		}
 	}
-	return deleted, nil
+	return nil
 }
 
 // continuedSegment returns the segment after which the archive continues: the last one that was stored at its end.
@@ -298,21 +383,26 @@ func (b *Branch) continuedSegment() (last Segment) {
 	return last
 }
 
-func (r Repository) deleteBackup(ctx context.Context, m Manifest) error {
-	r.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
-	if err := r.Store.Delete(ctx, manifestPath(m.ClusterID, m.Name)); err != nil {
+// deleteBackup deletes a manifest, and only then its snapshot.
+func (p *pruner) deleteBackup(ctx context.Context, m Manifest) error {
+	p.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
+	if deleted, err := p.delete(ctx, manifestPath(m.ClusterID, m.Name)); !deleted {
 		return err
 	}
-	return r.Store.Delete(ctx, m.dataPath())
+	p.pruned.Backups = append(p.pruned.Backups, m.Name)
+
+	_, err := p.delete(ctx, m.dataPath())
+	return err
 }
 
 // deleteOrphans deletes old data that belongs to no backup.
-func (r Repository) deleteOrphans(ctx context.Context, c *Catalog, now time.Time) error {
+func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
 	for _, o := range c.orphans {
-		if now.Sub(o.Modified) < max(orphanAge, r.Store.LockPeriod()) {
+		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
 			continue
 		}
-		if err := r.Store.Delete(ctx, path.Join(c.Cluster, dataDir, o.Name)); err != nil {
+		p.Progress.Printf("deleting %s of cluster %s, which has no manifest", o.Name, c.Cluster)
+		if _, err := p.delete(ctx, path.Join(c.Cluster, dataDir, o.Name)); err != nil {
 			return err
 		}
 	}

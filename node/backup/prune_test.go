@@ -155,8 +155,8 @@ func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
 	last := f.segment(11, 10)
 
 	f.prune(f.add("a", "own", 20, 0), 1)
-	if intact, err := f.CheckSegment(t.Context(), last); !intact {
-		t.Errorf("the last segment is gone: %v", err)
+	if lost, err := f.CheckSegment(t.Context(), last); lost != nil || err != nil {
+		t.Errorf("the last segment is gone: %v, %v", lost, err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 )
@@ -31,7 +32,13 @@ var (
 	errDamaged = errors.New("the object is damaged")
 )
 
-func isLost(err error) bool { return errors.Is(err, errMissing) || errors.Is(err, errDamaged) }
+// isLost reports whether an object cannot be used now. Another request would not help, but another object may.
+func isLost(err error) bool {
+	cannotBeDecoded := errors.Is(err, errDamaged) || errors.Is(err, etcdfile.ErrTooNew)
+	return errors.Is(err, errMissing) || isInaccessible(err) || cannotBeDecoded
+}
+
+func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
 
 // Repository is a location with backups and archives.
 type Repository struct {
@@ -79,18 +86,19 @@ func (r Repository) clusters(ctx context.Context) ([]string, error) {
 	return ids, nil
 }
 
-// read passes an object to use. If use rejects it with errDamaged or errUntrusted, and the bucket has kept an earlier
-// version, use gets that one: Object Lock protects versions, but does not prevent new ones.
+// read passes an object to use. If it is inaccessible, or use rejects it with errDamaged or errUntrusted, and the
+// bucket has kept an earlier version, use gets that one: Object Lock protects versions, but does not prevent new ones.
 //
 // The error names the object. It matches errMissing if there is none.
 func (r Repository) read(ctx context.Context, object string, use func(io.Reader) error) error {
 	err := useObject(ctx, r.Store.Get, object, use)
-	if errors.Is(err, errDamaged) || errors.Is(err, errUntrusted) {
+	if errors.Is(err, errDamaged) || errors.Is(err, errUntrusted) || isInaccessible(err) {
 		originalErr := useObject(ctx, r.Store.GetOriginal, object, use)
 		switch {
 		case originalErr == nil:
 			r.Progress.Printf("%s was overwritten: using its original version", r.url(object))
 			return nil
+		case isInaccessible(err): // it is rarely overwritten, and often one of many
 		case !isLost(originalErr) && !errors.Is(originalErr, errUntrusted):
 			r.Progress.Printf("cannot read an earlier version of %s: %v", r.url(object), originalErr)
 		}

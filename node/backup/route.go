@@ -42,8 +42,14 @@ func (r Repository) routeIn(ctx context.Context, p Point, earlierSegments int) (
 	}
 	all, err := r.catalogs(ctx, earlierSegments)
 	if err != nil {
-		return route{}, err
+		return route{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
+	for _, c := range all {
+		if n := len(c.unreadable); n > 0 {
+			r.Progress.Printf("%d manifests of cluster %s cannot be used: see raftsman backup list", n, c.Cluster)
+		}
+	}
+
 	b, err := r.choose(all, p)
 	if err != nil {
 		return route{}, err
@@ -82,7 +88,7 @@ func (r Repository) findState(ctx context.Context, way *route, p Point) error {
 	if p.Branch != "" {
 		return nil
 	}
-	return way.checkDamagedManifests()
+	return way.checkUnreadable()
 }
 
 func (way *route) setEnd(e End) {
@@ -91,20 +97,23 @@ func (way *route) setEnd(e End) {
 	way.authVersion = e.AuthVersion
 }
 
-// checkDamagedManifests returns an error if a backup of the line with a damaged manifest was stored after the end of
+// checkUnreadable returns an error if a backup of the line that cannot be read may have been stored after the end of
 // the branch. An older state must not pass for the newest one.
-func (way *route) checkDamagedManifests() error {
+func (way *route) checkUnreadable() error {
 	newest := way.branch.lastStored()
 	for _, c := range way.all {
 		mayBeOfLine := len(c.Branches) == 0 || c.root() == way.catalog.root()
-		for _, d := range c.damaged {
-			if mayBeOfLine && d.hasData && !d.stored.Before(newest) {
-				return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
-					d.err, chooseBranch, way.branch)
-			}
+		isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // unused reports it
+		if err := c.unreadableSince(newest); err != nil && mayBeOfLine && !isUnlistedAncestor {
+			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
+				err, chooseBranch, way.branch)
 		}
 	}
 	return nil
+}
+
+func (way *route) descendsFrom(cluster string) bool {
+	return slices.Contains(way.catalog.ancestors, cluster)
 }
 
 // findBases finds the backups from which the state can be reached.
@@ -157,7 +166,7 @@ func (way *route) advice(upTo int64) string {
 	return "choose another state: " + describe(way.line())
 }
 
-// markLost notes that an object is missing or damaged, so that advice does not rely on it.
+// markLost notes that an object cannot be used, so that advice does not rely on it.
 func (way *route) markLost(object string) { way.catalog.setSuspect(map[string]bool{object: true}) }
 
 // knownRevision returns the greatest revision of any cluster in the repository.
@@ -182,6 +191,14 @@ func (way *route) unused(restored time.Time, authVersion uint64) []string {
 			fmt.Sprintf("branch %s has later users and roles, of %s", way.branch.ID, format(end.Time)))
 	}
 
+	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch.
+	isLater := func(m Manifest) bool { return m.Revision < way.revision && m.Started.After(end.Time) }
+	if i := slices.IndexFunc(way.branch.Backups, isLater); i >= 0 {
+		m := way.branch.Backups[i]
+		notes = append(notes, fmt.Sprintf("backup %s is of %s, but has the lower revision %d, as after a rollback",
+			m.Name, format(m.Started), m.Revision))
+	}
+
 	// An earlier cluster is in the restored state already. An earlier branch of the same one has writes that are not.
 	for _, b := range way.line() {
 		isPredecessor := b.Cluster != way.branch.Cluster && way.branch.Replaces(b)
@@ -192,8 +209,12 @@ func (way *route) unused(restored time.Time, authVersion uint64) []string {
 	}
 
 	for _, c := range way.all {
-		if c.root() == way.catalog.root() || len(c.Branches) == 0 {
+		if c.root() == way.catalog.root() {
 			notes = append(notes, c.unusable(restored)...)
+			continue
+		}
+		if len(c.Branches) == 0 { // it may be the cluster that was meant, however old it is
+			notes = append(notes, c.unusable(time.Time{})...)
 			continue
 		}
 
@@ -214,10 +235,18 @@ func (c *Catalog) unusable(after time.Time) []string {
 			len(c.untrusted), c.untrustedSegments, c.Cluster))
 	}
 
-	for _, d := range c.damaged {
-		if !d.stored.Before(after) {
-			notes = append(notes, fmt.Sprintf("backup %s of cluster %s has a damaged manifest", d.name, c.Cluster))
+	if c.unlisted != nil {
+		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.unlisted))
+	}
+
+	after = after.Truncate(time.Second) // the clock of the store may have whole seconds
+	for _, u := range c.unreadable {
+		if !u.stored.Before(after) {
+			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))
 		}
+	}
+	if c.unknownSegment.Name != "" && !c.unknownSegment.Modified.Before(after) {
+		notes = append(notes, c.describeUnknownSegment())
 	}
 
 	for _, o := range c.orphans {

@@ -317,13 +317,14 @@ func segmentSum(object []byte) [16]byte {
 	return [16]byte(sum[:])
 }
 
-// CheckSegment reads a segment. intact is false if it is missing or damaged. Errors are those of the store.
-func (r Repository) CheckSegment(ctx context.Context, s Segment) (intact bool, err error) {
+// CheckSegment reads a segment. lost is the reason if it is missing, damaged or inaccessible. Other errors are those of
+// the store.
+func (r Repository) CheckSegment(ctx context.Context, s Segment) (lost, err error) {
 	_, err = r.fetch(ctx, s)
 	if isLost(err) {
-		return false, nil
+		return err, nil
 	}
-	return err == nil, err
+	return nil, err
 }
 
 // fetchedSegment is a segment in memory whose checksum is right.

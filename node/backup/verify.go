@@ -41,7 +41,8 @@ func (r Repository) Verify(ctx context.Context, p Point, scratch string) (Verifi
 	}
 
 	n := len(v.Problems)
-	problems := fmt.Sprintf("objects are missing or damaged (%d): %s", n, strings.Join(v.Problems[:min(n, 3)], "; "))
+	problems := fmt.Sprintf("objects are missing, damaged or inaccessible (%d): %s",
+		n, strings.Join(v.Problems[:min(n, 3)], "; "))
 	switch {
 	case n == 0:
 		return v, restoreErr

@@ -32,6 +32,9 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := u.repository.ProbeNewest(ctx, c); err != nil {
+		return err
+	}
 	for _, s := range u.distrusted {
 		c.Distrust(s)
 	}
@@ -146,8 +149,8 @@ func (u *uploader) checkBase(b *backup.Branch, runStart int64) {
 
 	if u.base.missing && !wasMissing && len(b.OwnBackups()) > 0 {
 		u.notice("the archive has a gap, taking a new backup",
-			fmt.Sprintf("the archive of branch %s before revision %d has a gap, or other recipients: "+
-				"later states need a new backup", b.ID, runStart))
+			fmt.Sprintf("the archive of branch %s before revision %d has a gap, other recipients, "+
+				"or no readable backup: later states need a new backup", b.ID, runStart))
 	}
 }
 

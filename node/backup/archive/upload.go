@@ -30,7 +30,9 @@ type uploader struct {
 	nextListing time.Time
 	// distrusted are segments that this uploader has found damaged.
 	distrusted []backup.Segment
-	rivals     rivals
+	// readsBack says that the last check of a segment has failed, so that the next one is checked at once.
+	readsBack bool
+	rivals    rivals
 
 	// branch is the number of the branch that it writes; 0 before the first listing.
 	branch int
@@ -181,10 +183,14 @@ func (u *uploader) due(s *segment) bool {
 
 // upload stores a segment, and moves the cursor to its end.
 func (u *uploader) upload(ctx context.Context, s *segment) error {
-	if err := u.checkPrevious(ctx); err != nil {
+	if err := u.checkSegment(ctx, u.previous); err != nil {
 		return err
 	}
 	stored, err := u.repository.PutSegment(ctx, u.member.Cluster(), u.branch, u.previous, s.Draft)
+	if err == nil && u.readsBack { // a location that returns nothing new must not pass for a healthy one
+		err = u.checkSegment(ctx, &stored)
+		u.readsBack = err != nil
+	}
 	if err != nil {
 		return err
 	}
@@ -198,27 +204,28 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 	return nil
 }
 
-// errLostSegment matches the error of checkPrevious.
+// errLostSegment matches the error of checkSegment.
 var errLostSegment = errors.New("check that the location is intact, and that no other program changes it")
 
 // maxDistrusted bounds the number of damaged segments that an uploader remembers.
 const maxDistrusted = 100
 
-// checkPrevious reads the previous segment back. It may be damaged, or gone, as when a volume is unmounted or a bucket
-// is emptied. An upload would then succeed, and leave a gap.
-func (u *uploader) checkPrevious(ctx context.Context) error {
-	if u.previous == nil {
+// checkSegment reads a segment back, unless it is nil. It may be damaged, inaccessible, or gone, as when a volume is
+// unmounted or a bucket is emptied. The next upload would then succeed, and leave a gap.
+func (u *uploader) checkSegment(ctx context.Context, s *backup.Segment) error {
+	if s == nil {
 		return nil
 	}
 
-	intact, err := u.repository.CheckSegment(ctx, *u.previous)
-	if err != nil || intact {
+	lost, err := u.repository.CheckSegment(ctx, *s)
+	if lost == nil {
 		return err
 	}
 
-	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *u.previous)
-	err = fmt.Errorf("the archive in %s has lost its segment up to revision %d: %w",
-		u.repository.Store, u.previous.End.Revision, errLostSegment)
+	u.distrusted = append(u.distrusted[max(len(u.distrusted)+1-maxDistrusted, 0):], *s)
+	u.readsBack = true
+	err = fmt.Errorf("the archive in %s has lost its segment up to revision %d: %w: %w",
+		u.repository.Store, s.End.Revision, errLostSegment, lost)
 	u.member.Log.Error(err, "a segment of the archive is missing or damaged")
 	return err
 }

@@ -33,6 +33,9 @@ var ErrInvalid = errors.New("not a valid snapshot: use another one, or save a ne
 // member/snap/db in the data directory of etcd.
 var ErrNoChecksum = errors.New("the file is a database that does not end with a checksum")
 
+// ErrTooNew matches the error for a file with an unknown storage version.
+var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer version of Raftsman")
+
 // readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
 var readableVersions = []string{"", "3.6", "3.7"}
 
@@ -268,8 +271,7 @@ func (f *File) readMeta(tx *bbolt.Tx) error {
 		case keyStorageVersion:
 			version := strings.TrimSuffix(string(r.value), ".0")
 			if !slices.Contains(readableVersions, version) {
-				return fmt.Errorf("storage version %.20q is not supported: "+
-					"use a snapshot of etcd 3.7 or older, or a newer version of Raftsman", r.value)
+				return fmt.Errorf("storage version %.20q is not supported: %w", r.value, ErrTooNew)
 			}
 		}
 		return nil

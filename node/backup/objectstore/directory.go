@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -100,9 +101,20 @@ func (d directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("%s: %w", d.path(name), ErrNotFound)
 	}
 	if err != nil {
-		return nil, d.explain(err)
+		return nil, d.explainAccess(err)
 	}
-	return file, nil
+	return objectFile{ReadCloser: file, directory: d}, nil
+}
+
+// objectFile is an open object. A bad sector shows only when it is read.
+type objectFile struct {
+	io.ReadCloser
+	directory directory
+}
+
+func (f objectFile) Read(p []byte) (int, error) {
+	n, err := f.ReadCloser.Read(p)
+	return n, f.directory.explainAccess(err)
 }
 
 func (d directory) GetOriginal(_ context.Context, name string) (io.ReadCloser, error) {
@@ -119,7 +131,7 @@ func (d directory) Each(_ context.Context, dir string, visit func(Object)) error
 		return nil
 	}
 	if err != nil {
-		return d.explain(err)
+		return d.explainAccess(err)
 	}
 	defer file.Close()
 
@@ -136,7 +148,7 @@ func (d directory) Each(_ context.Context, dir string, visit func(Object)) error
 			return nil
 		}
 		if err != nil {
-			return d.explain(err)
+			return d.explainAccess(err)
 		}
 	}
 }
@@ -145,6 +157,20 @@ func (d directory) Delete(_ context.Context, name string) error {
 	err := os.Remove(d.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	return d.explainAccess(err)
+}
+
+// fileErrors concern one file. Others, such as a lack of file descriptors or a stale mount, concern the location or can
+// pass.
+var fileErrors = []syscall.Errno{
+	syscall.EACCES, syscall.EPERM, syscall.EIO, syscall.EBADMSG, syscall.ELOOP, syscall.EISDIR,
+}
+
+// explainAccess is explain for an existing file or directory.
+func (d directory) explainAccess(err error) error {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && slices.Contains(fileErrors, errno) {
+		return inaccessibleError{d.explain(err)}
 	}
 	return d.explain(err)
 }

@@ -29,10 +29,19 @@ import (
 var (
 	ErrNotFound = errors.New("no such object")
 	ErrExists   = errors.New("the object already exists")
+	// ErrInaccessible: the store works, but refuses one object or directory until a person acts. For example, the
+	// object is in cold storage, its KMS key is gone, a policy denies it, or its disk has a bad sector.
+	ErrInaccessible = errors.New("the object is not accessible")
 )
 
+// inaccessibleError makes an error match ErrInaccessible. It keeps the message, which names the cause and the remedy.
+type inaccessibleError struct{ error }
+
+func (e inaccessibleError) Unwrap() []error { return []error{e.error, ErrInaccessible} }
+
 // Store is a bucket or a directory. Names are relative to its location, and use slashes. An object becomes visible only
-// when it is complete and durable. Errors name the location and the remedy. A Store is safe for concurrent use.
+// when it is complete and durable. Errors name the location and the remedy. Those of Get, List, Each and Delete may
+// match ErrInaccessible. A Store is safe for concurrent use.
 type Store interface {
 	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
 	Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error

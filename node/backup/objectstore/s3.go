@@ -274,7 +274,7 @@ func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error
 	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if o.Err != nil {
-			return b.explain("list", dir, o.Err)
+			return b.explainAccess("list", dir, o.Err)
 		}
 		name, isDir := strings.CutSuffix(strings.TrimPrefix(o.Key, prefix), "/")
 		if name == "" { // an object that stands for the directory itself
@@ -289,7 +289,15 @@ func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error
 
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	err := b.client.RemoveObject(ctx, b.name, b.key(name), minio.RemoveObjectOptions{})
-	return b.explain("delete", name, err)
+	return b.explainAccess("delete", name, err)
+}
+
+// explainAccess is explain for a request that a policy or a lock may deny for some names only.
+func (b *bucket) explainAccess(verb, name string, err error) error {
+	if slices.Contains([]string{"AccessDenied", "ObjectLocked"}, responseOf(err).Code) {
+		return inaccessibleError{b.explain(verb, name, err)}
+	}
+	return b.explain(verb, name, err)
 }
 
 // remedies says what to do about the error codes of S3.
@@ -299,6 +307,7 @@ var remedies = map[string]string{
 	"SignatureDoesNotMatch":        "correct the credentials",
 	"ExpiredToken":                 "renew the credentials",
 	"AccessDenied":                 "use credentials that may list the bucket, and get, put and delete its objects",
+	"InvalidObjectState":           "restore the object from cold storage",
 	"NoSuchBucket":                 "create the bucket, or correct its name",
 	"NoSuchUpload":                 "try again, and let no lifecycle rule abort uploads that are still running",
 	"ConditionalRequestConflict":   "try again",
@@ -315,6 +324,9 @@ func remedy(response minio.ErrorResponse) string {
 	// The code for a bucket without Object Lock is that of many other errors.
 	if strings.Contains(strings.ReplaceAll(response.Message, " ", ""), "missingObjectLockConfiguration") {
 		return "enable Object Lock for the bucket, or do not request a lock"
+	}
+	if strings.HasPrefix(strings.ToUpper(response.Code), "KMS") {
+		return "check that the KMS key is enabled, and that the credentials may use it"
 	}
 	return cmp.Or(remedies[response.Code], "check the bucket's settings, its free space, and the log of the server")
 }

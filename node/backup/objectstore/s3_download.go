@@ -25,9 +25,40 @@ const (
 // errReplaced ends a download, which would otherwise join the parts of two objects.
 var errReplaced = errors.New("the object was replaced during the download: check who else writes to the bucket")
 
+// Get finds out by trial whether an error concerns only the object, because every server has codes of its own for that.
+// The object is inaccessible if it is refused both before and after a listing that shows it. With wrong credentials the
+// listing fails too, and after an outage that has just ended the second request succeeds.
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	object, err := b.openVersion(ctx, name, "")
+	if !mayConcernObject(err) || !b.lists(ctx, name) {
+		return object, b.explain("read", name, err)
+	}
+
+	object, err = b.openVersion(ctx, name, "")
+	if mayConcernObject(err) {
+		return nil, inaccessibleError{b.explain("read", name, err)}
+	}
 	return object, b.explain("read", name, err)
+}
+
+// mayConcernObject reports whether the server has refused a request, other than for a missing object or for its load.
+// Some servers answer with status 500 for an object that they cannot decrypt or reassemble.
+func mayConcernObject(err error) bool {
+	response := responseOf(err)
+	passing := response.Code == "RequestTimeout" || strings.Contains(response.Code, "Throttl")
+	refused := isFinal(err) || response.StatusCode == http.StatusInternalServerError
+	return refused && !passing && response.Code != "NoSuchKey"
+}
+
+// lists reports whether the bucket can be listed, and shows an object.
+func (b *bucket) lists(ctx context.Context, name string) bool {
+	key := b.key(name)
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: key}) {
+		if o.Err != nil || o.Key == key {
+			return o.Err == nil
+		}
+	}
+	return false
 }
 
 // openVersion opens a version of an object; "" is the current one. It returns the errors of the library.

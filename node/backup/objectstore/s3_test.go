@@ -143,7 +143,8 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 			} {
 				wantError(t, err, test.want)
 				wantError(t, err, "s3://"+test.bucket)
-				if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrExists) {
+				if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, objectstore.ErrExists) ||
+					errors.Is(err, objectstore.ErrInaccessible) {
 					t.Errorf("the error passes for an answer about the object: %v", err)
 				}
 			}

@@ -1,0 +1,72 @@
+package backup_test
+
+import (
+	"path"
+	"slices"
+	"strings"
+
+	"raftsman.dev/node/backup"
+)
+
+// hideObject makes an object inaccessible, as cold storage or the loss of a KMS key does. If nothing else is wrong, it
+// checks what one such object may cost:
+//
+//   - A restore of the newest state returns that state or is refused.
+//   - The next backup succeeds, and with it the newest state can be restored.
+//   - Pruning keeps what a backup with an unreadable manifest may need.
+func (w *world) hideObject() {
+	w.settle()
+	newest := backup.Point{Cluster: w.cluster.cluster}
+	_, healthy := w.healthyStatus()
+	isOnlyFault := healthy && len(w.others) == 0 && w.restoresLastState(newest)
+
+	hidden, deletedBefore := "", 0
+	w.faults.harmed = true
+	w.faults.flipped = true // the listing does not show it
+	w.harmObject(func(o *storedObject) {
+		o.inaccessible = true
+		hidden = o.name
+		deletedBefore = len(w.bucket.deleted)
+	})
+	if !isOnlyFault {
+		return
+	}
+
+	if _, done, err := w.restore(newest); err == nil && done.Revision != w.cluster.last().revision {
+		w.t.Fatalf("without %s, revision %d passes for the newest state", hidden, done.Revision)
+	}
+
+	earlier := slices.Clone(w.backups)
+	w.takeBackup()
+	isNew := func(m backup.Manifest) bool {
+		return !slices.ContainsFunc(earlier, func(old backup.Manifest) bool { return old.Name == m.Name })
+	}
+	if !slices.ContainsFunc(w.backups, isNew) || !w.restoresLastState(newest) {
+		w.t.Fatalf("%s prevents a new backup or its restore", hidden)
+	}
+
+	w.bucket.change(func() {
+		for _, o := range w.bucket.deleted[deletedBefore:] {
+			if mayNeed(hidden, o.name) {
+				w.t.Errorf("%s was pruned while %s could not be read", o.name, hidden)
+			}
+		}
+	})
+}
+
+// mayNeed reports whether an object is a manifest whose backup may need another object.
+func mayNeed(manifest, object string) bool {
+	name, isManifest := strings.CutSuffix(path.Base(manifest), ".json")
+	cluster := path.Dir(path.Dir(manifest))
+	isOwn := object == manifest || strings.HasPrefix(object, path.Join(cluster, "data", name+"-"))
+	return isManifest && (isOwn || path.Dir(object) == path.Join(cluster, "archive"))
+}
+
+// revealObjects makes all objects readable again, after others were written without knowing them.
+func (w *world) revealObjects() {
+	w.bucket.change(func() {
+		for _, o := range w.bucket.objects {
+			o.inaccessible = false
+		}
+	})
+}
