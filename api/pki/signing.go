@@ -4,9 +4,11 @@ import (
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/x509"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"regexp"
 )
 
 // The types of the PEM blocks of keys (RFC 7468).
@@ -42,8 +44,13 @@ func ParseSigningKey(text []byte) (ed25519.PrivateKey, error) {
 }
 
 // ParsePublicKeys returns the keys of all blocks in PEM text, in their order. A private key counts as its public key.
-// It fails if there is no block, or if a block is not an Ed25519 key.
+// A text without a block may have the results of PublicKeyLine instead. It fails if there is no key, or if a block is
+// not an Ed25519 key.
 func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
+	if block, _ := pem.Decode(text); block == nil {
+		text = publicKeyLine.ReplaceAll(text, []byte("\n-----BEGIN PUBLIC KEY-----\n$0\n-----END PUBLIC KEY-----\n"))
+	}
+
 	var keys []ed25519.PublicKey
 	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		key, err := parsePublicKey(block)
@@ -63,6 +70,14 @@ func ParsePublicKeys(text []byte) ([]ed25519.PublicKey, error) {
 func EncodePublicKey(key ed25519.PublicKey) []byte {
 	der, _ := x509.MarshalPKIXPublicKey(key) // cannot fail for this type of key
 	return pem.EncodeToMemory(&pem.Block{Type: publicKeyBlock, Bytes: der})
+}
+
+var publicKeyLine = regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`)
+
+// PublicKeyLine returns the line between BEGIN and END of EncodePublicKey. The custom resources have keys in this form.
+func PublicKeyLine(key ed25519.PublicKey) string {
+	der, _ := x509.MarshalPKIXPublicKey(key) // cannot fail for this type of key
+	return base64.StdEncoding.EncodeToString(der)
 }
 
 func parsePrivateKey(der []byte) (ed25519.PrivateKey, error) {

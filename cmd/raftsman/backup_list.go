@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -47,11 +48,19 @@ reads all of them.`,
 			return err
 		}
 
+		lines := backup.Lines(all)
+		if len(lines) == 0 {
+			reason := r.ExplainNoBackup(cmd.Context(), all)
+			if errors.Is(reason, backup.ErrUnreachable) {
+				return reason
+			}
+			fmt.Fprintln(cmd.OutOrStdout(), reason)
+		}
 		if len(all) == 0 {
-			fmt.Fprintf(cmd.OutOrStdout(), "%s has no backup: check the location\n", r.Store)
 			return nil
 		}
-		if err := printLines(cmd.OutOrStdout(), backup.Lines(all)); err != nil {
+
+		if err := printLines(cmd.OutOrStdout(), lines); err != nil {
 			return err
 		}
 		printFindings(cmd, findings)

@@ -77,8 +77,35 @@ func TestBackupAndRestore(t *testing.T) {
 	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, cluster.LeaderState())
 	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID, Backup: "first"}}, want)
 
+	if unused := r.CheckRestore(backup.Restore{}, cluster.LeaderState()).Unused; len(unused) > 0 {
+		t.Errorf("the new cluster has all that the old one has backed up, but %q", unused)
+	}
+
 	r.MustCreate(old.BackupRequest("second"))
 	r.CheckRestoreFails(backup.Restore{}, "several histories")
+}
+
+// TestRestoreAfterOneOfAnOldBackup: the writes that the first restore has left out are still reported.
+func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
+	t.Parallel()
+	r := nodetest.NewRepository(t)
+	old := nodetest.StartCluster(t, nil, "a")
+	r.MustCreate(old.BackupRequest("older"))
+	nodetest.Put(t, old.KV("a"), "k", "left out")
+	r.MustCreate(old.BackupRequest("newer"))
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	restore := backup.Restore{Target: nodetest.RestoreTarget(cfg), Point: backup.Point{Backup: "older"}}
+	nodetest.Expect(t, nil)(r.Restore(t.Context(), restore))
+	cluster.Start(cfg)
+	cluster.AwaitReady("a")
+	r.MustCreate(cluster.BackupRequest("successor"))
+
+	unused := strings.Join(r.CheckRestore(backup.Restore{}, cluster.LeaderState()).Unused, "; ")
+	if !strings.Contains(unused, "has writes up to revision 2") || !strings.Contains(unused, "began from revision 1 ") {
+		t.Errorf("not used: %q", unused)
+	}
 }
 
 func TestEncryptedBackup(t *testing.T) {

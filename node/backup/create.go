@@ -153,6 +153,7 @@ func (m *Manifest) describe(s *Snapshot) {
 	m.Position = s.Position
 	m.AuthVersion = s.AuthVersion
 	m.Ancestors = s.Ancestors
+	m.Inherited = s.Inherited
 	m.SnapshotBytes = s.Bytes
 	m.KeysSum = s.KeysSum
 	if !s.StoppedAt.IsZero() {

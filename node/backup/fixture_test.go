@@ -37,6 +37,7 @@ type fixture struct {
 	cluster   string
 	branch    int
 	ancestors []string
+	inherited int64
 	replaces  map[string]End
 	// divergedAt is the last revision that the history has in common with that of the first branch; 0 is all.
 	divergedAt int64
@@ -160,6 +161,7 @@ func (f fixture) add(name, schedule string, revision int64, age time.Duration) M
 		Started:     second(revision),
 		Branch:      f.branch,
 		Ancestors:   f.ancestors,
+		Inherited:   f.inherited,
 		Replaces:    f.replaces,
 		Data:        name + "-x.db.zst",
 		Bytes:       int64(len(data)),

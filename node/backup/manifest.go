@@ -50,6 +50,8 @@ type Manifest struct {
 	Branch int `json:"branch"`
 	// Ancestors are the ID of the cluster that this one was restored or recovered from, and those before it.
 	Ancestors []string `json:"ancestors,omitempty"`
+	// Inherited is the revision of the nearest ancestor from which the cluster began.
+	Inherited int64 `json:"inherited,omitempty"`
 	// Replaces has the ends of the line's other branches, by their IDs, when the first backup of this one was taken.
 	Replaces map[string]End `json:"replaces,omitempty"`
 

@@ -205,6 +205,10 @@ func (c connection) Delete(ctx context.Context, name string) error {
 	})
 }
 
+func (connection) FindDeleted(context.Context, func(string) bool) (string, error) {
+	return "", objectstore.ErrNotFound
+}
+
 func (connection) LockPeriod() time.Duration { return 0 }
 
 func (connection) String() string { return "bucket" }

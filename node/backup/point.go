@@ -1,12 +1,13 @@
 package backup
 
 import (
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"raftsman.dev/api/pki"
 )
 
 // Point selects the state to restore. The zero value is the newest state of the repository's only line of clusters.
@@ -39,6 +40,7 @@ func (p Point) isNewest() bool { return p.Backup == "" && p.Time.IsZero() && p.R
 const (
 	chooseCluster = "set the cluster ID (--from-cluster, or restore.clusterID)"
 	chooseBranch  = "set the branch (--branch, or restore.branch)"
+	chooseFile    = "give no public key, and set the file (--file, or restore.file) to"
 )
 
 // choose returns the branch that has a point. It returns an error with the choices unless there is exactly one.
@@ -60,7 +62,8 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	hasBackup := func(b *Branch) bool { return b.fits(Point{Backup: p.Backup}) }
 	switch {
 	case len(fitting) == 0 && p.Backup != "" && !slices.ContainsFunc(scope, hasBackup):
-		return nil, fmt.Errorf("%s has no backup %s that can be used: see raftsman backup list", r.Store, p.Backup)
+		return nil, fmt.Errorf("%s has no backup %s that can be used: %w",
+			r.Store, p.Backup, whyUnusable(all, p.Backup))
 	case len(fitting) == 0:
 		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))
@@ -71,13 +74,19 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	return fitting[0], nil
 }
 
+// whyUnusable returns the reason why no branch has a backup of a name.
+func whyUnusable(all []*Catalog, name string) error {
+	for _, c := range all {
+		if i := slices.IndexFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == name }); i >= 0 {
+			return c.unreadable[i].err
+		}
+	}
+	return errors.New("see raftsman backup list")
+}
+
 // scope returns the branches that a point may mean, at least one.
 func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	everything := branchesOf(all)
-	if len(everything) == 0 {
-		return nil, r.errNoBackup(all)
-	}
-
 	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineOf(p.Cluster) })
 	scope := slices.DeleteFunc(branchesOf(selected), func(b *Branch) bool { return p.Branch != "" && b.ID != p.Branch })
 	if len(scope) == 0 {
@@ -94,28 +103,12 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	return scope, nil
 }
 
-// errNoBackup returns the error for a repository without a usable object.
-func (r Repository) errNoBackup(all []*Catalog) error {
-	for _, c := range all {
-		if len(c.untrusted) > 0 {
-			return fmt.Errorf("%s has no backup that the given public keys verify: backup %s of cluster %s %s",
-				r.Store, c.untrusted[0].Name, c.Cluster, describeSigner(c.untrusted[0]))
-		}
-		if len(c.unreadable) > 0 {
-			return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.unreadable[0].err)
-		}
-		if c.unlisted != nil {
-			return c.unlisted
-		}
-	}
-	return fmt.Errorf("%s has no backup: check the location", r.Store)
-}
-
+// describeSigner names the key in the form that restore.publicKeys and the file of --public-key accept.
 func describeSigner(m Manifest) string {
 	if !m.Signed() {
 		return "is not signed"
 	}
-	return fmt.Sprintf("names the Ed25519 key %.44s", base64.StdEncoding.EncodeToString(m.signer))
+	return fmt.Sprintf("names the public key %.60s", pki.PublicKeyLine(m.signer))
 }
 
 // chooseNewest returns the branch that has replaced all others in the scope.

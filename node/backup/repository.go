@@ -79,12 +79,14 @@ func (r Repository) clusters(ctx context.Context) ([]string, error) {
 
 	var ids []string
 	for _, o := range all {
-		if o.IsDir && clusterPattern.MatchString(o.Name) {
+		if isClusterDir(o) {
 			ids = append(ids, o.Name)
 		}
 	}
 	return ids, nil
 }
+
+func isClusterDir(o objectstore.Object) bool { return o.IsDir && clusterPattern.MatchString(o.Name) }
 
 // read passes an object to use. If it is inaccessible, or use rejects it with errDamaged or errUntrusted, and the
 // bucket has kept an earlier version, use gets that one: Object Lock protects versions, but does not prevent new ones.

@@ -26,7 +26,8 @@ type Restore struct {
 	File string
 	// SkipHashCheck accepts a File without a checksum.
 	SkipHashCheck bool
-	// OrEmpty creates an empty cluster if nothing was ever written to the repository. It does not apply to a File.
+	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and if no backup or snapshot is
+	// found just above or below it. It does not apply to a File.
 	OrEmpty bool
 	// KeepRevision does not raise the revision. That is safe only if no write has followed the restored state.
 	KeepRevision bool
@@ -113,7 +114,7 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 		return Restored{}, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	if len(clusters) == 0 && req.OrEmpty {
-		return Restored{Empty: true, NewRevision: 1}, loadEmpty(into)
+		return r.restoreEmpty(ctx, into)
 	}
 
 	return r.restorePoint(ctx, into, req, dir, recentSegments)
@@ -121,6 +122,15 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 
 // ErrUnreachable matches the error of a restore that could not list the repository. A later attempt may succeed.
 var ErrUnreachable = errors.New("cannot list the backups")
+
+// restoreEmpty begins an empty cluster, unless there are backups that the listing of the repository does not show.
+func (r Repository) restoreEmpty(ctx context.Context, into Loader) (Restored, error) {
+	warnings, err := r.checkEmpty(ctx)
+	if err != nil {
+		return Restored{}, err
+	}
+	return Restored{Empty: true, NewRevision: 1, Warnings: warnings}, loadEmpty(into)
+}
 
 // loadEmpty completes a store with the state of a new cluster.
 func loadEmpty(into Loader) error {

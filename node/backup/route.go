@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"raftsman.dev/node/store/auth"
@@ -50,6 +51,9 @@ func (r Repository) routeIn(ctx context.Context, p Point, earlierSegments int) (
 		}
 	}
 
+	if len(branchesOf(all)) == 0 {
+		return route{}, r.ExplainNoBackup(ctx, all)
+	}
 	b, err := r.choose(all, p)
 	if err != nil {
 		return route{}, err
@@ -135,8 +139,12 @@ func (way *route) findBases(p Point) error {
 	case len(way.bases) > 0:
 		return nil
 	case !preceded:
+		choices := slices.Concat([]string{describe(way.line())}, way.catalog.describeRemains())
+		if err := way.catalog.unreadableSince(time.Time{}); err != nil {
+			choices = append(choices, err.Error())
+		}
 		return fmt.Errorf("revision %d cannot be restored, because no backup precedes it: "+
-			"choose a later state, an older backup or another branch: %s", way.revision, describe(way.line()))
+			"choose a later state, an older backup or another branch: %s", way.revision, strings.Join(choices, "; "))
 	}
 	return way.refuse(errors.New("the archive has a gap before it"))
 }
@@ -199,12 +207,9 @@ func (way *route) unused(restored time.Time, authVersion uint64) []string {
 			m.Name, format(m.Started), m.Revision))
 	}
 
-	// An earlier cluster is in the restored state already. An earlier branch of the same one has writes that are not.
 	for _, b := range way.line() {
-		isPredecessor := b.Cluster != way.branch.Cluster && way.branch.Replaces(b)
-		if b != way.branch && !isPredecessor {
-			notes = append(notes, fmt.Sprintf("branch %s has another history, up to revision %d of %s",
-				b.ID, b.End.Revision, format(b.End.Time)))
+		if note := way.describeOther(b); note != "" {
+			notes = append(notes, note)
 		}
 	}
 
@@ -225,6 +230,55 @@ func (way *route) unused(restored time.Time, authVersion uint64) []string {
 		}
 	}
 	return notes
+}
+
+// describeOther describes a branch of the line; "" if it is the route's, or if the route's continues all its writes.
+//
+// A successor continues the end of a branch, or an earlier state, or a later one that only a survivor had:
+//
+//	branch A-1 ends at  B began from  the restore of B reports
+//	100                 100 or 105    nothing
+//	100                 10            A-1
+func (way *route) describeOther(b *Branch) string {
+	if b == way.branch {
+		return ""
+	}
+	end := fmt.Sprintf("up to revision %d of %s", b.End.Revision, format(b.End.Time))
+	if !way.descendsFrom(b.Cluster) || !way.branch.Replaces(b) {
+		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
+	}
+
+	successor, inherited := way.successorOf(b.Cluster)
+	siblings := slices.DeleteFunc(way.line(), func(other *Branch) bool {
+		return other.Cluster != b.Cluster || other == b
+	})
+	endsAlike := func(other *Branch) bool { return other.End.Revision == inherited }
+	fitsBetter := func(other *Branch) bool { return other.End.Revision >= inherited || other.Number > b.Number }
+
+	switch {
+	case inherited == 0:
+		return fmt.Sprintf("branch %s may have writes that cluster %s began without, %s", b.ID, successor, end)
+	case b.End.Revision == inherited && !slices.ContainsFunc(siblings, endsAlike):
+		return ""
+	case b.End.Revision < inherited && !slices.ContainsFunc(siblings, fitsBetter):
+		return ""
+	}
+	return fmt.Sprintf("branch %s has writes %s, but cluster %s began from revision %d of that cluster",
+		b.ID, end, successor, inherited)
+}
+
+// successorOf returns the next cluster after one of the route's ancestors, and its Manifest.Inherited. That is 0 if the
+// successor has no usable backup.
+func (way *route) successorOf(ancestor string) (successor string, inherited int64) {
+	lineage := slices.Concat([]string{way.catalog.Cluster}, way.catalog.ancestors)
+	successor = lineage[slices.Index(way.catalog.ancestors, ancestor)]
+
+	for _, b := range branchesOf(way.all) {
+		if b.Cluster == successor && len(b.Backups) > 0 {
+			return successor, b.Backups[0].Inherited
+		}
+	}
+	return successor, 0
 }
 
 // unusable describes the objects that may have a state after a time, but cannot be read or trusted.

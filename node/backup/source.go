@@ -44,6 +44,7 @@ type Description struct {
 	Head
 	Cluster   string   `json:"cluster"`
 	Ancestors []string `json:"ancestors,omitempty"`
+	Inherited int64    `json:"inherited,omitempty"`
 	KeysSum   string   `json:"keysSum"`
 }
 
@@ -70,6 +71,7 @@ func Describe(
 	}
 
 	d := Description{Head: head, Cluster: cluster, KeysSum: export.KeysSum().String()}
+	d.Inherited = int64(origin.Inherited)
 	for _, number := range origin.Ancestors {
 		if id := fmt.Sprintf("%016x", number); id != cluster { // an interrupted recovery may have added it
 			d.Ancestors = append(d.Ancestors, id)

@@ -96,6 +96,7 @@ func TestUnreadableManifest(t *testing.T) {
 		f = harm(f, manifestPath(testCluster, "c"))
 		f.wantRoutes(map[Point]string{
 			{}:                           cause,
+			{Backup: "c"}:                cause,
 			{Backup: "b"}:                "b+0=20",
 			{Branch: testCluster + "-1"}: "b+0=20",
 		})

@@ -153,6 +153,12 @@ func checkList(t *testing.T, store objectstore.Store) {
 	wantListing(t, store, "", "a/", "a.json:6", "ab/", "z:1")
 	wantListing(t, store, "a", "w:3", "x/", "y:3")
 
+	above, err := store.List(t.Context(), "..")
+	isLocation := func(o objectstore.Object) bool { return o.IsDir && o.Name == filepath.Base(store.String()) }
+	if err != nil || !slices.ContainsFunc(above, isLocation) {
+		t.Errorf("above the location is %+v: %v", above, err)
+	}
+
 	objects, err := store.List(t.Context(), "a/x")
 	nodetest.NoError(t, err)
 	if len(objects) != 1 {

@@ -121,6 +121,10 @@ func (d directory) GetOriginal(_ context.Context, name string) (io.ReadCloser, e
 	return nil, fmt.Errorf("%s: a directory keeps no versions: %w", d.path(name), ErrNotFound)
 }
 
+func (d directory) FindDeleted(context.Context, func(string) bool) (string, error) {
+	return "", fmt.Errorf("%s: a directory keeps no versions: %w", d, ErrNotFound)
+}
+
 func (d directory) List(ctx context.Context, dir string) ([]Object, error) {
 	return collect(ctx, d, dir)
 }

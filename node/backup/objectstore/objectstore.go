@@ -54,10 +54,15 @@ type Store interface {
 	// GetOriginal opens what an object was before it was overwritten: its oldest version since it was last deleted. The
 	// error matches ErrNotFound if the object has not been overwritten, or if the store keeps no versions.
 	GetOriginal(ctx context.Context, name string) (io.ReadCloser, error)
-	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory.
+	// List returns the objects and the directories in a directory, sorted by name. "" is the top directory,
+	// and ".." the one that contains it.
 	List(ctx context.Context, dir string) ([]Object, error)
 	// Each is List in any order, for a directory that may not fit into memory.
 	Each(ctx context.Context, dir string, visit func(Object)) error
+	// FindDeleted returns the name of a deleted object, at any depth, that matches and of which the store has kept a
+	// version. It examines only the first maxVersions versions. The error matches ErrNotFound if it finds none, and
+	// ErrInaccessible if the credentials may not list versions.
+	FindDeleted(ctx context.Context, matches func(name string) bool) (string, error)
 	// Delete deletes an object, if it exists.
 	Delete(ctx context.Context, name string) error
 	// LockPeriod returns for how long new objects are protected from deletion.

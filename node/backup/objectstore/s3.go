@@ -183,6 +183,11 @@ func (b *bucket) LockPeriod() time.Duration { return b.lockPeriod }
 
 func (b *bucket) key(name string) string { return path.Join(b.prefix, name) }
 
+// prefixOf returns the beginning of the keys in a directory.
+func (b *bucket) prefixOf(dir string) string {
+	return strings.TrimPrefix(path.Clean(b.key(dir))+"/", "./")
+}
+
 func (b *bucket) url(name string) string { return "s3://" + path.Join(b.name, b.key(name)) }
 
 // putOptions sends an MD5, which Object Lock requires. Unlike newer checksums, all implementations of S3 accept it. It
@@ -271,7 +276,10 @@ func (b *bucket) core() minio.Core { return minio.Core{Client: b.client} }
 func (b *bucket) List(ctx context.Context, dir string) ([]Object, error) { return collect(ctx, b, dir) }
 
 func (b *bucket) Each(ctx context.Context, dir string, visit func(Object)) error {
-	prefix := strings.TrimPrefix(b.key(dir)+"/", "/")
+	prefix := b.prefixOf(dir)
+	if strings.HasPrefix(prefix, "../") { // above the bucket
+		return nil
+	}
 	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix}) {
 		if o.Err != nil {
 			return b.explainAccess("list", dir, o.Err)

@@ -277,6 +277,33 @@ func TestS3GetOriginal(t *testing.T) {
 	wantNoOriginal(t, store, "manifest")
 }
 
+// TestS3FindDeleted: neither an overwritten object nor one beside the location counts.
+func TestS3FindDeleted(t *testing.T) {
+	t.Parallel()
+	server := startS3(t)
+	server.makeBucket("versioned", true)
+	server.makeBucket("plain", false)
+	all := func(string) bool { return true }
+
+	for bucket, want := range map[string]error{"versioned": nil, "plain": objectstore.ErrNotFound} {
+		store := open(t, server.location(bucket+"/prefix", nil))
+		overwrite(t, store, "a/overwritten", "1", "2")
+		put(t, store, "b/deleted", "v")
+		nodetest.Expect(t, objectstore.ErrNotFound)(store.FindDeleted(t.Context(), all))
+
+		nodetest.NoError(t, store.Delete(t.Context(), "b/deleted"))
+		name, err := store.FindDeleted(t.Context(), all)
+		if !errors.Is(err, want) || (err == nil && name != "b/deleted") {
+			t.Errorf("bucket %s has %q: %v", bucket, name, err)
+		}
+
+		beside := open(t, server.location(bucket+"/pre", nil))
+		nodetest.Expect(t, objectstore.ErrNotFound)(beside.FindDeleted(t.Context(), all))
+		wantListing(t, beside, "..", "prefix/")
+		wantListing(t, beside, "../..")
+	}
+}
+
 // overwrite adds versions to an object.
 func overwrite(t *testing.T, store objectstore.Store, name string, contents ...string) {
 	t.Helper()

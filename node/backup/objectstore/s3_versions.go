@@ -1,6 +1,7 @@
 package objectstore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,36 @@ func (b *bucket) GetOriginal(ctx context.Context, name string) (io.ReadCloser, e
 	}
 	object, err := b.openVersion(ctx, name, versions[len(versions)-1].id)
 	return object, b.explainVersions(name, err)
+}
+
+// maxVersions bounds the work of FindDeleted to ten requests, because other programs may share the bucket.
+const maxVersions = 10_000
+
+func (b *bucket) FindDeleted(ctx context.Context, matches func(name string) bool) (string, error) {
+	prefix := b.prefixOf("")
+	options := minio.ListObjectsOptions{Prefix: prefix, WithVersions: true, Recursive: true}
+	notFound := fmt.Errorf("%s has no deleted object: %w", b, ErrNotFound)
+
+	// Servers list a marker before or after its versions. A marker alone hides nothing: its versions have expired.
+	hidden, kept := map[string]bool{}, map[string]bool{}
+	examined := 0
+	for o := range b.client.ListObjectsIter(ctx, b.name, options) {
+		examined++
+		if hasNoVersions(o.Err) || examined > maxVersions {
+			return "", notFound
+		}
+		if o.Err != nil {
+			return "", b.explainAccess("list the versions in", "", o.Err)
+		}
+
+		name := strings.TrimPrefix(o.Key, prefix)
+		hidden[name] = hidden[name] || (o.IsDeleteMarker && o.IsLatest)
+		kept[name] = kept[name] || !o.IsDeleteMarker
+		if hidden[name] && kept[name] && matches(name) {
+			return name, nil
+		}
+	}
+	return "", cmp.Or(ctx.Err(), notFound) // the library ends a canceled listing without an error
 }
 
 // listVersions returns the versions and the delete markers of one object. Each kind is sorted, newest first.

@@ -144,7 +144,7 @@ func TestGoldenForms(t *testing.T) {
 		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
-		"origin row":       {(&Origin{Revision: 300, Ancestors: []uint64{7, 8}}).append(rowOrigin()), "6d6fac020708"},
+		"origin row":       {(&Origin{300, 9, []uint64{7, 8}}).append(rowOrigin()), "6d6fac02090708"},
 		"version row":      {append(rowVersion(), layoutVersion), "6d7606"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {

@@ -34,8 +34,8 @@
 //	                     purged revision + 1, the two positions of GC (each a revision and a number), used bytes (s),
 //	                     flags (1): 1 open to clients, 2 a list of alarms follows, each a member and a type (1);
 //	                     state hash (4), history sum (8), membership. Written with every batch
-//	m o                  origin of a cluster that did not begin empty: its first revision, then the IDs of its
-//	                     ancestors
+//	m o                  origin of a cluster that did not begin empty: its first revision, the revision of its data
+//	                     before that, then the IDs of its ancestors
 //	k <key> 0 1 <inverted revision (8)>
 //	                     version of a key: create revision, modification revision, version, lease (s), value. Empty
 //	                     for a deletion. Each zero byte of the key is followed by 0xff. If the value is separated: a

@@ -67,6 +67,8 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 type Origin struct {
 	// Revision is the first revision of the cluster. The store has no complete history before it.
 	Revision Revision
+	// Inherited is the revision that the data had before it was raised to Revision; 0 for a cluster that began empty.
+	Inherited Revision
 	// Ancestors are the IDs of the cluster that it was restored or recovered from, of the one that this cluster came
 	// from, and so on.
 	Ancestors []uint64
@@ -86,6 +88,7 @@ func readOrigin(r engine.Reader) (Origin, error) {
 
 func (o *Origin) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(o.Revision))
+	b = binary.AppendUvarint(b, uint64(o.Inherited))
 	for _, id := range o.Ancestors {
 		b = binary.AppendUvarint(b, id)
 	}
@@ -94,7 +97,7 @@ func (o *Origin) append(b []byte) []byte {
 
 func decodeOrigin(b []byte) (Origin, error) {
 	d := codec.NewDecoder(b)
-	o := Origin{Revision: Revision(d.Uvarint())}
+	o := Origin{Revision: Revision(d.Uvarint()), Inherited: Revision(d.Uvarint())}
 	for d.Len() > 0 && !d.Failed() {
 		o.Ancestors = append(o.Ancestors, d.Uvarint())
 	}

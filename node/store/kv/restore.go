@@ -379,11 +379,12 @@ func (l *Loader) Finish(c Completion) error {
 // beginCluster records the origin of a new cluster. It first raises the revision and compacts the store there, unless
 // the revision is already that high.
 func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
+	inherited := b.meta.revision
 	if raiseTo > b.meta.revision {
 		b.meta.revision = raiseTo
 		b.meta.compacted = raiseTo
 	}
-	b.origin = &Origin{Revision: b.meta.revision, Ancestors: ancestors}
+	b.origin = &Origin{Revision: b.meta.revision, Inherited: inherited, Ancestors: ancestors}
 }
 
 // AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
