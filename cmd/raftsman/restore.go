@@ -51,6 +51,7 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 	f.StringVar(&o.request.File, "file", "",
 		"restore this snapshot file at the location, of etcd or Raftsman, instead of a backup")
 	f.BoolVar(&o.request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
+	f.BoolVar(&o.request.SkipLongKeys, "skip-long-keys", false, skipLongKeysUsage)
 	f.BoolVar(&o.request.OrEmpty, "or-empty", false,
 		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,

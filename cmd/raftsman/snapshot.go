@@ -26,6 +26,8 @@ func newSnapshotCommand() *cobra.Command {
 const skipHashCheckUsage = "accept a file without a checksum, such as etcd's member/snap/db; " +
 	"it may lack the last writes"
 
+const skipLongKeysUsage = "leave out the keys of a snapshot file that have more than 8 KiB, and name them"
+
 func newImportCommand() *cobra.Command {
 	var target targetFlags
 	var request backup.Import
@@ -79,5 +81,6 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 	target.register(cmd)
 	registerBump(cmd, &request.Bump, "no write has followed the snapshot")
 	cmd.Flags().BoolVar(&request.SkipHashCheck, "skip-hash-check", false, skipHashCheckUsage)
+	cmd.Flags().BoolVar(&request.SkipLongKeys, "skip-long-keys", false, skipLongKeysUsage)
 	return cmd
 }

@@ -25,7 +25,9 @@ type Import struct {
 	Bump   newcluster.Bump
 	// SkipHashCheck accepts a file without a checksum.
 	SkipHashCheck bool
-	Progress      *progress.Reporter
+	// SkipLongKeys leaves out the keys that are too long for a store.
+	SkipLongKeys bool
+	Progress     *progress.Reporter
 }
 
 // ImportFile creates the only member of a new cluster from a snapshot file.
@@ -52,6 +54,10 @@ func ImportFile(ctx context.Context, req Import) (Restored, error) {
 	defer file.Close()
 	if _, err := req.Bump.Raise(int64(file.Contents.Revision), r.now()); err != nil {
 		return Restored{}, err
+	}
+
+	if req.SkipLongKeys {
+		file.SkipLongKeys()
 	}
 
 	var done Restored
@@ -85,6 +91,9 @@ func (r Repository) restoreFile(ctx context.Context, into Loader, req Restore, d
 	}
 	defer file.Close()
 
+	if req.SkipLongKeys {
+		file.SkipLongKeys()
+	}
 	done, err := r.importFile(ctx, into, file, req.bump())
 	done.Source = r.url(req.File)
 	done.Warnings = append(done.Warnings, "a snapshot file has no signature that could be verified")

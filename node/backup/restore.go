@@ -26,6 +26,8 @@ type Restore struct {
 	File string
 	// SkipHashCheck accepts a File without a checksum.
 	SkipHashCheck bool
+	// SkipLongKeys leaves out those keys of a File that are too long for a store.
+	SkipLongKeys bool
 	// OrEmpty creates an empty cluster if nothing was ever written to the repository, and if no backup or snapshot is
 	// found just above or below it. It does not apply to a File.
 	OrEmpty bool
@@ -271,6 +273,7 @@ func (r Repository) importFile(
 	if file.NoChecksum {
 		done.Warnings = append(done.Warnings, warnNoChecksum)
 	}
+	done.Warnings = append(done.Warnings, file.Notes()...)
 
 	var err error
 	if done.NewRevision, err = bump.Raise(done.Revision, r.now()); err != nil {

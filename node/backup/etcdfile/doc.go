@@ -23,6 +23,9 @@
 // written nor read. A written file is compacted at its revision, and the history in a file that is read is skipped
 // unless it is opened with OpenWithHistory.
 //
+// Older versions of etcd have stored things that Raftsman rejects, such as a permission for an empty range. They are
+// left out or brought into range, and File.Notes says so. Only damage and the fixed limits prevent an import.
+//
 // The file member/snap/db in the data directory of etcd is the same database without the checksum; see
 // OpenWithoutChecksum. Unpack extracts either from the compressed files that other tools write.
 //

@@ -310,10 +310,7 @@ func TestInvalidFiles(t *testing.T) {
 		"invalid version":  {with(bucketKeys, encodeRevision(2, 0), "\xff"), "bucket key is damaged"},
 		"invalid lease":    {with(bucketLeases, []byte("x"), "\xff"), "bucket lease is damaged"},
 		"invalid switch":   {with(bucketAuth, []byte(keyAuthEnabled), "\x02"), "bucket auth is damaged"},
-		"no root": {
-			edit(t, good, func(tx *bbolt.Tx) error { return tx.Bucket([]byte(bucketUsers)).Delete([]byte("root")) }),
-			"user root does not exist",
-		},
+		"invalid user":     {with(bucketUsers, []byte("x"), "\xff"), "bucket authUsers is damaged"},
 	} {
 		if _, err := Open(save(t, test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)

@@ -24,6 +24,7 @@ import (
 
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // ErrInvalid matches the errors for a file that is damaged, incomplete or not a snapshot.
@@ -56,6 +57,10 @@ type File struct {
 	// data directory, it may lack the last writes, which etcd had only in its log.
 	NoChecksum bool
 
+	oddities
+	// keepsLeases says that keys keep leases that are not in the file.
+	keepsLeases bool
+
 	history bool
 	db      *bbolt.DB
 	newest  map[string]int // by key: the number of its last record, counted from 1
@@ -67,12 +72,17 @@ type File struct {
 //
 // The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot, and ErrNoChecksum if it lacks only
 // the checksum. Other errors say that it cannot be read, that a running etcd has locked it, that its storage version is
-// too new, or that its users and roles are inconsistent.
+// too new, or that its users and roles take too much space.
 func Open(path string) (*File, error) { return open(path, openOptions{}) }
 
 // OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted
 // revision, and keep their leases. Its leases, users and roles are those at Head.
-func OpenWithHistory(path string) (*File, error) { return open(path, openOptions{history: true}) }
+func OpenWithHistory(path string) (*File, error) {
+	return open(path, openOptions{history: true, keepLeases: true})
+}
+
+// OpenAtHead is OpenWithHistory as if the file were compacted at Head, for a file whose history cannot be replayed.
+func OpenAtHead(path string) (*File, error) { return open(path, openOptions{keepLeases: true}) }
 
 // OpenWithoutChecksum is Open, but also accepts a file without a checksum. It verifies a checksum that is present.
 func OpenWithoutChecksum(path string) (*File, error) {
@@ -81,6 +91,7 @@ func OpenWithoutChecksum(path string) (*File, error) {
 
 type openOptions struct {
 	history          bool
+	keepLeases       bool
 	optionalChecksum bool
 }
 
@@ -91,6 +102,7 @@ func open(path string, options openOptions) (*File, error) {
 	}
 
 	f := &File{NoChecksum: !hasSum, history: options.history, newest: map[string]int{}, leases: map[int64]bool{}}
+	f.keepsLeases = options.keepLeases
 	err = catchDamage(func() error {
 		if err := f.openDatabase(path); err != nil {
 			return err
@@ -109,11 +121,16 @@ func open(path string, options openOptions) (*File, error) {
 // CheckLimits returns an error if a member cannot hold the file's data, because it exceeds fixed limits (package
 // limit). It names each of them. Those of users and roles are checked when the file is opened.
 func (f *File) CheckLimits() error {
-	if err := f.census.Check(len(f.Contents.Leases)); err != nil {
-		return fmt.Errorf("%w\nThe data exceeds fixed limits of Raftsman: "+
-			"change it at the source, compact the source, and try again", err)
+	err := f.census.Check(len(f.Contents.Leases))
+	if err == nil {
+		return nil
 	}
-	return nil
+
+	remedy := "change it at the source, and try again"
+	if errors.Is(err, limit.ErrKeyBytes) {
+		remedy += ", or import a snapshot file with --skip-long-keys"
+	}
+	return fmt.Errorf("%w\nThe data exceeds fixed limits of Raftsman: %s", err, remedy)
 }
 
 // Close closes the file. Errors are those of the file system.
@@ -284,6 +301,7 @@ func (f *File) readLeases(tx *bbolt.Tx) error {
 		if !ok || f.leases[l.ID] {
 			return invalidRecord(bucketLeases, r.key)
 		}
+		l = f.adoptLease(l)
 
 		f.leases[l.ID] = true
 		f.Contents.Leases = append(f.Contents.Leases, l)
@@ -303,11 +321,12 @@ func (f *File) readAuth(tx *bbolt.Tx) error {
 	if enabled {
 		tokenKey = rand.Text()
 	}
-	state, err := auth.Restore(revision, tokenKey, users, roles)
+	state, notes, err := auth.Adopt(revision, tokenKey, users, roles)
 	if err != nil {
 		return fmt.Errorf("%w: correct the users and roles at the source, and save a new snapshot", err)
 	}
 	f.Contents.Auth = state
+	f.notes = append(f.notes, notes...)
 	return nil
 }
 
@@ -333,7 +352,7 @@ func readAuthStatus(tx *bbolt.Tx) (revision uint64, enabled bool, err error) {
 func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, convert func(M) T) ([]T, error) {
 	var all []T
 	err := eachRecord(tx, bucket, func(r record) error {
-		if err := proto.Unmarshal(r.value, message); err != nil {
+		if err := unmarshal(r.value, message); err != nil {
 			return invalidRecord(bucket, r.key)
 		}
 		all = append(all, convert(message))
@@ -373,7 +392,11 @@ func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) 
 		return kv.KeyValue{Key: message.GetKey(), ModRevision: revision}, true
 	}
 	v = FromMessage(message)
-	return v, len(v.Key) > 0 && v.Version >= 1 && v.ModRevision == revision
+	if v.Version < 1 {
+		v.Version = 1        // 0 would mean a deletion
+		v.CreateRevision = 0 // so that lacksCreateRevision finds it
+	}
+	return v, v.ModRevision == revision
 }
 
 // cutValue splits an encoded mvccpb.KeyValue into its value, which it does not copy, and its other fields. Two of the
@@ -411,6 +434,7 @@ func (f *File) findNewest(tx *bbolt.Tx) error {
 		} else {
 			f.census.AddKey(v.Key) // one of Events
 		}
+		f.countOddities(v)
 		return nil
 	})
 }
@@ -420,13 +444,18 @@ func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
 		superseded := f.newest[string(v.Key)] != number
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
-		if superseded || deletedEarlier {
+		// The deletion of a key that cannot be stored must not prevent the import: it is the remedy for that key.
+		isSkipped := len(v.Key) > limit.KeyBytes && (v.Version == 0 || f.skipsLongKeys)
+		if superseded || deletedEarlier || isSkipped {
 			return nil
 		}
 
-		detached := !f.history && v.Lease != 0 && !f.leases[v.Lease]
+		detached := !f.keepsLeases && v.Lease != 0 && !f.leases[v.Lease]
 		if detached {
 			v.Lease = 0
+		}
+		if lacksCreateRevision(v) {
+			v.CreateRevision = v.ModRevision
 		}
 		return visit(v, detached)
 	})
@@ -439,6 +468,9 @@ func (f *File) countKeys(tx *bbolt.Tx) error {
 		}
 		if !f.history { // otherwise the events may detach it
 			f.census.AddAttached(v.Lease)
+		}
+		if size := len(v.Key); size > limit.KeyBytes {
+			f.longKeys = append(f.longKeys, fmt.Sprintf("the key of %d bytes that begins with %.64q", size, v.Key))
 		}
 		f.census.AddKey(v.Key)
 		if detached {

@@ -22,6 +22,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -36,6 +37,7 @@ import (
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // Config describes a migration.
@@ -74,6 +76,8 @@ type migration struct {
 	status   admin.Migration
 	// frozen says that the source may have the alarm of this migration.
 	frozen bool
+	// withoutHistory says that only the keys of the snapshot are loaded.
+	withoutHistory bool
 	// auth are the users and roles of the newest snapshot.
 	auth *auth.State
 	// authStatus is what the source reported before that snapshot.
@@ -92,7 +96,20 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	m := &migration{Config: cfg, versions: map[uint64]string{}}
 	m.enter(admin.MigrationChecking)
 
-	_, err = newcluster.Import(cfg.Target, func(in *newcluster.Importer) error {
+	err = m.run(ctx)
+	if errors.Is(err, errHistory) {
+		cause, _, _ := strings.Cut(err.Error(), "\n") // the rest is a remedy that is not needed
+		m.addFinding("watchers cannot resume from before the copy, because %.500s", cause)
+		m.withoutHistory = true
+		m.reachable = nil
+		err = m.run(ctx)
+	}
+	return m.status.Revision, err
+}
+
+// run fills the data directory from the beginning.
+func (m *migration) run(ctx context.Context) error {
+	_, err := newcluster.Import(m.Target, func(in *newcluster.Importer) error {
 		m.in = in
 		return m.fill(ctx)
 	})
@@ -103,7 +120,7 @@ func Run(ctx context.Context, cfg Config) (revision int64, err error) {
 	if err != nil && m.frozen {
 		err = m.abort(ctx, err)
 	}
-	return m.status.Revision, err
+	return err
 }
 
 // fill runs all steps. The source may be frozen when it returns an error.
@@ -184,25 +201,37 @@ func (m *migration) loadWhileSpooling(ctx context.Context, spool io.Writer) erro
 	return cmp.Or(spoolErr, loadErr)
 }
 
+// errHistory matches the error for a snapshot whose keys may be usable without their history. That history may have a
+// key that is too long, or lack events, as after some faults of etcd.
+var errHistory = errors.New("the history of the source cannot be copied")
+
 // loadSnapshot loads the keys and the history in a new snapshot of the source.
 func (m *migration) loadSnapshot(ctx context.Context) error {
 	return m.withSnapshot(ctx, func(file *etcdfile.File) error {
-		if err := file.CheckLimits(); err != nil {
-			return err
+		err := m.loadFile(ctx, file)
+		hasHistory := file.Head > file.Contents.Revision
+		if hasHistory && (errors.Is(err, kv.ErrMalformed) || errors.Is(err, limit.ErrKeyBytes)) {
+			return fmt.Errorf("%w: %w", errHistory, err)
 		}
-		if err := m.loadKeys(file); err != nil {
-			return err
-		}
-		if err := m.loadHistory(ctx, file); err != nil {
-			return err
-		}
-
-		if m.in.Revision() != file.Head {
-			return fmt.Errorf("the history in the snapshot ends at revision %d, not at %d: compact the source",
-				m.in.Revision(), file.Head)
-		}
-		return m.in.CheckLeases(len(file.Contents.Leases))
+		return err
 	})
+}
+
+func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
+	if err := file.CheckLimits(); err != nil {
+		return err
+	}
+	if err := m.loadKeys(file); err != nil {
+		return err
+	}
+	if err := m.loadHistory(ctx, file); err != nil {
+		return err
+	}
+
+	if m.in.Revision() != file.Head {
+		return fmt.Errorf("it ends at revision %d, not at %d: %w", m.in.Revision(), file.Head, kv.ErrMalformed)
+	}
+	return m.in.CheckLeases(len(file.Contents.Leases))
 }
 
 // loadKeys loads the keys as they were at the file's compacted revision.
@@ -258,12 +287,19 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 		return fmt.Errorf("download a snapshot of the source: %w", err)
 	}
 
-	file, err := etcdfile.OpenWithHistory(path)
+	open := etcdfile.OpenWithHistory
+	if m.withoutHistory {
+		open = etcdfile.OpenAtHead
+	}
+	file, err := open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
 
+	for _, note := range file.Notes() {
+		m.addFinding("%s", note)
+	}
 	m.auth = file.Contents.Auth
 	m.authStatus = status
 	return use(file)

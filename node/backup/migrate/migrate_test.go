@@ -21,6 +21,7 @@ import (
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/limit"
 )
 
 // target is the member that a migration creates.
@@ -208,6 +209,30 @@ func TestMigrationUnderWrites(t *testing.T) {
 	if next.Header.Revision != revision+1 {
 		t.Errorf("the first write after revision %d has revision %d", revision, next.Header.Revision)
 	}
+}
+
+// TestHistoryBeyondTheLimits: a key that is too long, but deleted, costs only the history. An odd permission costs
+// nothing.
+func TestHistoryBeyondTheLimits(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	long := strings.Repeat("k", limit.KeyBytes+1)
+	source.put("leased", "v", clientv3.WithLease(source.grant(time.Hour)))
+	source.put(long, "v")
+	source.ok(source.client.Delete(source.ctx(), long))
+
+	const unknownAccess = 7
+	source.ok(source.client.RoleAdd(source.ctx(), "odd"))
+	source.ok(source.client.RoleGrantPermission(source.ctx(), "odd", "a", "", unknownAccess))
+
+	steps := &script{whenReady: func() { source.put("later", "v") }}
+	to := newTarget(t)
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
+	wantSame(t, describeKeys(t, to.start(source.config), 0), describeKeys(t, source.client, 0))
+
+	findings := errors.New(strings.Join(steps.status.Findings, "; "))
+	wantError(t, findings, "watchers cannot resume")
+	wantError(t, findings, `the permission of role "odd"`)
 }
 
 func TestProgress(t *testing.T) {

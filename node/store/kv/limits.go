@@ -47,6 +47,9 @@ func (c *Census) AddKey(key []byte) {
 	}
 }
 
+// ForgetLongKeys undoes AddKey, for an import that leaves out the keys that are too long.
+func (c *Census) ForgetLongKeys() { c.longKeys = 0 }
+
 // AddAttached counts a key of the final state that is attached to a lease; 0 is none.
 func (c *Census) AddAttached(lease int64) {
 	if lease != 0 {
