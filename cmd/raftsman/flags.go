@@ -311,7 +311,7 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		keepPrivate()
 		limitGarbage()
-		ctx, stop := untilSignal(cmd)
+		ctx, stop := untilInterrupted(cmd)
 		defer stop()
 
 		result, err := run(ctx)

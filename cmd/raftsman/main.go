@@ -36,7 +36,7 @@ func newRootCommand() *cobra.Command {
 		newMigrateCommand(),
 		newNewClusterCommand(),
 	)
-	root.AddCommand(newVersionCommand())
+	root.AddCommand(newVersionCommand(), newGuardCommand())
 
 	for _, name := range []string{"get", "put", "del", "watch", "member", "endpoint"} {
 		help.Instead(root, name, "use `etcdctl "+name+"`")
@@ -58,8 +58,19 @@ func noArguments(cmd *cobra.Command, args []string) error {
 }
 
 // untilSignal returns the command's context, which also ends when the process receives a signal to stop.
-func untilSignal(cmd *cobra.Command) (context.Context, context.CancelFunc) {
-	return signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+func untilSignal(cmd *cobra.Command, further ...os.Signal) (context.Context, context.CancelFunc) {
+	signals := append([]os.Signal{os.Interrupt, syscall.SIGTERM}, further...)
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup it must stay ignored
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signal.NotifyContext(cmd.Context(), signals...)
+}
+
+// untilInterrupted is untilSignal for a command that must clean up, whatever ends it. If the reader of its output goes
+// away, the command goes on without output.
+func untilInterrupted(cmd *cobra.Command) (context.Context, context.CancelFunc) {
+	signal.Ignore(syscall.SIGPIPE)
+	return untilSignal(cmd, syscall.SIGQUIT, syscall.SIGABRT)
 }
 
 // keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including

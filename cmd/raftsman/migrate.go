@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/backup/migrate"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/raft"
 )
 
 // cutOverWord is the line of input that requests the cut-over.
@@ -43,7 +44,8 @@ The command follows etcd until you type "` + cutOverWord + `". It then freezes e
 rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once,
 and point the clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
 
-If the command fails or is interrupted, etcd continues as before, and the command can be run again.`,
+If the command fails, is interrupted or is killed, etcd continues as before, and the command can be run again. If its
+machine fails during the cut-over, etcd stays frozen until the command is run again.`,
 	}
 
 	o.source.register(cmd, defaultEndpoint)
@@ -77,15 +79,24 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		}()
 	}
 
+	o.target.Cluster = raft.ClusterID(datadir.RandomID()) // by it the guard recognizes a finished copy
+	guard := guard{order: guardOrder{Source: source, Target: o.target.Target}, report: report}
 	printer := migrationPrinter{report: report, requested: requested.Load}
 	result.Revision, err = migrate.Run(ctx, migrate.Config{
-		Source:           source,
-		Target:           o.target.Target,
-		CutOver:          requested.Load,
-		Report:           printer.print,
+		Source:  source,
+		Target:  o.target.Target,
+		CutOver: requested.Load,
+		Report: func(m admin.Migration) {
+			printer.print(m)
+			if m.Phase == admin.MigrationCuttingOver {
+				guard.start()
+			}
+		},
 		Progress:         report,
 		AcceptAuthBypass: o.acceptAuthBypass,
 	})
+	guard.dismiss() // not deferred, because it is needed after a panic
+
 	if errors.Is(err, datadir.ErrForeign) {
 		return result, fmt.Errorf(
 			"%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead", err)

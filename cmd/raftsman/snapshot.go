@@ -62,7 +62,7 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 
 			keepPrivate()
 			limitGarbage()
-			ctx, stop := untilSignal(cmd) // so that an unpacked file is deleted
+			ctx, stop := untilInterrupted(cmd) // so that an unpacked file is deleted
 			defer stop()
 
 			request.Path = args[0]

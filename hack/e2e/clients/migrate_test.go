@@ -13,7 +13,9 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -69,6 +71,10 @@ func TestMigration(t *testing.T) {
 		"leader lost":          migrateWithoutLeader,
 		"compacted":            migrateCompacted,
 		"killed":               migrateKilled,
+		"signals":              migrateSignals,
+		"closed output":        migrateWithoutOutput,
+		"lost connection":      migrateLostConnection,
+		"late freeze":          migrateLateFreeze,
 		"failed cut-over":      migrateFailedCutOver,
 		"cut-over tried again": migrateRetriedCutOver,
 		"bad input":            migrateBadInput,
@@ -171,7 +177,7 @@ func migrateCompacted(t *testing.T, p programs) {
 	target.expect(want, last, "")
 }
 
-// migrateKilled kills the command during the copy, and while the source is frozen.
+// migrateKilled kills the command during the copy, and together with its guard while the source is frozen.
 func migrateKilled(t *testing.T, p programs) {
 	source := newSource(t, p)
 	target := newStore(t, p, raftsman)
@@ -183,6 +189,9 @@ func migrateKilled(t *testing.T, p programs) {
 	source.expectFrozen(false)
 
 	m, resume = startPaused(source, target, source.frozenAt("LeaseLeases"))
+	guard := regexp.MustCompile(`process (\d+) unfreezes etcd`).FindStringSubmatch(m.output())
+	pid, err := strconv.Atoi(guard[1])
+	source.must(errors.Join(err, syscall.Kill(pid, syscall.SIGKILL)))
 	m.kill()
 	resume(nil)
 	source.expectFrozen(true)
@@ -205,6 +214,86 @@ func migrateKilled(t *testing.T, p programs) {
 
 	source.disarm()
 	source.expectFrozen(false)
+}
+
+// migrateSignals ends the command in every way while the source is frozen. SIGSEGV stands for a crash.
+func migrateSignals(t *testing.T, p programs) {
+	source, target := newSource(t, p), newStore(t, p, raftsman)
+	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
+		m, resume := startPaused(source, target, source.frozenAt("LeaseLeases"))
+		source.must(errors.Join(m.cmd.Process.Signal(syscall.SIGTSTP), m.cmd.Process.Signal(signal)))
+		m.fails("interrupted", "run the migration again")
+		resume(nil)
+		source.expectFrozen(false)
+	}
+
+	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
+		m, resume := startPaused(source, target, source.frozenAt("LeaseLeases"))
+		source.must(m.cmd.Process.Signal(signal))
+		_ = m.wait() // it reports the signal
+		m.await("has died during the cut-over; its alarm is removed")
+		resume(nil)
+		source.expectFrozen(false)
+	}
+}
+
+// migrateWithoutOutput runs the command with a pipe that has no reader.
+func migrateWithoutOutput(t *testing.T, p programs) {
+	source, target := newSource(t, p), newStore(t, p, raftsman)
+	reader, writer, err := os.Pipe()
+	source.must(errors.Join(err, reader.Close()))
+	defer writer.Close()
+
+	member := target.members[0]
+	cmd := exec.CommandContext(t.Context(), p.path(raftsman), "migrate", "--cut-over",
+		"--endpoints=http://"+source.members[0].Client,
+		"--data-dir="+member.Dir,
+		"--name="+member.Name,
+		"--initial-advertise-peer-urls=https://"+member.Peer,
+	)
+	cmd.Stdout = writer
+	cmd.Stderr = writer
+	source.must(cmd.Run())
+	source.expectFrozen(true)
+}
+
+// migrateLostConnection fails all requests from the freeze on. The command says so, and waits for the source.
+func migrateLostConnection(t *testing.T, p programs) {
+	source, target := newSource(t, p), newStore(t, p, raftsman)
+	var repaired atomic.Bool
+	m := startMigration(target, newProxy(source, func(string) error {
+		if !repaired.Load() && len(source.alarms()) > 0 {
+			return status.Error(codes.Internal, "injected")
+		}
+		return nil
+	}), "", "--cut-over")
+
+	m.await("is unfrozen as soon as it answers")
+	source.must(m.cmd.Process.Signal(syscall.SIGHUP))
+	repaired.Store(true)
+	m.fails("interrupted")
+	source.expectFrozen(false)
+}
+
+// migrateLateFreeze fails the request that freezes the source. It may still take effect after one that unfreezes the
+// source, so the command must repeat that one.
+func migrateLateFreeze(t *testing.T, p programs) {
+	source, target := newSource(t, p), newStore(t, p, raftsman)
+	const activation = 3 // the checks before the copy and before the cut-over list the alarms
+	var requests atomic.Int32
+	m := startMigration(target, newProxy(source, func(method string) error {
+		if method == "Alarm" && requests.Add(1) == activation {
+			return status.Error(codes.Internal, "injected")
+		}
+		return nil
+	}), "", "--cut-over")
+
+	m.await("the cut-over has failed and is tried again")
+	if unfreezes := requests.Load() - activation; unfreezes < 2 {
+		t.Errorf("the command has unfrozen the source %d times", unfreezes)
+	}
+	m.kill()
+	m.await("its alarm is removed")
 }
 
 // migrateFailedCutOver makes the cut-over fail in several ways while the source is frozen.

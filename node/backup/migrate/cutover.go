@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
@@ -20,8 +21,6 @@ import (
 const (
 	// maxFreeze is how long the source may be frozen before the attempt is given up.
 	maxFreeze = 10 * time.Second
-	// unfreezeTimeout is how long unfreezing is retried.
-	unfreezeTimeout = 20 * time.Second
 	// leaseRequests is how many leases are read at the same time.
 	leaseRequests = 16
 	// foreverTTL is etcd's greatest TTL, in seconds.
@@ -119,7 +118,10 @@ func (m *migration) freezeAndFinish(ctx context.Context, known map[int64]int64) 
 	defer cancel()
 
 	m.frozen = true // also if the request fails, because it may take effect
-	if err := m.setAlarm(ctx, pb.AlarmRequest_ACTIVATE); err != nil {
+
+	// An interruption waits for the answer. Otherwise the request that unfreezes the source could overtake this one.
+	if err := m.setAlarm(context.WithoutCancel(ctx), pb.AlarmRequest_ACTIVATE); err != nil {
+		m.settled = time.Now().Add(etcdclient.RequestTimeout)
 		return err
 	}
 
@@ -197,25 +199,6 @@ func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAc
 		return maintenance.Alarm(ctx, alarm)
 	})
 	return err
-}
-
-// unfreeze lets the source accept writes again, even if ctx has ended. It retries for unfreezeTimeout. Its error does
-// not match errUnavailable, because the migration must not go on with a frozen source.
-func (m *migration) unfreeze(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), unfreezeTimeout)
-	defer cancel()
-
-	for {
-		err := m.setAlarm(ctx, pb.AlarmRequest_DEACTIVATE)
-		if err == nil {
-			m.frozen = false
-			return nil
-		}
-		if wait.Sleep(ctx, followInterval) != nil {
-			return fmt.Errorf("the source may still reject writes: "+
-				"run etcdctl alarm disarm, or this migration again: %s", err.Error())
-		}
-	}
 }
 
 // readLeases returns the granted TTLs of the source's leases, in seconds. It requests only those that are not known.

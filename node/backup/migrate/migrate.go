@@ -9,7 +9,7 @@
 //
 // The member does not run before that, so none of its leases expires: the source's expiry arrives as deletions. The
 // only change to the source is the alarm that freezes it. After a failure Run removes that alarm, and the next Run
-// begins again.
+// begins again. If the process dies instead, Release or the next Run removes it (unfreeze.go).
 package migrate
 
 import (
@@ -76,6 +76,8 @@ type migration struct {
 	status   admin.Migration
 	// frozen says that the source may have the alarm of this migration.
 	frozen bool
+	// settled is the time until which a request for that alarm, which has not been answered, may still take effect.
+	settled time.Time
 	// withoutHistory says that only the keys of the snapshot are loaded.
 	withoutHistory bool
 	// auth are the users and roles of the newest snapshot.
@@ -85,7 +87,7 @@ type migration struct {
 }
 
 // Run makes one attempt, and returns the revision at which the source is frozen and the new cluster continues. It waits
-// for a source that is temporarily unavailable once the snapshot is loaded.
+// for a source that is temporarily unavailable once the snapshot is loaded, also to unfreeze it after a failure.
 //
 // The error matches datadir.ErrImported if an earlier Run has finished, and syscall.ENOSPC if the volume is too small.
 // Other errors say that the source fails a pre-flight check, is unavailable before the snapshot is loaded, has
@@ -139,21 +141,6 @@ func (m *migration) fill(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// abort unfreezes the source after a failure, unless the member can start: two clusters would accept writes then. Only
-// the data directory shows that, because a write that has failed may have taken effect.
-func (m *migration) abort(ctx context.Context, cause error) error {
-	_, err := newcluster.Import(m.Target, func(*newcluster.Importer) error { return cause })
-	if errors.Is(err, datadir.ErrImported) {
-		return fmt.Errorf("%w; the copy is nevertheless complete, and the source is frozen: "+
-			"check the disk, and start the member", cause)
-	}
-
-	if err := m.unfreeze(ctx); err != nil {
-		return fmt.Errorf("%w; %w", cause, err)
-	}
-	return cause
 }
 
 func (m *migration) enter(phase admin.MigrationPhase) {

@@ -359,6 +359,25 @@ func TestRepeatedMigration(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
+// TestRelease: it removes the alarm of a migration that has died, and never that of one that has finished.
+func TestRelease(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	to := newTarget(t)
+
+	killed := errors.New("killed")
+	nodetest.Expect(t, killed)(newcluster.Import(to.Target, func(in *newcluster.Importer) error {
+		source.freeze(uint64(in.Member))
+		return killed
+	}))
+	nodetest.NoError(t, migrate.Release(nodetest.Context(t), source.config, to.Target))
+	source.wantAlarms()
+
+	nodetest.Expect(t, nil)(new(script).run(nodetest.Context(t), source.config, to))
+	nodetest.Expect(t, datadir.ErrImported)(nil, migrate.Release(nodetest.Context(t), source.config, to.Target))
+	to.wantCopyOf(source)
+}
+
 // TestEndpointThatIsDown: one member that does not answer is a finding, and does not prevent the migration.
 func TestEndpointThatIsDown(t *testing.T) {
 	t.Parallel()
