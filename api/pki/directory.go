@@ -3,6 +3,7 @@ package pki
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 )
 
 // The files of a member's TLS directory (--tls-dir). Under the operator they are the keys of one Secret.
@@ -18,6 +19,11 @@ const (
 	FileServerKey  = "server.key"
 	FileClientCA   = "client-ca.crt"
 
+	// FileFallbackCert and FileFallbackKey identify the same ports to a client that asks for a name (SNI) which this
+	// certificate has, and FileServerCert lacks. They may be missing or empty.
+	FileFallbackCert = "server-fallback.crt"
+	FileFallbackKey  = "server-fallback.key"
+
 	// FileClientMode holds the Mode of the client port.
 	FileClientMode = "client-mode"
 	// FileClientCRL holds revocation lists for the certificates of clients. It may be missing or empty.
@@ -30,8 +36,13 @@ const (
 func Files() []string {
 	return []string{
 		FileMemberCert, FileMemberKey, FileMemberCA, FileServerCert, FileServerKey, FileClientCA, FileClientMode,
-		FileClientCRL, FileClientGrants,
+		FileClientCRL, FileClientGrants, FileFallbackCert, FileFallbackKey,
 	}
+}
+
+// OptionalFiles returns the names of the files that may be missing or empty.
+func OptionalFiles() []string {
+	return []string{FileClientCRL, FileClientGrants, FileFallbackCert, FileFallbackKey}
 }
 
 // Digest identifies the contents of a TLS directory, given by file name. Members report it, so that the operator knows
@@ -39,12 +50,12 @@ func Files() []string {
 func Digest(files map[string][]byte) string {
 	sum := sha256.New()
 	for _, name := range Files() {
-		optional := name == FileClientCRL || name == FileClientGrants
+		optional := slices.Contains(OptionalFiles(), name)
 		if optional && len(files[name]) == 0 {
 			continue // members that do not know this file report the same digest
 		}
-		if name == FileClientGrants {
-			fmt.Fprint(sum, name) // it must not look like the other optional file
+		if optional && name != FileClientCRL {
+			fmt.Fprint(sum, name) // it must not look like another optional file
 		}
 		fmt.Fprintf(sum, "%d:%s", len(files[name]), files[name])
 	}

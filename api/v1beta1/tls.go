@@ -54,8 +54,9 @@ type TLSSpec struct {
 	// +kubebuilder:validation:items:Pattern=`^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$`
 	// +listType=set
 	ExtraHosts []string `json:"extraHosts,omitempty"`
-	// ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics
-	// ports. Empty means a certificate from the operator.
+	// ServerSecretName names your own Secret (tls.crt, tls.key, optionally ca.crt) with the certificate of the client
+	// and metrics ports. For names that it lacks, and if this field is empty, the members present one from the
+	// operator.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`

@@ -50,7 +50,7 @@ func (c Cluster) tlsConfig(ctx context.Context, suffix string) (*tls.Config, err
 	if err != nil {
 		return nil, fmt.Errorf("use Secret %s: %w", c.Name+suffix, err)
 	}
-	config.ServerName = c.Name + "." + c.Namespace + ".svc" // a server certificate of one's own has this name, too
+	config.ServerName = c.Name + "." + c.Namespace + ".svc"
 	return config, nil
 }
 
@@ -136,9 +136,9 @@ func (c Cluster) ForwardClients(
 	dir string,
 	onError func(error),
 ) (environment []string, err error) {
-	scheme := "http"
+	host := "http://127.0.0.1"
 	if c.clientsUseTLS() {
-		scheme = "https"
+		host = "https://localhost" // only for a name do members replace a user's certificate that lacks it
 		if environment, err = c.writeRootCertificate(ctx, dir); err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (c Cluster) ForwardClients(
 		context.AfterFunc(ctx, func() { _ = listener.Close() })
 
 		go c.acceptClients(ctx, listener, member, onError)
-		endpoints = append(endpoints, scheme+"://"+listener.Addr().String())
+		endpoints = append(endpoints, fmt.Sprint(host, ":", listener.Addr().(*net.TCPAddr).Port))
 	}
 
 	return append(environment, "ETCDCTL_ENDPOINTS="+strings.Join(endpoints, ",")), nil

@@ -62,6 +62,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	if grants, err := pki.ParseGrants(in.Directory[pki.FileClientGrants]); err == nil {
 		s.Grants = grants
 	}
+	s.Fallback = certificate{Cert: in.Directory[pki.FileFallbackCert], Key: in.Directory[pki.FileFallbackKey]}
 	s.MemberCA.add(parse(in.Directory[pki.FileMemberCA]), false)
 	s.ClientCA.add(parse(in.Directory[pki.FileClientCA]), false)
 	for name, data := range in.Published {
@@ -136,7 +137,7 @@ func Contains(have, want Data) bool {
 
 // confirm takes the steps that wait for all members.
 func (s *State) confirm(in Input) {
-	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert)
+	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert, s.Fallback.Cert)
 	s.MemberCA.establish(in.Now, 0)
 	s.ClientCA.establish(in.Now, 0)
 	if !in.TrustBundleOutdated {
@@ -144,7 +145,7 @@ func (s *State) confirm(in Input) {
 	}
 
 	s.MemberCA.retire(in.Now, 0, s.Member)
-	s.ServerCA.retire(in.Now, 0, s.Server)
+	s.ServerCA.retire(in.Now, 0, s.Server, s.Fallback)
 	s.ClientCA.retire(in.Now, Lifetime(in.Cluster), slices.Collect(maps.Values(s.Clients))...)
 }
 
@@ -191,6 +192,12 @@ func (s *State) issue(in Input, own ownSecrets) (err error) {
 
 	server := pki.Leaf{CommonName: "raftsman-server", Hosts: in.Hosts, Server: true}
 	if s.Server, err = s.ClientIssuer.choose(in, s.Server, server, s.ServerCA, own.server); err != nil {
+		return err
+	}
+
+	if s.Server.Request != "" { // it is the operator's, and has all names
+		s.Fallback = certificate{}
+	} else if s.Fallback, err = s.ClientIssuer.renew(in, s.Fallback, server, s.ServerCA); err != nil {
 		return err
 	}
 

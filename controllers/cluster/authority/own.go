@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -83,9 +84,9 @@ func (in Input) ownSecrets() ownSecrets {
 	}
 
 	own := ownSecrets{
-		member: in.ownSecret("memberSecretName", spec.MemberSecretName, member),
-		server: in.ownSecret("serverSecretName", spec.ServerSecretName, server),
-		clientCA: in.ownSecret("clientCASecretName", spec.ClientCASecretName,
+		member: readOwn("memberSecretName", spec.MemberSecretName, in.Own[spec.MemberSecretName], member),
+		server: readOwn("serverSecretName", spec.ServerSecretName, withRoot(in.Own[spec.ServerSecretName]), server),
+		clientCA: readOwn("clientCASecretName", spec.ClientCASecretName, in.Own[spec.ClientCASecretName],
 			func(certificate, []byte) error { return nil }),
 	}
 	own.revocationList, own.revocationErr = in.revocationList()
@@ -119,16 +120,30 @@ func unusable(name, field string, cause error) error {
 	return fmt.Errorf("cannot use Secret %s: %w: correct it, or remove %s", name, cause, field)
 }
 
-func (in Input) ownSecret(field, name string, check func(c certificate, ca []byte) error) ownSecret {
+// withRoot returns the Secret of a server certificate with a ca.crt. ACME issuers and kubectl create secret tls write
+// none. The last certificate of tls.crt then takes its place: the highest issuer, or the server certificate itself.
+// The roots of members and clients are never derived like this, because they grant access.
+func withRoot(data Data) Data {
+	chain := parse(data[keyCert])
+	if len(data[keyCA]) > 0 || len(chain) == 0 {
+		return data
+	}
+
+	data = maps.Clone(data)
+	data[keyCA] = pki.EncodeCertificates(chain[len(chain)-1])
+	return data
+}
+
+// readOwn checks the Secret that a field of spec.tls names. data is nil if the Secret is missing or empty.
+func readOwn(field, name string, data Data, check func(c certificate, ca []byte) error) ownSecret {
 	if name == "" {
 		return ownSecret{}
 	}
 
-	data, exists := in.Own[name]
 	c := certificate{Cert: data[keyCert], Key: data[keyKey]}
 	roots, err := pki.ParseCertificates(data[keyCA])
 	switch {
-	case !exists:
+	case data == nil:
 		err = errMissing
 	case len(c.Cert)+len(c.Key)+len(data[keyCA]) > maxOwnBytes:
 		err = fmt.Errorf("it is larger than %d bytes", maxOwnBytes)

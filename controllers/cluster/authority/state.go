@@ -24,6 +24,8 @@ type State struct {
 
 	Member certificate `json:"member"`
 	Server certificate `json:"server"`
+	// Fallback is the operator's server certificate while Server is a user's, for the names that Server lacks.
+	Fallback certificate `json:"fallback,omitzero"`
 	// Clients are the client certificates by the name of their Secret.
 	Clients map[string]certificate `json:"clients"`
 	// RevocationList is the last usable list of revoked client certificates.
@@ -100,7 +102,15 @@ func (s *State) Directory() Data {
 		pki.FileClientMode:   []byte(s.Mode),
 		pki.FileClientCRL:    s.RevocationList,
 		pki.FileClientGrants: s.Grants.Encode(),
+		pki.FileFallbackCert: s.Fallback.Cert,
+		pki.FileFallbackKey:  s.Fallback.Key,
 	}
+}
+
+// TrustBundle returns the roots of the server certificates for a ClusterTrustBundle, which accepts only those of CAs.
+func (s *State) TrustBundle() string {
+	roots := slices.DeleteFunc(parse(s.ServerCA.PEM()), func(c *x509.Certificate) bool { return !c.IsCA })
+	return string(pki.EncodeCertificates(roots...))
 }
 
 // ClientSecret returns the contents of a client's Secret.

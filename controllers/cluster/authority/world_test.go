@@ -2,6 +2,7 @@ package authority
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -160,9 +161,10 @@ func (w *world) failure() error {
 			return fmt.Errorf("a member rejects the client: %w", err)
 		}
 
-		err := (certificate{Cert: a[pki.FileServerCert], Key: a[pki.FileServerKey]}).verify(w.client[keyCA], w.Now)
-		if err != nil {
-			return fmt.Errorf("the client rejects a member: %w", err)
+		for _, host := range w.Hosts {
+			if err := w.verifyServer(a, host); err != nil {
+				return fmt.Errorf("the client rejects a member as %s: %w", host, err)
+			}
 		}
 
 		for _, b := range members {
@@ -179,6 +181,19 @@ func (w *world) failure() error {
 		}
 	}
 	return nil
+}
+
+// verifyServer returns why the client rejects the certificate that a member presents for a name.
+func (w *world) verifyServer(member Data, host string) error {
+	for _, c := range []certificate{
+		{Cert: member[pki.FileServerCert], Key: member[pki.FileServerKey]},
+		{Cert: member[pki.FileFallbackCert], Key: member[pki.FileFallbackKey]},
+	} {
+		if chain := parse(c.Cert); len(chain) > 0 && chain[0].VerifyHostname(host) == nil {
+			return c.verify(w.client[keyCA], w.Now)
+		}
+	}
+	return errors.New("no certificate has this name")
 }
 
 func (w *world) accepts(member, client Data) error {

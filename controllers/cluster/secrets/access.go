@@ -89,7 +89,7 @@ func (s *Set) readTrustBundle(ctx context.Context) trustBundle {
 // trustBundleOutdated reports whether the trust bundle should have other roots than it is known to have.
 func (s *Set) trustBundleOutdated() bool {
 	return s.bundle.object != nil && s.state != nil &&
-		s.bundle.object.Spec.TrustBundle != string(s.state.ServerCA.PEM())
+		s.bundle.object.Spec.TrustBundle != s.state.TrustBundle()
 }
 
 // publishTrustBundle makes the trust bundle match the state. It fails if the bundle has changed since it was read.
@@ -102,7 +102,7 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, s.bundle.err)
 	}
 
-	b.Spec.TrustBundle = string(s.state.ServerCA.PEM())
+	b.Spec.TrustBundle = s.state.TrustBundle()
 	var err error
 	if b.UID == "" {
 		err = s.session.Create(ctx, b, client.FieldOwner(resource.FieldOwner))

@@ -20,6 +20,12 @@
 // accept plain text: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every
 // handshake is checked against the current roots.
 //
+// # Two server certificates
+//
+// A user's own server certificate may have only the names that the user's clients need, such as db.example.com.
+// Backups, tests and Prometheus connect by other names. The TLS directory can therefore have a second certificate
+// (pki.FileFallbackCert), which is presented only for names that the first one lacks.
+//
 // # Reloading
 //
 // All files are taken over together, or not at all. Keeper.Reload compares their contents, because a Kubernetes Secret

@@ -186,8 +186,8 @@ func (o Options) read() (contents, error) {
 		return all, nil
 	}
 
-	for _, optional := range []string{pki.FileClientMode, pki.FileClientCRL, pki.FileClientGrants} {
-		path := o.path(optional)
+	for _, name := range append(pki.OptionalFiles(), pki.FileClientMode) {
+		path := o.path(name)
 		if err := all.add(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return nil, fmt.Errorf("--tls-dir: %s: %w: use a file that this process can read", path, err)
 		}

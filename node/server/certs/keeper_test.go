@@ -345,3 +345,47 @@ func TestCreate(t *testing.T) {
 		t.Errorf("a name with a slash: %v", err)
 	}
 }
+
+// TestFallbackCertificate: a client gets the fallback only for a name that this has and the server certificate lacks.
+func TestFallbackCertificate(t *testing.T) {
+	f := newFixture(t)
+	root := must(pki.NewRoot("company", f.clock, time.Hour))
+	issue := func(name, certFile, keyFile string, hosts ...string) {
+		pair := must(root.Issue(pki.Leaf{CommonName: name, Hosts: hosts, Server: true}, f.clock, time.Hour))
+		f.update(keyFile, string(pair.Key))
+		f.update(certFile, string(pair.Cert))
+	}
+	presented := func(port Port, host string) string {
+		names := make(chan string, 1)
+		config := f.as(DirClient)
+		config.ServerName = host
+		config.VerifyConnection = func(s tls.ConnectionState) error {
+			names <- s.PeerCertificates[0].Subject.CommonName
+			return nil
+		}
+		must(f.connect(port, config))
+		return <-names
+	}
+
+	issue("own", pki.FileServerCert, pki.FileServerKey, "*.shop.svc", "db.example.com")
+	issue("fallback", pki.FileFallbackCert, pki.FileFallbackKey, "demo.shop.svc", "*.demo-peer.shop.svc", "localhost")
+	for host, want := range map[string]string{
+		"db.example.com":            "own",
+		"demo.shop.svc":             "own",
+		"unknown.example.com":       "own",
+		"192.0.2.1":                 "own",
+		"demo-0.demo-peer.shop.svc": "fallback",
+		"localhost":                 "fallback",
+	} {
+		for _, port := range []Port{Client, Metrics} {
+			if got := presented(port, host); got != want {
+				t.Errorf("the %s port presents %q for %s, want %q", port, got, host, want)
+			}
+		}
+	}
+
+	f.update(pki.FileFallbackCert, "")
+	if got := presented(Client, "localhost"); got != "own" {
+		t.Errorf("the port presents %q after the fallback was removed", got)
+	}
+}

@@ -25,6 +25,8 @@ type policy struct {
 	grants  pki.Grants  // likewise
 	server  *tls.Config
 
+	fallback []tls.Certificate // at most one; only on the client and metrics ports
+
 	ordinary bool // certificates without an identity may stand for a member
 	names    Names
 }
@@ -61,6 +63,9 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 			return nil, err
 		}
 		if p.grants, err = o.grants(c); err != nil {
+			return nil, err
+		}
+		if p.fallback, err = o.fallback(c); err != nil {
 			return nil, err
 		}
 	}
@@ -117,6 +122,20 @@ func (o Options) grants(c contents) (pki.Grants, error) {
 	return grants, nil
 }
 
+// fallback returns the fallback certificate of the TLS directory, if there is one.
+func (o Options) fallback(c contents) ([]tls.Certificate, error) {
+	cert, key := o.path(pki.FileFallbackCert), o.path(pki.FileFallbackKey)
+	if o.Dir == "" || len(c[cert]) == 0 {
+		return nil, nil
+	}
+
+	pair, err := tls.X509KeyPair(c[cert], c[key])
+	if err != nil {
+		return nil, fmt.Errorf("--tls-dir: %s: %w: use a PEM certificate, with its private key in %s", cert, err, key)
+	}
+	return []tls.Certificate{pair}, nil
+}
+
 // mode returns the mode of a port that has a certificate.
 func (o Options) mode(port Port, c contents) (pki.Mode, error) {
 	if port.role() != "" {
@@ -148,7 +167,8 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 		MinVersion:             tls.VersionTLS13,
 		Time:                   now,
 		SessionTicketsDisabled: true,
-		Certificates:           []tls.Certificate{p.pair},
+		// A client gets the first one that has the name for which it asks, and otherwise the first of all.
+		Certificates: append([]tls.Certificate{p.pair}, p.fallback...),
 	}
 	if p.port == Client {
 		c.NextProtos = []string{"h2", "http/1.1"}

@@ -1,0 +1,112 @@
+package authority
+
+import (
+	"bytes"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"errors"
+	"slices"
+	"testing"
+
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// newCA returns a CA that may sign other CAs. It is self-signed if parent is nil.
+func (w *world) newCA(name string, parent *pki.Root) *pki.Root {
+	w.t.Helper()
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+
+	template := &x509.Certificate{
+		Subject:               pkix.Name{CommonName: name},
+		NotBefore:             w.Now,
+		NotAfter:              w.Now.Add(3650 * day),
+		KeyUsage:              x509.KeyUsageCertSign,
+		BasicConstraintsValid: true,
+		IsCA:                  true,
+	}
+	issuer, signer := template, any(key)
+	if parent != nil {
+		block, _ := pem.Decode(parent.Key)
+		issuer = parent.Certificate
+		signer, err = x509.ParsePKCS8PrivateKey(block.Bytes)
+	}
+
+	cert, certErr := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), signer)
+	der, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	ca, parseErr := pki.ParseRoot(pki.KeyPair{
+		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
+		Key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
+	})
+	if err := errors.Join(err, certErr, keyErr, parseErr); err != nil {
+		w.t.Fatal(err)
+	}
+	return ca
+}
+
+// TestOwnServerCertificates: whatever names and chain the user's certificate has, it is used, and a client with a
+// Secret of the operator can connect by all of the cluster's names. That holds through renewals, a rotation, and the
+// loss of the roots. The world checks it at every step.
+func TestOwnServerCertificates(t *testing.T) {
+	for name, x := range map[string]struct {
+		host          string
+		chain, withCA bool
+	}{
+		"the Service's short name": {host: "demo", chain: true, withCA: true},
+		"the Service's full name":  {host: "demo.shop.svc.cluster.local", chain: true, withCA: true},
+		"a wildcard":               {host: "*.shop.svc", chain: true, withCA: true},
+		"a public name":            {host: "db.example.com", chain: true},
+		"only a leaf":              {host: "demo.shop.svc"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.Hosts = []string{"demo", "demo.shop.svc", "demo-0.demo-peer.shop.svc", "localhost"}
+			w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s", ClientCASecretName: "c", TrustDelay: duration(day)}
+
+			root := w.newCA("root", nil)
+			intermediate := w.newCA("intermediate", root)
+			pair, err := intermediate.Issue(pki.Leaf{Hosts: []string{x.host}, Server: true}, w.Now, 365*day)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			own := Data{keyCert: pair.Cert, keyKey: pair.Key}
+			if x.chain {
+				own[keyCert] = slices.Concat(pair.Cert, intermediate.Cert)
+			}
+			if x.withCA {
+				own[keyCA] = root.Cert
+			}
+			w.Own = map[string]Data{"s": own, "c": {keyCA: root.Cert}}
+
+			w.settle()
+			w.rotate()
+			w.pass(100 * day)
+			w.stored = nil
+			w.settle()
+			w.pass(10 * day)
+			if !bytes.Equal(w.Directory[pki.FileServerCert], own[keyCert]) || w.tls.Status.Problem != "" {
+				t.Errorf("the members do not use the certificate, or there is a problem: %+v", w.tls)
+			}
+
+			for _, c := range parse([]byte(Decode(w.stored).TrustBundle())) {
+				if !c.IsCA {
+					t.Errorf("Kubernetes would reject the trust bundle for %v", c.DNSNames)
+				}
+			}
+
+			w.Cluster.Spec.TLS.ServerSecretName = ""
+			w.settle()
+			if len(w.Directory[pki.FileFallbackKey]) > 0 {
+				t.Error("the fallback stays beside the operator's own certificate")
+			}
+		})
+	}
+}
