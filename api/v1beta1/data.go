@@ -238,6 +238,33 @@ type RestoreSpec struct {
 	Timeout Duration `json:"timeout,omitempty"`
 }
 
+// RestoreSelection has the fields of a RestoreSpec that select another state than the newest.
+type RestoreSelection struct {
+	// BackupName is that of spec.bootstrap.restore.
+	// +optional
+	BackupName RelativePath `json:"backupName,omitempty"`
+	// Time is that of spec.bootstrap.restore.
+	// +optional
+	// +kubebuilder:validation:MaxLength=25
+	Time string `json:"time,omitempty"`
+	// Revision is that of spec.bootstrap.restore.
+	// +optional
+	Revision int64 `json:"revision,omitempty"`
+	// File is that of spec.bootstrap.restore.
+	// +optional
+	File RelativePath `json:"file,omitempty"`
+}
+
+// RequestedRestore returns the next value of status.requestedRestore. It follows the spec until the restore has ended.
+func (c *RaftCluster) RequestedRestore() *RestoreSelection {
+	r, recorded := c.Spec.Bootstrap.Restore, c.Status.RequestedRestore
+	ended := c.Status.Restore != nil && !c.Status.Restore.InProgress()
+	if r == nil || (ended && recorded != nil) {
+		return recorded
+	}
+	return &RestoreSelection{BackupName: r.BackupName, Time: r.Time, Revision: r.Revision, File: r.File}
+}
+
 // Phase is a step of a restore, a migration or a recovery. Restore and recovery stop all Pods, run a Job on one volume,
 // and start the Pods again.
 type Phase string

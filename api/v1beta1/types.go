@@ -27,11 +27,10 @@ import (
 // +kubebuilder:printcolumn:name=Learners,type=integer,JSONPath=`.status.learners`,priority=1
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, Services and Pods are named after it"
-// +kubebuilder:validation:XValidation:rule="quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size))) >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize))) >= 0)",message="storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster and copy the data"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove bootstrap.restore"
+// +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore) && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time) ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time)) && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision) && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName) ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName)) && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file) && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file : !has(oldSelf.status.requestedRestore.file)))",message="bootstrap.restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove bootstrap.restore"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
 // +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Running', 'Failed']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
 // +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedRootSecretName"
 type RaftCluster struct {
@@ -283,8 +282,8 @@ type AutoCompactionSpec struct {
 // +kubebuilder:validation:XValidation:rule="!has(self.accessMode) || !has(oldSelf.accessMode) || self.accessMode == oldSelf.accessMode",message="storage.accessMode is immutable: keep it, or create a new cluster and copy the data"
 // +kubebuilder:validation:XValidation:rule="!has(self.maxSize) || !has(self.size) || !quantity(string(self.maxSize)).isLessThan(quantity(string(self.size)))",message="storage.maxSize must be at least storage.size: raise it, or remove it"
 type StorageSpec struct {
-	// Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
-	// The size can be lowered again as long as no volume claim requests it.
+	// Size is the minimum size of each volume. If the StorageClass allows expansion, a larger size expands all volumes
+	// while their Pods run. A smaller size leaves them as they are, and new members get volumes like the others.
 	// +optional
 	// +kubebuilder:default="1Gi"
 	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))",message="storage.size needs a unit such as Mi or Gi: write for example 8Gi"
@@ -341,8 +340,8 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-// operation, restore, recovery, abandonedClusterIDs and the condition Initialized as persisted state. It computes all
-// other fields from scratch.
+// operation, restore, requestedRestore, recovery, abandonedClusterIDs and the condition Initialized as persisted state.
+// It computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to.
 	// +optional
@@ -389,7 +388,7 @@ type RaftClusterStatus struct {
 	// Selector is the label selector of the members' Pods, for the scale subresource.
 	// +optional
 	Selector string `json:"selector,omitempty"`
-	// VolumeSize is the largest size that any member's volume claim requests. storage.size cannot be lower.
+	// VolumeSize is the largest size that any member's volume claim requests. It may exceed storage.size.
 	// +optional
 	VolumeSize *resource.Quantity `json:"volumeSize,omitempty"`
 	// Members are the Pods and the members of the Raft membership, by name.
@@ -408,6 +407,10 @@ type RaftClusterStatus struct {
 	// Restore is the state of the restore with which the cluster begins.
 	// +optional
 	Restore *RestoreStatus `json:"restore,omitempty"`
+	// RequestedRestore is the state that spec.bootstrap.restore has selected for this cluster. The field may be removed
+	// after the restore, and a rollback of the spec may bring it back with this selection.
+	// +optional
+	RequestedRestore *RestoreSelection `json:"requestedRestore,omitempty"`
 	// Migration is the state of spec.bootstrap.migration.
 	// +optional
 	Migration *MigrationStatus `json:"migration,omitempty"`

@@ -54,6 +54,7 @@ func (r *Reconciler) describe(s *observe.Observation, step plan.Step) {
 	plan.Describe(&s.Cluster.Status, s.Cluster.Generation, s.Want, s.Seen, step, time.Now())
 	s.Cluster.Status.Selector = labels.SelectorFromSet(resource.ClusterLabel(s.Cluster)).String()
 	s.Cluster.Status.Endpoint, s.Cluster.Status.ClientSecretName = resource.Endpoint(s.Cluster)
+	s.Cluster.Status.RequestedRestore = s.Cluster.RequestedRestore()
 }
 
 // report writes the status if it has changed. The write is based on the observed resource version: on a conflict the

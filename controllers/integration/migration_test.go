@@ -71,4 +71,12 @@ func TestMigration(t *testing.T) {
 	}
 	c.checkMembers(t, 3)
 	c.checkStatusHistory(t)
+
+	// The field can be removed now, and a rollback can bring back its first form.
+	for _, spec := range []string{"{replicas: 3}", "{replicas: 3, bootstrap: {migration: {" + source + "}}}"} {
+		c.setSpec(t, spec)
+		if r := c.waitReady(t); r.Status.ClusterID != id {
+			t.Errorf("with %s: %s", spec, describe(r))
+		}
+	}
 }

@@ -107,7 +107,7 @@ func TestRestoreGrowsVolumes(t *testing.T) {
 }
 
 // TestRestoreChanged checks that a running Job is replaced when the restore changes. Once it is complete, it can be
-// removed, but cannot select another state.
+// removed and rolled back, but cannot select another state.
 func TestRestoreChanged(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 7}}}")
 	c.runOperator(t)
@@ -118,13 +118,18 @@ func TestRestoreChanged(t *testing.T) {
 	checkArguments(t, second, "--revision=8")
 	c.endJob(t, second, restored(8))
 	c.waitReady(t)
-	err := c.apply(t.Context(), "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 9}}}")
-	if err == nil || !strings.Contains(err.Error(), "cannot select another state") {
-		t.Errorf("another revision after the restore: %v", err)
-	}
 
-	c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+"}}}")
-	c.setSpec(t, "{replicas: 1}")
+	for _, later := range []string{"{replicas: 1, bootstrap: {restore: {from: " + bucketOne + "}}}", "{replicas: 1}"} {
+		c.setSpec(t, later)
+		c.waitReady(t)
+		err := c.apply(t.Context(), "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 9}}}")
+		if err == nil || !strings.Contains(err.Error(), "cannot select another state") {
+			t.Errorf("another revision after %s: %v", later, err)
+		}
+
+		c.setSpec(t, "{replicas: 1, bootstrap: {restore: {from: "+bucketOne+", revision: 8}}}")
+		c.waitReady(t)
+	}
 }
 
 // TestRestoredMemberLost loses the restored disk before the cluster is initialized. The operator restores again, into a

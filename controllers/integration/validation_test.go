@@ -28,12 +28,6 @@ func refusals() []refusal {
 		{"even by an edit", "{replicas: 3}", "{replicas: 2}", "choose an odd number or set allowEvenReplicas: true"},
 		{"negative", "", "{replicas: -1}", "should be greater than or equal to 0"},
 		{"too many", "", "{replicas: 17}", "should be less than or equal to 15"},
-		{
-			"shrinking storage",
-			"{storage: {size: 2Gi}}",
-			"{storage: {size: 1Gi}}",
-			"storage.size must not shrink: volumes cannot be made smaller; keep storage.size, or create a new cluster",
-		},
 		{"small maxSize", "", "{storage: {size: 2Gi, maxSize: 1Gi}}", "storage.maxSize must be at least storage.size"},
 		{"hasty replacement", "", "{replaceAfterNodeLoss: 5s}", "replaceAfterNodeLoss must be a duration between"},
 		{"days", "", "{replaceAfterNodeLoss: 1d}", "write 24h for a day"},

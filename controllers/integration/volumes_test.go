@@ -127,7 +127,7 @@ func (c *cluster) checkExpansion(t *testing.T, n int, size string, before map[st
 }
 
 // TestVolumeExpansion raises storage.size: the volumes are expanded, no Pod is restarted, and new members get the new
-// size.
+// size, also after the spec is rolled back.
 func TestVolumeExpansion(t *testing.T) {
 	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.runOperator(t)
@@ -157,7 +157,7 @@ func TestVolumeExpansion(t *testing.T) {
 		t.Errorf("%d membership changes, %s", len(c.membershipChanges())-changes, describe(r))
 	}
 
-	c.scale(t, 5)
+	c.setSpec(t, "{replicas: 5, storage: {size: 1Gi, retention: {whenDeleted: Delete}}}")
 	c.waitReady(t)
 	c.checkExpansion(t, 5, "2Gi", c.podUIDs(t))
 	c.checkMembers(t, 5)
@@ -203,10 +203,6 @@ func TestVolumeExpansionRefused(t *testing.T) {
 	c.waitFor(t, "five voters, and still refused", func(r *api.RaftCluster) bool {
 		return refused(r) && r.Status.VotingMembers == 5 && r.Status.ReadyReplicas == 5
 	})
-	err := c.apply(t.Context(), spec(5, "512Mi"))
-	if !apierrors.IsInvalid(err) || !strings.Contains(err.Error(), "storage.size must not shrink") {
-		t.Errorf("a size below the volumes': %v", err)
-	}
 	if err := c.apply(t.Context(), spec(5, "1Gi")); err != nil {
 		t.Fatalf("the edit cannot be reverted: %v", err)
 	}

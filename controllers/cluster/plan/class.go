@@ -38,7 +38,7 @@ func (o Observation) providesClass() bool {
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
-	outdated := set.OtherClass || tooSmall
+	outdated := set.OtherClass || tooSmall || seen.templateTooLarge(want)
 	if !outdated || set.Terminating || seen.quorumLost(want) || !seen.canApplyStatefulSet(want) {
 		return Step{}, false
 	}
@@ -48,7 +48,7 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 		Renews:    Renewal{Member: want.Pod(0), Claim: true, StatefulSet: true},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
-		Message:   "storage.storageClassName has changed: recreating the StatefulSet without restarting its Pods",
+		Message:   "spec.storage has changed: recreating the StatefulSet without restarting its Pods",
 	}, true
 }
 

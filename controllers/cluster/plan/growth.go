@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
@@ -11,7 +13,7 @@ const growthUnit = 1 << 30
 
 // NeededStorage returns the size that all volumes should have: want.Storage, or up to want.MaxStorage if a volume
 // fills, is too small for a restore, or has grown already. All members hold the same data, so the volumes grow
-// together. The claims are the only record of the growth.
+// together. The claims are the only record of the growth. The result is never below the size that all volumes have.
 func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	var needed resource.Quantity
 	for _, c := range o.Claims {
@@ -35,7 +37,29 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 	if needed.Cmp(want.MaxStorage) > 0 {
 		needed = want.MaxStorage
 	}
-	return larger(want.Storage, needed)
+	return larger(larger(want.Storage, needed), o.commonSize(want))
+}
+
+// commonSize returns the size that all volumes in use have requested and received. The data may fill it, so new members
+// need it too, also after storage.size was lowered. It is the smallest of the sizes: a rollback from 2Gi to 1Gi then
+// also ends an expansion that a quota has stopped at 2Gi, 2Gi and 1Gi, or that the storage cannot provide.
+func (o Observation) commonSize(want Spec) resource.Quantity {
+	var sizes []resource.Quantity
+	for _, c := range o.claimsInUse(want) {
+		sizes = append(sizes, c.Size, c.Capacity)
+	}
+	if len(sizes) == 0 {
+		return resource.Quantity{}
+	}
+	return slices.MinFunc(sizes, func(a, b resource.Quantity) int { return a.Cmp(b) })
+}
+
+// templateTooLarge reports whether new volumes would be larger than the spec asks for, and than any existing volume.
+// That follows the correction of a size for which there is no volume.
+func (o Observation) templateTooLarge(want Spec) bool {
+	size := o.StatefulSet.Storage
+	hasSize := func(c Claim) bool { return !c.Empty && c.Size.Cmp(size) >= 0 }
+	return size.Cmp(want.Storage) > 0 && !slices.ContainsFunc(o.Claims, hasSize)
 }
 
 // grownSize returns the size that a disk needs; zero if it has enough room, or if it has reached the limit. It starts

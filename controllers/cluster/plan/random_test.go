@@ -107,7 +107,11 @@ func (w *world) checkDone() error {
 		if _, member := g.membership.Find(w.claims[n].member); !member {
 			return fmt.Errorf("pod %d is no member", n)
 		}
-		if c := w.claims[n]; c.size.Cmp(w.want.Storage) < 0 || c.capacity.Cmp(c.size) < 0 {
+
+		// The operator does not wait for a size that a rollback has taken out of the spec.
+		c := w.claims[n]
+		awaited := c.size.Cmp(larger(w.want.Storage, w.want.MaxStorage)) <= 0
+		if c.capacity.Cmp(w.want.Storage) < 0 || (awaited && c.capacity.Cmp(c.size) < 0) {
 			return fmt.Errorf("volume %d asks for %s and has %s", n, c.size.String(), c.capacity.String())
 		}
 		if class := w.claims[n].class; w.want.Class != "" && class != w.want.Class {

@@ -138,8 +138,9 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 		s.Operation = api.OperationExpandVolumes
 		s.Reason = api.ReasonExpandingVolumes
 		s.Event = api.EventVolumeExpanded
+		size := appliedStorage(want, seen)
 		s.Message = fmt.Sprintf("all volumes have been expanded to %s: the new StatefulSet adopts the existing Pods",
-			want.Storage.String())
+			size.String())
 	}
 	return s
 }
@@ -148,7 +149,7 @@ func finishExpansion(want Spec, seen Observation, s Step) Step {
 // reports what to do.
 func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	if c, refused := seen.rejectedExpansion(want); refused {
-		has := seen.volumeSize(want)
+		has := c.Size
 		revert := fmt.Sprintf("set storage.size to %s again", has.String())
 		if !want.MaxStorage.IsZero() {
 			revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())

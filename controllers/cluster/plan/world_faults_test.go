@@ -23,6 +23,7 @@ func faults() []fault {
 		{"another version", (*world).upgrade}, {"another version", (*world).upgrade},
 		{"a bad template", func(w *world, _ int) bool { w.template(w.id("r"), true); return true }},
 		{"larger volumes", (*world).growVolumes},
+		{"storage.size is rolled back", (*world).rollBackSize},
 		{
 			"volumes cannot be expanded, or can again",
 			func(w *world, _ int) bool { w.expansionRejected = !w.expansionRejected; return true },

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
@@ -19,6 +21,8 @@ type snapshot struct {
 	pods              [slots]Pod
 	reports           [slots]admin.Status
 	claims            [slots]Claim
+	// specifiedStorage is storage.size, before NeededStorage has raised want.Storage.
+	specifiedStorage resource.Quantity
 	// The remaining fields are those of the world, for the checks.
 	missedTurns [slots]int
 	noSpareNode bool

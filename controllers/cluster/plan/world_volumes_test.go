@@ -58,6 +58,7 @@ func (w *world) observeVolumes(s *snapshot) {
 		})
 	}
 
+	s.specifiedStorage = s.want.Storage
 	s.want.Storage = s.seen.NeededStorage(s.want)
 	for i, c := range s.seen.Claims {
 		if w.expansionRejected && s.seen.Enlarges(s.want, c) {
@@ -72,7 +73,7 @@ func (w *world) observeVolumes(s *snapshot) {
 
 // expand raises the requested size of a claim, unless the claim was replaced, is large enough or cannot be expanded.
 func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
-	if a.Size.Cmp(w.want.Storage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
+	if a.Size.Cmp(at.specifiedStorage) > 0 && a.Size.Cmp(w.want.MaxStorage) > 0 {
 		w.violation("%s exceeds the sizes in the spec", s)
 	}
 
@@ -101,6 +102,17 @@ func (w *world) orphan(at *snapshot, s Step, planned *StatefulSet) {
 
 func (w *world) growVolumes(int) bool {
 	w.want.Storage.Add(resource.MustParse("1Gi"))
+	w.resourceVersion++
+	return true
+}
+
+func (w *world) rollBackSize(int) bool {
+	first := resource.MustParse("1Gi")
+	if w.want.Storage.Equal(first) {
+		return false
+	}
+
+	w.want.Storage = first
 	w.resourceVersion++
 	return true
 }
