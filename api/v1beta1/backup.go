@@ -34,7 +34,8 @@ const (
 const (
 	// LabelSchedule on a RaftBackup is the name of its schedule.
 	LabelSchedule = "raftsman.dev/schedule"
-	// LabelJobOf on the Pod of a Job is the name of its RaftCluster. With LabelCluster, Services would select the Pod.
+	// LabelJobOf on the Pod of a Job or of helm test is the name of its RaftCluster. With LabelCluster, Services would
+	// select the Pod.
 	LabelJobOf = "raftsman.dev/job-of"
 )
 

@@ -186,6 +186,10 @@ const (
 	LabelPartOf    = "app.kubernetes.io/part-of"
 	LabelVersion   = "app.kubernetes.io/version"
 
+	// LabelAuxiliary is on every Pod of Raftsman that is not a member: job, test or operator. The anti-affinity and the
+	// spread constraints of the members ignore such Pods.
+	LabelAuxiliary = "raftsman.dev/auxiliary"
+
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
 	// AnnotationRotateRoots on a RaftCluster replaces all roots whenever it gets a new value.

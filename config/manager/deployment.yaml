@@ -16,6 +16,7 @@ spec:
         app.kubernetes.io/name: raftsman
         app.kubernetes.io/instance: raftsman
         app.kubernetes.io/component: operator
+        raftsman.dev/auxiliary: operator
     spec:
       serviceAccountName: raftsman-operator
       securityContext:

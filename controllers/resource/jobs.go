@@ -113,9 +113,15 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 
 	members, own := c.Spec.PodTemplate.Metadata, c.Spec.JobPodTemplate.Metadata
 	all := labels(c, merged(members.Labels, own.Labels))
-	delete(all, api.LabelCluster)
-	all[api.LabelComponent] = "job"
 	maps.Copy(all, jobLabels(c))
+
+	// No usual selector of the members may match: a disruption budget with maxUnavailable allows no eviction at all
+	// while it selects the Pod of a Job.
+	delete(all, api.LabelCluster)
+	all[api.LabelName] = "raftsman-job"
+	all[api.LabelInstance] = c.Name + ".job" // the name of a cluster has no dot
+	all[api.LabelComponent] = "job"
+	all[api.LabelAuxiliary] = "job"
 
 	j := &batchv1.Job{
 		ObjectMeta: meta(c, name),

@@ -1,11 +1,14 @@
 package resource
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	kubelabels "k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
@@ -110,6 +113,45 @@ func TestBackupUsesPasswordWithoutTLS(t *testing.T) {
 		got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0]
 		if slices.Contains(got.Args, "--user=root") != want || slices.ContainsFunc(got.Env, isPassword) != want {
 			t.Errorf("%s: arguments %q, variables %v", mode, got.Args, got.Env)
+		}
+	}
+}
+
+// TestMembersIgnoreJobs selects the members by each of their labels. The scheduler still finds members, and no Job.
+func TestMembersIgnoreJobs(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.PodTemplate.Metadata.Labels = map[string]string{"app": "etcd"}
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
+	member := StatefulSet(c, Defaults{}, Sizes{}).Spec.Template.Labels
+	job := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Labels
+
+	for key, value := range member {
+		c.Spec.PodTemplate.Spec = decode[corev1.PodSpec](t, fmt.Sprintf(`{topologySpreadConstraints: [%[1]s],
+			affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [%[1]s],
+			preferredDuringSchedulingIgnoredDuringExecution: [{podAffinityTerm: %[1]s}]}}}`,
+			fmt.Sprintf("{labelSelector: {matchLabels: {%s: %q}}}", key, value)))
+
+		pod := memberPod(c, Defaults{})
+		avoided := pod.Affinity.PodAntiAffinity
+		for _, written := range []*metav1.LabelSelector{
+			pod.TopologySpreadConstraints[0].LabelSelector,
+			avoided.RequiredDuringSchedulingIgnoredDuringExecution[0].LabelSelector,
+			avoided.PreferredDuringSchedulingIgnoredDuringExecution[0].PodAffinityTerm.LabelSelector,
+		} {
+			selector, err := metav1.LabelSelectorAsSelector(written)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if !selector.Matches(kubelabels.Set(member)) || selector.Matches(kubelabels.Set(job)) {
+				t.Errorf("%s must select %v, and not %v", selector, member, job)
+			}
+		}
+	}
+
+	// The operator cannot narrow the selectors of the user's budgets and Services.
+	for _, key := range []string{api.LabelCluster, api.LabelName, api.LabelInstance, api.LabelComponent} {
+		if job[key] == member[key] {
+			t.Errorf("a Job has the members' label %s=%s", key, job[key])
 		}
 	}
 }

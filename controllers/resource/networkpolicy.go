@@ -44,11 +44,11 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
 		{From: spec.Clients, Ports: tcpPorts(ClientPort)},
 	}
-	if len(spec.Clients) > 0 { // for backups
+	if len(spec.Clients) > 0 || len(spec.Metrics) > 0 { // for backups and helm test
 		jobs := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchLabels: jobLabels(c)}}
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{
 			From:  []networkingv1.NetworkPolicyPeer{jobs},
-			Ports: tcpPorts(ClientPort),
+			Ports: tcpPorts(ClientPort, MetricsPort),
 		})
 	}
 	// Probes need no rule: a Pod always accepts connections from its node.

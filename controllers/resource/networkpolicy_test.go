@@ -71,3 +71,29 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 		})
 	}
 }
+
+// TestNetworkPolicyAdmitsJobs: whichever list restricts the sources, backups and helm test reach their ports.
+func TestNetworkPolicyAdmitsJobs(t *testing.T) {
+	some := []networkingv1.NetworkPolicyPeer{{IPBlock: &networkingv1.IPBlock{CIDR: "192.0.2.0/24"}}}
+	for _, spec := range []api.NetworkPolicySpec{{Clients: some}, {Metrics: some}} {
+		c := load(t, "testdata/demo.cr.yaml")
+		c.Status.TLS.Clients = api.TLSRequire
+		c.Spec.NetworkPolicy = spec
+
+		admitted := map[int]bool{}
+		for _, rule := range NetworkPolicy(c, Defaults{NetworkPolicies: true}).Spec.Ingress {
+			forJobs := slices.ContainsFunc(rule.From, func(p networkingv1.NetworkPolicyPeer) bool {
+				return p.PodSelector != nil && p.PodSelector.MatchLabels[api.LabelJobOf] == c.Name
+			})
+			for _, port := range rule.Ports {
+				if forJobs || len(rule.From) == 0 {
+					admitted[port.Port.IntValue()] = true
+				}
+			}
+		}
+
+		if len(admitted) != 2 || !admitted[ClientPort] || !admitted[MetricsPort] {
+			t.Errorf("with %+v, Jobs reach the ports %v", spec, admitted)
+		}
+	}
+}

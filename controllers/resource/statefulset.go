@@ -254,6 +254,10 @@ func probe(path string, period, failures int32) *corev1.Probe {
 // many clusters have no zones.
 func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 	all := slices.Clone(c.Spec.PodTemplate.Spec.TopologySpreadConstraints)
+	for i := range all {
+		all[i].LabelSelector = withoutAuxiliary(all[i].LabelSelector)
+	}
+
 	if len(all) == 0 {
 		all = []corev1.TopologySpreadConstraint{
 			{MaxSkew: 1, TopologyKey: corev1.LabelHostname, WhenUnsatisfiable: corev1.ScheduleAnyway},
@@ -269,8 +273,12 @@ func spread(c *api.RaftCluster) []corev1.TopologySpreadConstraint {
 // prefer zones without other members.
 func affinity(c *api.RaftCluster) *corev1.Affinity {
 	own := &c.Spec.PodTemplate.Spec
-	hasAntiAffinity := own.Affinity != nil && own.Affinity.PodAntiAffinity != nil
-	if hasAntiAffinity || len(own.TopologySpreadConstraints) > 0 {
+	if own.Affinity != nil && own.Affinity.PodAntiAffinity != nil {
+		all := own.Affinity.DeepCopy()
+		ignoreAuxiliary(all.PodAntiAffinity)
+		return all
+	}
+	if len(own.TopologySpreadConstraints) > 0 {
 		return own.Affinity
 	}
 
@@ -285,4 +293,34 @@ func affinity(c *api.RaftCluster) *corev1.Affinity {
 		}},
 	}
 	return all
+}
+
+// ignoreAuxiliary narrows all terms by withoutAuxiliary.
+func ignoreAuxiliary(a *corev1.PodAntiAffinity) {
+	for i := range a.RequiredDuringSchedulingIgnoredDuringExecution {
+		term := &a.RequiredDuringSchedulingIgnoredDuringExecution[i]
+		term.LabelSelector = withoutAuxiliary(term.LabelSelector)
+	}
+	for i := range a.PreferredDuringSchedulingIgnoredDuringExecution {
+		term := &a.PreferredDuringSchedulingIgnoredDuringExecution[i].PodAffinityTerm
+		term.LabelSelector = withoutAuxiliary(term.LabelSelector)
+	}
+}
+
+// withoutAuxiliary returns a copy of a user's selector that matches no Pod of a Job, a test or the operator. nil stays
+// nil.
+//
+// Anti-affinity works in both directions. Three members on three nodes that avoid the label team=shop leave no node to
+// a backup with that label. The backup may need the label for a policy, so the selector changes instead.
+func withoutAuxiliary(selector *metav1.LabelSelector) *metav1.LabelSelector {
+	if selector == nil {
+		return nil
+	}
+
+	narrowed := selector.DeepCopy()
+	narrowed.MatchExpressions = append(narrowed.MatchExpressions, metav1.LabelSelectorRequirement{
+		Key:      api.LabelAuxiliary,
+		Operator: metav1.LabelSelectorOpDoesNotExist,
+	})
+	return narrowed
 }

@@ -88,7 +88,7 @@ func (c cluster) describeData(t *testing.T) string {
 	objects, _ := c.k.Run(
 		t.Context(), c.k.Kubectl, "get", "-n", c.namespace, "raftclusters,raftbackups,raftbackupschedules", "-o",
 		`jsonpath={range .items[*]}{.metadata.name} {.status}{"\n"}{end}`)
-	logs, _ := c.k.Run(t.Context(), c.k.Kubectl, "logs", "-n", c.namespace, "-l", "app.kubernetes.io/name=raftsman",
-		"--tail=12", "--prefix", "--max-log-requests=20")
+	logs, _ := c.k.Run(t.Context(), c.k.Kubectl, "logs", "-n", c.namespace, "-l",
+		"app.kubernetes.io/managed-by=raftsman-operator", "--tail=12", "--prefix", "--max-log-requests=20")
 	return objects + "\n" + logs
 }

@@ -17,6 +17,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
         {{- include "raftsman.labels" . | nindent 8 }}
+        raftsman.dev/auxiliary: operator
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

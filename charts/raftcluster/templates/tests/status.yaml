@@ -12,12 +12,16 @@ metadata:
   labels:
     {{- include "raftcluster.labels" . | nindent 4 }}
     app.kubernetes.io/component: test
+    raftsman.dev/auxiliary: test
+    raftsman.dev/job-of: {{ $name }}
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false
+  # Services and disruption budgets ignore a Pod that is not ready.
+  readinessGates: [{conditionType: raftsman.dev/never-ready}]
   # The members' account has their pull secrets.
   serviceAccountName: {{ $spec.serviceAccountName | default (printf "%s-member" $name) }}
   {{- with pick $pod "imagePullSecrets" "nodeSelector" "tolerations" }}

@@ -5,9 +5,10 @@ metadata:
   name: {{ include "raftsman.fullname" . }}-test-ready
   namespace: {{ .Release.Namespace }}
   labels:
-    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/name: raftsman-test
     app.kubernetes.io/instance: {{ .Release.Name }}
     app.kubernetes.io/component: test
+    raftsman.dev/auxiliary: test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -25,6 +26,9 @@ spec:
       image: {{ include "raftsman.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
       args: [operator, probe, "http://{{ include "raftsman.fullname" . }}.{{ .Release.Namespace }}.svc:8081/readyz", --timeout=30s]
+      resources:
+        requests: {cpu: 10m, memory: 32Mi}
+        limits: {cpu: 500m, memory: 128Mi}
       securityContext:
         {{- toYaml .Values.securityContext | nindent 8 }}
   {{- with .Values.nodeSelector }}
