@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
 	"raftsman.dev/hack/programs"
@@ -326,5 +327,42 @@ func TestOneVersion(t *testing.T) {
 		if version != chart["version"] {
 			t.Errorf("a Chart.yaml names the version %v, want %v", version, chart["version"])
 		}
+	}
+}
+
+// TestCommonMetadata: one value of each chart reaches all of its objects and Pods.
+func TestCommonMetadata(t *testing.T) {
+	const common = `commonMetadata={"labels": {"owner": "a"}, "annotations": {"contact": "b"}}`
+	operator := template(t, "--values=testdata/full.values.yaml", "--set-json="+common)
+	documents := strings.Split(operator, "\n---\n")
+	for _, text := range asDependency(t, "--set=etcd.podMonitor.enabled=true", "--set-json=etcd.spec."+common) {
+		documents = append(documents, text)
+	}
+
+	for _, text := range documents {
+		var o struct {
+			Kind     string
+			Metadata metav1.ObjectMeta
+			Spec     struct {
+				Template *struct{ Metadata metav1.ObjectMeta }
+			}
+		}
+		if err := yaml.Unmarshal([]byte(text), &o); err != nil {
+			t.Fatal(err)
+		}
+
+		all := []metav1.ObjectMeta{o.Metadata}
+		if o.Spec.Template != nil {
+			all = append(all, o.Spec.Template.Metadata)
+		}
+		for _, m := range all {
+			if o.Kind != "" && (m.Labels["owner"] != "a" || m.Annotations["contact"] != "b") {
+				t.Errorf("%s %s has %v and %v", o.Kind, o.Metadata.Name, m.Labels, m.Annotations)
+			}
+		}
+	}
+
+	if !strings.Contains(operator, "--common-metadata=") {
+		t.Error("the operator does not get the metadata for its roots")
 	}
 }

@@ -77,6 +77,9 @@ type Options struct {
 	LeaseName   string
 	// Namespace is the operator's own. It holds the roots of all RaftClusters.
 	Namespace string
+	// CommonMetadata is added to the objects that the operator creates outside the namespaces of the RaftClusters: the
+	// roots and ClusterTrustBundles. The Lease gets its labels.
+	CommonMetadata api.Metadata
 	// HealthAddress serves /healthz and /readyz, MetricsAddress serves /metrics; "0" disables them.
 	HealthAddress, MetricsAddress string
 	MetricsSecurity               ports.MetricsSecurity
@@ -140,6 +143,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		LeaderElection:          o.LeaderElect,
 		LeaderElectionID:        o.LeaseName,
 		LeaderElectionNamespace: o.Namespace,
+		LeaderElectionLabels:    o.CommonMetadata.Labels,
 		// The process exits right after the manager, so it does nothing more once another operator takes over.
 		LeaderElectionReleaseOnCancel: true,
 		Metrics:                       metricsserver.Options{BindAddress: "0"}, // see addMetrics
@@ -233,6 +237,7 @@ func setUp(
 		Live:      m.GetAPIReader(),
 		Cache:     reads,
 		Namespace: o.Namespace,
+		Metadata:  o.CommonMetadata,
 		Signer:    o.noSigner == "",
 	}
 

@@ -13,7 +13,7 @@ type Metadata struct {
 	// Labels of the object.
 	// +optional
 	// +kubebuilder:validation:MaxProperties=64
-	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/')) && ['name', 'instance', 'component', 'part-of', 'managed-by', 'version'].all(name, !('app.kubernetes.io/' + name in self))",message="remove the labels raftsman.dev/* and app.kubernetes.io/name, instance, component, part-of, managed-by and version: the operator finds its objects by them"
+	// +kubebuilder:validation:XValidation:rule="self.all(key, !key.startsWith('raftsman.dev/')) && ['name', 'instance', 'component', 'managed-by', 'version'].all(name, !('app.kubernetes.io/' + name in self))",message="remove the labels raftsman.dev/* and app.kubernetes.io/name, instance, component, managed-by and version: the operator finds its objects by them"
 	Labels map[string]string `json:"labels,omitempty"`
 	// Annotations of the object.
 	// +optional

@@ -155,6 +155,10 @@ type RaftClusterSpec struct {
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 
+	// CommonMetadata is added to all objects that the operator creates for this cluster in its namespace. The metadata
+	// of a template takes precedence. A change replaces the Pods one by one; existing Jobs and RaftBackups keep theirs.
+	// +optional
+	CommonMetadata Metadata `json:"commonMetadata,omitzero"`
 	// PodTemplate customizes the members' Pods. Its container named member is completed by the operator; others are
 	// sidecars. A field that is set replaces the operator's default. By default the Pods run as user 65532 (on
 	// OpenShift without IDs), meet the restricted Pod Security Standard, and prefer different nodes and zones. A
@@ -305,8 +309,7 @@ type StorageSpec struct {
 	// +kubebuilder:default=ReadWriteOnce
 	// +kubebuilder:validation:Enum=ReadWriteOnce;ReadWriteOncePod
 	AccessMode corev1.PersistentVolumeAccessMode `json:"accessMode,omitempty"`
-	// ClaimTemplate customizes the PersistentVolumeClaims, also existing ones. Labels and annotations that are removed
-	// here stay on the claims.
+	// ClaimTemplate customizes the PersistentVolumeClaims, also existing ones.
 	// +optional
 	ClaimTemplate MetadataTemplate `json:"claimTemplate,omitzero"`
 	// Retention selects what happens to volumes that are no longer used.

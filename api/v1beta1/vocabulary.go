@@ -218,6 +218,9 @@ const (
 	// AnnotationCreationRetriedAt on a StatefulSet is the time at which the operator last triggered another attempt
 	// to create a Pod.
 	AnnotationCreationRetriedAt = "raftsman.dev/creation-retried-at"
+	// AnnotationAddedMetadata on a PersistentVolumeClaim or a Secret lists the labels and annotations that it has got
+	// from the spec, so that the operator can remove them again.
+	AnnotationAddedMetadata = "raftsman.dev/added-metadata"
 	// AnnotationChecksum on an object is a checksum of what the operator last applied.
 	AnnotationChecksum = "raftsman.dev/applied"
 )

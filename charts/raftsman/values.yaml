@@ -20,6 +20,14 @@ nameOverride: ""
 # Replaces the whole name of the objects.
 fullnameOverride: ""
 
+# For all objects of this chart, and those that the operator creates outside the namespaces of RaftClusters. The objects of a
+# RaftCluster get its spec.commonMetadata.
+commonMetadata:
+  # Their further labels.
+  labels: {}
+  # Their further annotations.
+  annotations: {}
+
 crds:
   # Install the CRD of RaftCluster with the release, and upgrade it with every upgrade.
   enabled: true

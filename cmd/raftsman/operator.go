@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -61,6 +62,9 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
 	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"),
 		"the operator's own namespace, for the Lease and the roots of all RaftClusters (POD_NAMESPACE)")
+	f.Func("common-metadata",
+		"labels and annotations of the roots and ClusterTrustBundles, and labels of the Lease, as a `json` object",
+		func(text string) error { return json.Unmarshal([]byte(text), &o.CommonMetadata) })
 	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
 	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")
 	f.BoolVar(&o.MetricsSecurity.Insecure, "metrics-insecure", false,

@@ -175,16 +175,16 @@ func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 
 // createBackup creates the RaftBackup for a time, unless it exists.
 func (c *Controller) createBackup(ctx context.Context, s *api.RaftBackupSchedule, at time.Time) error {
-	b := &api.RaftBackup{
-		ObjectMeta: metav1.ObjectMeta{
-			Namespace:       s.Namespace,
-			Name:            backupName(s, at),
-			Labels:          map[string]string{api.LabelSchedule: s.Name},
-			Annotations:     map[string]string{api.AnnotationScheduleGeneration: fmt.Sprint(s.Generation)},
-			OwnerReferences: []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)},
-		},
-		Spec: s.Spec.Backup,
+	cluster, _ := c.usableCluster(ctx, s.Namespace, s.Spec.Backup) // the RaftBackup reports the error
+	if cluster == nil {
+		cluster = &api.RaftCluster{}
+		cluster.Namespace, cluster.Name = s.Namespace, s.Spec.Backup.ClusterName
 	}
+
+	b := &api.RaftBackup{ObjectMeta: resource.BackupMeta(cluster, backupName(s, at)), Spec: s.Spec.Backup}
+	b.Labels[api.LabelSchedule] = s.Name
+	b.Annotations[api.AnnotationScheduleGeneration] = fmt.Sprint(s.Generation)
+	b.OwnerReferences = []metav1.OwnerReference{resource.Controller(s, api.KindBackupSchedule)}
 	if err := c.Objects.Create(ctx, b); client.IgnoreAlreadyExists(err) != nil {
 		return fmt.Errorf("cannot create RaftBackup %s: %w", b.Name, err)
 	}

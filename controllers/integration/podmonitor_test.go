@@ -54,6 +54,9 @@ func TestPodMonitor(t *testing.T) {
 	c.kubectl(t, "patch", "podmonitor", "demo-member", "--type=merge", "-p", `{"spec":{"podMetricsEndpoints":[]}}`)
 	await(created, monitors...)
 
+	c.setSpec(t, "{replicas: 1, commonMetadata: {labels: {team: shop}}}")
+	await("team=shop", "get", "podmonitors", "--show-labels")
+
 	first.cancel()
 	second := c.runOperator(t)
 	await("[]", monitors...)

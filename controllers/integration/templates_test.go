@@ -7,7 +7,11 @@ import (
 	"testing"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers"
 )
 
 // templates has a sidecar, and one volume that the member mounts twice.
@@ -60,4 +64,40 @@ func TestTemplates(t *testing.T) {
 		}
 	}
 	c.checkUnchanged(t, 3*time.Second, r.ResourceVersion)
+}
+
+// TestCommonMetadata replaces the common metadata of a running cluster. It reaches all objects, and also new claims
+// under a policy that rejects those of the StatefulSet's immutable template.
+func TestCommonMetadata(t *testing.T) {
+	c := newCluster(t, "{replicas: 1, commonMetadata: {labels: {old: a}, annotations: {old: a}}}")
+	c.runOperator(t, func(o *controllers.Options) { o.CommonMetadata.Labels = map[string]string{"team": "platform"} })
+	c.waitReady(t)
+
+	c.policy(t, "Validating", "", "persistentvolumeclaims",
+		`  validations: [{expression: "object.metadata.?labels.team.hasValue()"}]`,
+		func(err error, _ client.Object) bool { return err != nil },
+		&corev1.PersistentVolumeClaim{Spec: claimSpec()})
+	c.setSpec(t, "{replicas: 3, commonMetadata: {labels: {team: shop}, annotations: {contact: b}}}")
+	c.waitReady(t)
+	c.checkMembers(t, 3)
+
+	c.setKind(t, api.KindBackupSchedule, "often", "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
+	c.waitJob(t, c.waitBackups(t, 1)[0].Name+"-backup")
+
+	const fields = `jsonpath={range .items[*]}{.metadata.name} ` +
+		`{.metadata.labels['team', 'old']} {.metadata.annotations['contact', 'old']}{"\n"}{end}`
+	for _, kind := range []string{"sts", "pods", "pvc", "services", "secrets", "pdb", "sa", "jobs", "raftbackups"} {
+		objects := c.kubectl(t, "get", kind, "-l", api.LabelManagedBy+"=raftsman-operator", "-o", fields)
+		for object := range strings.SplitSeq(strings.TrimSpace(objects), "\n") {
+			if _, got, _ := strings.Cut(object, " "); got != "shop b" {
+				t.Errorf("%s: %q, want the new label and annotation only", kind, object)
+			}
+		}
+	}
+
+	roots := &corev1.Secret{}
+	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-roots." + c.namespace + ".demo"}
+	if err := c.suite.api.Get(t.Context(), key, roots); err != nil || roots.Labels["team"] != "platform" {
+		t.Errorf("the roots have the labels %v, want those of the operator: %v", roots.Labels, err)
+	}
 }

@@ -50,8 +50,14 @@ type Controller struct {
 	// Interval is the time between two checks of a PodMonitor.
 	Interval time.Duration
 
-	// applied maps the key of a RaftCluster to the resource version of its PodMonitor after the last apply.
+	// applied maps the key of a RaftCluster to its last apply.
 	applied sync.Map
+}
+
+// application is the generation of a RaftCluster, and the resource version of the PodMonitor that was applied for it.
+type application struct {
+	generation int64
+	version    string
 }
 
 // Kind returns the kind of PodMonitors.
@@ -101,13 +107,13 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 
 // isUnchanged reports whether the PodMonitor is still the one that this process has applied for the cluster.
 func (m *Controller) isUnchanged(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) bool {
-	version, applied := m.applied.Load(client.ObjectKeyFromObject(c))
+	last, applied := m.applied.Load(client.ObjectKeyFromObject(c))
 	if !applied {
 		return false
 	}
 
 	found, err := read(ctx, m.Cache.Session(m.Live, m.Objects), want)
-	return err == nil && found.GetResourceVersion() == version && metav1.IsControlledBy(found, c)
+	return err == nil && last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
 }
 
 // apply creates or updates the PodMonitor, unless its name is taken.
@@ -130,7 +136,8 @@ func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstru
 		return err
 	}
 
-	m.applied.Store(client.ObjectKeyFromObject(c), want.GetResourceVersion()) // want now holds the response
+	// want now holds the response.
+	m.applied.Store(client.ObjectKeyFromObject(c), application{c.Generation, want.GetResourceVersion()})
 
 	// This fills the cache, so that the next check needs no request. After an error, that check reads again.
 	_, _ = read(ctx, m.Cache.Session(m.Live, m.Objects), want)

@@ -6,15 +6,17 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Claim returns the volume claim of a member, as the StatefulSet would create it.
-func Claim(c *api.RaftCluster, member string) *corev1.PersistentVolumeClaim {
-	template := claim(c, c.Spec.Storage.Size)
+// Claim returns the volume claim of a member, as the StatefulSet would create it. A size of zero means the size in the
+// spec.
+func Claim(c *api.RaftCluster, member string, size quantity.Quantity) *corev1.PersistentVolumeClaim {
+	template := claim(c, size)
 	template.Namespace = c.Namespace
 	template.Name = ClaimName(member)
 	return WithRetention(c, &template)
@@ -46,12 +48,11 @@ func HasClass(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 // once. If the policy adds it again, it stays and the status reports it, see InstanceLabelRestored.
 //
 // A claim that was created in advance, for example from a snapshot, gets the label by which the operator finds it.
-// Every claim gets the metadata of storage.claimTemplate here, because the StatefulSet's own template is immutable.
+// Every claim gets the metadata of the spec here, because the StatefulSet's own template is immutable.
 func WithRetention(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) *corev1.PersistentVolumeClaim {
 	want := claim.DeepCopy()
-	own := c.Spec.Storage.ClaimTemplate.Metadata
-	want.Labels = merged(want.Labels, own.Labels, ClusterLabel(c))
-	want.Annotations = merged(want.Annotations, own.Annotations)
+	SetMetadata(&want.ObjectMeta, ClaimMetadata(c))
+	maps.Copy(want.Labels, ClusterLabel(c))
 
 	if instance, ok := want.Labels[api.LabelInstance]; ok && !InstanceLabelRestored(claim) {
 		delete(want.Labels, api.LabelInstance)

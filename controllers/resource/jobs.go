@@ -129,8 +129,11 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 			BackoffLimit:         new(int32(jobRetries)),
 			PodReplacementPolicy: new(batchv1.Failed),
 			Template: corev1.PodTemplateSpec{
-				ObjectMeta: metav1.ObjectMeta{Labels: all, Annotations: merged(members.Annotations, own.Annotations)},
-				Spec:       spec,
+				ObjectMeta: metav1.ObjectMeta{
+					Labels:      all,
+					Annotations: annotations(c, merged(members.Annotations, own.Annotations)),
+				},
+				Spec: spec,
 			},
 		},
 	}
@@ -212,7 +215,7 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 
 	j := job(c, d, inherited, BackupJobName(b), "backup", "create", "--name="+b.Name, "--request-id="+string(b.UID))
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
-	j.Annotations = map[string]string{api.AnnotationPublicKey: string(c.Status.Signing.PublicKey)}
+	j.Annotations[api.AnnotationPublicKey] = string(c.Status.Signing.PublicKey)
 	pod := &j.Spec.Template.Spec
 	if own := b.Spec.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
 		pod.Containers[0].Resources = own

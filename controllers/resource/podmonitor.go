@@ -77,6 +77,9 @@ func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
 	monitor.SetName(m.Name)
 	monitor.SetNamespace(m.Namespace)
 	monitor.SetLabels(labels(c, s.Labels))
+	if len(m.Annotations) > 0 {
+		monitor.SetAnnotations(m.Annotations)
+	}
 	monitor.SetOwnerReferences(m.OwnerReferences)
 	return monitor
 }

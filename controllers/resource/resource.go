@@ -118,18 +118,21 @@ func MemberLabels(c *api.RaftCluster) map[string]string {
 	return map[string]string{api.LabelCluster: c.Name, api.LabelInstance: c.Name}
 }
 
-// labels returns the operator's labels and others. The operator's own take precedence.
+// labels returns the labels of spec.commonMetadata, others, and the operator's own. Later ones take precedence.
 func labels(c *api.RaftCluster, others map[string]string) map[string]string {
-	all := map[string]string{}
-	maps.Copy(all, others)
+	all := merged(map[string]string{api.LabelPartOf: "raftsman"}, c.Spec.CommonMetadata.Labels, others)
 	maps.Copy(all, map[string]string{
 		api.LabelName:      "raftsman",
 		api.LabelComponent: "member",
-		api.LabelPartOf:    "raftsman",
 		api.LabelManagedBy: "raftsman-operator",
 	})
 	maps.Copy(all, MemberLabels(c))
 	return all
+}
+
+// annotations returns the annotations of spec.commonMetadata, and others that take precedence.
+func annotations(c *api.RaftCluster, others map[string]string) map[string]string {
+	return merged(c.Spec.CommonMetadata.Annotations, others)
 }
 
 func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
@@ -137,6 +140,7 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 		Name:            name,
 		Namespace:       c.Namespace,
 		Labels:          labels(c, nil),
+		Annotations:     annotations(c, nil),
 		OwnerReferences: []metav1.OwnerReference{*metav1.NewControllerRef(c, api.GroupVersion().WithKind(api.Kind))},
 	}
 }
@@ -145,7 +149,7 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 func metaWith(c *api.RaftCluster, name string, template api.Metadata) metav1.ObjectMeta {
 	m := meta(c, name)
 	m.Labels = labels(c, template.Labels)
-	m.Annotations = maps.Clone(template.Annotations)
+	m.Annotations = annotations(c, template.Annotations)
 	return m
 }
 

@@ -139,7 +139,7 @@ func TestFate(t *testing.T) {
 func TestClaimTemplate(t *testing.T) {
 	for _, added := range []string{"{labels: {a: b}}", "{annotations: {a: b}}"} {
 		c := load(t, "testdata/demo.cr.yaml")
-		claim := Claim(c, "demo-0")
+		claim := Claim(c, "demo-0", quantity.Quantity{})
 		c.Spec.Storage.ClaimTemplate.Metadata = decode[api.Metadata](t, added)
 		if HasRetention(c, claim) {
 			t.Errorf("%s is not added", added)

@@ -18,6 +18,7 @@ func ClientSecretName(cluster string) string { return cluster + "-client" }
 // Secret returns a Secret of the RaftCluster.
 func Secret(c *api.RaftCluster, name string, data map[string][]byte) *corev1.Secret {
 	s := &corev1.Secret{ObjectMeta: meta(c, name), Data: data}
+	SetMetadata(&s.ObjectMeta, c.Spec.CommonMetadata)
 	if data[corev1.TLSCertKey] != nil {
 		s.Type = corev1.SecretTypeTLS
 	}

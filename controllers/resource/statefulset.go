@@ -3,7 +3,6 @@ package resource
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -94,18 +93,15 @@ func claim(c *api.RaftCluster, size quantity.Quantity) corev1.PersistentVolumeCl
 		size = c.Spec.Storage.Size
 	}
 
-	own := c.Spec.Storage.ClaimTemplate.Metadata
-	annotations := maps.Clone(own.Annotations)
+	m := metav1.ObjectMeta{Name: volume, Labels: labels(c, nil)}
+	delete(m.Labels, api.LabelInstance) // see WithRetention
+	SetMetadata(&m, ClaimMetadata(c))
 	if class := c.Spec.Storage.StorageClassName; class != nil {
-		annotations = merged(annotations, map[string]string{api.AnnotationRequestedClass: *class})
+		m.Annotations[api.AnnotationRequestedClass] = *class
 	}
 
 	return corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{
-			Name:        volume,
-			Labels:      merged(own.Labels, ClusterLabel(c)),
-			Annotations: annotations,
-		},
+		ObjectMeta: m,
 		Spec: corev1.PersistentVolumeClaimSpec{
 			AccessModes: []corev1.PersistentVolumeAccessMode{
 				cmp.Or(c.Spec.Storage.AccessMode, corev1.ReadWriteOnce),
@@ -162,7 +158,7 @@ func Tag(image string) string {
 // and the tag of the image as the version label, if the tag is a valid label value.
 func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	own := c.Spec.PodTemplate.Metadata
-	m := metav1.ObjectMeta{Labels: labels(c, own.Labels), Annotations: maps.Clone(own.Annotations)}
+	m := metav1.ObjectMeta{Labels: labels(c, own.Labels), Annotations: annotations(c, own.Annotations)}
 	if tag := Tag(Image(c, d)); tag != "" && len(validation.IsValidLabelValue(tag)) == 0 {
 		m.Labels[api.LabelVersion] = tag
 	}

@@ -38,7 +38,23 @@ for crd in "$out"/config/crd/bases/*.yaml; do
     echo "$notice"
     echo '{{- if .Values.crds.enabled }}'
     braces < "$crd" | awk '
-      /^  annotations:$/ && !done { print; print "    {{- if .Values.crds.keep }}"; print "    helm.sh/resource-policy: keep"; print "    argocd.argoproj.io/sync-options: Prune=false,Delete=false"; print "    kustomize.toolkit.fluxcd.io/prune: disabled"; print "    {{- end }}"; done = 1; next }
+      /^  annotations:$/ && !done {
+        print "  {{- with (.Values.commonMetadata).labels }}"
+        print "  labels:"
+        print "    {{- toYaml . | nindent 4 }}"
+        print "  {{- end }}"
+        print
+        print "    {{- with (.Values.commonMetadata).annotations }}"
+        print "    {{- toYaml . | nindent 4 }}"
+        print "    {{- end }}"
+        print "    {{- if .Values.crds.keep }}"
+        print "    helm.sh/resource-policy: keep"
+        print "    argocd.argoproj.io/sync-options: Prune=false,Delete=false"
+        print "    kustomize.toolkit.fluxcd.io/prune: disabled"
+        print "    {{- end }}"
+        done = 1
+        next
+      }
       { print }'
     echo '{{- end }}'
   } > "$out/charts/raftsman/templates/crd-${name#*_}.yaml"

@@ -4,12 +4,7 @@ kind: RaftCluster
 metadata:
   name: {{ include "raftcluster.name" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- merge (include "raftcluster.labels" . | fromYaml) .Values.labels | toYaml | nindent 4 }}
-  {{- with .Values.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "raftcluster.metadata" (dict "top" . "labels" .Values.labels "annotations" .Values.annotations) | nindent 2 }}
 spec:
   {{- include "raftcluster.spec" . | nindent 2 }}
 {{- end }}

@@ -5,8 +5,7 @@ kind: PodMonitor
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- merge (include "raftcluster.labels" . | fromYaml) .Values.podMonitor.labels | toYaml | nindent 4 }}
+  {{- include "raftcluster.metadata" (dict "top" . "labels" .Values.podMonitor.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:

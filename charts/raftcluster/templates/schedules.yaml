@@ -13,8 +13,7 @@ kind: RaftBackupSchedule
 metadata:
   name: {{ $cluster }}-{{ $name }}
   namespace: {{ $.Release.Namespace }}
-  labels:
-    {{- merge (include "raftcluster.labels" $ | fromYaml) $.Values.labels | toYaml | nindent 4 }}
+  {{- include "raftcluster.metadata" (dict "top" $ "labels" $.Values.labels) | nindent 2 }}
 spec:
   {{- tpl (merge (dict "backup" (dict "clusterName" $cluster)) $spec | toYaml) $ | nindent 2 }}
 {{- end }}

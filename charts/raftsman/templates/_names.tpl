@@ -44,6 +44,23 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 {{- end -}}
 
+{{/*
+The labels and annotations of an object: those of the chart, the given ones, and those of commonMetadata. Earlier ones take
+precedence. The argument is a dict of top, and optionally labels and annotations. With own, these labels replace the chart's.
+*/}}
+{{- define "raftsman.metadata" -}}
+{{- $common := .top.Values.commonMetadata | default dict -}}
+{{- $own := hasKey . "own" | ternary .own (include "raftsman.labels" .top | fromYaml) -}}
+{{- with merge (dict) $own (.labels | default dict) ($common.labels | default dict) -}}
+labels:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with merge (dict) (.annotations | default dict) ($common.annotations | default dict) }}
+annotations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end -}}
+
 {{/* Whether the operator is the signer of Pod certificates: true or false. After helm upgrade --reuse-values the value may be missing. */}}
 {{- define "raftsman.signer" -}}
 {{- $enabled := (.Values.signer).enabled -}}

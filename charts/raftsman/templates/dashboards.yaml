@@ -5,15 +5,7 @@ kind: ConfigMap
 metadata:
   name: {{ include "raftsman.fullname" $ }}-dashboards
   namespace: {{ default $.Release.Namespace .namespace }}
-  labels:
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-    {{- include "raftsman.labels" $ | nindent 4 }}
-  {{- with .annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "raftsman.metadata" (dict "top" $ "labels" .labels "annotations" .annotations) | nindent 2 }}
 data:
   {{- ($.Files.Glob "monitoring/*.json").AsConfig | nindent 2 }}
 {{- end }}

@@ -3,8 +3,7 @@ kind: Deployment
 metadata:
   name: {{ include "raftsman.fullname" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 spec:
   replicas: {{ .Values.replicas }}
   selector:
@@ -12,16 +11,8 @@ spec:
       {{- include "raftsman.selector" . | nindent 6 }}
   template:
     metadata:
-      labels:
-        {{- with .Values.podLabels }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-        {{- include "raftsman.labels" . | nindent 8 }}
-        raftsman.dev/auxiliary: operator
-      {{- with .Values.podAnnotations }}
-      annotations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+      {{- $labels := merge (dict "raftsman.dev/auxiliary" "operator") (.Values.podLabels | default dict) }}
+      {{- include "raftsman.metadata" (dict "top" . "labels" $labels "annotations" .Values.podAnnotations) | nindent 6 }}
     spec:
       serviceAccountName: {{ include "raftsman.serviceAccount" . }}
       {{- with .Values.imagePullSecrets }}
@@ -63,6 +54,11 @@ spec:
             {{- end }}
             {{- with .Values.metrics.podMonitor.relabelings }}
             - {{ printf "--pod-monitor-relabelings=%s" (toJson .) | quote }}
+            {{- end }}
+            {{- end }}
+            {{- with .Values.commonMetadata }}
+            {{- if or .labels .annotations }}
+            - {{ printf "--common-metadata=%s" (toJson .) | quote }}
             {{- end }}
             {{- end }}
             - --concurrency={{ .Values.operator.concurrency }}

@@ -4,8 +4,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}-metrics-auth
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -18,8 +17,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}-metrics-auth
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -33,8 +31,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ $name }}-metrics-reader
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 rules:
   - nonResourceURLs: [/metrics]
     verbs: [get]
@@ -44,8 +41,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ $name }}-metrics-reader
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

@@ -29,11 +29,7 @@ kind: PrometheusRule
 metadata:
   name: {{ include "raftsman.fullname" $ }}
   namespace: {{ $.Release.Namespace }}
-  labels:
-    {{- with .labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-    {{- include "raftsman.labels" $ | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" $ "labels" .labels) | nindent 2 }}
 spec:
   groups:
     {{- toYaml $groups | nindent 4 }}

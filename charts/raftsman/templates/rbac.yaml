@@ -8,8 +8,7 @@ kind: Role
 metadata:
   name: {{ include "raftsman.fullname" $top }}
   namespace: {{ . }}
-  labels:
-    {{- include "raftsman.labels" $top | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" $top) | nindent 2 }}
 rules:
 {{ include "raftsman.clusterRules" $top }}
 ---
@@ -18,8 +17,7 @@ kind: RoleBinding
 metadata:
   name: {{ include "raftsman.fullname" $top }}
   namespace: {{ . }}
-  labels:
-    {{- include "raftsman.labels" $top | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" $top) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -35,8 +33,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ include "raftsman.fullname" . }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 rules:
 {{ include "raftsman.clusterRules" . }}
 {{ include "raftsman.clusterScopedRules" . }}
@@ -45,8 +42,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ include "raftsman.fullname" . }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -62,8 +58,7 @@ kind: Role
 metadata:
   name: {{ include "raftsman.fullname" . }}-lease
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 rules:
 {{ include "raftsman.ownRules" . }}
 ---
@@ -72,8 +67,7 @@ kind: RoleBinding
 metadata:
   name: {{ include "raftsman.fullname" . }}-lease
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -88,10 +82,8 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ include "raftsman.fullname" . }}-edit
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
-    rbac.authorization.k8s.io/aggregate-to-edit: "true"
-    rbac.authorization.k8s.io/aggregate-to-admin: "true"
+  {{- $edit := dict "rbac.authorization.k8s.io/aggregate-to-edit" "true" "rbac.authorization.k8s.io/aggregate-to-admin" "true" }}
+  {{- include "raftsman.metadata" (dict "top" . "labels" $edit) | nindent 2 }}
 rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
@@ -101,9 +93,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ include "raftsman.fullname" . }}-view
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
-    rbac.authorization.k8s.io/aggregate-to-view: "true"
+  {{- include "raftsman.metadata" (dict "top" . "labels" (dict "rbac.authorization.k8s.io/aggregate-to-view" "true")) | nindent 2 }}
 rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/status, raftclusters/scale, raftbackups, raftbackupschedules]

@@ -3,8 +3,7 @@ kind: Service
 metadata:
   name: {{ include "raftsman.fullname" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 spec:
   selector:
     {{- include "raftsman.selector" . | nindent 4 }}

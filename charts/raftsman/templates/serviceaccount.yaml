@@ -4,10 +4,5 @@ kind: ServiceAccount
 metadata:
   name: {{ include "raftsman.serviceAccount" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
-  {{- with .Values.serviceAccount.annotations }}
-  annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+  {{- include "raftsman.metadata" (dict "top" . "annotations" .Values.serviceAccount.annotations) | nindent 2 }}
 {{- end }}

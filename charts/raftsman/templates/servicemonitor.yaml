@@ -4,11 +4,7 @@ kind: ServiceMonitor
 metadata:
   name: {{ include "raftsman.fullname" . }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- with .Values.metrics.serviceMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" . "labels" .Values.metrics.serviceMonitor.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels:
@@ -38,8 +34,7 @@ kind: ServiceAccount
 metadata:
   name: {{ $reader }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 automountServiceAccountToken: false
 ---
 apiVersion: v1
@@ -47,12 +42,9 @@ kind: Secret
 metadata:
   name: {{ $reader }}
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
-  annotations:
-    kubernetes.io/service-account.name: {{ $reader }}
-    # Kubernetes deletes this Secret if it is created before its ServiceAccount.
-    argocd.argoproj.io/sync-wave: "1"
+  # Kubernetes deletes this Secret if it is created before its ServiceAccount.
+  {{- $annotations := dict "kubernetes.io/service-account.name" $reader "argocd.argoproj.io/sync-wave" "1" }}
+  {{- include "raftsman.metadata" (dict "top" . "annotations" $annotations) | nindent 2 }}
 type: kubernetes.io/service-account-token
 {{- end }}
 {{- end }}

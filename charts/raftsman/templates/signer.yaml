@@ -3,8 +3,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
   name: {{ include "raftsman.fullname" . }}-signer
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 rules:
 {{ include "raftsman.signerRules" . }}
 ---
@@ -12,8 +11,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:
   name: {{ include "raftsman.fullname" . }}-signer
-  labels:
-    {{- include "raftsman.labels" . | nindent 4 }}
+  {{- include "raftsman.metadata" (dict "top" .) | nindent 2 }}
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole

@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/resource"
 )
 
 // Restart requests a rolling restart. It returns the error of the API server.
@@ -108,7 +109,7 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 		o.Name = fmt.Sprintf("%.40s-%s", c.Name, now.UTC().Format("20060102150405")) // at most 56 characters
 	}
 
-	backup := &api.RaftBackup{ObjectMeta: metav1.ObjectMeta{Namespace: c.Namespace, Name: o.Name}, Spec: spec}
+	backup := &api.RaftBackup{ObjectMeta: resource.BackupMeta(c.RaftCluster, o.Name), Spec: spec}
 	if err := c.client.Objects.Create(ctx, backup, fieldOwner); err != nil {
 		return nil, fmt.Errorf("create RaftBackup %s: %w", o.Name, err)
 	}

@@ -87,7 +87,7 @@ func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	case plan.DeleteEmptyClaim:
 		return a.deleteEmptyClaim(ctx, c, s.Claim)
 	case plan.CreateClaim:
-		return a.createClaim(ctx, c, s.Member)
+		return a.createClaim(ctx, c, s)
 	case plan.ExpandClaim:
 		return a.expandClaim(ctx, c, s.Claim, s.Size)
 	case plan.RecreateStatefulSet:

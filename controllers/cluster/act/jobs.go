@@ -39,7 +39,7 @@ func (a Actor) runJob(ctx context.Context, c *api.RaftCluster, step plan.RunJob)
 	} else {
 		job = resource.RecoveryJob(c, a.Defaults)
 	}
-	job.Annotations = map[string]string{api.AnnotationChecksum: step.Key}
+	job.Annotations[api.AnnotationChecksum] = step.Key
 
 	err = a.Objects.Create(ctx, job, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsAlreadyExists(err) {

@@ -48,8 +48,8 @@ func (a Actor) setClaimOwner(ctx context.Context, c *api.RaftCluster, planned pl
 }
 
 // createClaim creates the claim of a member. It returns ErrChanged if the claim exists.
-func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, member string) error {
-	claim := resource.Claim(c, member)
+func (a Actor) createClaim(ctx context.Context, c *api.RaftCluster, step plan.CreateClaim) error {
+	claim := resource.Claim(c, step.Member, step.Size)
 	err := a.Objects.Create(ctx, claim, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: claim %s exists", ErrChanged, claim.Name)

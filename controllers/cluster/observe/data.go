@@ -57,7 +57,7 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 	inputs := []any{
 		r.Spec, c.RestoresByDefault(), ownIdentity(c), c.Spec.Storage.Size, c.Spec.Resources, c.Spec.Image,
 		c.Spec.PodTemplate, c.Spec.JobPodTemplate, c.Spec.ServiceAccountName, c.Spec.ServiceAccountTemplate,
-		c.Spec.Storage.StorageClassName,
+		c.Spec.Storage.StorageClassName, c.Spec.CommonMetadata,
 	}
 	text, _ := json.Marshal(inputs) // API types can always be encoded
 	r.Digest = fmt.Sprintf("%.8x", sha256.Sum256(text))

@@ -207,6 +207,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 	}
 	if templates := set.Spec.VolumeClaimTemplates; len(templates) > 0 {
 		seen.OtherClass = !resource.HasClass(s.Cluster, &templates[0])
+		seen.OtherClaimMetadata = !resource.HasMetadata(templates[0].ObjectMeta, resource.ClaimMetadata(s.Cluster))
 	}
 
 	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.

@@ -47,6 +47,10 @@ func (s Step) RetryKey() string {
 		return fmt.Sprint(s.Kind(), a.Access.Enabled, admin.UsersDigest(a.Access.Users))
 	case SetClaimOwner:
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
+	case CreateClaim:
+		if !a.Size.IsZero() { // a Job cannot do without its claim
+			return fmt.Sprint(s.Kind(), a.Member)
+		}
 	}
 	return ""
 }
@@ -70,6 +74,10 @@ func (o Observation) AssumeDone(p DeferredStep) Observation {
 		claim(a.Claim.UID).MemberID = a.MemberID
 	case SetClaimOwner:
 		claim(a.Claim.UID).WrongMetadata = false
+	case CreateClaim:
+		set := *o.StatefulSet
+		set.OtherClaimMetadata = false
+		o.StatefulSet = &set
 	}
 
 	o.Deferred = append(slices.Clone(o.Deferred), p)

@@ -27,7 +27,7 @@ var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
 	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery,
 	changeTemplateClass, deleteEmptyClaims, continueRestore, restoreBeforePods, deleteDeadPods, deletePodsWithoutClaim,
-	scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap, restorePods,
+	createClaims, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
 // quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of

@@ -160,6 +160,8 @@ type StatefulSet struct {
 	Storage resource.Quantity
 	// OtherClass reports that its template does not request the StorageClass of the spec. That is immutable, too.
 	OtherClass bool
+	// OtherClaimMetadata reports that its claim template does not have the labels and annotations of the spec.
+	OtherClaimMetadata bool
 	// Terminating is true while it is being deleted.
 	Terminating bool
 	// Image is the members' image in its template. Version is the tag of the image; empty if it has none.

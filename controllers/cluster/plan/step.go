@@ -158,8 +158,12 @@ type DeleteClaim struct {
 // DeleteEmptyClaim deletes a claim as long as it has no volume.
 type DeleteEmptyClaim struct{ Claim Claim }
 
-// CreateClaim creates the claim of a member that has no Pod, for a Job.
-type CreateClaim struct{ Member string }
+// CreateClaim creates the claim of a member that has no Pod.
+type CreateClaim struct {
+	Member string
+	// Size is that in the StatefulSet's template. It is zero for the claim of a Job, which gets storage.size.
+	Size resource.Quantity
+}
 
 // ExpandClaim raises the requested size of a claim.
 type ExpandClaim struct {

@@ -39,6 +39,31 @@ func setClaimOwners(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
+// createClaims creates missing claims in place of the StatefulSet, while its immutable claim template has the metadata
+// of an earlier spec. A policy that demands a newer label rejects the claims of that template. If the StatefulSet is
+// faster, setClaimOwners corrects its claim.
+func createClaims(want Spec, seen Observation) (Step, bool) {
+	set := seen.StatefulSet
+	if !set.OtherClaimMetadata || !seen.providesClass() {
+		return Step{}, false
+	}
+
+	for n := range set.Replicas {
+		name := want.Pod(n)
+		_, hasPod := seen.pod(name)
+		if _, hasClaim := seen.claim(name); hasClaim || hasPod {
+			continue
+		}
+		return Step{
+			Action:    CreateClaim{Member: name, Size: set.Storage},
+			Reason:    api.ReasonApplyingObjects,
+			Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()),
+			Message:   fmt.Sprintf("creating the volume claim of %s with the labels and annotations of the spec", name),
+		}, true
+	}
+	return Step{}, false
+}
+
 // Enlarges reports whether a claim is in use and must request a larger size. A claim without a volume cannot be
 // expanded yet.
 func (o Observation) Enlarges(want Spec, c Claim) bool {

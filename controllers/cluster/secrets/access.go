@@ -94,15 +94,19 @@ func (s *Set) trustBundleOutdated() bool {
 
 // publishTrustBundle makes the trust bundle match the state. It fails if the bundle has changed since it was read.
 func (s *Set) publishTrustBundle(ctx context.Context) error {
-	if !s.trustBundleOutdated() {
+	if s.bundle.object == nil {
 		return nil
 	}
 	b := s.bundle.object.DeepCopy()
+	if !s.trustBundleOutdated() && resource.HasMetadata(b.ObjectMeta, s.store.Metadata) {
+		return nil
+	}
 	if s.bundle.err != nil {
 		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, s.bundle.err)
 	}
 
 	b.Spec.TrustBundle = s.state.TrustBundle()
+	resource.SetMetadata(&b.ObjectMeta, s.store.Metadata)
 	var err error
 	if b.UID == "" {
 		err = s.session.Create(ctx, b, client.FieldOwner(resource.FieldOwner))

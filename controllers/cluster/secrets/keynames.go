@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
@@ -20,7 +21,7 @@ func renameKeys(secret *corev1.Secret, names authority.KeyNames) {
 
 	secret.Data = renamed
 	secret.Type = corev1.SecretTypeOpaque
-	secret.Annotations = map[string]string{api.AnnotationKeyNames: string(record)}
+	metav1.SetMetaDataAnnotation(&secret.ObjectMeta, api.AnnotationKeyNames, string(record))
 }
 
 // recordedKeys returns the keys that renameKeys has given a Secret; nil if it has no valid record.

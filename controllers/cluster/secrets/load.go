@@ -46,6 +46,9 @@ type Store struct {
 	Cache *readcache.Cache
 	// Namespace is the operator's own, which holds the roots.
 	Namespace string
+	// Metadata is added to the roots and to ClusterTrustBundles. That of a RaftCluster is not: other controllers act on
+	// labels and annotations, and its owner has no rights outside its namespace.
+	Metadata api.Metadata
 	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
 	// Secrets.
 	Signer bool

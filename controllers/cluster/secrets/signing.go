@@ -7,6 +7,7 @@ import (
 	"encoding/pem"
 	"fmt"
 
+	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -17,8 +18,8 @@ import (
 )
 
 // syncSigningKey describes the key that signs backups, and creates the operator's own if it is missing and create is
-// true. It never changes or deletes an existing Secret, whatever its owner and contents: stored backups depend on that
-// key. Errors of the API server keep the last known public key.
+// true. It never changes the data of an existing Secret, or deletes it, whatever its owner and contents: stored backups
+// depend on that key. Errors of the API server keep the last known public key.
 func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus {
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
@@ -30,6 +31,8 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus
 		err = fmt.Errorf("the Secret %s does not exist: create it, or correct spec.backup.signing.secretName", name)
 	case missing && create:
 		secret, err = s.createSigningKey(ctx)
+	case secret != nil && create:
+		s.labelSigningKey(ctx, secret)
 	}
 	if err != nil && !apierrors.IsAlreadyExists(err) && !apierrors.IsConflict(err) {
 		status.Problem = err.Error()
@@ -48,6 +51,22 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus
 
 	block, _ := pem.Decode(pki.EncodePublicKey(key.Public().(ed25519.PublicKey)))
 	return api.SigningStatus{PublicKey: api.PublicKey(base64.StdEncoding.EncodeToString(block.Bytes))}
+}
+
+// labelSigningKey updates spec.commonMetadata on a Secret that the operator has created. A failure is only logged,
+// because a problem of the signing key would stop backups. The next reconcile tries again.
+func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret) {
+	common := s.cluster.Spec.CommonMetadata
+	created := !resource.HasOwnSigningKey(s.cluster) && resource.IsOrphan(secret, s.cluster.Name)
+	if !created || resource.HasMetadata(secret.ObjectMeta, common) {
+		return
+	}
+
+	next := secret.DeepCopy()
+	resource.SetMetadata(&next.ObjectMeta, common)
+	if err := s.session.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
+		logr.FromContextOrDiscard(ctx).Error(err, "cannot update the metadata of a Secret", "secret", secret.Name)
+	}
 }
 
 func (s *Set) createSigningKey(ctx context.Context) (*corev1.Secret, error) {

@@ -146,7 +146,7 @@ func (s *Set) advance(ctx context.Context, in authority.Input) error {
 		return fmt.Errorf("encode the roots: %w", err)
 	}
 
-	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data))
+	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data), s.store.Metadata)
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 		}
 	}
 
-	written, err := s.write(ctx, have, want)
+	written, err := s.write(ctx, have, want, s.cluster.Spec.CommonMetadata)
 	if err != nil {
 		return err
 	}
@@ -196,9 +196,9 @@ func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) 
 }
 
 // write creates or updates a Secret if necessary. It fails if the Secret has changed since it was read. It keeps the
-// keys, labels and annotations that others have added.
-func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Secret, error) {
-	if have != nil && s.isUpToDate(have, want) {
+// keys, labels and annotations that others have added. common is the user's metadata for it.
+func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.Metadata) (*corev1.Secret, error) {
+	if have != nil && s.isUpToDate(have, want) && resource.HasMetadata(have.ObjectMeta, common) {
 		return have, nil
 	}
 	failed := func(err error) error { return fmt.Errorf("write Secret %s/%s: %w", want.Namespace, want.Name, err) }
@@ -207,6 +207,7 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Sec
 	}
 
 	if have == nil {
+		resource.SetMetadata(&want.ObjectMeta, common)
 		if err := s.session.Create(ctx, want, client.FieldOwner(resource.FieldOwner)); err != nil {
 			return nil, failed(err)
 		}
@@ -214,7 +215,8 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret) (*corev1.Sec
 	}
 
 	next := have.DeepCopy()
-	next.Labels = labels.Merge(have.Labels, want.Labels)
+	resource.SetMetadata(&next.ObjectMeta, common)
+	next.Labels = labels.Merge(next.Labels, want.Labels)
 	delete(next.Annotations, api.AnnotationKeyNames)
 	next.Annotations = labels.Merge(next.Annotations, want.Annotations)
 	next.OwnerReferences = want.OwnerReferences

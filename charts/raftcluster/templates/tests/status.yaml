@@ -9,14 +9,9 @@ kind: Pod
 metadata:
   name: {{ $name }}-test-status
   namespace: {{ .Release.Namespace }}
-  labels:
-    {{- include "raftcluster.labels" . | nindent 4 }}
-    app.kubernetes.io/component: test
-    raftsman.dev/auxiliary: test
-    raftsman.dev/job-of: {{ $name }}
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $labels := dict "app.kubernetes.io/component" "test" "raftsman.dev/auxiliary" "test" "raftsman.dev/job-of" $name }}
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  {{- include "raftcluster.metadata" (dict "top" . "labels" $labels "annotations" $hook) | nindent 2 }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -4,14 +4,10 @@ kind: Pod
 metadata:
   name: {{ include "raftsman.fullname" . }}-test-ready
   namespace: {{ .Release.Namespace }}
-  labels:
-    app.kubernetes.io/name: raftsman-test
-    app.kubernetes.io/instance: {{ .Release.Name }}
-    app.kubernetes.io/component: test
-    raftsman.dev/auxiliary: test
-  annotations:
-    helm.sh/hook: test
-    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+  {{- $own := dict "app.kubernetes.io/name" "raftsman-test" "app.kubernetes.io/instance" .Release.Name }}
+  {{- $labels := dict "app.kubernetes.io/component" "test" "raftsman.dev/auxiliary" "test" }}
+  {{- $hook := dict "helm.sh/hook" "test" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+  {{- include "raftsman.metadata" (dict "top" . "own" $own "labels" $labels "annotations" $hook) | nindent 2 }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

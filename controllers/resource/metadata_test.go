@@ -1,0 +1,62 @@
+package resource
+
+import (
+	"maps"
+	"testing"
+
+	quantity "k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+func TestCommonMetadataIsOnAllObjects(t *testing.T) {
+	c, d := load(t, "testdata/archive.cr.yaml"), Defaults{NetworkPolicies: true}
+	c.Status.TLS.Clients = api.TLSRequire
+	c.Spec.CommonMetadata = decode[api.Metadata](t,
+		"{labels: {owner: a, app.kubernetes.io/part-of: shop}, annotations: {contact: b}}")
+
+	applied, err := All(c, d, Sizes{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := StatefulSet(c, d, Sizes{})
+	backup := BackupJob(&api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}, api.KeepSpec{}, c, d)
+	restore, recovery := RestoreJob(c, d, "archive-0", c.InitialRestore()), RecoveryJob(c, d)
+
+	all := []metav1.Object{
+		&set.Spec.Template, &set.Spec.VolumeClaimTemplates[0], Claim(c, "archive-0", quantity.Quantity{}),
+		backup, &backup.Spec.Template, restore, &restore.Spec.Template, recovery, &recovery.Spec.Template,
+		Secret(c, "a", nil), SigningSecret(c, nil, nil), PodMonitor(c, Scraping{}), new(BackupMeta(c, "a")),
+	}
+	for _, o := range applied {
+		all = append(all, o)
+	}
+
+	for i, o := range all {
+		has := o.GetLabels()
+		labelled := has["owner"] == "a" && has[api.LabelPartOf] == "shop" && has[api.LabelName] != ""
+		if !labelled || o.GetAnnotations()["contact"] != "b" {
+			t.Errorf("object %d, a %T, has %v and %v", i, o, has, o.GetAnnotations())
+		}
+	}
+}
+
+// TestSetMetadata: a key that leaves the spec leaves the object, and the keys of others stay.
+func TestSetMetadata(t *testing.T) {
+	others := map[string]string{"theirs": "1"}
+	m := metav1.ObjectMeta{Labels: others, Annotations: others}
+
+	for _, added := range []map[string]string{{"a": "1", "b": "1"}, {"a": "2", "b": "1"}, {"a": "2"}, nil} {
+		spec := api.Metadata{Labels: added, Annotations: added}
+		if HasMetadata(m, spec) {
+			t.Errorf("%v is no change of %v", added, m.Labels)
+		}
+
+		SetMetadata(&m, spec)
+		want, notes := merged(others, added), without(m.Annotations, []string{api.AnnotationAddedMetadata})
+		if !maps.Equal(m.Labels, want) || !maps.Equal(notes, want) || !HasMetadata(m, spec) {
+			t.Errorf("with %v the object has %v and %v", added, m.Labels, m.Annotations)
+		}
+	}
+}
