@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
@@ -156,6 +157,43 @@ func TestRecipesAsValues(t *testing.T) {
 			if !reflect.DeepEqual(got[field], value) {
 				t.Errorf("%s: %s is %v, want %v", heading, field, got[field], value)
 			}
+		}
+	}
+}
+
+// TestAllReleaseNames: whatever name Helm accepts, cluster and schedules get names that the API accepts, and that no
+// other release gets.
+func TestAllReleaseNames(t *testing.T) {
+	long := strings.Repeat("a", 52)
+	limits := map[any]int{api.Kind: 45, api.KindBackupSchedule: 63}
+	seen := map[string]bool{}
+
+	for _, release := range []string{long[:24], long + "1", long + "2", "1st", "a.b", "a-b"} {
+		out, err := helm(t, "template", release, "raftcluster", testImage, "--set=spec.backup.target.s3.bucket=abc",
+			"--set=schedules.nightly.schedule=@daily,schedules."+long+".schedule=@daily")
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", release, err, out)
+		}
+
+		for _, text := range strings.Split(out, "\n---\n") {
+			o := fields(t, text)
+			most, limited := limits[o["kind"]]
+			if !limited {
+				continue
+			}
+
+			name := o["metadata"].(map[string]any)["name"].(string)
+			if len(name) > most || len(validation.IsDNS1035Label(name)) > 0 || seen[name] {
+				t.Errorf("the release %s has the %s %s, which is taken or invalid", release, o["kind"], name)
+			}
+			seen[name] = true
+		}
+	}
+
+	// A name is the directory of the backups, so it must be the same in every version of the chart.
+	for _, name := range []string{long[:24] + "-raftcluster-nightly", "a-b-raftcluster-e2f4e63b"} {
+		if !seen[name] {
+			t.Errorf("no release has the name %s: %v", name, seen)
 		}
 	}
 }

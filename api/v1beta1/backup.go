@@ -63,7 +63,7 @@ const (
 // +kubebuilder:printcolumn:name=Duration,type=string,JSONPath=`.status.duration`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
 // +kubebuilder:printcolumn:name=Location,type=string,JSONPath=`.status.location`,priority=1
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 56",message="metadata.name must be at most 56 characters: choose a shorter one, a Job is named after it"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 128",message="metadata.name must be at most 128 characters: choose a shorter one, the stored backup is named after it"
 type RaftBackup struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional
@@ -272,7 +272,7 @@ type RaftBackupStatus struct {
 // +kubebuilder:printcolumn:name=Last Success,type=date,JSONPath=`.status.lastSuccessfulTime`
 // +kubebuilder:printcolumn:name=Next,type=string,JSONPath=`.status.nextScheduleTime`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
-// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 41",message="metadata.name must be at most 41 characters: choose a shorter one, RaftBackups and Jobs are named after it"
+// +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 63",message="metadata.name must be at most 63 characters: choose a shorter one, it is a label of its RaftBackups"
 type RaftBackupSchedule struct {
 	metav1.TypeMeta `json:",inline"`
 	// +optional

@@ -216,12 +216,12 @@ func TestBackupRefusals(t *testing.T) {
 	for _, r := range []struct{ kind, name, spec, message string }{
 		{api.KindBackup, "first", "{" + backupSpec + ", verify: true}", "the spec of a RaftBackup is immutable"},
 		{api.KindBackup, "encrypted", encrypted, "set encryption.identity"},
-		{api.KindBackup, strings.Repeat("a", 57), "{" + backupSpec + "}", "at most 56 characters"},
+		{api.KindBackup, strings.Repeat("a", 129), "{" + backupSpec + "}", "at most 128 characters"},
 		{
 			api.KindBackupSchedule,
-			strings.Repeat("a", 42),
+			strings.Repeat("a", 64),
 			"{schedule: '@daily', backup: {" + backupSpec + "}}",
-			"at most 41 characters",
+			"at most 63 characters",
 		},
 		{
 			api.KindBackupSchedule,

@@ -12,6 +12,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers"
+	"raftsman.dev/controllers/resource"
 )
 
 // templates has a sidecar, and one volume that the member mounts twice.
@@ -81,8 +82,9 @@ func TestCommonMetadata(t *testing.T) {
 	c.waitReady(t)
 	c.checkMembers(t, 3)
 
-	c.setKind(t, api.KindBackupSchedule, "often", "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
-	c.waitJob(t, c.waitBackups(t, 1)[0].Name+"-backup")
+	longest := strings.Repeat("a", 63)
+	c.setKind(t, api.KindBackupSchedule, longest, "{schedule: '@every 1s', backup: {"+backupSpec+"}}")
+	c.waitJob(t, resource.BackupJobName(&c.waitBackups(t, 1)[0]))
 
 	const fields = `jsonpath={range .items[*]}{.metadata.name} ` +
 		`{.metadata.labels['team', 'old']} {.metadata.annotations['contact', 'old']}{"\n"}{end}`

@@ -2,6 +2,7 @@ package resource
 
 import (
 	"cmp"
+	"crypto/sha256"
 	"fmt"
 	"maps"
 	"reflect"
@@ -12,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/validation"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -25,8 +27,17 @@ func RestoreJobName(c *api.RaftCluster) string { return c.Name + "-restore" }
 // RecoveryJobName returns the name of the Job of a recovery.
 func RecoveryJobName(c *api.RaftCluster) string { return c.Name + "-recovery" }
 
-// BackupJobName returns the name of the Job of a backup.
-func BackupJobName(b *api.RaftBackup) string { return b.Name + "-backup" }
+// BackupJobName returns the name of the Job of a backup. Kubernetes makes it a label value, so the end of a long name
+// is replaced by a hash of the whole.
+func BackupJobName(b *api.RaftBackup) string {
+	const suffix = "-backup"
+	if len(b.Name)+len(suffix) <= validation.LabelValueMaxLength {
+		return b.Name + suffix
+	}
+
+	end := fmt.Sprintf("-%.5x%s", sha256.Sum256([]byte(b.Name)), suffix)
+	return strings.TrimRight(b.Name[:validation.LabelValueMaxLength-len(end)], ".-") + end
+}
 
 // jobLabels select the Pods of a cluster's Jobs.
 func jobLabels(c *api.RaftCluster) map[string]string {

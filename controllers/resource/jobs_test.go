@@ -3,12 +3,14 @@ package resource
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	kubelabels "k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/util/validation"
 	"sigs.k8s.io/yaml"
 
 	api "raftsman.dev/api/v1beta1"
@@ -152,6 +154,26 @@ func TestMembersIgnoreJobs(t *testing.T) {
 	for _, key := range []string{api.LabelCluster, api.LabelName, api.LabelInstance, api.LabelComponent} {
 		if job[key] == member[key] {
 			t.Errorf("a Job has the members' label %s=%s", key, job[key])
+		}
+	}
+}
+
+// TestBackupJobNames: names of all lengths that differ only at their end give valid and different names of Jobs.
+func TestBackupJobNames(t *testing.T) {
+	seen := map[string]bool{}
+	for _, part := range []string{"aa", "a.", ".a", "a-"} {
+		for n := range 63 {
+			for _, last := range []string{"1", "2"} {
+				b := &api.RaftBackup{}
+				b.Name = "a" + strings.Repeat(part, n+1) + last
+
+				name := BackupJobName(b)
+				problems := append(validation.IsDNS1123Subdomain(name), validation.IsValidLabelValue(name)...)
+				if len(problems) > 0 || seen[name] {
+					t.Errorf("the Job of %s is %s, which is taken or invalid: %v", b.Name, name, problems)
+				}
+				seen[name] = true
+			}
 		}
 	}
 }

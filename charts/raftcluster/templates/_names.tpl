@@ -1,13 +1,27 @@
-{{/* The name is never cut: two releases must not share a cluster or its backups. */}}
+{{/*
+A valid name of at most some characters, from a list of the wanted name and that number. A name that has to change ends with a hash
+of the wanted one: two releases must not share a cluster or its backups. For the same reason the result must never change.
+*/}}
+{{- define "raftcluster.fit" -}}
+{{- $wanted := index . 0 -}}
+{{- $most := index . 1 -}}
+{{- $valid := regexReplaceAll "^[^a-z]" (regexReplaceAll "[^a-z0-9]" $wanted "-") "r${0}" -}}
+{{- if and (eq $valid $wanted) (le (len $wanted) $most) -}}
+{{- $wanted -}}
+{{- else -}}
+{{- printf "%s-%.8s" ($valid | trunc (sub $most 9 | int) | trimAll "-") (sha256sum $wanted) -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "raftcluster.name" -}}
-{{- .Values.name | default (printf "%s-%s" .Release.Name (lower .Chart.Name)) -}}
+{{- .Values.name | default (include "raftcluster.fit" (list (printf "%s-%s" .Release.Name (lower .Chart.Name)) 45)) -}}
 {{- end -}}
 
 {{- define "raftcluster.labels" -}}
 app.kubernetes.io/name: raftcluster
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | trunc 63 | trimAll "-_." }}
 {{- end -}}
 
 {{/*

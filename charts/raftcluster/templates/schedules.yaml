@@ -11,7 +11,7 @@
 apiVersion: raftsman.dev/v1beta1
 kind: RaftBackupSchedule
 metadata:
-  name: {{ $cluster }}-{{ $name }}
+  name: {{ include "raftcluster.fit" (list (printf "%s-%s" $cluster $name) 63) }}
   namespace: {{ $.Release.Namespace }}
   {{- include "raftcluster.metadata" (dict "top" $ "labels" $.Values.labels) | nindent 2 }}
 spec:

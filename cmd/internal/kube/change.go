@@ -106,7 +106,7 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 	spec.Verify = spec.Verify || o.Verify
 
 	if o.Name == "" {
-		o.Name = fmt.Sprintf("%.40s-%s", c.Name, now.UTC().Format("20060102150405")) // at most 56 characters
+		o.Name = c.Name + "-" + now.UTC().Format("20060102150405")
 	}
 
 	backup := &api.RaftBackup{ObjectMeta: resource.BackupMeta(c.RaftCluster, o.Name), Spec: spec}
