@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/api/validation"
 	"sigs.k8s.io/yaml"
 )
 
@@ -86,18 +87,24 @@ func short(n int, f func(string)) {
 	}
 }
 
-// TestClientSideApply checks that the largest CRD fits into the annotation in which kubectl apply stores an object.
+// TestClientSideApply checks that the CRDs fit into the annotation in which kubectl apply and Argo CD store an object.
+// A fifth of it must stay free: the fields of Pods grow with every version of Kubernetes, and users add annotations.
 func TestClientSideApply(t *testing.T) {
-	text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_raftclusters.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	compact, err := yaml.YAMLToJSON(text)
-	if err != nil {
-		t.Fatal(err)
-	}
+	const most = validation.TotalAnnotationSizeLimitB * 4 / 5
 
-	if len(compact) > 250<<10 {
-		t.Errorf("the CRD has %d KiB as JSON, and annotations may have 256 KiB", len(compact)>>10)
+	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
+		text, err := os.ReadFile("../../config/crd/bases/raftsman.dev_" + plural + ".yaml")
+		if err != nil {
+			t.Fatal(err)
+		}
+		compact, err := yaml.YAMLToJSON(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if len(compact) > most {
+			t.Errorf("the CRD of %s has %d bytes as JSON, want at most %d: leave more out in hack/crds",
+				plural, len(compact), most)
+		}
 	}
 }

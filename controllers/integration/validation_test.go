@@ -241,6 +241,13 @@ func templateRefusals() []refusal {
 		{"a Pod's account", "", pod("serviceAccountName: a"), "name it in spec.serviceAccountName"},
 		{"the host's network", "", pod("hostNetwork: true"), "members find each other"},
 		{"no restarts", "", pod("restartPolicy: Never"), "the operator decides when its Pods run"},
+		{"a debugger", "", pod("ephemeralContainers: [{name: a, image: a}]"), "and ephemeralContainers"},
+		{
+			"a Job's probe",
+			"",
+			"{jobPodTemplate: {spec: {containers: [{name: raftsman, livenessProbe: {tcpSocket: {port: 1}}}]}}}",
+			"remove ports and probes",
+		},
 		{"another data volume", "", pod("volumes: [{name: data, emptyDir: {}}]"), "choose another name"},
 		{"a mistyped container", "", pod("containers: [{name: members}]"), "name it member"},
 		{"a member's image", "", member("image: a"), "set spec.image instead"},

@@ -20,6 +20,10 @@ const maxItems = 256
 // only after hours (1e-2000000000).
 var exponent = regexp.MustCompile(`\(\[eE\].*\)\)\?\$$`)
 
+// rejected matches the large fields of templates that a validation rule rejects, whatever they contain.
+var rejected = regexp.MustCompile(
+	`Template\.spec\.ephemeralContainers$|jobPodTemplate\.spec\.containers\.(startup|liveness|readiness)Probe$`)
+
 // object is a decoded YAML mapping.
 type object = map[string]any
 
@@ -76,8 +80,12 @@ func adjust(path string, schema object) {
 	switch {
 	case strings.HasSuffix(path, "Template.spec"):
 		makeContainersOptional(schema)
+	case rejected.MatchString(path):
+		dropFields(schema)
 	case strings.Contains(path, "Template.spec."):
 		adjustEmbedded(schema)
+	case strings.Contains(path, ".networkPolicy.clients."), strings.Contains(path, ".networkPolicy.metrics."):
+		delete(schema, "description") // see adjustEmbedded
 	}
 }
 
@@ -87,6 +95,21 @@ func makeContainersOptional(schema object) {
 	if slices.Equal(required, []any{"containers"}) {
 		delete(schema, "required")
 	}
+}
+
+// dropFields makes the schema of an object, or of a list of objects, accept any fields. The field itself must stay, so
+// that a rule can reject it with a reason.
+func dropFields(schema object) {
+	adjustEmbedded(schema)
+	if schema["type"] == "array" {
+		delete(schema, "x-kubernetes-list-map-keys")
+		delete(schema, "x-kubernetes-list-type")
+		return
+	}
+
+	clear(schema)
+	schema["type"] = "object"
+	schema["x-kubernetes-preserve-unknown-fields"] = true
 }
 
 // adjustEmbedded changes a field of one of Kubernetes' own types in a template.
