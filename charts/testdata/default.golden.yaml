@@ -6,12 +6,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
@@ -20,12 +20,12 @@ kind: ClusterRole
 metadata:
   name: raftsman-metrics-auth
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
   - apiGroups: [authentication.k8s.io]
@@ -41,12 +41,12 @@ kind: ClusterRole
 metadata:
   name: raftsman-metrics-reader
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
   - nonResourceURLs: [/metrics]
@@ -58,12 +58,12 @@ kind: ClusterRole
 metadata:
   name: raftsman
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -226,15 +226,15 @@ kind: ClusterRole
 metadata:
   name: raftsman-edit
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
-    rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
@@ -246,12 +246,12 @@ kind: ClusterRole
 metadata:
   name: raftsman-view
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -265,12 +265,12 @@ kind: ClusterRole
 metadata:
   name: raftsman-signer
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -313,12 +313,12 @@ kind: ClusterRoleBinding
 metadata:
   name: raftsman-metrics-auth
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -335,12 +335,12 @@ kind: ClusterRoleBinding
 metadata:
   name: raftsman
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -357,12 +357,12 @@ kind: ClusterRoleBinding
 metadata:
   name: raftsman-signer
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -380,12 +380,12 @@ metadata:
   name: raftsman-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -424,12 +424,12 @@ metadata:
   name: raftsman-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -447,12 +447,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   selector:
@@ -474,12 +474,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   replicas: 1
@@ -491,13 +491,14 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: raftsman
-        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/component: operator
-        app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
+        app.kubernetes.io/version: 0.2.0
         helm.sh/chart: raftsman-0.2.0
+        raftsman.dev/auxiliary: operator
     spec:
       serviceAccountName: raftsman
       securityContext:
@@ -566,9 +567,10 @@ metadata:
   name: raftsman-test-ready
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/name: raftsman-test
+    raftsman.dev/auxiliary: test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -587,6 +589,9 @@ spec:
       image: "localhost/raftsman:0.2.0"
       imagePullPolicy: IfNotPresent
       args: [operator, probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]
+      resources:
+        requests: {cpu: 10m, memory: 32Mi}
+        limits: {cpu: 500m, memory: 128Mi}
       securityContext:
         allowPrivilegeEscalation: false
         capabilities:

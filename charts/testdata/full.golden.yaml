@@ -6,12 +6,12 @@ metadata:
   name: keeper-account
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
   annotations:
     team: blue
@@ -24,12 +24,12 @@ metadata:
   name: keeper-metrics-reader
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 automountServiceAccountToken: false
 ---
@@ -39,18 +39,18 @@ kind: Secret
 metadata:
   name: keeper-metrics-reader
   namespace: raftsman-system
+  # Kubernetes deletes this Secret if it is created before its ServiceAccount.
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
   annotations:
-    kubernetes.io/service-account.name: keeper-metrics-reader
-    # Kubernetes deletes this Secret if it is created before its ServiceAccount.
     argocd.argoproj.io/sync-wave: "1"
+    kubernetes.io/service-account.name: keeper-metrics-reader
 type: kubernetes.io/service-account-token
 ---
 # Source: raftsman/templates/metrics-rbac.yaml
@@ -59,12 +59,12 @@ kind: ClusterRole
 metadata:
   name: keeper-metrics-auth
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
   - apiGroups: [authentication.k8s.io]
@@ -80,12 +80,12 @@ kind: ClusterRole
 metadata:
   name: keeper-metrics-reader
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
   - nonResourceURLs: [/metrics]
@@ -97,12 +97,12 @@ kind: ClusterRole
 metadata:
   name: keeper
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -265,12 +265,12 @@ kind: ClusterRole
 metadata:
   name: keeper-signer
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -313,12 +313,12 @@ kind: ClusterRoleBinding
 metadata:
   name: keeper-metrics-auth
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -335,12 +335,12 @@ kind: ClusterRoleBinding
 metadata:
   name: keeper-metrics-reader
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -357,12 +357,12 @@ kind: ClusterRoleBinding
 metadata:
   name: keeper
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -379,12 +379,12 @@ kind: ClusterRoleBinding
 metadata:
   name: keeper-signer
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -402,12 +402,12 @@ metadata:
   name: keeper-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -446,12 +446,12 @@ metadata:
   name: keeper-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -469,12 +469,12 @@ metadata:
   name: keeper
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   selector:
@@ -496,12 +496,12 @@ metadata:
   name: keeper
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   replicas: 2
@@ -513,14 +513,15 @@ spec:
   template:
     metadata:
       labels:
-        team: blue
-        app.kubernetes.io/name: raftsman
-        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/component: operator
-        app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
+        app.kubernetes.io/version: 0.2.0
         helm.sh/chart: raftsman-0.2.0
+        raftsman.dev/auxiliary: operator
+        team: blue
       annotations:
         note: hello
     spec:
@@ -616,14 +617,14 @@ metadata:
   name: keeper
   namespace: raftsman-system
   labels:
-    release: prometheus
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
+    release: prometheus
 spec:
   selector:
     matchLabels:
@@ -651,9 +652,10 @@ metadata:
   name: keeper-test-ready
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/name: raftsman-test
+    raftsman.dev/auxiliary: test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -674,6 +676,9 @@ spec:
       image: "localhost/raftsman:v9"
       imagePullPolicy: Always
       args: [operator, probe, "http://keeper.raftsman-system.svc:8081/readyz", --timeout=30s]
+      resources:
+        requests: {cpu: 10m, memory: 32Mi}
+        limits: {cpu: 500m, memory: 128Mi}
       securityContext:
         allowPrivilegeEscalation: false
         capabilities:

@@ -6,12 +6,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 ---
 # Source: raftsman/templates/rbac.yaml
@@ -20,15 +20,15 @@ kind: ClusterRole
 metadata:
   name: raftsman-edit
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
-    rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
 rules:
   - apiGroups: [raftsman.dev]
     resources: [raftclusters, raftclusters/scale, raftbackups, raftbackupschedules]
@@ -40,12 +40,12 @@ kind: ClusterRole
 metadata:
   name: raftsman-view
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
@@ -60,12 +60,12 @@ metadata:
   name: raftsman
   namespace: blue
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -210,12 +210,12 @@ metadata:
   name: raftsman
   namespace: green
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -360,12 +360,12 @@ metadata:
   name: raftsman-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 rules:
 - apiGroups:
@@ -404,12 +404,12 @@ metadata:
   name: raftsman
   namespace: blue
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -427,12 +427,12 @@ metadata:
   name: raftsman
   namespace: green
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -450,12 +450,12 @@ metadata:
   name: raftsman-lease
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -473,12 +473,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   selector:
@@ -500,12 +500,12 @@ metadata:
   name: raftsman
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: operator
-    app.kubernetes.io/part-of: raftsman
-    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
     helm.sh/chart: raftsman-0.2.0
 spec:
   replicas: 1
@@ -517,13 +517,14 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/name: raftsman
-        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/component: operator
-        app.kubernetes.io/part-of: raftsman
-        app.kubernetes.io/version: "0.2.0"
+        app.kubernetes.io/instance: raftsman
         app.kubernetes.io/managed-by: Helm
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
+        app.kubernetes.io/version: 0.2.0
         helm.sh/chart: raftsman-0.2.0
+        raftsman.dev/auxiliary: operator
     spec:
       serviceAccountName: raftsman
       securityContext:
@@ -593,9 +594,10 @@ metadata:
   name: raftsman-test-ready
   namespace: raftsman-system
   labels:
-    app.kubernetes.io/name: raftsman
-    app.kubernetes.io/instance: raftsman
     app.kubernetes.io/component: test
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/name: raftsman-test
+    raftsman.dev/auxiliary: test
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -614,6 +616,9 @@ spec:
       image: "localhost/raftsman:0.2.0"
       imagePullPolicy: IfNotPresent
       args: [operator, probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]
+      resources:
+        requests: {cpu: 10m, memory: 32Mi}
+        limits: {cpu: 500m, memory: 128Mi}
       securityContext:
         allowPrivilegeEscalation: false
         capabilities:

@@ -4,7 +4,14 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  {{- with (.Values.commonMetadata).labels }}
+  labels:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   annotations:
+    {{- with (.Values.commonMetadata).annotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     {{- if .Values.crds.keep }}
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -540,9 +547,9 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 56 characters: choose a shorter
-            one, a Job is named after it'
-          rule: self.metadata.name.size() <= 56
+        - message: 'metadata.name must be at most 128 characters: choose a shorter
+            one, the stored backup is named after it'
+          rule: self.metadata.name.size() <= 128
     served: true
     storage: true
     subresources:

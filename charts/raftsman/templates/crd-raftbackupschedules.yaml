@@ -4,7 +4,14 @@
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
+  {{- with (.Values.commonMetadata).labels }}
+  labels:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   annotations:
+    {{- with (.Values.commonMetadata).annotations }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     {{- if .Values.crds.keep }}
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false,Delete=false
@@ -458,9 +465,9 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 41 characters: choose a shorter
-            one, RaftBackups and Jobs are named after it'
-          rule: self.metadata.name.size() <= 41
+        - message: 'metadata.name must be at most 63 characters: choose a shorter
+            one, it is a label of its RaftBackups'
+          rule: self.metadata.name.size() <= 63
     served: true
     storage: true
     subresources:

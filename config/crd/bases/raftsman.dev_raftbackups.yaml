@@ -533,9 +533,9 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 56 characters: choose a shorter
-            one, a Job is named after it'
-          rule: self.metadata.name.size() <= 56
+        - message: 'metadata.name must be at most 128 characters: choose a shorter
+            one, the stored backup is named after it'
+          rule: self.metadata.name.size() <= 128
     served: true
     storage: true
     subresources:

@@ -451,9 +451,9 @@ spec:
         - spec
         type: object
         x-kubernetes-validations:
-        - message: 'metadata.name must be at most 41 characters: choose a shorter
-            one, RaftBackups and Jobs are named after it'
-          rule: self.metadata.name.size() <= 41
+        - message: 'metadata.name must be at most 63 characters: choose a shorter
+            one, it is a label of its RaftBackups'
+          rule: self.metadata.name.size() <= 63
     served: true
     storage: true
     subresources:

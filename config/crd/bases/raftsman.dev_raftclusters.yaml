@@ -735,6 +735,35 @@ spec:
                     exclude each other: keep one'
                   rule: '[has(self.empty), has(self.restore), has(self.migration)].filter(isSet,
                     isSet).size() <= 1'
+              commonMetadata:
+                description: |-
+                  CommonMetadata is added to all objects that the operator creates for this cluster in its namespace. The metadata
+                  of a template takes precedence. A change replaces the Pods one by one; existing Jobs and RaftBackups keep theirs.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Annotations of the object.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'remove the annotations raftsman.dev/*: the operator
+                        keeps its state in them'
+                      rule: self.all(key, !key.startsWith('raftsman.dev/'))
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels of the object.
+                    maxProperties: 64
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
+                        instance, component, managed-by and version: the operator
+                        finds its objects by them'
+                      rule: self.all(key, !key.startsWith('raftsman.dev/')) && ['name',
+                        'instance', 'component', 'managed-by', 'version'].all(name,
+                        !('app.kubernetes.io/' + name in self))
+                type: object
               disruptionBudget:
                 description: DisruptionBudget protects the members when nodes are
                   drained.
@@ -806,12 +835,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
-                            instance, component, part-of, managed-by and version:
-                            the operator finds its objects by them'
+                            instance, component, managed-by and version: the operator
+                            finds its objects by them'
                           rule: self.all(key, !key.startsWith('raftsman.dev/')) &&
-                            ['name', 'instance', 'component', 'part-of', 'managed-by',
-                            'version'].all(name, !('app.kubernetes.io/' + name in
-                            self))
+                            ['name', 'instance', 'component', 'managed-by', 'version'].all(name,
+                            !('app.kubernetes.io/' + name in self))
                     type: object
                   spec:
                     description: Spec has the fields of a Pod's spec; see kubectl
@@ -1576,104 +1604,8 @@ spec:
                                   type: string
                               type: object
                             livenessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
                               type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             name:
                               type: string
                             ports:
@@ -1706,104 +1638,8 @@ spec:
                               - protocol
                               x-kubernetes-list-type: map
                             readinessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
                               type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             resizePolicy:
                               items:
                                 properties:
@@ -1956,104 +1792,8 @@ spec:
                                   type: object
                               type: object
                             startupProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
                               type: object
+                              x-kubernetes-preserve-unknown-fields: true
                             stdin:
                               type: boolean
                             stdinOnce:
@@ -2154,819 +1894,10 @@ spec:
                         type: boolean
                       ephemeralContainers:
                         items:
-                          properties:
-                            args:
-                              items:
-                                type: string
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            command:
-                              items:
-                                type: string
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            env:
-                              items:
-                                properties:
-                                  name:
-                                    type: string
-                                  value:
-                                    type: string
-                                  valueFrom:
-                                    properties:
-                                      configMapKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          name:
-                                            default: ""
-                                            type: string
-                                          optional:
-                                            type: boolean
-                                        required:
-                                        - key
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      fieldRef:
-                                        properties:
-                                          apiVersion:
-                                            type: string
-                                          fieldPath:
-                                            type: string
-                                        required:
-                                        - fieldPath
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      fileKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          optional:
-                                            default: false
-                                            type: boolean
-                                          path:
-                                            type: string
-                                          volumeName:
-                                            type: string
-                                        required:
-                                        - key
-                                        - path
-                                        - volumeName
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      resourceFieldRef:
-                                        properties:
-                                          containerName:
-                                            type: string
-                                          divisor:
-                                            anyOf:
-                                            - type: integer
-                                            - type: string
-                                            pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                            x-kubernetes-int-or-string: true
-                                          resource:
-                                            type: string
-                                        required:
-                                        - resource
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      secretKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          name:
-                                            default: ""
-                                            type: string
-                                          optional:
-                                            type: boolean
-                                        required:
-                                        - key
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                    type: object
-                                required:
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - name
-                              x-kubernetes-list-type: map
-                            envFrom:
-                              items:
-                                properties:
-                                  configMapRef:
-                                    properties:
-                                      name:
-                                        default: ""
-                                        type: string
-                                      optional:
-                                        type: boolean
-                                    type: object
-                                    x-kubernetes-map-type: atomic
-                                  prefix:
-                                    type: string
-                                  secretRef:
-                                    properties:
-                                      name:
-                                        default: ""
-                                        type: string
-                                      optional:
-                                        type: boolean
-                                    type: object
-                                    x-kubernetes-map-type: atomic
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            image:
-                              type: string
-                            imagePullPolicy:
-                              type: string
-                            lifecycle:
-                              properties:
-                                postStart:
-                                  properties:
-                                    exec:
-                                      properties:
-                                        command:
-                                          items:
-                                            type: string
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                      type: object
-                                    httpGet:
-                                      properties:
-                                        host:
-                                          type: string
-                                        httpHeaders:
-                                          items:
-                                            properties:
-                                              name:
-                                                type: string
-                                              value:
-                                                type: string
-                                            required:
-                                            - name
-                                            - value
-                                            type: object
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                        path:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                        protocol:
-                                          type: string
-                                        scheme:
-                                          type: string
-                                      required:
-                                      - port
-                                      type: object
-                                    sleep:
-                                      properties:
-                                        seconds:
-                                          format: int64
-                                          type: integer
-                                      required:
-                                      - seconds
-                                      type: object
-                                    tcpSocket:
-                                      properties:
-                                        host:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                      required:
-                                      - port
-                                      type: object
-                                  type: object
-                                preStop:
-                                  properties:
-                                    exec:
-                                      properties:
-                                        command:
-                                          items:
-                                            type: string
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                      type: object
-                                    httpGet:
-                                      properties:
-                                        host:
-                                          type: string
-                                        httpHeaders:
-                                          items:
-                                            properties:
-                                              name:
-                                                type: string
-                                              value:
-                                                type: string
-                                            required:
-                                            - name
-                                            - value
-                                            type: object
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                        path:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                        protocol:
-                                          type: string
-                                        scheme:
-                                          type: string
-                                      required:
-                                      - port
-                                      type: object
-                                    sleep:
-                                      properties:
-                                        seconds:
-                                          format: int64
-                                          type: integer
-                                      required:
-                                      - seconds
-                                      type: object
-                                    tcpSocket:
-                                      properties:
-                                        host:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                      required:
-                                      - port
-                                      type: object
-                                  type: object
-                                stopSignal:
-                                  type: string
-                              type: object
-                            livenessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            name:
-                              type: string
-                            ports:
-                              items:
-                                properties:
-                                  containerPort:
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: -2147483648
-                                    type: integer
-                                  hostIP:
-                                    type: string
-                                  hostPort:
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: -2147483648
-                                    type: integer
-                                  name:
-                                    type: string
-                                  protocol:
-                                    default: TCP
-                                    type: string
-                                required:
-                                - containerPort
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - containerPort
-                              - protocol
-                              x-kubernetes-list-type: map
-                            readinessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            resizePolicy:
-                              items:
-                                properties:
-                                  resourceName:
-                                    type: string
-                                  restartPolicy:
-                                    type: string
-                                required:
-                                - resourceName
-                                - restartPolicy
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            resources:
-                              properties:
-                                claims:
-                                  items:
-                                    properties:
-                                      name:
-                                        type: string
-                                      request:
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  maxItems: 256
-                                  type: array
-                                  x-kubernetes-list-map-keys:
-                                  - name
-                                  x-kubernetes-list-type: map
-                                limits:
-                                  additionalProperties:
-                                    anyOf:
-                                    - type: integer
-                                    - type: string
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                    x-kubernetes-int-or-string: true
-                                  type: object
-                                requests:
-                                  additionalProperties:
-                                    anyOf:
-                                    - type: integer
-                                    - type: string
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                    x-kubernetes-int-or-string: true
-                                  type: object
-                              type: object
-                            restartPolicy:
-                              type: string
-                            restartPolicyRules:
-                              items:
-                                properties:
-                                  action:
-                                    type: string
-                                  exitCodes:
-                                    properties:
-                                      operator:
-                                        type: string
-                                      values:
-                                        items:
-                                          format: int32
-                                          maximum: 2147483647
-                                          minimum: -2147483648
-                                          type: integer
-                                        maxItems: 256
-                                        type: array
-                                        x-kubernetes-list-type: set
-                                    required:
-                                    - operator
-                                    type: object
-                                required:
-                                - action
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            securityContext:
-                              properties:
-                                allowPrivilegeEscalation:
-                                  type: boolean
-                                appArmorProfile:
-                                  properties:
-                                    localhostProfile:
-                                      type: string
-                                    type:
-                                      type: string
-                                  required:
-                                  - type
-                                  type: object
-                                capabilities:
-                                  properties:
-                                    add:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    drop:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                privileged:
-                                  type: boolean
-                                procMount:
-                                  type: string
-                                readOnlyRootFilesystem:
-                                  type: boolean
-                                runAsGroup:
-                                  format: int64
-                                  type: integer
-                                runAsNonRoot:
-                                  type: boolean
-                                runAsUser:
-                                  format: int64
-                                  type: integer
-                                seLinuxOptions:
-                                  properties:
-                                    level:
-                                      type: string
-                                    role:
-                                      type: string
-                                    type:
-                                      type: string
-                                    user:
-                                      type: string
-                                  type: object
-                                seccompProfile:
-                                  properties:
-                                    localhostProfile:
-                                      type: string
-                                    type:
-                                      type: string
-                                  required:
-                                  - type
-                                  type: object
-                                windowsOptions:
-                                  properties:
-                                    gmsaCredentialSpec:
-                                      type: string
-                                    gmsaCredentialSpecName:
-                                      type: string
-                                    hostProcess:
-                                      type: boolean
-                                    runAsUserName:
-                                      type: string
-                                  type: object
-                              type: object
-                            startupProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            stdin:
-                              type: boolean
-                            stdinOnce:
-                              type: boolean
-                            targetContainerName:
-                              type: string
-                            terminationMessagePath:
-                              type: string
-                            terminationMessagePolicy:
-                              type: string
-                            tty:
-                              type: boolean
-                            volumeDevices:
-                              items:
-                                properties:
-                                  devicePath:
-                                    type: string
-                                  name:
-                                    type: string
-                                required:
-                                - devicePath
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - devicePath
-                              x-kubernetes-list-type: map
-                            volumeMounts:
-                              items:
-                                properties:
-                                  bindMountOptions:
-                                    items:
-                                      type: string
-                                    maxItems: 256
-                                    type: array
-                                    x-kubernetes-list-type: set
-                                  mountPath:
-                                    type: string
-                                  mountPropagation:
-                                    type: string
-                                  name:
-                                    type: string
-                                  readOnly:
-                                    type: boolean
-                                  recursiveReadOnly:
-                                    type: string
-                                  subPath:
-                                    type: string
-                                  subPathExpr:
-                                    type: string
-                                required:
-                                - mountPath
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - mountPath
-                              x-kubernetes-list-type: map
-                            workingDir:
-                              type: string
-                          required:
-                          - name
                           type: object
+                          x-kubernetes-preserve-unknown-fields: true
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-map-keys:
-                        - name
-                        x-kubernetes-list-type: map
                       evictionResponders:
                         items:
                           properties:
@@ -5119,20 +4050,10 @@ spec:
                         fields are allowed
                       properties:
                         ipBlock:
-                          description: |-
-                            ipBlock defines policy on a particular IPBlock. If this field is set then
-                            neither of the other fields can be.
                           properties:
                             cidr:
-                              description: |-
-                                cidr is a string representing the IPBlock
-                                Valid examples are "192.168.1.0/24" or "2001:db8::/64"
                               type: string
                             except:
-                              description: |-
-                                except is a slice of CIDRs that should not be included within an IPBlock
-                                Valid examples are "192.168.1.0/24" or "2001:db8::/64"
-                                Except values will be rejected if they are outside the cidr range
                               items:
                                 type: string
                               type: array
@@ -5141,37 +4062,15 @@ spec:
                           - cidr
                           type: object
                         namespaceSelector:
-                          description: |-
-                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows
-                            standard label selector semantics; if present but empty, it selects all namespaces.
-
-                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects
-                            the pods matching podSelector in the namespaces selected by namespaceSelector.
-                            Otherwise it selects all pods in the namespaces selected by namespaceSelector.
                           properties:
                             matchExpressions:
-                              description: matchExpressions is a list of label selector
-                                requirements. The requirements are ANDed.
                               items:
-                                description: |-
-                                  A label selector requirement is a selector that contains values, a key, and an operator that
-                                  relates the key and values.
                                 properties:
                                   key:
-                                    description: key is the label key that the selector
-                                      applies to.
                                     type: string
                                   operator:
-                                    description: |-
-                                      operator represents a key's relationship to a set of values.
-                                      Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: |-
-                                      values is an array of string values. If the operator is In or NotIn,
-                                      the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                      the values array must be empty. This array is replaced during a strategic
-                                      merge patch.
                                     items:
                                       type: string
                                     type: array
@@ -5185,45 +4084,19 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: |-
-                                matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                                map is equivalent to an element of matchExpressions, whose key field is "key", the
-                                operator is "In", and the values array contains only "value". The requirements are ANDed.
                               type: object
                           type: object
                           x-kubernetes-map-type: atomic
                         podSelector:
-                          description: |-
-                            podSelector is a label selector which selects pods. This field follows standard label
-                            selector semantics; if present but empty, it selects all pods.
-
-                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects
-                            the pods matching podSelector in the Namespaces selected by NamespaceSelector.
-                            Otherwise it selects the pods matching podSelector in the policy's own namespace.
                           properties:
                             matchExpressions:
-                              description: matchExpressions is a list of label selector
-                                requirements. The requirements are ANDed.
                               items:
-                                description: |-
-                                  A label selector requirement is a selector that contains values, a key, and an operator that
-                                  relates the key and values.
                                 properties:
                                   key:
-                                    description: key is the label key that the selector
-                                      applies to.
                                     type: string
                                   operator:
-                                    description: |-
-                                      operator represents a key's relationship to a set of values.
-                                      Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: |-
-                                      values is an array of string values. If the operator is In or NotIn,
-                                      the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                      the values array must be empty. This array is replaced during a strategic
-                                      merge patch.
                                     items:
                                       type: string
                                     type: array
@@ -5237,10 +4110,6 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: |-
-                                matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                                map is equivalent to an element of matchExpressions, whose key field is "key", the
-                                operator is "In", and the values array contains only "value". The requirements are ANDed.
                               type: object
                           type: object
                           x-kubernetes-map-type: atomic
@@ -5262,20 +4131,10 @@ spec:
                         fields are allowed
                       properties:
                         ipBlock:
-                          description: |-
-                            ipBlock defines policy on a particular IPBlock. If this field is set then
-                            neither of the other fields can be.
                           properties:
                             cidr:
-                              description: |-
-                                cidr is a string representing the IPBlock
-                                Valid examples are "192.168.1.0/24" or "2001:db8::/64"
                               type: string
                             except:
-                              description: |-
-                                except is a slice of CIDRs that should not be included within an IPBlock
-                                Valid examples are "192.168.1.0/24" or "2001:db8::/64"
-                                Except values will be rejected if they are outside the cidr range
                               items:
                                 type: string
                               type: array
@@ -5284,37 +4143,15 @@ spec:
                           - cidr
                           type: object
                         namespaceSelector:
-                          description: |-
-                            namespaceSelector selects namespaces using cluster-scoped labels. This field follows
-                            standard label selector semantics; if present but empty, it selects all namespaces.
-
-                            If podSelector is also set, then the NetworkPolicyPeer as a whole selects
-                            the pods matching podSelector in the namespaces selected by namespaceSelector.
-                            Otherwise it selects all pods in the namespaces selected by namespaceSelector.
                           properties:
                             matchExpressions:
-                              description: matchExpressions is a list of label selector
-                                requirements. The requirements are ANDed.
                               items:
-                                description: |-
-                                  A label selector requirement is a selector that contains values, a key, and an operator that
-                                  relates the key and values.
                                 properties:
                                   key:
-                                    description: key is the label key that the selector
-                                      applies to.
                                     type: string
                                   operator:
-                                    description: |-
-                                      operator represents a key's relationship to a set of values.
-                                      Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: |-
-                                      values is an array of string values. If the operator is In or NotIn,
-                                      the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                      the values array must be empty. This array is replaced during a strategic
-                                      merge patch.
                                     items:
                                       type: string
                                     type: array
@@ -5328,45 +4165,19 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: |-
-                                matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                                map is equivalent to an element of matchExpressions, whose key field is "key", the
-                                operator is "In", and the values array contains only "value". The requirements are ANDed.
                               type: object
                           type: object
                           x-kubernetes-map-type: atomic
                         podSelector:
-                          description: |-
-                            podSelector is a label selector which selects pods. This field follows standard label
-                            selector semantics; if present but empty, it selects all pods.
-
-                            If namespaceSelector is also set, then the NetworkPolicyPeer as a whole selects
-                            the pods matching podSelector in the Namespaces selected by NamespaceSelector.
-                            Otherwise it selects the pods matching podSelector in the policy's own namespace.
                           properties:
                             matchExpressions:
-                              description: matchExpressions is a list of label selector
-                                requirements. The requirements are ANDed.
                               items:
-                                description: |-
-                                  A label selector requirement is a selector that contains values, a key, and an operator that
-                                  relates the key and values.
                                 properties:
                                   key:
-                                    description: key is the label key that the selector
-                                      applies to.
                                     type: string
                                   operator:
-                                    description: |-
-                                      operator represents a key's relationship to a set of values.
-                                      Valid operators are In, NotIn, Exists and DoesNotExist.
                                     type: string
                                   values:
-                                    description: |-
-                                      values is an array of string values. If the operator is In or NotIn,
-                                      the values array must be non-empty. If the operator is Exists or DoesNotExist,
-                                      the values array must be empty. This array is replaced during a strategic
-                                      merge patch.
                                     items:
                                       type: string
                                     type: array
@@ -5380,10 +4191,6 @@ spec:
                             matchLabels:
                               additionalProperties:
                                 type: string
-                              description: |-
-                                matchLabels is a map of {key,value} pairs. A single {key,value} in the matchLabels
-                                map is equivalent to an element of matchExpressions, whose key field is "key", the
-                                operator is "In", and the values array contains only "value". The requirements are ANDed.
                               type: object
                           type: object
                           x-kubernetes-map-type: atomic
@@ -5424,12 +4231,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
-                            instance, component, part-of, managed-by and version:
-                            the operator finds its objects by them'
+                            instance, component, managed-by and version: the operator
+                            finds its objects by them'
                           rule: self.all(key, !key.startsWith('raftsman.dev/')) &&
-                            ['name', 'instance', 'component', 'part-of', 'managed-by',
-                            'version'].all(name, !('app.kubernetes.io/' + name in
-                            self))
+                            ['name', 'instance', 'component', 'managed-by', 'version'].all(name,
+                            !('app.kubernetes.io/' + name in self))
                     type: object
                   spec:
                     description: Spec has the fields of a Pod's spec; see kubectl
@@ -6772,819 +5578,10 @@ spec:
                         type: boolean
                       ephemeralContainers:
                         items:
-                          properties:
-                            args:
-                              items:
-                                type: string
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            command:
-                              items:
-                                type: string
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            env:
-                              items:
-                                properties:
-                                  name:
-                                    type: string
-                                  value:
-                                    type: string
-                                  valueFrom:
-                                    properties:
-                                      configMapKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          name:
-                                            default: ""
-                                            type: string
-                                          optional:
-                                            type: boolean
-                                        required:
-                                        - key
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      fieldRef:
-                                        properties:
-                                          apiVersion:
-                                            type: string
-                                          fieldPath:
-                                            type: string
-                                        required:
-                                        - fieldPath
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      fileKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          optional:
-                                            default: false
-                                            type: boolean
-                                          path:
-                                            type: string
-                                          volumeName:
-                                            type: string
-                                        required:
-                                        - key
-                                        - path
-                                        - volumeName
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      resourceFieldRef:
-                                        properties:
-                                          containerName:
-                                            type: string
-                                          divisor:
-                                            anyOf:
-                                            - type: integer
-                                            - type: string
-                                            pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                            x-kubernetes-int-or-string: true
-                                          resource:
-                                            type: string
-                                        required:
-                                        - resource
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                      secretKeyRef:
-                                        properties:
-                                          key:
-                                            type: string
-                                          name:
-                                            default: ""
-                                            type: string
-                                          optional:
-                                            type: boolean
-                                        required:
-                                        - key
-                                        type: object
-                                        x-kubernetes-map-type: atomic
-                                    type: object
-                                required:
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - name
-                              x-kubernetes-list-type: map
-                            envFrom:
-                              items:
-                                properties:
-                                  configMapRef:
-                                    properties:
-                                      name:
-                                        default: ""
-                                        type: string
-                                      optional:
-                                        type: boolean
-                                    type: object
-                                    x-kubernetes-map-type: atomic
-                                  prefix:
-                                    type: string
-                                  secretRef:
-                                    properties:
-                                      name:
-                                        default: ""
-                                        type: string
-                                      optional:
-                                        type: boolean
-                                    type: object
-                                    x-kubernetes-map-type: atomic
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            image:
-                              type: string
-                            imagePullPolicy:
-                              type: string
-                            lifecycle:
-                              properties:
-                                postStart:
-                                  properties:
-                                    exec:
-                                      properties:
-                                        command:
-                                          items:
-                                            type: string
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                      type: object
-                                    httpGet:
-                                      properties:
-                                        host:
-                                          type: string
-                                        httpHeaders:
-                                          items:
-                                            properties:
-                                              name:
-                                                type: string
-                                              value:
-                                                type: string
-                                            required:
-                                            - name
-                                            - value
-                                            type: object
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                        path:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                        protocol:
-                                          type: string
-                                        scheme:
-                                          type: string
-                                      required:
-                                      - port
-                                      type: object
-                                    sleep:
-                                      properties:
-                                        seconds:
-                                          format: int64
-                                          type: integer
-                                      required:
-                                      - seconds
-                                      type: object
-                                    tcpSocket:
-                                      properties:
-                                        host:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                      required:
-                                      - port
-                                      type: object
-                                  type: object
-                                preStop:
-                                  properties:
-                                    exec:
-                                      properties:
-                                        command:
-                                          items:
-                                            type: string
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                      type: object
-                                    httpGet:
-                                      properties:
-                                        host:
-                                          type: string
-                                        httpHeaders:
-                                          items:
-                                            properties:
-                                              name:
-                                                type: string
-                                              value:
-                                                type: string
-                                            required:
-                                            - name
-                                            - value
-                                            type: object
-                                          maxItems: 256
-                                          type: array
-                                          x-kubernetes-list-type: atomic
-                                        path:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                        protocol:
-                                          type: string
-                                        scheme:
-                                          type: string
-                                      required:
-                                      - port
-                                      type: object
-                                    sleep:
-                                      properties:
-                                        seconds:
-                                          format: int64
-                                          type: integer
-                                      required:
-                                      - seconds
-                                      type: object
-                                    tcpSocket:
-                                      properties:
-                                        host:
-                                          type: string
-                                        port:
-                                          anyOf:
-                                          - type: integer
-                                          - type: string
-                                          x-kubernetes-int-or-string: true
-                                      required:
-                                      - port
-                                      type: object
-                                  type: object
-                                stopSignal:
-                                  type: string
-                              type: object
-                            livenessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            name:
-                              type: string
-                            ports:
-                              items:
-                                properties:
-                                  containerPort:
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: -2147483648
-                                    type: integer
-                                  hostIP:
-                                    type: string
-                                  hostPort:
-                                    format: int32
-                                    maximum: 2147483647
-                                    minimum: -2147483648
-                                    type: integer
-                                  name:
-                                    type: string
-                                  protocol:
-                                    default: TCP
-                                    type: string
-                                required:
-                                - containerPort
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - containerPort
-                              - protocol
-                              x-kubernetes-list-type: map
-                            readinessProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            resizePolicy:
-                              items:
-                                properties:
-                                  resourceName:
-                                    type: string
-                                  restartPolicy:
-                                    type: string
-                                required:
-                                - resourceName
-                                - restartPolicy
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            resources:
-                              properties:
-                                claims:
-                                  items:
-                                    properties:
-                                      name:
-                                        type: string
-                                      request:
-                                        type: string
-                                    required:
-                                    - name
-                                    type: object
-                                  maxItems: 256
-                                  type: array
-                                  x-kubernetes-list-map-keys:
-                                  - name
-                                  x-kubernetes-list-type: map
-                                limits:
-                                  additionalProperties:
-                                    anyOf:
-                                    - type: integer
-                                    - type: string
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                    x-kubernetes-int-or-string: true
-                                  type: object
-                                requests:
-                                  additionalProperties:
-                                    anyOf:
-                                    - type: integer
-                                    - type: string
-                                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
-                                    x-kubernetes-int-or-string: true
-                                  type: object
-                              type: object
-                            restartPolicy:
-                              type: string
-                            restartPolicyRules:
-                              items:
-                                properties:
-                                  action:
-                                    type: string
-                                  exitCodes:
-                                    properties:
-                                      operator:
-                                        type: string
-                                      values:
-                                        items:
-                                          format: int32
-                                          maximum: 2147483647
-                                          minimum: -2147483648
-                                          type: integer
-                                        maxItems: 256
-                                        type: array
-                                        x-kubernetes-list-type: set
-                                    required:
-                                    - operator
-                                    type: object
-                                required:
-                                - action
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-type: atomic
-                            securityContext:
-                              properties:
-                                allowPrivilegeEscalation:
-                                  type: boolean
-                                appArmorProfile:
-                                  properties:
-                                    localhostProfile:
-                                      type: string
-                                    type:
-                                      type: string
-                                  required:
-                                  - type
-                                  type: object
-                                capabilities:
-                                  properties:
-                                    add:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    drop:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                privileged:
-                                  type: boolean
-                                procMount:
-                                  type: string
-                                readOnlyRootFilesystem:
-                                  type: boolean
-                                runAsGroup:
-                                  format: int64
-                                  type: integer
-                                runAsNonRoot:
-                                  type: boolean
-                                runAsUser:
-                                  format: int64
-                                  type: integer
-                                seLinuxOptions:
-                                  properties:
-                                    level:
-                                      type: string
-                                    role:
-                                      type: string
-                                    type:
-                                      type: string
-                                    user:
-                                      type: string
-                                  type: object
-                                seccompProfile:
-                                  properties:
-                                    localhostProfile:
-                                      type: string
-                                    type:
-                                      type: string
-                                  required:
-                                  - type
-                                  type: object
-                                windowsOptions:
-                                  properties:
-                                    gmsaCredentialSpec:
-                                      type: string
-                                    gmsaCredentialSpecName:
-                                      type: string
-                                    hostProcess:
-                                      type: boolean
-                                    runAsUserName:
-                                      type: string
-                                  type: object
-                              type: object
-                            startupProbe:
-                              properties:
-                                exec:
-                                  properties:
-                                    command:
-                                      items:
-                                        type: string
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                  type: object
-                                failureThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                grpc:
-                                  properties:
-                                    mode:
-                                      type: string
-                                    port:
-                                      format: int32
-                                      maximum: 2147483647
-                                      minimum: -2147483648
-                                      type: integer
-                                    service:
-                                      default: ""
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                httpGet:
-                                  properties:
-                                    host:
-                                      type: string
-                                    httpHeaders:
-                                      items:
-                                        properties:
-                                          name:
-                                            type: string
-                                          value:
-                                            type: string
-                                        required:
-                                        - name
-                                        - value
-                                        type: object
-                                      maxItems: 256
-                                      type: array
-                                      x-kubernetes-list-type: atomic
-                                    path:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                    protocol:
-                                      type: string
-                                    scheme:
-                                      type: string
-                                  required:
-                                  - port
-                                  type: object
-                                initialDelaySeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                periodSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                successThreshold:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                                tcpSocket:
-                                  properties:
-                                    host:
-                                      type: string
-                                    port:
-                                      anyOf:
-                                      - type: integer
-                                      - type: string
-                                      x-kubernetes-int-or-string: true
-                                  required:
-                                  - port
-                                  type: object
-                                terminationGracePeriodSeconds:
-                                  format: int64
-                                  type: integer
-                                timeoutSeconds:
-                                  format: int32
-                                  maximum: 2147483647
-                                  minimum: -2147483648
-                                  type: integer
-                              type: object
-                            stdin:
-                              type: boolean
-                            stdinOnce:
-                              type: boolean
-                            targetContainerName:
-                              type: string
-                            terminationMessagePath:
-                              type: string
-                            terminationMessagePolicy:
-                              type: string
-                            tty:
-                              type: boolean
-                            volumeDevices:
-                              items:
-                                properties:
-                                  devicePath:
-                                    type: string
-                                  name:
-                                    type: string
-                                required:
-                                - devicePath
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - devicePath
-                              x-kubernetes-list-type: map
-                            volumeMounts:
-                              items:
-                                properties:
-                                  bindMountOptions:
-                                    items:
-                                      type: string
-                                    maxItems: 256
-                                    type: array
-                                    x-kubernetes-list-type: set
-                                  mountPath:
-                                    type: string
-                                  mountPropagation:
-                                    type: string
-                                  name:
-                                    type: string
-                                  readOnly:
-                                    type: boolean
-                                  recursiveReadOnly:
-                                    type: string
-                                  subPath:
-                                    type: string
-                                  subPathExpr:
-                                    type: string
-                                required:
-                                - mountPath
-                                - name
-                                type: object
-                              maxItems: 256
-                              type: array
-                              x-kubernetes-list-map-keys:
-                              - mountPath
-                              x-kubernetes-list-type: map
-                            workingDir:
-                              type: string
-                          required:
-                          - name
                           type: object
+                          x-kubernetes-preserve-unknown-fields: true
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-map-keys:
-                        - name
-                        x-kubernetes-list-type: map
                       evictionResponders:
                         items:
                           properties:
@@ -9917,12 +7914,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
-                            instance, component, part-of, managed-by and version:
-                            the operator finds its objects by them'
+                            instance, component, managed-by and version: the operator
+                            finds its objects by them'
                           rule: self.all(key, !key.startsWith('raftsman.dev/')) &&
-                            ['name', 'instance', 'component', 'part-of', 'managed-by',
-                            'version'].all(name, !('app.kubernetes.io/' + name in
-                            self))
+                            ['name', 'instance', 'component', 'managed-by', 'version'].all(name,
+                            !('app.kubernetes.io/' + name in self))
                     type: object
                 type: object
               serviceTemplate:
@@ -9950,12 +7946,11 @@ spec:
                         type: object
                         x-kubernetes-validations:
                         - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
-                            instance, component, part-of, managed-by and version:
-                            the operator finds its objects by them'
+                            instance, component, managed-by and version: the operator
+                            finds its objects by them'
                           rule: self.all(key, !key.startsWith('raftsman.dev/')) &&
-                            ['name', 'instance', 'component', 'part-of', 'managed-by',
-                            'version'].all(name, !('app.kubernetes.io/' + name in
-                            self))
+                            ['name', 'instance', 'component', 'managed-by', 'version'].all(name,
+                            !('app.kubernetes.io/' + name in self))
                     type: object
                   spec:
                     description: |-
@@ -10106,9 +8101,8 @@ spec:
                     - ReadWriteOncePod
                     type: string
                   claimTemplate:
-                    description: |-
-                      ClaimTemplate customizes the PersistentVolumeClaims, also existing ones. Labels and annotations that are removed
-                      here stay on the claims.
+                    description: ClaimTemplate customizes the PersistentVolumeClaims,
+                      also existing ones.
                     properties:
                       metadata:
                         description: Metadata has further labels and annotations.
@@ -10131,10 +8125,10 @@ spec:
                             type: object
                             x-kubernetes-validations:
                             - message: 'remove the labels raftsman.dev/* and app.kubernetes.io/name,
-                                instance, component, part-of, managed-by and version:
-                                the operator finds its objects by them'
+                                instance, component, managed-by and version: the operator
+                                finds its objects by them'
                               rule: self.all(key, !key.startsWith('raftsman.dev/'))
-                                && ['name', 'instance', 'component', 'part-of', 'managed-by',
+                                && ['name', 'instance', 'component', 'managed-by',
                                 'version'].all(name, !('app.kubernetes.io/' + name
                                 in self))
                         type: object
@@ -10177,8 +8171,8 @@ spec:
                     - type: string
                     default: 1Gi
                     description: |-
-                      Size of the volume. If the StorageClass allows expansion, a larger size expands all volumes while their Pods run.
-                      The size can be lowered again as long as no volume claim requests it.
+                      Size is the minimum size of each volume. If the StorageClass allows expansion, a larger size expands all volumes
+                      while their Pods run. A smaller size leaves them as they are, and new members get volumes like the others.
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
@@ -10290,8 +8284,9 @@ spec:
                       rule: '!self.contains(''d'')'
                   serverSecretName:
                     description: |-
-                      ServerSecretName names your own Secret (tls.crt, tls.key, ca.crt) with the certificate of the client and metrics
-                      ports. Empty means a certificate from the operator.
+                      ServerSecretName names your own Secret (tls.crt, tls.key, optionally ca.crt) with the certificate of the client
+                      and metrics ports. For names that it lacks, and if this field is empty, the members present one from the
+                      operator.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
@@ -10755,6 +8750,30 @@ spec:
                 description: Replicas is the number of Pods.
                 format: int32
                 type: integer
+              requestedRestore:
+                description: |-
+                  RequestedRestore is the state that spec.bootstrap.restore has selected for this cluster. The field may be removed
+                  after the restore, and a rollback of the spec may bring it back with this selection.
+                properties:
+                  backupName:
+                    description: BackupName is that of spec.bootstrap.restore.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  file:
+                    description: File is that of spec.bootstrap.restore.
+                    maxLength: 512
+                    pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                    type: string
+                  revision:
+                    description: Revision is that of spec.bootstrap.restore.
+                    format: int64
+                    type: integer
+                  time:
+                    description: Time is that of spec.bootstrap.restore.
+                    maxLength: 25
+                    type: string
+                type: object
               restore:
                 description: Restore is the state of the restore with which the cluster
                   begins.
@@ -10891,7 +8910,7 @@ spec:
                 - type: integer
                 - type: string
                 description: VolumeSize is the largest size that any member's volume
-                  claim requests. storage.size cannot be lower.
+                  claim requests. It may exceed storage.size.
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                 x-kubernetes-int-or-string: true
               votingMembers:
@@ -10905,11 +8924,6 @@ spec:
             first, then letters, digits and dashes; choose another name, Services
             and Pods are named after it'
           rule: self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
-        - message: 'storage.size must not shrink: volumes cannot be made smaller;
-            keep storage.size, or create a new cluster and copy the data'
-          rule: quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.spec.storage.size)))
-            >= 0 || (has(oldSelf.status) && has(oldSelf.status.volumeSize) && quantity(string(self.spec.storage.size)).compareTo(quantity(string(oldSelf.status.volumeSize)))
-            >= 0)
         - message: 'bootstrap.restore cannot be removed before it is complete, because
             the cluster would start empty: correct it, or delete the RaftCluster'
           rule: has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore)
@@ -10917,12 +8931,22 @@ spec:
             in ['Complete', 'Skipped'])
         - message: 'bootstrap.restore cannot select another state, because the cluster
             already has data: create a new RaftCluster for that, or remove bootstrap.restore'
-          rule: '!has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore)
-            || self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore || !(has(self.spec.bootstrap.restore.time)
+          rule: '!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore)
+            && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time)
             || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName)
             || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) &&
             has(oldSelf.status.restore) && oldSelf.status.restore.phase in [''Complete'',
-            ''Skipped''])'
+            ''Skipped'']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time)
+            ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time
+            == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time))
+            && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision)
+            && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision
+            : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName)
+            ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName
+            == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName))
+            && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file)
+            && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file
+            : !has(oldSelf.status.requestedRestore.file)))'
         - message: 'bootstrap.migration cannot be removed before it is complete, because
             the cluster would start empty: correct it, or delete the RaftCluster'
           rule: has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration)
@@ -10931,17 +8955,19 @@ spec:
         - message: 'bootstrap.restore and bootstrap.migration cannot be added to an
             existing RaftCluster, because they never replace data: create a new RaftCluster
             with them'
-          rule: has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
+          rule: 'has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
             || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)
-            && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from)
+            && (oldSelf.status.restore.phase == ''Running'' || !(has(self.spec.bootstrap.restore.from)
             || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch)
             || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))
+            || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore)
+            : has(oldSelf.status.migration)))'
         - message: 'a restore has begun: correct spec.backup or set bootstrap.restore;
             to start empty, delete the RaftCluster and its volume claims, and apply
             it with bootstrap.empty'
           rule: '!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
-            in [''Running'', ''Failed'']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
+            == ''Running'') || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
             && !has(self.spec.bootstrap.empty))'
         - message: 'the operator already writes the Secrets NAME-client, NAME-member,
             NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName

@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: bc12ce89ab4d0181
+    raftsman.dev/applied: 8301db5694d341b9
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -330,6 +330,10 @@ spec:
   volumeClaimTemplates:
   - metadata:
       labels:
+        app.kubernetes.io/component: member
+        app.kubernetes.io/managed-by: raftsman-operator
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
         raftsman.dev/cluster: archive
       name: data
     spec:

@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: b05ca21229e85528
+    raftsman.dev/applied: 515cddee4bde57a8
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -303,6 +303,10 @@ spec:
   volumeClaimTemplates:
   - metadata:
       labels:
+        app.kubernetes.io/component: member
+        app.kubernetes.io/managed-by: raftsman-operator
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
         raftsman.dev/cluster: demo
       name: data
     spec:

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 83c224ce639c05a4
+    raftsman.dev/applied: a170c68cecd6e734
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -188,6 +188,9 @@ spec:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
           - labelSelector:
+              matchExpressions:
+              - key: raftsman.dev/auxiliary
+                operator: DoesNotExist
               matchLabels:
                 raftsman.dev/cluster: full
             topologyKey: kubernetes.io/hostname
@@ -316,8 +319,13 @@ spec:
   volumeClaimTemplates:
   - metadata:
       annotations:
+        raftsman.dev/added-metadata: '{"labels":["snapshots"]}'
         raftsman.dev/requested-storage-class: fast
       labels:
+        app.kubernetes.io/component: member
+        app.kubernetes.io/managed-by: raftsman-operator
+        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/part-of: raftsman
         raftsman.dev/cluster: full
         snapshots: daily
       name: data
@@ -337,7 +345,7 @@ apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   annotations:
-    raftsman.dev/applied: a059be49660b7255
+    raftsman.dev/applied: c5e77b0e44c1add6
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -387,6 +395,8 @@ spec:
           raftsman.dev/job-of: full
     ports:
     - port: 2379
+      protocol: TCP
+    - port: 2381
       protocol: TCP
   - from:
     - namespaceSelector:

@@ -33,10 +33,11 @@ spec:
         sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
-        app.kubernetes.io/instance: archive
+        app.kubernetes.io/instance: archive.job
         app.kubernetes.io/managed-by: raftsman-operator
-        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/name: raftsman-job
         app.kubernetes.io/part-of: raftsman
+        raftsman.dev/auxiliary: job
         raftsman.dev/job-of: archive
         team: blue
     spec:
@@ -165,10 +166,11 @@ spec:
         sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
-        app.kubernetes.io/instance: archive
+        app.kubernetes.io/instance: archive.job
         app.kubernetes.io/managed-by: raftsman-operator
-        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/name: raftsman-job
         app.kubernetes.io/part-of: raftsman
+        raftsman.dev/auxiliary: job
         raftsman.dev/job-of: archive
         team: blue
     spec:
@@ -263,10 +265,11 @@ spec:
         sidecar.istio.io/inject: "false"
       labels:
         app.kubernetes.io/component: job
-        app.kubernetes.io/instance: archive
+        app.kubernetes.io/instance: archive.job
         app.kubernetes.io/managed-by: raftsman-operator
-        app.kubernetes.io/name: raftsman
+        app.kubernetes.io/name: raftsman-job
         app.kubernetes.io/part-of: raftsman
+        raftsman.dev/auxiliary: job
         raftsman.dev/job-of: archive
         team: blue
     spec:
