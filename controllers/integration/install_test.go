@@ -162,7 +162,10 @@ func TestSamples(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.HasSuffix(file, "kustomization.yaml") {
-			dryRun(t, text)
+			// This API server lacks the kinds of the Prometheus operator.
+			isMonitor := func(document []byte) bool { return bytes.Contains(document, []byte("kind: PodMonitor")) }
+			separator := []byte("\n---\n")
+			dryRun(t, bytes.Join(slices.DeleteFunc(bytes.Split(text, separator), isMonitor), separator))
 		}
 	}
 }

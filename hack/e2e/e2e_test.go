@@ -108,6 +108,7 @@ func (s *suite) scenarios() []scenario {
 			false,
 		},
 		{"cluster chart: a parent chart installs a cluster with backups, and tests it", s.clusterChart, false},
+		{"production: under policies and a quota, it backs up, grows, rolls back, restores", s.production, false},
 		{"chart with password: its Pod writes, also with a new one and without TLS", s.parentWithPassword, false},
 		{"chart with certificate: a renamed Secret works across a renewal", s.parentWithCertificate, false},
 		{"monitoring: a Prometheus set up from the chart answers all dashboards, and alerts", s.monitored, false},
