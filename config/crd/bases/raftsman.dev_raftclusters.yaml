@@ -7771,8 +7771,9 @@ spec:
               replaceAfterNodeLoss:
                 description: |-
                   ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
-                  member and deletes its volume claim. That needs at least two other voters, all of them healthy. Empty means that
-                  the member waits for its node. Choose a time that a reboot or planned maintenance does not reach.
+                  member and deletes its volume claim. That needs at least two other voters, all of them healthy, and a spare node.
+                  Empty means that the member waits for its node. Choose a time that a reboot or planned maintenance does not
+                  reach. Time without a quorum does not count.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -8503,7 +8504,7 @@ spec:
                 x-kubernetes-list-type: map
               details:
                 description: Details are the whole texts of the conditions' messages
-                  that were cut to about 200 characters.
+                  that were shortened to 900 characters.
                 items:
                   type: string
                 type: array
@@ -8712,8 +8713,8 @@ spec:
                     type: string
                   phase:
                     description: |-
-                      Phase is Planned, Stopping, Running, Starting or Complete. From Running on the survivor's volume may have been
-                      changed, and the recovery can no longer be canceled.
+                      Phase is Planned, Stopping, Running, Failed, Starting or Complete. From Running on the survivor's volume may have
+                      been changed, and the recovery can no longer be canceled.
                     type: string
                   plan:
                     description: Plan is the hash to quote in spec.recovery.confirm.
@@ -8784,16 +8785,16 @@ spec:
                     type: string
                   message:
                     description: |-
-                      Message says why the restore has failed, cannot run or was skipped. A failed restore stays Running, because it
-                      continues once it is corrected.
+                      Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
+                      corrected.
                     type: string
                   newRevision:
                     description: NewRevision is the first revision of this cluster.
                     format: int64
                     type: integer
                   phase:
-                    description: Phase is Running, Starting or Complete; or Skipped,
-                      if the volumes already held a cluster.
+                    description: Phase is Running, Failed, Starting or Complete; or
+                      Skipped, if the volumes already held a cluster.
                     type: string
                   revision:
                     description: Revision is that of the restored state.
@@ -8958,7 +8959,7 @@ spec:
           rule: 'has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
             || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)
-            && (oldSelf.status.restore.phase == ''Running'' || !(has(self.spec.bootstrap.restore.from)
+            && (oldSelf.status.restore.phase in [''Running'', ''Failed''] || !(has(self.spec.bootstrap.restore.from)
             || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch)
             || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision))))
             || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore)
@@ -8967,7 +8968,7 @@ spec:
             to start empty, delete the RaftCluster and its volume claims, and apply
             it with bootstrap.empty'
           rule: '!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
-            == ''Running'') || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
+            in [''Running'', ''Failed'']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup)
             && !has(self.spec.bootstrap.empty))'
         - message: 'the operator already writes the Secrets NAME-client, NAME-member,
             NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName
