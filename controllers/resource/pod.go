@@ -43,11 +43,13 @@ func splitContainers(all []corev1.Container, name string) (named corev1.Containe
 
 // podSecurity returns the default security context of a Pod. It meets the restricted Pod Security Standard, with fixed
 // IDs unless the platform assigns them.
+//
+// It leaves fsGroupChangePolicy at Always. A member's files are private to its user, so after a change of the user the
+// kubelet must open them to the group. With OnRootMismatch it would do that only if fsGroup has changed too.
 func podSecurity(d Defaults) *corev1.PodSecurityContext {
 	s := &corev1.PodSecurityContext{
-		RunAsNonRoot:        new(true),
-		FSGroupChangePolicy: new(corev1.FSGroupChangeOnRootMismatch),
-		SeccompProfile:      &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+		RunAsNonRoot:   new(true),
+		SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
 	}
 	if !d.AssignedIDs {
 		s.RunAsUser = new(int64(userID))

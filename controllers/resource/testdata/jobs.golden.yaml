@@ -108,7 +108,6 @@ spec:
       restartPolicy: Never
       securityContext:
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
@@ -219,7 +218,6 @@ spec:
       restartPolicy: Never
       securityContext:
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
@@ -344,7 +342,6 @@ spec:
       restartPolicy: Never
       securityContext:
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532

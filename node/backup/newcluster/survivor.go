@@ -63,9 +63,9 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 }
 
 // checkOwner refuses root on the data of another user, who could not read the files that root creates there. The
-// directory itself may be a mount point, so its store tells who runs the member.
+// directories may belong to an earlier user, but every start writes the identity, so it tells who runs the member.
 func checkOwner(dataDir string) error {
-	info, err := os.Stat(filepath.Join(dataDir, "store"))
+	info, err := os.Stat(filepath.Join(dataDir, "identity"))
 	if err != nil || os.Geteuid() != 0 {
 		return nil // opening the directory reports what is wrong with it
 	}

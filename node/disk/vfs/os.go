@@ -77,11 +77,6 @@ func (osFS) Free(dir string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// MakePrivate creates a directory if it is missing, and restricts access to its owner.
-func MakePrivate(dir string) error {
-	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o700))
-}
-
 // DirID returns an identity of a directory that differs from that of every other one, also on other machines. It stays
 // the same when the directory is renamed or the machine restarts. A copy of the files has another identity, a copy of
 // the whole file system has the same one. It consists of the inode number and, where the file system records it, the

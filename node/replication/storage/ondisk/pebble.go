@@ -37,11 +37,12 @@ type Pebble struct {
 	Logger logr.Logger
 }
 
-// Open opens the store in a directory. It restricts access to the directory to this process's user. The error matches
-// kv.ErrCorrupt if the store is damaged.
+// Open opens the store in a directory. A new directory is private to this process's user. One that exists keeps its
+// mode: it may belong to an earlier user, and be accessible through its group. The error matches kv.ErrCorrupt if the
+// store is damaged.
 func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
-	if err := vfs.MakePrivate(dir); err != nil {
-		return nil, fmt.Errorf("restrict access to the store: %w", err)
+	if err := vfs.OS().MkdirAll(dir); err != nil {
+		return nil, fmt.Errorf("create the store: %w", err)
 	}
 
 	var opening atomic.Bool // kv.Open returns the damage that it finds itself
