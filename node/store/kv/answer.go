@@ -41,7 +41,7 @@ func (e *txnExecution) read(r *RangeRequest) (*RangeResult, error) {
 	if errors.Is(err, errAnswerTooLarge) {
 		return nil, nil
 	}
-	return res, err
+	return res, e.answerError(err)
 }
 
 // answerHeadroomBytes is by how many bytes a response may exceed its measured size when the command is applied, in

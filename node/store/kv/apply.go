@@ -234,6 +234,9 @@ func (e *txnExecution) put(p *PutRequest) (*PutResult, error) {
 	returnsPrev := p.PrevKV && !e.noAnswer
 	if previous.version > 0 && (returnsPrev || p.IgnoreValue) {
 		old, _, err := e.get(p.Key, nil)
+		if !p.IgnoreValue {
+			err = e.answerError(err)
+		}
 		if err != nil {
 			return nil, err
 		}

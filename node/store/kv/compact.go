@@ -35,17 +35,24 @@ func (s *Store) purgeable(m meta) Revision {
 	return max(min(m.compacted-1, Revision(s.retainedAfter.Load())), m.purged)
 }
 
-// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained.
+// Purged reports whether all history that compactions made unreadable has been purged, unless it is retained or
+// damaged.
 func (s *Store) Purged() bool {
-	m := s.published.Load().meta
+	p := s.published.Load()
+	if p.gen != nil && p.gen.purgeBlocked.Load() {
+		return true
+	}
+
+	m := p.meta
 	upTo := s.purgeable(m)
 	return upTo < 1 || (m.swept.revision > upTo+1 && m.dropped.revision > upTo)
 }
 
 // GC purges history that a compaction made unreadable: about the given number of events, and at least one block of
 // them. more is false once everything is purged. Only the applying goroutine may call it, and should do so when it is
-// idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed, ErrCorrupt or an
-// error of the disk.
+// idle. No read can see a difference, and members may differ in their progress. It returns ErrClosed or an error of the
+// disk. At a damaged block of the history it stops for good, because the versions that this block has replaced are
+// unknown. That costs only space, so the store continues.
 func (s *Store) GC(events int) (more bool, err error) {
 	if err := s.checkWritable(); err != nil {
 		return false, err
@@ -53,6 +60,10 @@ func (s *Store) GC(events int) (more bool, err error) {
 
 	for left := max(events, 1); left > 0 && !s.Purged(); {
 		purged, err := s.purgeSome(left)
+		if s.gen.noteDamage(err) {
+			s.gen.purgeBlocked.Store(true)
+			return false, nil
+		}
 		if err != nil {
 			return false, fmt.Errorf("remove compacted history from the store: %w", err)
 		}

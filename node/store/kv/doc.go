@@ -213,8 +213,11 @@
 // alone, and also backwards. Backups rely on it, so it is frozen.
 //
 // Data at rest is protected by Pebble's block checksums. A mismatch is reported as an error that matches ErrCorrupt and
-// names the file. One case cannot be detected here: a damaged end of Pebble's manifest looks like a torn write, and the
-// store opens at an earlier state. The caller must therefore compare Applied with the first index of the log.
+// names the file. One case cannot be detected here: more than one bad bit in Pebble's manifest looks like a torn write,
+// and the store opens at an earlier state. The caller must therefore compare Applied with the first index of the log.
+//
+// A damaged store stays in use (damage.go): only the reads that meet the damage fail, and the commands whose outcome
+// depends on such a read. Store.Check looks for damage, and Salvage copies what is readable (salvage.go).
 //
 // A snapshot contains all rows in key order. A chunk of it is a sequence of rows, each as length-prefixed key and
 // value.

@@ -16,6 +16,9 @@ type generation struct {
 	removeFiles func() error // deletes the files after the close; nil keeps them
 	// initialKeys is the number of keys that it had when the store adopted it; nil until they are counted.
 	initialKeys atomic.Pointer[int64]
+
+	damage       atomic.Pointer[error] // the first that was found
+	purgeBlocked atomic.Bool           // GC has met damage
 }
 
 func (g *generation) release() error {
@@ -30,11 +33,16 @@ func (g *generation) release() error {
 }
 
 func (s *Store) openGeneration(number uint64, exists bool) (*generation, error) {
-	db, err := s.opts.Engine.Open(number, exists, s.opts.OnCorruption)
+	g := &generation{number: number}
+	db, err := s.opts.Engine.Open(number, exists, func(damage error) {
+		g.noteDamage(damage)
+		s.opts.OnCorruption(damage)
+	})
 	if err != nil {
 		return nil, err
 	}
-	g := &generation{db: db, number: number}
+
+	g.db = db
 	g.refs.Store(1)
 	return g, nil
 }

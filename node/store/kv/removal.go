@@ -86,7 +86,7 @@ func (e *txnExecution) deleteKey(key []byte, prevKV bool) (*DeleteResult, error)
 	res := &DeleteResult{Deleted: 1}
 	if prevKV && !e.noAnswer {
 		kv, _, err := e.get(key, nil)
-		if err != nil {
+		if err := e.answerError(err); err != nil {
 			return nil, err
 		}
 		if e.charge(answerBytes(&kv)) == nil {
@@ -113,7 +113,7 @@ func (e *txnExecution) deleteRange(lo, hi []byte, prevKV bool) (res *DeleteResul
 
 			prev, err := e.complete(kv)
 			res.Prev = append(res.Prev, prev)
-			return err
+			return e.answerError(err)
 		})
 	})
 	return res, err

@@ -59,8 +59,8 @@ type Options struct {
 	// stored or returned. nil is a hash with a random seed, so that clients cannot choose colliding keys.
 	Hash func(key []byte) uint64
 	// OnCorruption is called, on any goroutine, for every damaged file that a read, a flush or a compaction finds. The
-	// error matches ErrCorrupt and names the file. The failed read returns an error as well. nil logs the error to
-	// Logger.
+	// error matches ErrCorrupt and names the file. The failed read returns an error as well. nil is no
+	// notification; see Store.Damage.
 	OnCorruption func(error)
 	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as
 	// readers can see the change. It must not block. nil is no notification.
@@ -88,7 +88,7 @@ func (o *Options) setDefaults() {
 	}
 
 	if o.OnCorruption == nil {
-		o.OnCorruption = func(err error) { o.Logger.Errorf("%v", err) }
+		o.OnCorruption = func(error) {}
 	}
 	if o.OnChange == nil {
 		o.OnChange = func(Changes) {}

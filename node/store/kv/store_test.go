@@ -405,9 +405,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 }
 
 // TestFlippedBitsAreFound flips single bits in the files at rest. Each flip must either be reported with the name of
-// the file or have no effect on what is read. The only exception is Pebble's manifest, whose last record may look like
-// a torn write: the store then opens at an earlier, complete state (here the empty one), which the first index of the
-// log reveals.
+// the file or have no effect on what is read.
 func TestFlippedBitsAreFound(t *testing.T) {
 	fs := vfs.NewMem()
 	s := mustOpen(t, "s", small(fs))
@@ -444,7 +442,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 			b := readFile(t, disk, dir+"/"+name)
 			b[at] ^= 1 << (at % 8)
 			writeFile(t, disk, dir+"/"+name, b)
-			if err := readDamaged(t, disk, kind, want); err != nil {
+			if err := readDamaged(t, disk, want); err != nil {
 				found[kind]++
 				if kind == ".sst" && !strings.Contains(err.Error(), name[:len(name)-len(kind)]) {
 					t.Errorf("bit flipped in %s at %d is not named: %v", name, at, err)
@@ -461,7 +459,7 @@ func TestFlippedBitsAreFound(t *testing.T) {
 }
 
 // readDamaged reads the whole state and returns the corruption that was found.
-func readDamaged(t *testing.T, disk *vfs.MemFS, kind, want string) error {
+func readDamaged(t *testing.T, disk *vfs.MemFS, want string) error {
 	t.Helper()
 	var reported atomic.Pointer[error]
 	o := small(disk)
@@ -484,7 +482,7 @@ func readDamaged(t *testing.T, disk *vfs.MemFS, kind, want string) error {
 		return err
 	}
 
-	if got := hashOf(t, s); got != want && (kind != "MANIFEST" || !strings.HasSuffix(got, " at 0")) {
+	if got := hashOf(t, s); got != want {
 		t.Errorf("a flipped bit went unnoticed: state %s, want %s", got, want)
 	}
 	return nil

@@ -206,7 +206,7 @@ type DeleteRequest struct {
 // Result is the result of a command. Revision is the command's own revision if it wrote, otherwise the store's. Err is
 // a failure of the command itself (ErrKeyNotFound, ...); then it changed nothing. Duplicate is set if the command was
 // applied before, or is below its origin's floor, and did nothing now. AnswerTooLarge is set if the command was
-// applied, but its responses take more than Entry.MaxAnswerBytes; then Responses is nil.
+// applied, but its responses take more than Entry.MaxAnswerBytes, or have damaged data; then Responses is nil.
 type Result struct {
 	ID             CommandID
 	Revision       Revision

@@ -113,6 +113,9 @@ type DB interface {
 	Unflushed() int64
 	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space itself.
 	Reclaim(ctx context.Context) error
+	// CheckFile reads the file with the highest number below before, and verifies its checksums. It returns that
+	// number, or 0 if there is no such file. It calls pace with the bytes of each read, and stops with its error.
+	CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error)
 	// Close closes the generation. Data that was not flushed may be lost.
 	Close() error
 }

@@ -13,8 +13,8 @@ import (
 // retries a failed table forever without a pause, and ends the process if there is no space for its manifest.
 type DiskFullPolicy struct {
 	// Wait is called, on any goroutine, before an operation is retried that found no space or no descriptor, and before
-	// the next table after one that failed for any reason. The retry starts when Wait returns. Until then reads
-	// continue, and so do batches while there is space in the memtables.
+	// the next table after one that failed for any reason. It also slows down work that fails at damage. The retry
+	// starts when Wait returns. Until then reads continue, and so do batches while there is space in the memtables.
 	//
 	// Wait returns an error, which must match its argument, if the store should be closed: the table then fails with
 	// it, and Pebble can be closed. Pebble keeps retrying until it is closed, so Wait must block for a moment even

@@ -61,6 +61,10 @@ func (e *Engine) path(name string) string { return e.opts.FS.PathJoin(e.dir, nam
 // reports another cause.
 func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (engine.DB, error) {
 	dir := e.path(generationName(number))
+	if err := checkManifest(e.opts.FS, dir); err != nil {
+		return nil, err
+	}
+
 	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
 	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
 	defer cache.Unref()
@@ -90,10 +94,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		L0StopWritesThreshold:       24,
 		FormatMajorVersion:          Format,
 		Logger:                      e.opts.Logger,
-		// Reads of damaged data return an error. By default Pebble would end the process.
-		EventListener: &pebble.EventListener{DataCorruption: func(info pebble.DataCorruptionInfo) {
-			onCorruption(fmt.Errorf("%s: %w", info.Path, errors.Join(info.Details, engine.ErrCorrupt)))
-		}},
+		EventListener:               e.listener(onCorruption),
 	}
 
 	// A bloom filter avoids most reads of tables that do not contain the key. An index that fits into one block saves a
@@ -156,7 +157,7 @@ func markCorruption(err error) error {
 		return nil
 	}
 	if info := pebble.ExtractDataCorruptionInfo(err); info != nil {
-		return fmt.Errorf("%s: %w", info.Path, errors.Join(err, engine.ErrCorrupt))
+		return damagedFile(info.Path, info.Details)
 	}
 	if pebble.IsCorruptionError(err) {
 		return errors.Join(err, engine.ErrCorrupt)

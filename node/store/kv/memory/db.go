@@ -74,6 +74,22 @@ func (d *db) Unflushed() int64 { return 0 }
 // Reclaim flushes, which drops the deleted rows.
 func (d *db) Reclaim(context.Context) error { return d.Flush() }
 
+// CheckFile reads all rows, as if they were one file.
+func (d *db) CheckFile(_ uint64, pace func(bytes int) error) (uint64, error) {
+	it, err := d.NewIter(nil, nil)
+	if err != nil {
+		return 0, err
+	}
+	defer it.Close()
+
+	for ok := it.First(); ok; ok = it.Next() {
+		if err := pace(len(it.Key()) + len(it.Value())); err != nil {
+			return 0, err
+		}
+	}
+	return 0, it.Error()
+}
+
 // Close drops everything that is not durable, so that the next opener cannot depend on it.
 func (d *db) Close() error {
 	d.d.mu.Lock()

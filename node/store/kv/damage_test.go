@@ -1,0 +1,88 @@
+package kv
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// storeWithValues writes a store whose newest table holds separated values, and returns the path of that table.
+func storeWithValues(t *testing.T, fs *vfs.MemFS) (table string) {
+	t.Helper()
+	s := mustOpen(t, "s", Options{FS: fs, ValueSeparationThreshold: 1})
+	mustApply(t, s, puts(1, 3, letter, "the value"))
+	if err := s.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	mustClose(t, s)
+
+	const dir = "s/gen-0000000000000001/"
+	names, err := fs.List(dir)
+	i := slices.IndexFunc(names, func(name string) bool {
+		return strings.HasSuffix(name, ".sst") && strings.Contains(string(readFile(t, fs, dir+name)), "the value")
+	})
+	if err != nil || i < 0 {
+		t.Fatalf("no table of %v has the values: %v", names, err)
+	}
+	return dir + names[i]
+}
+
+// TestCheckReadsEveryByte damages a table of an open store, whose cache hides that from reads.
+func TestCheckReadsEveryByte(t *testing.T) {
+	fs := vfs.NewMem()
+	table := storeWithValues(t, fs)
+	s := mustOpen(t, "s", Options{FS: fs})
+	defer mustClose(t, s)
+	hashOf(t, s)
+
+	unpaced := func(int) error { return nil }
+	if err := errors.Join(s.Check(unpaced), s.Damage()); err != nil {
+		t.Fatalf("an intact store: %v", err)
+	}
+	if err := s.Check(func(int) error { return errStop }); !errors.Is(err, errStop) || s.Damage() != nil {
+		t.Fatalf("a check that is stopped: %v; damage: %v", err, s.Damage())
+	}
+
+	content := readFile(t, fs, table)
+	for at := range content {
+		content[at] ^= 1
+		writeFile(t, fs, table, content)
+		if err := s.Check(unpaced); !errors.Is(err, ErrCorrupt) || !strings.Contains(fmt.Sprint(s.Damage()), table) {
+			t.Errorf("a flipped bit at %d of %d: %v", at, len(content), err)
+		}
+		content[at] ^= 1
+	}
+
+	if err := errors.Join(fs.Remove(table), s.Check(unpaced)); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("a missing table: %v", err)
+	}
+}
+
+// TestBackgroundWorkPausesAtDamage: Pebble cannot load the statistics of a table, and would retry without a pause.
+func TestBackgroundWorkPausesAtDamage(t *testing.T) {
+	fs := vfs.NewMem()
+	table := storeWithValues(t, fs)
+	content := readFile(t, fs, table)
+	content[len(content)-1] ^= 1
+	writeFile(t, fs, table, content)
+
+	paused := make(chan error, 1)
+	o := Options{FS: fs}
+	o.DiskFull.Wait = func(err error) error {
+		select {
+		case paused <- err:
+		default:
+		}
+		return nil
+	}
+	s := mustOpen(t, "s", o)
+	defer mustClose(t, s)
+
+	if err := <-paused; !errors.Is(err, ErrCorrupt) || s.Damage() == nil {
+		t.Errorf("the pause is for %v, and the damage is %v", err, s.Damage())
+	}
+}

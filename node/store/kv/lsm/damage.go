@@ -1,0 +1,119 @@
+package lsm
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// listener reports damage to onCorruption, and other errors of background work to the logger. By default Pebble would
+// end the process at the first damaged block.
+//
+// Pebble repeats some background work at once after it has met damage: a compaction of level 0, and the loading of a
+// table's statistics. That would take a whole processor. The failure itself is reported while Pebble holds its lock, so
+// the pause comes when the damage is met the next time.
+func (e *Engine) listener(onCorruption func(error)) *pebble.EventListener {
+	var retrying atomic.Bool
+	return &pebble.EventListener{
+		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			err := damagedFile(info.Path, info.Details)
+			onCorruption(err)
+			if retrying.Swap(false) && e.opts.DiskFull.Wait != nil {
+				_ = e.opts.DiskFull.Wait(err) // the read fails in any case
+			}
+		},
+		BackgroundError: func(err error) {
+			if !pebble.IsCorruptionError(err) {
+				e.opts.Logger.Errorf("background error: %s", err)
+				return
+			}
+			retrying.Store(true)
+			onCorruption(markCorruption(err))
+		},
+	}
+}
+
+func damagedFile(path string, cause error) error {
+	return fmt.Errorf("%s: %w: %w", path, cause, engine.ErrCorrupt)
+}
+
+// CheckFile verifies all blocks of a table: data, index, filter and properties. It reads them from the disk, not from
+// Pebble's cache. There are no blob files, because the store separates large values itself.
+func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error) {
+	number, err = d.tableBefore(before)
+	if err != nil || number == 0 {
+		return 0, err
+	}
+
+	path := d.e.opts.FS.PathJoin(d.e.path(generationName(d.number)), fmt.Sprintf("%06d.sst", number))
+	file := &pacedFile{pace: pace}
+	file.File, err = d.e.opts.FS.Open(path)
+	if err == nil {
+		dropFromPageCache(file.File)
+		err = d.e.readTable(file, (*sstable.Reader).ValidateBlockChecksums)
+	}
+
+	switch {
+	case err == nil || file.stopped != nil:
+		return number, file.stopped
+	case isShortage(err) || errors.Is(err, fs.ErrPermission):
+		return number, err
+	}
+
+	// A compaction may have deleted the table meanwhile.
+	if still, listErr := d.tableBefore(number + 1); listErr != nil || still != number {
+		return number, listErr
+	}
+	return number, damagedFile(path, err)
+}
+
+// tableBefore returns the highest number of a table in use that is below a number, or 0.
+func (d db) tableBefore(before uint64) (number uint64, err error) {
+	levels, err := d.SSTables()
+	for _, table := range slices.Concat(levels...) {
+		if n := uint64(table.BackingSSTNum); n < before {
+			number = max(number, n)
+		}
+	}
+	return number, err
+}
+
+// readTable calls f with a reader of a table that has no cache. It closes the file.
+func (e *Engine) readTable(file vfs.File, f func(*sstable.Reader) error) error {
+	readable, err := sstable.NewSimpleReadable(file)
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+
+	options := e.options(nil)
+	options.EnsureDefaults()
+	table, err := sstable.NewReader(context.Background(), readable, options.MakeReaderOptions())
+	if err != nil {
+		return errors.Join(err, readable.Close())
+	}
+	return errors.Join(f(table), table.Close())
+}
+
+// pacedFile calls pace before every read.
+type pacedFile struct {
+	vfs.File
+	pace    func(bytes int) error
+	stopped error // of pace
+}
+
+func (f *pacedFile) ReadAt(b []byte, offset int64) (int, error) {
+	if err := f.pace(len(b)); err != nil {
+		f.stopped = err
+		return 0, err
+	}
+	return f.File.ReadAt(b, offset)
+}

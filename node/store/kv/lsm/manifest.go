@@ -1,0 +1,107 @@
+package lsm
+
+import (
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/bits"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Pebble takes an invalid record of its manifest for a torn write. It opens at the state before that record, and
+// deletes all later tables. A record that one flipped bit makes valid again was not torn, so that case is told apart:
+// Open refuses the database, and Remains reads the corrected manifest.
+//
+// A manifest has LevelDB's log format: blocks, each filled with chunks. A chunk is a checksum (4 bytes), the length of
+// the payload (2), a type (1), and the payload.
+const (
+	manifestBlockBytes = 32 << 10
+	chunkHeaderBytes   = 7
+)
+
+// checkManifest returns an error that matches engine.ErrCorrupt if the manifest of a database has a flipped bit. Pebble
+// reports all other errors when it opens the database.
+func checkManifest(fs vfs.FS, dir string) error {
+	description, err := pebble.Peek(dir, fs)
+	if err != nil || !description.Exists {
+		return nil
+	}
+	f, err := fs.Open(description.ManifestFilename)
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+
+	block := make([]byte, manifestBlockBytes)
+	for {
+		n, err := io.ReadFull(f, block)
+		if correctBlock(block[:n]) {
+			return fmt.Errorf("%s has a flipped bit: %w", description.ManifestFilename, engine.ErrCorrupt)
+		}
+		if err != nil {
+			return nil
+		}
+	}
+}
+
+// correctedManifest reads a manifest with its flipped bits corrected. Pebble reads it block by block.
+type correctedManifest struct{ vfs.File }
+
+func (f correctedManifest) Read(block []byte) (int, error) {
+	n, err := f.File.Read(block)
+	correctBlock(block[:n])
+	return n, err
+}
+
+// correctBlock corrects the chunks of a block that have one flipped bit, and reports whether there were any. It stops
+// at any other invalid chunk.
+func correctBlock(block []byte) (corrected bool) {
+	for len(block) >= chunkHeaderBytes {
+		if !isValidChunk(block) {
+			if !correctChunk(block) {
+				break
+			}
+			corrected = true
+		}
+		block = block[chunkBytes(block):]
+	}
+	return corrected
+}
+
+// correctChunk tries every bit of the first chunk. That takes a second for the largest one.
+func correctChunk(block []byte) bool {
+	suspects := chunkBytes(block)
+	if suspects > len(block) { // torn, unless the length itself is wrong
+		suspects = chunkHeaderBytes
+	}
+
+	for bit := range 8 * suspects {
+		block[bit/8] ^= 1 << (bit % 8)
+		if isValidChunk(block) {
+			return true
+		}
+		block[bit/8] ^= 1 << (bit % 8)
+	}
+	return false
+}
+
+func chunkBytes(block []byte) int {
+	return chunkHeaderBytes + int(binary.LittleEndian.Uint16(block[4:]))
+}
+
+// isValidChunk verifies the first chunk. Its checksum is LevelDB's masked CRC-32C of type and payload.
+func isValidChunk(block []byte) bool {
+	const maskRotation, maskDelta = 17, 0xa282ead8
+	end := chunkBytes(block)
+	if end > len(block) {
+		return false
+	}
+
+	sum := crc32.Checksum(block[chunkHeaderBytes-1:end], crc32.MakeTable(crc32.Castagnoli))
+	return bits.RotateLeft32(sum, maskRotation)+maskDelta == binary.LittleEndian.Uint32(block)
+}

@@ -1,0 +1,212 @@
+package lsm
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
+	"github.com/cockroachdb/pebble/v2/sstable/colblk"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/kv/engine"
+)
+
+// Remains reads the rows of a damaged database, and continues behind the parts that are unreadable.
+//
+// It reads through Pebble, which fails if any level that may hold a key is unreadable there. So a row that a damaged
+// table has replaced or deleted never reappears from an older table.
+type Remains struct {
+	e     *Engine
+	db    *pebble.DB
+	edges map[string][][]byte // by the path of a damaged table; see edgeAfter
+}
+
+// OpenRemains opens the store in a directory, which no process may have open. It changes nothing there. Tables may be
+// missing, and so may the file that names the current generation. The error matches engine.ErrCorrupt if no generation
+// can be opened.
+func OpenRemains(dir string, opts Options) (*Remains, error) {
+	opts.FS = remainsFS{opts.FS}
+	opts.ReadOnly = true
+	e := New(dir, opts)
+
+	name, err := e.likelyGeneration()
+	if err != nil {
+		return nil, err
+	}
+
+	options := e.options(func(error) {})
+	options.ReadOnly = true
+	options.DisableConsistencyCheck = true
+	options.DisableTableStats = true
+	db, err := pebble.Open(e.path(name), options)
+	if err != nil {
+		return nil, fmt.Errorf("open the store's database in %s: %w", e.path(name), openError(err))
+	}
+	return &Remains{e: e, db: db, edges: map[string][][]byte{}}, nil
+}
+
+// likelyGeneration returns the name of the current generation. If that is unknown it returns the oldest one, which was
+// current at some time: a later one may be an unfinished import.
+func (e *Engine) likelyGeneration() (string, error) {
+	number, ok, err := e.Current()
+	if ok || (err != nil && !errors.Is(err, engine.ErrCorrupt)) {
+		return generationName(number), err
+	}
+
+	names, err := e.generations()
+	if err != nil {
+		return "", err
+	}
+	if len(names) == 0 {
+		return "", fmt.Errorf("%s holds no database: %w", e.dir, engine.ErrCorrupt)
+	}
+	return slices.Min(names), nil
+}
+
+// Close closes the database.
+func (r *Remains) Close() error { return r.db.Close() }
+
+// Rows calls row for the readable rows whose keys begin with a byte, in order. It calls gap where rows may be missing:
+// between the last row and the key resume. Neither may keep its arguments. Rows returns the first error of row, or one
+// that is not caused by damage.
+//
+// After an error it narrows the range to the next edge of the damaged table, and gives up only the keys between two
+// neighbouring edges. Here the second block of a table in level 0 is damaged:
+//
+//	level 0:        [c  d] [f  g] [i  k]      edges: c, after d, after g, after k
+//	level 6:    a  b      e      h      m
+//	result:     a  b c  d  -gap-  h i  k m    e is left out too: the damaged block may delete it
+func (r *Remains) Rows(kind byte, row func(key, value []byte) error, gap func(resume []byte)) error {
+	from, end := []byte{kind}, []byte{kind + 1}
+	for limit := end; bytes.Compare(from, end) < 0; {
+		next, damage, err := r.read(from, limit, row)
+		if err != nil {
+			return err
+		}
+
+		if damage != nil {
+			edge := r.edgeAfter(next, damage)
+			if edge != nil && bytes.Compare(edge, limit) < 0 {
+				from, limit = next, edge
+				continue
+			}
+			gap(limit)
+		}
+		from, limit = limit, end
+	}
+	return nil
+}
+
+// read calls row for the rows in [from, limit) until it meets damage. next is the first key that it has not passed.
+func (r *Remains) read(from, limit []byte, row func(key, value []byte) error) (next []byte, damage, err error) {
+	it, err := r.db.NewIter(&pebble.IterOptions{LowerBound: from, UpperBound: limit})
+	if err != nil {
+		return nil, nil, err
+	}
+	defer it.Close()
+
+	next = bytes.Clone(from)
+	for ok := it.First(); ok; ok = it.Next() {
+		if err := row(it.Key(), it.Value()); err != nil {
+			return nil, nil, err
+		}
+		next = append(append(next[:0], it.Key()...), 0)
+	}
+
+	if err := it.Error(); err != nil && !errors.Is(openError(err), engine.ErrCorrupt) {
+		return nil, nil, err
+	}
+	return next, it.Error(), nil
+}
+
+// edgeAfter returns the first edge after a key of the table that an error names, or nil. The edges of a table are its
+// first key, and the keys that follow each of its blocks.
+func (r *Remains) edgeAfter(key []byte, damage error) []byte {
+	info := pebble.ExtractDataCorruptionInfo(damage)
+	if info == nil {
+		return nil
+	}
+
+	edges, known := r.edges[info.Path]
+	if !known {
+		edges = [][]byte{info.Bounds.Start}
+		for _, last := range append(r.separators(info.Path), info.Bounds.End.Key) {
+			edges = append(edges, append(bytes.Clone(last), 0))
+		}
+		slices.SortFunc(edges, bytes.Compare)
+		r.edges[info.Path] = edges
+	}
+
+	i := slices.IndexFunc(edges, func(edge []byte) bool { return bytes.Compare(edge, key) > 0 })
+	if i < 0 {
+		return nil
+	}
+	return edges[i]
+}
+
+// separators returns an upper bound for the keys of each block of a table. It returns none if the table's index is
+// unreadable: then the whole table is.
+func (r *Remains) separators(path string) (keys [][]byte) {
+	file, err := r.e.opts.FS.Open(path)
+	if err != nil {
+		return nil
+	}
+
+	_ = r.e.readTable(file, func(table *sstable.Reader) error {
+		layout, err := table.Layout() // verifies the checksums of the index
+		if err != nil {
+			return err
+		}
+
+		for _, handle := range layout.Index {
+			content := make([]byte, handle.Length) // blocks are not compressed
+			var index colblk.IndexIter
+			if _, err := file.ReadAt(content, int64(handle.Offset)); err != nil {
+				return err
+			}
+			if err := index.Init(table.Comparer, content, block.NoTransforms); err != nil {
+				return err
+			}
+			for ok := index.First(); ok; ok = index.Next() {
+				keys = append(keys, bytes.Clone(index.Separator()))
+			}
+		}
+		return nil
+	})
+	return keys
+}
+
+// remainsFS takes no lock, because the directory may be read-only. It reads zeros from sectors that the disk cannot
+// read, so that Pebble reports them as damage of their table.
+type remainsFS struct{ vfs.FS }
+
+func (remainsFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
+
+func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
+	file, err := f.FS.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	if strings.HasPrefix(f.PathBase(name), "MANIFEST-") {
+		return correctedManifest{file}, nil
+	}
+	return remainsFile{file}, nil
+}
+
+type remainsFile struct{ vfs.File }
+
+func (f remainsFile) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(b, offset)
+	if errors.Is(err, syscall.EIO) {
+		clear(b[n:])
+		return len(b), nil
+	}
+	return n, err
+}

@@ -1,0 +1,388 @@
+package kv
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/kv/lsm"
+)
+
+// Loss is a part of a state that a Salvager cannot provide, or cannot vouch for.
+type Loss struct {
+	Kind LossKind
+	// Key and End are the keys of the loss: see its kind.
+	Key, End []byte
+	// Text describes a loss of kind LostOther.
+	Text string
+}
+
+// LossKind says what a Loss is about.
+type LossKind int
+
+const (
+	// LostValue: the value of Key is unreadable, so the key is left out.
+	LostValue LossKind = iota
+	// LostKeys: any keys after Key and before End may be left out, and their names are unknown. nil is no bound.
+	LostKeys
+	// UncertainKeys: a write to etcd's range of Key and End may have had another outcome in the cluster.
+	UncertainKeys
+	// LostOther: see Text.
+	LostOther
+)
+
+// String describes the loss in one line.
+func (l Loss) String() string {
+	switch {
+	case l.Kind == LostValue:
+		return fmt.Sprintf("lost: key %q", l.Key)
+	case l.Kind == LostKeys && l.End == nil:
+		return fmt.Sprintf("lost: unknown keys after %q", l.Key)
+	case l.Kind == LostKeys:
+		return fmt.Sprintf("lost: unknown keys after %q and before %q", l.Key, l.End)
+	case l.Kind == UncertainKeys && len(l.End) == 0:
+		return fmt.Sprintf("uncertain: key %q", l.Key)
+	case l.Kind == UncertainKeys:
+		return fmt.Sprintf("uncertain: keys from %q to %q", l.Key, l.End)
+	}
+	return "lost: " + l.Text
+}
+
+// Salvager builds a new store from what is readable of a damaged one and of its log. The new store has no history and
+// no origin, and serves only to be exported.
+//
+// Invariant: a key that no reported Loss covers has exactly the version that it had in the cluster, or is absent as it
+// was there. An older version never takes the place of an unreadable one.
+type Salvager struct {
+	store  *Store
+	report func(Loss)
+
+	meta          meta
+	knowsPosition bool // the applied row is readable
+	// inexact is set once the new store lacks something on which the outcome of any command may depend. A lost value
+	// is not such a case: its version stays until Finish, and only a command that reads the value fails.
+	inexact   bool
+	uncertain map[[2]string]bool // ranges that were reported
+
+	rows      rowWriter
+	rowsBytes int
+}
+
+// Salvage copies the readable state of the store in the directory from to a new store in to, and calls report for each
+// loss. It changes nothing in from. The caller applies the rest of the log, and then calls Finish or Close. The error
+// matches ErrCorrupt if the damaged store cannot be opened at all; other errors are those of the disks.
+func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error) {
+	defaults := opts
+	defaults.setDefaults()
+	remains, err := lsm.OpenRemains(from, lsm.Options{
+		FS:            defaults.FS,
+		MemTableBytes: defaults.MemTableBytes,
+		Logger:        defaults.Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer remains.Close()
+
+	s := &Salvager{report: report, meta: newMeta(), uncertain: map[[2]string]bool{}}
+	s.store, err = Open(to, opts)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.copyState(remains); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+// Close closes the new store.
+func (s *Salvager) Close() error { return s.store.Close() }
+
+func (s *Salvager) copyState(from *lsm.Remains) error {
+	s.rows = rowWriter{Batch: s.store.gen.db.NewBatch(0)}
+	defer func() { s.rows.Close() }()
+
+	steps := []func(*lsm.Remains) error{s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
+	for _, step := range steps {
+		if err := errors.Join(step(from), s.commit()); err != nil {
+			return err
+		}
+	}
+
+	s.rows.set(rowVersion(), []byte{layoutVersion})
+	s.rows.set(rowApplied(), s.meta.append(nil))
+	if err := s.commit(); err != nil {
+		return err
+	}
+	return s.store.adopt(s.store.gen)
+}
+
+// set writes a row of the new store. It is visible after commit at the latest.
+func (s *Salvager) set(key, value []byte) error {
+	s.rows.set(key, value)
+	s.rowsBytes += len(key) + len(value)
+	if s.rowsBytes < loadBatchBytes {
+		return nil
+	}
+	return s.commit()
+}
+
+func (s *Salvager) commit() error {
+	err := errors.Join(s.rows.commit(), s.rows.Close())
+	s.rows = rowWriter{Batch: s.store.gen.db.NewBatch(0)}
+	s.rowsBytes = 0
+	return err
+}
+
+// lose reports a loss on which later commands may depend.
+func (s *Salvager) lose(format string, args ...any) {
+	s.inexact = true
+	s.report(Loss{Kind: LostOther, Text: fmt.Sprintf(format, args...)})
+}
+
+func (s *Salvager) readMeta(from *lsm.Remains) error {
+	s.knowsPosition = true
+	found := false
+	err := from.Rows(prefixMeta, func(key, value []byte) (err error) {
+		switch string(key) {
+		case string(rowVersion()):
+			err = checkLayout(value)
+		case string(rowApplied()):
+			s.meta, err = decodeMeta(value)
+			found = true
+		}
+		return err
+	}, func([]byte) { s.knowsPosition = found })
+
+	if !s.knowsPosition {
+		s.lose("the store's revision and its position in the log")
+	}
+	return err
+}
+
+// copyVersion writes a row k, unless it belongs to a piece of a batch that was not committed.
+func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err error) {
+	if s.knowsPosition && at > s.meta.revision {
+		return false, nil
+	}
+	s.meta.revision = max(s.meta.revision, at)
+	return true, s.set(row, value)
+}
+
+// copyKeys copies the newest version of each key. The first row after a gap may be an old version, whose successor or
+// deletion is in the gap. So a key counts only if the scan has passed the place of its newest version:
+//
+//	rows:    a@9  a@4  b@8  c@7  c@3  d@5
+//	damaged:           ########
+//	result:  a@9, d@5, and unknown keys after a and before d
+func (s *Salvager) copyKeys(from *lsm.Remains) error {
+	var gaps []Loss
+	var open *Loss     // the gap that the scan is in
+	var resumed []byte // where the scan has last continued
+	var last []byte    // the last row that was copied
+
+	hasLastKey := func(row []byte) bool { return last != nil && bytes.HasPrefix(row, last[:engine.Split(last)]) }
+	onGap := func(resume []byte) {
+		resumed = bytes.Clone(resume)
+		if open != nil || hasLastKey(resume) { // the latter has only older versions
+			return
+		}
+		open = &Loss{Kind: LostKeys}
+		if last != nil {
+			open.Key = bytes.Clone(keyOf(last))
+		}
+	}
+
+	err := from.Rows(prefixKey, func(row, value []byte) error {
+		at, err := revisionOf(row)
+		beginsInGap := bytes.Compare(row[:engine.Split(row)], resumed) < 0
+		if err != nil || beginsInGap || hasLastKey(row) {
+			return err
+		}
+
+		copied, err := s.copyVersion(row, value, at)
+		if !copied {
+			return nil
+		}
+		last = append(last[:0], row...)
+		if open != nil {
+			open.End = bytes.Clone(keyOf(row))
+			gaps, open = append(gaps, *open), nil
+		}
+		return err
+	}, onGap)
+
+	if open != nil {
+		gaps = append(gaps, *open)
+	}
+	if err != nil || len(gaps) == 0 {
+		return err
+	}
+	return s.fillGaps(from, gaps)
+}
+
+// fillGaps takes the keys in the gaps from the history. An event is the newest of its key only if all later ones are
+// readable, so it uses only the events after the history's own last gap. It reports the gaps, unless the history is
+// complete and so has all their keys.
+func (s *Salvager) fillGaps(from *lsm.Remains, gaps []Loss) error {
+	var intactFrom []byte
+	noteGap := func(resume []byte) { intactFrom = bytes.Clone(resume) }
+	if err := from.Rows(prefixHistory, func(_, _ []byte) error { return nil }, noteGap); err != nil {
+		return err
+	}
+
+	copyEvent := func(e Event) (err error) {
+		if slices.ContainsFunc(gaps, func(gap Loss) bool { return gap.encloses(e.KV.Key) }) {
+			at := e.KV.ModRevision
+			_, err = s.copyVersion(rowKey(nil, e.KV.Key, at), appendStored(nil, &e.KV), at)
+		}
+		return err
+	}
+	err := from.Rows(prefixHistory, func(key, block []byte) error {
+		if bytes.Compare(key, intactFrom) < 0 {
+			return nil
+		}
+		return eachEventOf(block, copyEvent)
+	}, noteGap)
+
+	complete := s.knowsPosition && s.meta.purged < 1 && intactFrom == nil
+	if err != nil || complete {
+		return err
+	}
+
+	s.inexact = true
+	for _, gap := range gaps {
+		s.report(gap)
+	}
+	return nil
+}
+
+// encloses reports whether a key is within a loss of kind LostKeys.
+func (l Loss) encloses(key []byte) bool {
+	return bytes.Compare(l.Key, key) < 0 && (l.End == nil || bytes.Compare(key, l.End) < 0)
+}
+
+// copyOtherRows copies values, leases, users and deduplication windows.
+func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
+	var usersLost bool
+	inexact := func([]byte) { s.inexact = true }
+	err := errors.Join(
+		from.Rows(prefixValue, s.set, func([]byte) {}), // Finish reports those that are needed
+		from.Rows(prefixLease, s.set, inexact),         // and so does attachKeys
+		from.Rows(prefixWindow, s.set, inexact),
+		from.Rows(prefixAuth, s.set, func([]byte) { usersLost = true }),
+	)
+
+	if usersLost {
+		s.lose("users and roles; authentication may be disabled after a restore")
+	}
+	return err
+}
+
+// salvagedTTL is the time to live, in seconds, of a lease whose own is lost. Its holder has time to renew it, and its
+// keys do not stay for ever.
+const salvagedTTL = 3600
+
+// attachKeys derives the rows a from the keys, and replaces the leases that are lost.
+func (s *Salvager) attachKeys(*lsm.Remains) error {
+	db := s.store.gen.db
+	leases, err := readLeases(db)
+	if err != nil {
+		return err
+	}
+
+	return storedState{r: db, at: latest}.scan(nil, nil, func(kv KeyValue) error {
+		if kv.Lease == 0 {
+			return nil
+		}
+
+		if _, exists := leases[kv.Lease]; !exists {
+			lease := Lease{ID: kv.Lease, TTL: salvagedTTL}
+			leases[lease.ID] = lease
+			s.rows.set(rowLease(nil, lease.ID), lease.append(nil))
+			s.lose("the time to live of lease %016x; it is now %d s", uint64(lease.ID), lease.TTL)
+		}
+		return s.set(rowAttached(nil, kv.Lease, kv.Key), nil)
+	})
+}
+
+// Position returns the new store's position in the log. If known is false, the caller applies all entries that it has:
+// the deduplication windows reject the commands that the state contains already.
+func (s *Salvager) Position() (at Applied, known bool) { return s.store.meta.Applied, s.knowsPosition }
+
+// Skip reports that the entries after the position, up to an index, are unreadable.
+func (s *Salvager) Skip(upTo uint64) {
+	if first := s.store.meta.Index + 1; s.knowsPosition && first <= upTo {
+		s.lose("entries %d to %d of the log; they may have changed or deleted any key", first, upTo)
+	}
+	s.store.meta.Index = upTo
+	s.knowsPosition = true
+}
+
+// Apply applies the next entry. If its outcome may depend on something that is lost, Apply reports all keys that it
+// may write. That holds for all later entries too, because revisions may differ from then on. Errors are those of
+// Store.Apply, except for ErrCorrupt.
+func (s *Salvager) Apply(e Entry) error {
+	results, err := s.store.Apply([]Entry{e}, 0, nil)
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		s.inexact = true
+		s.store.meta.Index = e.Index
+	case err != nil:
+		return err
+	case results[0].Duplicate:
+		return nil
+	}
+	if !s.inexact || e.Command == nil {
+		return nil
+	}
+
+	c, err := DecodeCommand(e.Command)
+	if err != nil {
+		return err
+	}
+	c.Txn.all(func(op *Op) bool {
+		switch {
+		case op.Put != nil:
+			s.doubt(op.Put.Key, nil)
+		case op.Delete != nil:
+			s.doubt(op.Delete.Key, op.Delete.End)
+		}
+		return true
+	})
+	return nil
+}
+
+// doubt reports a range as uncertain, once.
+func (s *Salvager) doubt(key, end []byte) {
+	if name := [2]string{string(key), string(end)}; !s.uncertain[name] {
+		s.uncertain[name] = true
+		s.report(Loss{Kind: UncertainKeys, Key: bytes.Clone(key), End: bytes.Clone(end)})
+	}
+}
+
+// Finish removes and reports the keys whose values are lost, and returns the new store. Errors are those of the disk;
+// the caller must then call Close.
+func (s *Salvager) Finish() (*Store, error) {
+	db := s.store.gen.db
+	s.rows = rowWriter{Batch: db.NewBatch(0)}
+	defer func() { s.rows.Close() }()
+
+	var value []byte
+	err := storedState{r: db, at: latest}.scan(nil, nil, func(kv KeyValue) error {
+		if err := kv.fetch(db, &value); !errors.Is(err, ErrCorrupt) {
+			return err
+		}
+
+		s.report(Loss{Kind: LostValue, Key: bytes.Clone(kv.Key)})
+		s.rows.delete(rowAttached(nil, kv.Lease, kv.Key))
+		// The row becomes a deletion. Without the row, an older version from the history would reappear.
+		return s.set(rowKey(nil, kv.Key, kv.ModRevision), nil)
+	})
+	if err := errors.Join(err, s.commit()); err != nil {
+		return nil, err
+	}
+	return s.store, s.store.adopt(s.store.gen)
+}
