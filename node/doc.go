@@ -15,9 +15,9 @@
 // # Start and stop
 //
 // Start checks flags, certificates, the limit of open files, ports and names before it touches the data directory. Then
-// the store opens, and then the log. A damaged store is replaced while the member votes and keeps the log. Any other
-// damage means that the member must be replaced: under an operator it keeps running with only its admin and metrics
-// ports, and reports the damage there.
+// the store opens, and then the log. A store that cannot be used is replaced while the member votes and keeps the log,
+// unless it is the last copy. After any other damage the member cannot start: under an operator it keeps running with
+// only its admin and metrics ports, and reports the damage there. Package repair handles damage in a running store.
 //
 // Stop works in the opposite order: the member reports not ready, transfers leadership and drains clients. Then it
 // stops the goroutines and closes connections and disk.

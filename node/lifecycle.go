@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/replication/repair"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/replication/transport"
@@ -65,17 +66,19 @@ func (l *lifecycle) fail(reason error) {
 // to sync or read back.
 func (m *Member) storageFailed(err error) {
 	m.diskOnce.Do(func() { close(m.diskFailed) })
+
+	remedy := ondisk.Remedy(err)
 	if errors.Is(err, kv.ErrCorrupt) {
 		m.damageOnce.Do(func() { err = storage.RecordDamage(m.dir, err) })
+		remedy = m.lastCopyAdvice()
 	}
-	m.fail(fmt.Errorf("member %s (%v) is stopping: %w. No acknowledged write is lost. %s",
-		m.cfg.Name, m.identity.Member, err, ondisk.Remedy(err)))
+	m.fail(fmt.Errorf("member %s (%v) is stopping: %w; %s", m.cfg.Name, m.identity.Member, err, remedy))
 }
 
 // Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back
 // to an older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
-// A member also restarts after a migration, and to give up an outdated store for a snapshot. The error is that of
-// Start, of Stop, or the one that Failed has delivered.
+// It also restarts after a migration, and to replace a store that is damaged, or outdated and in the way of a snapshot.
+// The error is that of Start, of Stop, or the one that Failed has delivered.
 func Run(ctx context.Context, cfg Config) error {
 	rolledBack := false
 	outdated := false
@@ -95,7 +98,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 }
 
-// runOnce runs a member until it stops. restart is true if it has stopped for a migration.
+// runOnce runs a member until it stops. restart is true if it has stopped for a migration or a new store.
 func runOnce(ctx context.Context, cfg Config, discardStore bool) (restart bool, err error) {
 	m, err := start(cfg, discardStore)
 	if err != nil {
@@ -109,7 +112,12 @@ func runOnce(ctx context.Context, cfg Config, discardStore bool) (restart bool, 
 	case <-ctx.Done():
 		return false, m.Stop(context.Background())
 	case err := <-m.Failed():
-		return false, outcome.OneLine(errors.Join(err, m.Stop(context.Background())))
+		stopErr := m.Stop(context.Background())
+		if errors.Is(err, repair.ErrRestart) && stopErr == nil {
+			cfg.Log.Info("restarting to replace the damaged store")
+			return true, nil
+		}
+		return false, outcome.OneLine(errors.Join(err, stopErr))
 	case order := <-m.migration:
 		if err := m.Stop(context.Background()); err != nil {
 			return false, err
@@ -184,6 +192,9 @@ func (m *Member) halt(ctx context.Context, closeStore func() error) error {
 		m.runner.Wait() // the main loop starts goroutines in the background
 	}
 	m.background.Wait()
+	if m.repair != nil {
+		errs = append(errs, m.repair.Finish())
+	}
 
 	errs = append(errs, m.closeDisk(closeStore), m.ports.Close())
 	return outcome.OneLine(errors.Join(errs...))

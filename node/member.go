@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/repair"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
@@ -54,6 +55,7 @@ type Member struct {
 	leases     *lease.Manager
 	watch      *watch.Hub
 	readiness  *health.Readiness
+	repair     *repair.Service
 	archiver   *archive.Archiver // nil without an archive
 	servers    servers
 	metrics    *metrics.Registry
@@ -78,7 +80,7 @@ func start(cfg Config, discardStore bool) (*Member, error) {
 		return nil, outcome.OneLine(err)
 	}
 
-	err := m.open()
+	err := m.withAdvice(m.open())
 	if storage.IsUnusable(err) && cfg.Managed {
 		m.runWithoutDisk(err)
 		return m, nil
@@ -177,6 +179,9 @@ func (m *Member) open() (err error) {
 	if err != nil {
 		return err
 	}
+	if err := m.disk.CheckSelfSufficient(restored); err != nil {
+		return err
+	}
 
 	diskState := transport.DiskStateOf(m.dir.LastBoot(), restored)
 	diskState.Gaps, err = m.dir.BootGaps()
@@ -199,6 +204,7 @@ func (m *Member) open() (err error) {
 	m.readiness = health.NewReadiness(m.runner, m.disk.Store, m.cfg.ElectionTimeout)
 	m.membership = m.newMembershipService(local)
 	m.bootstrap = m.newBootstrapper()
+	m.repair = m.newRepairService()
 	m.transport = m.newTransport(local, diskState)
 	m.archiver = m.newArchiver(local)
 
@@ -272,7 +278,8 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		Logger:       m.cfg.Log,
 		Quarantined: func(reason error) {
 			m.cfg.Log.Error(outcome.OneLine(reason),
-				"store is damaged: it is quarantined and rebuilt from the log or a peer's snapshot")
+				"store is damaged: it is quarantined, and kept until the log or a peer's snapshot has rebuilt it",
+				"next", m.lastCopyAdvice())
 		},
 	})
 
@@ -374,7 +381,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		Self:         m.peerIdentity,
 		Listener:     m.ports.Peer,
 		Dial:         m.servers.certs.DialPeer,
-		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports()},
+		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports(), m.repair},
 		Discover:     m.cfg.FindPeers,
 		Describe:     m.bootstrap.Describe,
 		DiskState:    diskState,
@@ -434,6 +441,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 		compactor.Run(m.running, m.cfg.AutoCompaction, m.disk.Store, runner.Commands{Runner: m.runner}, m.cfg.Log)
 	})
 	m.background.Go(func() { m.membership.CheckClaims(m.running) })
+	m.background.Go(func() { m.repair.Run(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
 	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.HeartbeatInterval) })

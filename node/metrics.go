@@ -12,6 +12,7 @@ import (
 func (m *Member) registerMetrics() {
 	m.disk.RegisterMetrics(m.metrics)
 	m.runner.RegisterMetrics(m.metrics)
+	m.repair.RegisterMetrics(m.metrics)
 	m.transport.RegisterMetrics(m.metrics)
 	m.watch.RegisterMetrics(m.metrics)
 	m.readiness.RegisterMetrics(m.metrics)

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/repair"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/snapshot"
@@ -33,6 +34,15 @@ type handler struct {
 	runner.Peers
 	*membership.Local
 	membership.Reports
+	repair *repair.Service
+}
+
+// Answer answers the question of a peer.
+func (h handler) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
+	if q.Claim == raft.ClaimStoreReplaceable {
+		return h.repair.Answer(from, q), nil
+	}
+	return h.Peers.Answer(ctx, from, q)
 }
 
 // reports returns the handler for the reports of peers about this member.
@@ -63,8 +73,7 @@ func (env environment) StorageFailed(err error) { env.storageFailed(err) }
 
 // OthersHold asks the other members whether they can do without this member's store.
 func (env environment) OthersHold(ctx context.Context, index raft.Index) bool {
-	question := raft.Question{Claim: raft.ClaimOutdated, Index: index}
-	return env.transport.Poll(ctx, question, env.runner.Status().Membership).Confirmed
+	return env.repair.OthersHold(ctx, index)
 }
 
 // DiscardStore makes Run start the member again without its store.

@@ -97,6 +97,7 @@ func (m *Member) adminNode() adminport.Member {
 		Membership: m.membership,
 		Readiness:  m.readiness,
 		Archive:    m.archiver.Status,
+		Damage:     m.repair.Problem,
 	}
 	if m.cfg.Managed {
 		node.BeginMigration = m.beginMigration

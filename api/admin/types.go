@@ -110,6 +110,9 @@ type Status struct {
 	// Rebuilding says that the store is lost and waits for a peer's snapshot. The member votes and keeps the log, but
 	// otherwise counts as failed.
 	Rebuilding bool `json:"rebuilding,omitempty"`
+	// Damage says that the store is damaged, and what to do if no other member has an intact one. Such a member cannot
+	// send a snapshot. Unless it is Rebuilding, it serves the data that it can read.
+	Damage string `json:"damage,omitempty"`
 	// SnapshotStreams are the snapshots that are being sent to or from this member.
 	SnapshotStreams []SnapshotStream `json:"snapshotStreams,omitempty"`
 

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/store/kv"
 )
 
 // createOptions are the flags of `raftsman backup create`.
@@ -23,6 +26,7 @@ type createOptions struct {
 	bytesPerSecond int64
 	keep           backup.Keep
 	verify         bool
+	salvage        bool
 }
 
 func newBackupCreateCommand() *cobra.Command {
@@ -33,6 +37,7 @@ func newBackupCreateCommand() *cobra.Command {
 		Long: `Back up a running cluster: a compressed snapshot from a follower, and then a manifest.
 
 With --data-dir it backs up a stopped member instead. That needs no quorum, and changes nothing in the directory.
+If that is damaged, add --salvage: the backup then has what is readable, and the command lists what is not.
 
 With --schedule, --keep and --keep-for it then deletes older backups of the same schedule, also those of the clusters
 that this one has replaced.`,
@@ -44,6 +49,8 @@ that this one has replaced.`,
 	f := cmd.Flags()
 	f.StringVar(&o.dataDir, "data-dir", "",
 		"data directory of a stopped member, instead of --endpoints; it is copied to the temporary directory (TMPDIR)")
+	f.BoolVar(&o.salvage, "salvage", false,
+		"back up what is readable of a damaged --data-dir, under a new cluster ID, and list what is not")
 	f.StringVar(&o.request.Name, "name", "", "name of the backup (default: the time)")
 	f.StringVar(&o.request.RequestID, "request-id", "",
 		"any unique text; if a backup with this name and ID exists, the command succeeds with it")
@@ -58,6 +65,7 @@ that this one has replaced.`,
 		"name of the series to which the backup belongs; backups without one are never deleted")
 	f.IntVar(&o.keep.Count, "keep", 0, "greatest number of backups of --schedule to keep")
 	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "greatest age of the backups of --schedule to keep")
+	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "bytes-per-second")
 	return asJob(cmd, func(ctx context.Context) (admin.JobResult, error) { return o.run(ctx, cmd) })
@@ -69,6 +77,10 @@ const minBytesPerSecond = 256 << 10
 func (o *createOptions) validate() error {
 	if rate := o.bytesPerSecond; rate != 0 && rate < minBytesPerSecond {
 		return fmt.Errorf("--bytes-per-second is %d: it must be at least %d, or 0", rate, minBytesPerSecond)
+	}
+
+	if o.salvage && o.dataDir == "" {
+		return errors.New("--salvage needs --data-dir: stop the member first")
 	}
 
 	keepsWithoutSchedule := o.keep != backup.Keep{} && o.request.Schedule == ""
@@ -102,7 +114,9 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 
 	create := o.createFromCluster
 	if o.dataDir != "" {
-		create = o.createFromDirectory
+		create = func(ctx context.Context, r backup.Repository) (backup.Created, []string, error) {
+			return o.createFromDirectory(ctx, r, cmd.OutOrStdout())
+		}
 	}
 	created, warnings, err := create(ctx, r)
 	if err != nil {
@@ -157,11 +171,29 @@ func (o *createOptions) createFromCluster(
 // stoppedSortBytes is the memory for sorting the keys of a stopped member.
 const stoppedSortBytes = 64 << 20
 
+// openDirectory reads the stopped member. With --salvage it writes a line to out for each loss.
+func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error) {
+	if !o.salvage {
+		return newcluster.OpenStopped(o.dataDir, os.TempDir())
+	}
+
+	losses := 0
+	member, err := newcluster.Salvage(o.dataDir, os.TempDir(), func(loss kv.Loss) {
+		losses++
+		fmt.Fprintln(out, loss)
+	})
+	if err == nil && losses > 0 {
+		member.Warnings = append(member.Warnings, fmt.Sprintf("the backup is incomplete: "+
+			"keep the lines that begin with lost or uncertain (%d), because the backup does not have them", losses))
+	}
+	return member, err
+}
+
 func (o *createOptions) createFromDirectory(
-	ctx context.Context, r backup.Repository,
+	ctx context.Context, r backup.Repository, out io.Writer,
 ) (_ backup.Created, warnings []string, _ error) {
 	r.Progress.Printf("reading %s", o.dataDir)
-	member, err := newcluster.OpenStopped(o.dataDir, os.TempDir())
+	member, err := o.openDirectory(out)
 	if err != nil {
 		return backup.Created{}, nil, err
 	}
@@ -175,9 +207,13 @@ func (o *createOptions) createFromDirectory(
 		StoppedAt: member.LastWrite,
 	}
 	created, err := r.Create(ctx, o.request)
+	if err != nil && member.Store.Damage() != nil {
+		err = fmt.Errorf("%w; %s", err, newcluster.SalvageAdvice("raftsman", o.dataDir))
+	}
 
-	warnings = []string{fmt.Sprintf("the backup has what %s had received when it stopped, at %s: "+
-		"other members may have later writes", member.Identity.Name, formatTime(member.LastWrite))}
+	name := cmp.Or(member.Identity.Name, "the member")
+	warnings = append(member.Warnings, fmt.Sprintf("the backup has what %s had received when it stopped, at %s: "+
+		"other members may have later writes", name, formatTime(member.LastWrite)))
 	if member.Uncommitted > 0 {
 		warnings = append(warnings, fmt.Sprintf("it includes %d writes that the member had not recorded as committed",
 			member.Uncommitted))

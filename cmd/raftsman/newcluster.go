@@ -44,6 +44,7 @@ that only the other members had.`,
 	return asJob(cmd, func(context.Context) (admin.JobResult, error) {
 		s.Member = member.id
 		s.Cluster = cluster.id
+		s.Warn = func(text string) { printAll(cmd, "warning", []string{text}) }
 		id, err := newcluster.FromSurvivor(s)
 		if err != nil {
 			return admin.JobResult{}, err

@@ -140,6 +140,8 @@ func (o *nodeOptions) registerSpace(cmd *cobra.Command) {
 	f.Int64Var(&o.cfg.OutOfSpaceBytes, "out-of-space-bytes", 0,
 		"free space on the volume below which only root's deletions, compactions and revocations are accepted "+
 			"(default 1/16 of the volume, at most half of --low-space-bytes)")
+	f.DurationVar(&o.cfg.StoreCheckInterval, "store-check-interval", 0,
+		"pause between two checks of all checksums in the store, which read 4 MiB per second; at least 1s (default 6h)")
 	f.StringVar(&o.mode, "auto-compaction-mode", "periodic",
 		"unit of --auto-compaction-retention: periodic or revision, as in etcd")
 	f.StringVar(&o.retention, "auto-compaction-retention", "0",

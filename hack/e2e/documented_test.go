@@ -27,6 +27,7 @@ var (
 	docLook        = section{"recovery.md", "1. Look at the disks"}
 	docPlan        = section{"recovery.md", "2. Request a plan"}
 	docConfirm     = section{"recovery.md", "3. Confirm the plan"}
+	docSalvage     = section{"recovery.md", "On Kubernetes"}
 )
 
 // commandsOf returns the commands of a page by their heading.
@@ -44,7 +45,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
-		docPlan, docConfirm, docDisaster,
+		docPlan, docConfirm, docDisaster, docSalvage,
 	}
 	for _, page := range []string{"backup.md", "migration.md", "recovery.md"} {
 		for heading, commands := range commandsOf(t, page) {

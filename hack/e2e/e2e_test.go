@@ -102,6 +102,7 @@ func (s *suite) scenarios() []scenario {
 			s.recovered,
 			false,
 		},
+		{"salvage: the only member is damaged, and the documented steps export its data", s.salvaged, false},
 		{
 			"data safety: one history through migration, backup, recovery and restore, while processes are killed",
 			s.dataSafety,

@@ -93,6 +93,9 @@ type Config struct {
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
 	// receives one. Default 10 minutes, as in etcd, at least 1 s.
 	WatchProgressInterval time.Duration
+	// StoreCheckInterval is the pause between two checks of the whole store. Default 6 hours, at least 1 s. Damage
+	// is repaired unless all copies decay within about that time.
+	StoreCheckInterval time.Duration
 	// Archive copies all changes to a backup repository. Its default interval is 5 s, at least 1 s.
 	Archive archive.Config
 	// AbandonedClusters are clusters that a recovery has replaced. A member of one of them moves its data aside when it
@@ -129,6 +132,7 @@ func (c *Config) Default() {
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, 100*time.Millisecond)
 	c.KeepEntries = cmp.Or(c.KeepEntries, 10_000)
 	c.WatchProgressInterval = cmp.Or(c.WatchProgressInterval, 10*time.Minute)
+	c.StoreCheckInterval = cmp.Or(c.StoreCheckInterval, 6*time.Hour)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 5*time.Second)
 	c.Archive.Interval = cmp.Or(c.Archive.Interval, 5*time.Second)
 	c.Program = cmp.Or(c.Program, "raftsman")
@@ -186,6 +190,9 @@ func (c *Config) validateSpace() error {
 	if negative || reversed {
 		return fmt.Errorf("--low-space-bytes is %d and --out-of-space-bytes is %d: "+
 			"they must be positive, and the second no larger than the first", c.LowSpaceBytes, c.OutOfSpaceBytes)
+	}
+	if c.StoreCheckInterval < time.Second {
+		return fmt.Errorf("--store-check-interval is %v: it must be at least 1s", c.StoreCheckInterval)
 	}
 	return nil
 }

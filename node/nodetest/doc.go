@@ -27,6 +27,7 @@
 //	TLSCluster    a cluster with TLS on all ports; Authority issues certificates
 //	Repository    a backup location, with checks of what a restore returns
 //	CopyDir       copies a data directory; MountVolume, with the build tag root, makes a small disk
+//	FlipText      damages the log or the store of a member
 //	Process       a member in a child process, for tests of its memory or its limits
 //
 // # The race detector

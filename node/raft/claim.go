@@ -19,18 +19,18 @@ const (
 	ClaimRolledBack
 	// ClaimCopy: another process runs with the ID of this member. The handshake answers it.
 	ClaimCopy
-	// ClaimOutdated: the cluster does not need the store of this member. A member agrees if it is undamaged, knows a
-	// leader, and has applied Question.Index.
-	ClaimOutdated
+	// ClaimStoreReplaceable: this member may replace its store by a snapshot at Question.Index or later.
+	// Question.Term is a random number that names the question. Package repair answers it.
+	ClaimStoreReplaceable
 )
 
 // String returns the name of the claim.
 func (c Claim) String() string {
-	if c > ClaimOutdated {
+	if c > ClaimStoreReplaceable {
 		c = 0
 	}
 	return [...]string{
-		"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy", "outdated",
+		"unknown", "added", "removed", "conflict", "diverged", "term", "rolled back", "copy", "store replaceable",
 	}[c]
 }
 
@@ -76,9 +76,6 @@ func (c *Core) Answer(from MemberID, q Question) Answer {
 		yes = own.Sum != q.Sum
 	case ClaimTerm:
 		yes = q.Term <= c.hard.Term+1
-	case ClaimOutdated:
-		healthy := c.intact() && c.stateCheck.diverged.Index == 0 && c.leader != 0
-		yes = healthy && c.applied >= q.Index
 	default:
 		known = false
 	}

@@ -33,8 +33,6 @@ func TestAnswers(t *testing.T) {
 		{3, Question{ClaimDiverged, 4, 0, 8}, VerdictUnknown},
 		{3, Question{Claim: ClaimTerm, Term: 3}, VerdictYes},
 		{3, Question{Claim: ClaimTerm, Term: 4}, VerdictNo},
-		{3, Question{Claim: ClaimOutdated, Index: 2}, VerdictYes},
-		{3, Question{Claim: ClaimOutdated, Index: 3}, VerdictNo}, // this member is behind, too
 		{3, Question{Claim: 200}, VerdictUnknown},
 	} {
 		if got := l.Answer(c.from, c.q).Verdict; got != c.want {

@@ -131,6 +131,17 @@ groups:
           summary: The members have different states.
           description: The members of cluster {{ $labels.namespace }}/{{ $labels.name }} have different states at the same log index.
 
+      # A member replaces a damaged store as soon as another member has an intact one, so this is damage that lasts.
+      - alert: RaftsmanStoreDamaged
+        expr: max by (namespace, name, instance) (raftsman_store_damaged > 0)
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: A part of a member's store is unreadable, and has not been repaired.
+          description: >-
+            Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} has had a damaged store for
+            10 minutes.
+
       - alert: RaftsmanMemberRebuilding
         expr: max by (namespace, name, instance) (raftsman_is_rebuilding > 0 or raftsman_lost_entries > 0)
         for: 30m

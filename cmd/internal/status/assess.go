@@ -325,6 +325,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	case r.Disk != nil && r.Disk.UnfitSnapshotBytes > 0:
 		return fmt.Sprintf("its volume has no room for a snapshot of %s: enlarge it",
 			output.Bytes(r.Disk.UnfitSnapshotBytes))
+	case r.Damage != "":
+		return r.Damage
 	case r.Rebuilding:
 		return "it has lost its store, and waits for a snapshot"
 	case r.Lost > 0:

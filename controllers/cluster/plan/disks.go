@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -128,6 +129,23 @@ func describeVolumes(want Spec, seen Observation) string {
 		known = append(known, describeVolume(seen, want.Pod(n)))
 	}
 	return strings.Join(known, "; ")
+}
+
+// describeDamage names the members whose stores are damaged, with the report of the first; empty if there are none.
+func describeDamage(seen Observation) string {
+	var names []string
+	var first string
+	for _, p := range seen.Pods {
+		if p.Report != nil && p.Report.Damage != "" {
+			names = append(names, p.Name)
+			first = cmp.Or(first, p.Report.Damage)
+		}
+	}
+
+	if len(names) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("damaged stores: %s; %s reports%s", strings.Join(names, ", "), names[0], withReason(first))
 }
 
 // describeVolume returns what is known about the disk of one Pod: from its member, otherwise from the annotation of its

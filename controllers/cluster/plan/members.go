@@ -141,6 +141,10 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
 			Renews:    renewalOfVolume(seen, p),
 		}
+		if leader.Report.Damage != "" { // it cannot send a snapshot, and this volume may have the data that it lacks
+			return Step{}, false
+		}
+
 		ids := m.ids(func(e admin.Member) bool { return e.Name == p.Name })
 		if len(ids) == 0 {
 			return s, true

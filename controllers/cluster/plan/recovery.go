@@ -157,6 +157,8 @@ func unusable(r *admin.Status) string {
 		return "its log has lost entries"
 	case r.Rebuilding:
 		return "its store is missing"
+	case r.Damage != "":
+		return "its store is damaged"
 	case r.Diverged != nil:
 		return "its state differs from that of the majority"
 	case r.LastTerm == 0:

@@ -129,6 +129,7 @@ func TestRecoveryRefusals(t *testing.T) {
 		{"a majority has data", "a majority of the voters still has its data", func(c *recoveryCase) { c.answer(2) }},
 		{"a ready Pod does not answer", "it may serve clients", func(c *recoveryCase) { c.seen.Pods[3].Ready = true }},
 		{"lost entries", "has lost entries", func(c *recoveryCase) { c.report(1).Lost = 1 }},
+		{"damaged store", "its store is damaged", func(c *recoveryCase) { c.report(1).Damage = "a table" }},
 		{"no store", "its store is missing", func(c *recoveryCase) { c.report(1).Rebuilding = true }},
 		{"diverged", "its state differs", func(c *recoveryCase) { c.report(1).Diverged = &admin.Divergence{} }},
 		{"empty log", "its log is empty", func(c *recoveryCase) { c.report(1).LastTerm = 0 }},

@@ -303,6 +303,14 @@ func conditions(
 			message = where
 		}
 	}
+	if damage := describeDamage(seen); damage != "" {
+		if degraded {
+			damage += "; " + message
+		}
+		degraded = true
+		reason = api.ReasonMemberUnhealthy
+		message = damage
+	}
 	if alarms := describeAlarms(seen); alarms != "" {
 		if degraded {
 			alarms += "; " + message

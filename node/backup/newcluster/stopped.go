@@ -30,6 +30,8 @@ type Stopped struct {
 	// Uncommitted is the number of commands in Store that the member had not recorded as committed. They may be
 	// acknowledged writes, or writes that the cluster has dropped. It is 0 for the only voter of a cluster.
 	Uncommitted int
+	// Warnings say what else Store may lack.
+	Warnings []string
 
 	copyDir string
 }
@@ -37,6 +39,7 @@ type Stopped struct {
 // OpenStopped returns the state that FromSurvivor would give a new cluster, but changes nothing in dataDir, which may
 // be read-only. It works on a copy in the existing directory scratch. If both are in one file system, the copy needs
 // space only for the log; otherwise also for the store. The member cannot start until OpenStopped returns.
+// Without a log, the result has the state of the store and a warning.
 //
 // The error matches vfs.ErrLocked if the member runs, datadir.ErrForeign if the directory holds no member of a cluster,
 // kv.ErrCorrupt or wal.ErrCorrupt if its data is damaged or incomplete, and syscall.ENOSPC if scratch is too small.
@@ -46,6 +49,9 @@ func OpenStopped(dataDir, scratch string) (*Stopped, error) {
 		return nil, fmt.Errorf("data directory %s is in use: stop the member, or back it up with --endpoints: %w",
 			dataDir, err)
 	}
+	if errors.Is(err, datadir.ErrCorrupt) {
+		return nil, fmt.Errorf("%w; %s", err, SalvageAdvice("raftsman", dataDir))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -53,17 +59,36 @@ func OpenStopped(dataDir, scratch string) (*Stopped, error) {
 
 	s := &Stopped{Identity: dir.Identity()}
 	if err := s.open(dir, scratch); err != nil {
-		return nil, errors.Join(explainStopped(err, dataDir, scratch), s.Close())
+		remedy := "use the data directory of another member; " + SalvageAdvice("raftsman", dataDir)
+		return nil, errors.Join(explainStopped(err, dataDir, scratch, remedy), s.Close())
 	}
 	return s, nil
 }
 
-// explainStopped adds the directory and the remedy to an error.
-func explainStopped(err error, dataDir, scratch string) error {
+// SalvageAdvice says what to do with a damaged data directory that may hold the last copy of the data.
+func SalvageAdvice(program, dataDir string) string {
+	return fmt.Sprintf("if no other member has intact data, restore a backup, or stop this member and export what is "+
+		"readable with `%s backup create --data-dir %s --salvage --to LOCATION`", program, dataDir)
+}
+
+// IsDamage reports whether an error means that the identity, the log or the store is damaged.
+func IsDamage(err error) bool {
+	causes := []error{datadir.ErrCorrupt, kv.ErrCorrupt, wal.ErrCorrupt, raft.ErrMalformed}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// withoutLog says what a state lacks that comes from the store alone.
+func withoutLog(logDir string) string {
+	return fmt.Sprintf("the log %s, with any writes that the store had not flushed: "+
+		"usually none after a regular stop, but after a crash these may have changed or deleted any key", logDir)
+}
+
+// explainStopped adds the directory and the remedy to an error. forDamage is the remedy if data is damaged.
+func explainStopped(err error, dataDir, scratch, forDamage string) error {
 	err = fmt.Errorf("read data directory %s: %w", dataDir, err)
 	switch {
-	case errors.Is(err, kv.ErrCorrupt), errors.Is(err, wal.ErrCorrupt), errors.Is(err, wal.ErrMissing):
-		return fmt.Errorf("%w; use the data directory of another member", err)
+	case IsDamage(err), errors.Is(err, wal.ErrMissing), errors.Is(err, syscall.EIO):
+		return fmt.Errorf("%w; %s", err, forDamage)
 	case errors.Is(err, syscall.ENOSPC):
 		return fmt.Errorf("%w; free space in %s for a copy of it", err, scratch)
 	case errors.Is(err, fs.ErrPermission):
@@ -111,7 +136,35 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 	if err != nil {
 		return err
 	}
-	return s.catchUp(logDir)
+
+	err = s.catchUp(logDir)
+	if errors.Is(err, wal.ErrMissing) && s.Store.Applied().Index > 0 {
+		s.Warnings = append(s.Warnings, "missing: "+withoutLog(dir.Log()))
+		return s.noteTimeOfStore(dir.Store())
+	}
+	return err
+}
+
+// noteTimeOfStore sets LastWrite from the files of a store, if there was no log to take it from.
+func (s *Stopped) noteTimeOfStore(storeDir string) error {
+	if !s.LastWrite.IsZero() {
+		return nil
+	}
+	return fs.WalkDir(os.DirFS(storeDir), ".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return fmt.Errorf("%s: %w", storeDir, err)
+		}
+		return s.noteTime(filepath.Join(storeDir, path))
+	})
+}
+
+// noteTime raises LastWrite to the time at which a file was modified.
+func (s *Stopped) noteTime(path string) error {
+	info, err := os.Stat(path)
+	if err == nil && info.ModTime().After(s.LastWrite) {
+		s.LastWrite = info.ModTime()
+	}
+	return err
 }
 
 // catchUp applies the entries of the log that the store lacks.
@@ -206,13 +259,8 @@ func (s *Stopped) copyLogFile(from, to string) error {
 	if filepath.Ext(from) != ".log" {
 		return nil
 	}
-
-	info, err := os.Stat(from)
-	if err != nil {
+	if err := s.noteTime(from); err != nil {
 		return err
-	}
-	if info.ModTime().After(s.LastWrite) {
-		s.LastWrite = info.ModTime()
 	}
 	return copyFile(from, to)
 }

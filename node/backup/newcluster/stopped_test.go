@@ -128,7 +128,10 @@ func TestOpenStoppedRefuses(t *testing.T) {
 	with := func(file string) string {
 		return changed(func(dir string) { nodetest.WriteFile(t, filepath.Join(dir, file), []byte("junk")) })
 	}
-	withoutLog := changed(func(dir string) { nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "log"))) })
+	withoutBoth := changed(func(dir string) {
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "log")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+	})
 	withoutStore := changed(func(dir string) {
 		nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: dir, PeerAddress: "h:1"}))
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
@@ -142,9 +145,9 @@ func TestOpenStoppedRefuses(t *testing.T) {
 		"running":       {cluster.Config("a").DataDir, vfs.ErrLocked, "stop the member"},
 		"empty":         {t.TempDir(), datadir.ErrForeign, "of a stopped member"},
 		"unjoined":      {cluster.Config("unjoined").DataDir, datadir.ErrForeign, "of another member"},
-		"marked store":  {with("store-damaged"), kv.ErrCorrupt, "of another member"},
+		"marked store":  {with("store-damaged"), kv.ErrCorrupt, "--salvage"},
 		"missing store": {withoutStore, kv.ErrCorrupt, "of another member"},
-		"missing log":   {withoutLog, wal.ErrMissing, "of another member"},
+		"missing both":  {withoutBoth, wal.ErrMissing, "of another member"},
 		"unfinished":    {with("new-cluster-unfinished"), nil, "run it again"},
 	}
 	cluster.Restart("a")

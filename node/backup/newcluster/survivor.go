@@ -31,11 +31,14 @@ type Survivor struct {
 	// Bump says how far the revision is raised. The store is then compacted there, so that no watcher or cache keeps a
 	// write that only other members had.
 	Bump Bump
+	// Warn, if not nil, receives what the new cluster may lack besides the writes of other members.
+	Warn func(text string)
 }
 
 // FromSurvivor makes the stopped member of a data directory the only voter of a new cluster. It applies the member's
 // whole log, whose last entries may be acknowledged writes even if they are not known to be committed. The member gets
 // a new member ID and a new cluster ID, so that it and the members of the old cluster always reject each other.
+// If the log is missing, the new cluster has the state of the store.
 //
 // An interrupted call can be repeated. So can a successful one for the same Cluster, which then changes nothing. If the
 // checks before the first change fail, the directory is unchanged.
@@ -51,12 +54,14 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 		return datadir.Identity{}, err
 	}
 	dir, err := datadir.OpenStopped(vfs.OS(), s.DataDir)
-	if err != nil {
-		return datadir.Identity{}, err
+	if err == nil {
+		err = errors.Join(convertSurvivor(dir, s), dir.Close())
 	}
 
-	err = convertSurvivor(dir, s)
-	if err := errors.Join(err, dir.Close()); err != nil {
+	if IsDamage(err) {
+		err = fmt.Errorf("%w; %s", err, SalvageAdvice("raftsman", s.DataDir))
+	}
+	if err != nil {
 		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", s.DataDir, err)
 	}
 	return dir.Identity(), nil
@@ -98,7 +103,7 @@ func convertSurvivor(dir *datadir.Dir, s Survivor) error {
 	if wrongMember && !resumed {
 		return fmt.Errorf("it holds member %v, not %v: check that it is the right volume", id.Member, s.Member)
 	}
-	return leaveCluster(dir, s)
+	return leaveCluster(dir, s, unfinished)
 }
 
 func checkPeerAddress(address string) error {
@@ -110,8 +115,8 @@ func checkPeerAddress(address string) error {
 	return nil
 }
 
-// leaveCluster opens and checks store and log, and rewrites them.
-func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
+// leaveCluster opens and checks store and log, and rewrites them. unfinished says that an earlier call was interrupted.
+func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 	if err := checkNoDamage(dir); err != nil {
 		return err
 	}
@@ -121,16 +126,27 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+
+	// A damaged store could not be sent to new members.
+	if err := store.Check(func(int) error { return nil }); err != nil {
+		return err
+	}
 	covered, err := storage.CoveredBy(store)
 	if err != nil {
 		return err
 	}
 
-	log, restored, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Covered: covered})
-	if err != nil {
+	// A missing log is created only once the old identity is gone. With an empty log the old member could start, and
+	// would have forgotten its votes.
+	log, restored, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Covered: covered, Create: unfinished})
+	switch {
+	case err == nil:
+		defer func() { err = errors.Join(err, log.Close()) }()
+	case !errors.Is(err, wal.ErrMissing) || covered.Position.Index == 0:
 		return err
+	case s.Warn != nil:
+		s.Warn("missing: " + withoutLog(dir.Log()))
 	}
-	defer func() { err = errors.Join(err, log.Close()) }()
 
 	storeEnd := covered.Position
 	logStart := restored.LogStart.Position
@@ -176,7 +192,13 @@ func leaveCluster(dir *datadir.Dir, s Survivor) (err error) {
 	if err := store.Detach(appliedAt(start), kv.Revision(raised)); err != nil {
 		return err
 	}
-	if err := restartLog(log, start); err != nil {
+
+	if log == nil {
+		err = createLog(dir, start)
+	} else {
+		err = restartLog(log, start)
+	}
+	if err != nil {
 		return err
 	}
 	return dir.FinishNewCluster()
@@ -188,8 +210,7 @@ func checkNoDamage(dir *datadir.Dir) error {
 	if err != nil || reason == "" {
 		return err
 	}
-	return fmt.Errorf("the store is damaged, and can be rebuilt only from another member: %s: %w",
-		reason, kv.ErrCorrupt)
+	return fmt.Errorf("the member has marked its store: %s: %w", reason, kv.ErrCorrupt)
 }
 
 // checkNoGap returns an error if entries are neither in the store nor in the log.
@@ -211,9 +232,20 @@ func logContinues(log raft.Restored, store raft.Position) bool {
 	return slices.ContainsFunc(log.Entries, func(e raft.Entry) bool { return e.Position() == store })
 }
 
+// spanBytes is about how much of the log is read at once.
+const spanBytes = 4 << 20
+
+// storeEntry returns an entry of the log as the store applies it.
+func storeEntry(e raft.Entry) kv.Entry {
+	entry := kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term), NoAnswer: true}
+	if e.Kind == raft.EntryCommand {
+		entry.Command = e.Payload
+	}
+	return entry
+}
+
 // applyLog applies all entries that the store lacks. It ignores their changes of the membership.
 func applyLog(store *kv.Store, log *wal.Log) error {
-	const spanBytes = 4 << 20
 	for {
 		span, err := log.Read(raft.Index(store.Applied().Index+1), spanBytes)
 		if err != nil {
@@ -225,10 +257,7 @@ func applyLog(store *kv.Store, log *wal.Log) error {
 
 		entries := make([]kv.Entry, len(span.Entries))
 		for i, e := range span.Entries {
-			entries[i] = kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term), NoAnswer: true}
-			if e.Kind == raft.EntryCommand {
-				entries[i].Command = e.Payload
-			}
+			entries[i] = storeEntry(e)
 		}
 		if _, err := store.Apply(entries, 0, nil); err != nil {
 			return err

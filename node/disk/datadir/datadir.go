@@ -26,7 +26,8 @@
 //     It is text of four lines: "raftsman-home 1", the peer address, the identity of the directory in its file system
 //     (vfs.DirID), and the CRC-32C of these three lines in hex.
 //   - "store-damaged" exists if the store was found damaged while the member ran, and holds the reason as text. The
-//     next start moves the store to "aside-store", where it stays until a new store has replaced it.
+//     next start moves the store to "aside-store", where it stays until a new store has replaced it. It leaves the
+//     last copy of a cluster's data in place.
 //   - "rolled-back" exists if a quorum found that the volume is an older copy of itself, and holds the reason as text.
 //     The directory is never opened again.
 //   - "boot-gaps" exists if one peer has reported that. Each line holds two consecutive boots of this directory, in

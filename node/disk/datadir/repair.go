@@ -16,6 +16,16 @@ const (
 	maxReasonBytes   = 1 << 10
 )
 
+// OpenDamaged is OpenStopped for a tool that reads what is left of a member. If the identity is damaged or missing, it
+// is the zero value.
+func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
+	d, err := OpenStopped(fsys, path)
+	if errors.Is(err, ErrCorrupt) {
+		return lock(fsys, path)
+	}
+	return d, err
+}
+
 // MarkStoreDamaged records durably that the store is damaged, and why. It may be called concurrently with any other
 // method.
 func (d *Dir) MarkStoreDamaged(reason string) error {
@@ -92,6 +102,9 @@ func (d *Dir) remove(name string) error {
 
 // HasQuarantinedStore reports whether a damaged store is kept aside.
 func (d *Dir) HasQuarantinedStore() (bool, error) { return d.has(quarantinedStore) }
+
+// QuarantinedStore returns the path of the store that is kept aside.
+func (d *Dir) QuarantinedStore() string { return filepath.Join(d.path, quarantinedStore) }
 
 // DeleteQuarantinedStore removes the damaged store once another has replaced it.
 func (d *Dir) DeleteQuarantinedStore() error {

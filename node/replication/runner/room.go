@@ -18,7 +18,7 @@ import (
 //
 // The member then gives up its store first, and waits for the snapshot like a member whose store was damaged: it keeps
 // its log and its vote. It does so only if the snapshot fits afterwards, and if a quorum of the other members confirms
-// that it holds the snapshot's state. Otherwise the outdated store may be one of the last copies, and it stays.
+// that it holds the snapshot's state intact. Otherwise the outdated store may be one of the last copies, and it stays.
 
 // noRoomPause is how long a member that cannot make room delays its refusal, and so the sender's next attempt.
 const noRoomPause = 5 * time.Second
@@ -60,22 +60,13 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	return nil, shortage
 }
 
-// makeRoom gives up a store so that a snapshot fits, for which some bytes are missing. The error says why it does not.
+// makeRoom gives up the store so that a snapshot fits, for which some bytes are missing. The error says why it does not.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
-	quarantined, err := r.disk.HasQuarantined()
-	if err != nil {
-		return err
-	}
-	if !quarantined && r.disk.DiscardableBytes() < missing {
-		return errors.New("it would not fit in place of the outdated store either")
+	if r.disk.DiscardableBytes() < missing {
+		return errors.New("it would not fit in place of this member's store either")
 	}
 	if !r.env.OthersHold(r.running, meta.LogStart.Position.Index) {
-		return errors.New("the outdated store is kept, because the other members are not a healthy quorum")
-	}
-
-	if quarantined {
-		r.cfg.Logger.Info("deleting the quarantined store to make room for a snapshot", "bytes", meta.Bytes)
-		return r.disk.DeleteQuarantined()
+		return errors.New("the outdated store is kept until a quorum of the others has confirmed intact stores")
 	}
 
 	r.cfg.Logger.Info("restarting without the outdated store to make room for a snapshot",

@@ -51,7 +51,7 @@ type Env interface {
 	Events(events []raft.Event)
 	// StorageFailed stops the member. It may be called on any goroutine.
 	StorageFailed(err error)
-	// OthersHold reports whether a quorum of other members is healthy and has applied an index. It waits for their
+	// OthersHold reports whether a quorum of other members holds an index in intact stores. It waits for their
 	// answers, and the main loop does not call it.
 	OthersHold(ctx context.Context, index raft.Index) bool
 	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be called on

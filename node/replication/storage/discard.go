@@ -29,9 +29,6 @@ func (d *Disk) DiscardableBytes() int64 {
 	return d.Store.Size() + int64(d.Log.Stats().Segments-1)*d.Log.SegmentBytes()
 }
 
-// HasQuarantined reports whether the data directory holds a quarantined store. It returns the error of the file system.
-func (d *Disk) HasQuarantined() (bool, error) { return d.cfg.Dir.HasQuarantinedStore() }
-
 // discardStore deletes the open store, and closes the log. logStart is the index after which the log begins.
 //
 // The log is compacted first. Otherwise the member could apply its own log again, and get back the same outdated store.

@@ -1,7 +1,6 @@
 package storage_test
 
 import (
-	"bytes"
 	"fmt"
 	"net/http"
 	"os"
@@ -86,7 +85,7 @@ func TestStoresAreRebuilt(t *testing.T) {
 	}
 }
 
-// TestDamageFoundWhileRunning: if a member finds damage in its store while it runs, it marks the store as damaged and
+// TestDamageFoundWhileRunning: if damage keeps a member from applying an entry, it marks the store as damaged and
 // stops with an error. The next start rebuilds the store, here from the member's own log.
 func TestDamageFoundWhileRunning(t *testing.T) {
 	t.Parallel()
@@ -107,30 +106,6 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	}
 }
 
-// corruptEntries flips a bit in every entry of a stopped member's log that contains the text.
-func corruptEntries(t *testing.T, cluster *nodetest.Cluster, name, text string) {
-	t.Helper()
-	files, err := filepath.Glob(filepath.Join(cluster.Config(name).DataDir, "log", "*.log"))
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no segments: %v", err)
-	}
-
-	found := 0
-	for _, file := range files {
-		content, err := os.ReadFile(file)
-		nodetest.NoError(t, err)
-		for at := bytes.Index(content, []byte(text)); at >= 0; at = bytes.Index(content, []byte(text)) {
-			content[at] ^= 1
-			found++
-		}
-		nodetest.WriteFile(t, file, content)
-	}
-
-	if found == 0 {
-		t.Fatalf("the log of %s does not hold %q", name, text)
-	}
-}
-
 // TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not
 // hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
 // not be recovered.
@@ -147,7 +122,7 @@ func TestLostEntriesAreRepaired(t *testing.T) {
 	// earlier entries.
 	cluster.StopLeaderLast()
 	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {
-		corruptEntries(t, cluster, name, key)
+		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.LogFiles, key)
 		if name == "c" {
 			continue
 		}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -105,14 +104,4 @@ func TestSnapshotReplacesALargeStore(t *testing.T) {
 
 	cluster.Restart(follower)
 	cluster.AwaitEqual()
-}
-
-// TestLargeStoreIsRebuilt: a snapshot does not fit beside the damaged store either.
-func TestLargeStoreIsRebuilt(t *testing.T) {
-	cluster, follower := startWithLargeStores(t)
-	current := filepath.Join(cluster.Config(follower).DataDir, "store", "current")
-	nodetest.WriteFile(t, current, []byte("gen-0000000000000001 00000000\n"))
-
-	cluster.Restart(follower)
-	awaitRebuilt(t, cluster, follower)
 }

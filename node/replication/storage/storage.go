@@ -3,10 +3,16 @@
 //
 // # Opening
 //
-// The store opens first, then the log. The log may lack entries that the store holds durably. If the store is damaged
-// and the log is intact, the store is quarantined and an empty one replaces it. The new store gets its state from the
-// log, or from a peer's snapshot if the log was compacted. The quarantined store is deleted when the new one has caught
-// up. Any other damage is an error: the member must be replaced.
+// The store opens first, then the log. The log may lack entries that the store holds durably. If the store cannot be
+// opened or is marked as damaged, and the log is intact, the store is quarantined and an empty one replaces it. The new
+// store gets its state from the log, or from a peer's snapshot if the log was compacted. The quarantined store is
+// deleted when the new one has caught up, and can be exported until then. Any other damage is an error: the member must
+// be replaced.
+//
+// The only member of a cluster has no peer. Unless its log is whole, its store stays in place, and the start fails.
+//
+// A store is marked if it cannot apply the next entry, if its state differs from the majority's, or if package repair
+// has found a source for a new one. Other damage leaves it in use.
 //
 // # Disk space
 //
@@ -189,6 +195,9 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	if damage == nil {
 		damage = d.checkStoreReachesLog(restored)
 	}
+	if damage != nil && d.isAlone(restored) && !IsWhole(restored) {
+		return raft.Restored{}, fmt.Errorf("the cluster has no other member to rebuild the store from: %w", damage)
+	}
 	if damage != nil {
 		if err := d.replaceStore(damage); err != nil {
 			return raft.Restored{}, err
@@ -266,14 +275,15 @@ func (d *Disk) Recovered(applied raft.Index, rebuilding bool) bool {
 func (d *Disk) DeleteQuarantined() error { return d.cfg.Dir.DeleteQuarantinedStore() }
 
 // RecordDamage returns the error with which the member must stop after a failure of its storage. If err reports a
-// damaged store, RecordDamage first records that in the data directory, so that the next start replaces the store. It
+// damaged store, RecordDamage first records that in the data directory, so that the next start does not use it. It
 // is safe for concurrent use.
 func RecordDamage(dir *datadir.Dir, err error) error {
 	if !errors.Is(err, kv.ErrCorrupt) {
 		return err
 	}
-	err = fmt.Errorf("the store is damaged; the next start replaces it from the log or a peer's snapshot: %w", err)
-	return errors.Join(err, dir.MarkStoreDamaged(err.Error()))
+	markErr := dir.MarkStoreDamaged(err.Error())
+	err = fmt.Errorf("%w; the next start replaces the store if the log or another member can rebuild it", err)
+	return errors.Join(err, markErr)
 }
 
 // RecordDivergence records that the store's state differs from the majority's, so that the next start replaces the

@@ -124,7 +124,7 @@
 //	copy of another process   isolated if one known address agrees         stops
 //	committed entry differs   isolated if one known address agrees         stops
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
-//	store is outdated         refuses a snapshot that does not fit         deletes the store to make room
+//	store is replaceable      keeps its damaged or outdated store          deletes the store to make room
 //
 // For the first two and the last, the quorum is that of the membership in the answers. There are two exceptions. A
 // member without a cluster that reaches no member of any cluster at a known address believes its dialer. An only voter
@@ -140,7 +140,8 @@
 //
 // After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim
 // (1 byte), index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and
-// closes the connection: verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4).
+// closes the connection: verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4). A member
+// with a damaged store asks a question too, before it replaces that store (package repair).
 //
 // # Descriptions
 //

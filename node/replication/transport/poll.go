@@ -110,7 +110,8 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 // whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
 // too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
-	if !slices.Contains([]raft.Claim{raft.ClaimAdded, raft.ClaimRemoved, raft.ClaimOutdated}, p.question.Claim) {
+	mayBeOutdated := []raft.Claim{raft.ClaimAdded, raft.ClaimRemoved, raft.ClaimStoreReplaceable}
+	if !slices.Contains(mayBeOutdated, p.question.Claim) {
 		return p.own
 	}
 

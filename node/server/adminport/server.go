@@ -50,6 +50,8 @@ type Member struct {
 	Readiness  *health.Readiness
 	// Archive returns the state of the archive; nil if the member does not upload one.
 	Archive func() *admin.Archive
+	// Damage returns admin.Status.Damage.
+	Damage func() string
 	// BeginMigration stops the member for a migration. It is nil if no operator manages the member.
 	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
 }
@@ -104,6 +106,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	st.Open = store.OpenToClients()
 	st.Access = accessStatus(store.Auth())
 	st.Archive = m.Archive()
+	st.Damage = m.Damage()
 
 	stats := m.Runner.Stats()
 	st.Applied = uint64(m.Runner.Status().Applied)

@@ -27,8 +27,7 @@ const MeasureInterval = time.Second
 
 // Pebble opens stores on disk.
 type Pebble struct {
-	// Options are the store's options. Open sets Logger, DiskFull, Clock and OnCorruption. MemTableBytes is an upper
-	// bound.
+	// Options are the store's options. Open sets Logger, DiskFull and Clock. MemTableBytes is an upper bound.
 	Options kv.Options
 	// Running ends when the member stops. Then the store no longer waits for space.
 	Running context.Context
@@ -45,7 +44,7 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 		return nil, fmt.Errorf("create the store: %w", err)
 	}
 
-	var opening atomic.Bool // kv.Open returns the damage that it finds itself
+	var opening atomic.Bool // kv.Open returns the errors that matter
 	opening.Store(true)
 	defer opening.Store(false)
 
@@ -57,12 +56,6 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 	}
 	options.Clock = time.Now
 	options.MemTableBytes = min(uint64(storage.SegmentBytes(s.Size())), options.MemTableBytes)
-
-	options.OnCorruption = func(err error) {
-		if !opening.Load() {
-			p.Failed(err)
-		}
-	}
 
 	return kv.Open(dir, options)
 }
@@ -77,7 +70,7 @@ func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 		<-time.After(stoppingPause)
 		return fmt.Errorf("%w: %w", outcome.ErrStopped, err)
 	}
-	p.Logger.V(1).Info("the store waits for disk space or file descriptors", "error", err.Error())
+	p.Logger.V(1).Info("the store waits before it retries", "error", err.Error())
 	s.MeasureSoon()
 	if wait.Sleep(p.Running, MeasureInterval) != nil {
 		return fmt.Errorf("%w: %w", outcome.ErrStopped, err)
@@ -87,7 +80,8 @@ func (p Pebble) waitForSpace(s *storage.Space, err error) error {
 
 // pebbleLogger receives Pebble's log messages. If Pebble reports an error, such as a failed flush or compaction, the
 // member stops: Pebble would retry forever, while the log grows and the store makes nothing durable. Errors while the
-// store opens are only logged, because kv.Open returns those that matter.
+// store opens are only logged, because kv.Open returns those that matter. Damage is not reported here, but by
+// kv.Store.Damage.
 type pebbleLogger struct {
 	Pebble
 	opening *atomic.Bool
@@ -130,7 +124,7 @@ func noDescriptor(err error) bool {
 // Remedy says how to resolve an error of the disk that stops a member.
 func Remedy(err error) string {
 	if noDescriptor(err) {
-		return "Raise the limit of open files (ulimit -n, LimitNOFILE= in systemd), then restart this member"
+		return "raise the limit of open files (ulimit -n, LimitNOFILE= in systemd), then restart this member"
 	}
-	return "Restart this member once the disk is healthy"
+	return "restart this member once the disk is healthy"
 }

@@ -1,0 +1,43 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"raftsman.dev/api/admin"
+)
+
+// salvaged damages the volume of a cluster's only member, so that it cannot start, and follows docs/recovery.md.
+func (s *suite) salvaged(t *testing.T) {
+	s.objectStore(t)
+	c := s.fresh(t, "salvaged", name, "{replicas: 1, networkPolicy: {clients: [{namespaceSelector: {}}]}}")
+	c.ready(t, 1)
+	c.documented(t, docCredentials)
+	c.put(t, "kept", "1")
+
+	c.altered(t, func(_ int, dir string) {
+		if err := os.Truncate(filepath.Join(dir, "identity"), 20); err != nil {
+			t.Fatal(err)
+		}
+	}, 0)
+	c.until(t, "the member reports the damage", func(ctx context.Context) error {
+		m, err := c.k.Member(ctx, c.pod(0), admin.StatusOptions{})
+		if err == nil && m.State != admin.StateCorrupt {
+			err = fmt.Errorf("it is %s", m.State)
+		}
+		return err
+	})
+	c.say("  %s", c.documented(t, docSalvage))
+
+	restored := c
+	restored.name = "restored"
+	spec := "{replicas: 1, bootstrap: {restore: {from: {s3: {" + s3Bucket + ", prefix: salvaged/export}}}}}"
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, restored.name, spec))
+	restored.ready(t, 1)
+	if !restored.keys(t, "kept")["kept"] {
+		t.Error("the export lacks the key")
+	}
+}

@@ -1,0 +1,159 @@
+package newcluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
+)
+
+// Salvage is OpenStopped for a data directory that may be damaged in any part. It returns what is readable, and calls
+// report for everything else; see kv.Salvager. scratch needs space for the log and the store.
+//
+// The result may be a state that the cluster never had. So its Identity has a new cluster ID and no ancestors: no
+// restore takes it for a state of the old cluster, or replays that cluster's archive on it.
+//
+// The error matches kv.ErrCorrupt if the store cannot be opened at all. Others are those of OpenStopped.
+func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
+	dir, err := datadir.OpenDamaged(vfs.ReadOnlyOS(), dataDir)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+
+	s := &Stopped{Identity: dir.Identity()}
+	s.Identity.Cluster = raft.ClusterID(datadir.RandomID())
+	if err := s.salvage(dir, scratch, report); err != nil {
+		err = explainStopped(err, dataDir, scratch, "use the data directory of another member, or restore a backup")
+		return nil, errors.Join(err, s.Close())
+	}
+	return s, nil
+}
+
+func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)) (err error) {
+	s.copyDir, err = os.MkdirTemp(scratch, "member-")
+	if err != nil {
+		return err
+	}
+	storeDir := filepath.Join(s.copyDir, "store")
+	logDir := filepath.Join(s.copyDir, "log")
+
+	logErr := copyTree(dir.Log(), logDir, s.copyLogFile)
+	if logErr == nil && isWholeLog(logDir) {
+		s.Store, err = kv.Open(storeDir, smallStore())
+		if err != nil {
+			return err
+		}
+		return s.catchUp(logDir)
+	}
+
+	from, err := s.chooseStore(dir)
+	if err != nil {
+		return err
+	}
+	salvager, err := kv.Salvage(from, storeDir, smallStore(), report)
+	if err != nil {
+		return err
+	}
+
+	if logErr == nil {
+		logErr = s.salvageLog(salvager, logDir)
+	}
+	if errors.Is(logErr, wal.ErrCorrupt) || errors.Is(logErr, wal.ErrMissing) || errors.Is(logErr, syscall.EIO) {
+		report(kv.Loss{Kind: kv.LostOther, Text: withoutLog(dir.Log())})
+		logErr = nil
+	}
+	if logErr != nil {
+		return errors.Join(logErr, salvager.Close())
+	}
+
+	s.Store, err = salvager.Finish()
+	if err != nil {
+		return errors.Join(err, salvager.Close())
+	}
+	return nil
+}
+
+// isWholeLog reports whether a log makes the store unnecessary.
+func isWholeLog(logDir string) bool {
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{})
+	return err == nil && log.Close() == nil && storage.IsWhole(restored)
+}
+
+// chooseStore returns the directory of the store that has the member's data: the quarantined one, if there is one.
+func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
+	// A store whose state differs from the majority's is readable, so only its mark tells.
+	reason, err := dir.StoreDamage()
+	if err != nil {
+		return "", err
+	}
+	if reason != "" {
+		s.Warnings = append(s.Warnings, "the member has marked its store as damaged: "+reason)
+	}
+
+	path = dir.Store()
+	quarantined, err := dir.HasQuarantinedStore()
+	if err != nil {
+		return "", err
+	}
+	if quarantined {
+		path = dir.QuarantinedStore()
+	}
+	return path, s.noteTimeOfStore(path)
+}
+
+// salvageLog applies the readable entries that the store lacks.
+func (s *Stopped) salvageLog(to *kv.Salvager, logDir string) (err error) {
+	applied, known := to.Position()
+	var covered raft.LogStart
+	if applied.Index > 0 {
+		if covered, err = replica.LogStartOf(applied); err != nil {
+			return err
+		}
+	}
+
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+
+	storeEnd, logStart := covered.Position, restored.LogStart.Position
+	reachesLog := known && storeEnd.Index >= logStart.Index
+	if reachesLog && !logContinues(restored, storeEnd) {
+		return nil
+	}
+	s.Uncommitted, err = countUncommitted(restored, storeEnd.Index, s.Identity.Member)
+	if err != nil {
+		return err
+	}
+
+	next := max(storeEnd.Index, logStart.Index) + 1
+	for {
+		span, err := log.Read(next, spanBytes)
+		if errors.Is(err, wal.ErrLost) {
+			next++
+			continue
+		}
+
+		to.Skip(uint64(next - 1))
+		if err != nil || len(span.Entries) == 0 {
+			return err
+		}
+		for _, e := range span.Entries {
+			if err := to.Apply(storeEntry(e)); err != nil {
+				return fmt.Errorf("apply entry %v: %w", e.Position(), err)
+			}
+			next++
+		}
+	}
+}

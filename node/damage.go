@@ -1,0 +1,47 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/repair"
+	"raftsman.dev/node/replication/transport"
+)
+
+func (m *Member) newRepairService() *repair.Service {
+	return repair.New(repair.Config{
+		Dir:    m.dir,
+		Disk:   m.disk,
+		Runner: m.runner,
+		Poll: func(ctx context.Context, q raft.Question, own raft.Membership) transport.PollResult {
+			return m.transport.Poll(ctx, q, own) // the transport is created later
+		},
+		CheckInterval:   m.cfg.StoreCheckInterval,
+		ElectionTimeout: m.cfg.ElectionTimeout,
+		Restart:         m.fail,
+		LastCopyAdvice:  m.lastCopyAdvice(),
+		Logger:          m.cfg.Log,
+	})
+}
+
+// lastCopyAdvice says what to do if this member's data is damaged, and no other member has a better copy.
+func (m *Member) lastCopyAdvice() string {
+	return newcluster.SalvageAdvice(m.cfg.Program, m.cfg.DataDir) + " (docs/recovery.md)"
+}
+
+// withAdvice adds to an error of the start how the data can be reached without other members.
+func (m *Member) withAdvice(err error) error {
+	switch {
+	case newcluster.IsDamage(err) && !errors.Is(err, datadir.ErrForeign):
+		return fmt.Errorf("%w; %s", err, m.lastCopyAdvice())
+	case errors.Is(err, wal.ErrMissing):
+		return fmt.Errorf("%w; if no other member has the data, `%s new-cluster` or `backup create --data-dir` "+
+			"takes it from the store alone (docs/recovery.md)", err, m.cfg.Program)
+	}
+	return err
+}

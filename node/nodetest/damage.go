@@ -1,0 +1,83 @@
+package nodetest
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// FlipBit flips a bit of a file in place. A negative offset counts from the end. A second call repairs the file.
+func FlipBit(t testing.TB, path string, offset int) {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	NoError(t, err)
+	if offset < 0 {
+		offset += len(content)
+	}
+
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	NoError(t, err)
+	_, err = f.WriteAt([]byte{content[offset] ^ 1}, int64(offset))
+	NoError(t, errors.Join(err, f.Close()))
+}
+
+// Patterns of FlipText for the files of a data directory.
+const (
+	LogFiles   = "log/*.log"
+	TableFiles = "store/*/*.sst"
+)
+
+// FlipText flips a bit wherever a text occurs in the files of a directory that match a pattern. It must occur.
+func FlipText(t testing.TB, dir, pattern, text string) {
+	t.Helper()
+	files, err := filepath.Glob(filepath.Join(dir, pattern))
+	NoError(t, err)
+
+	found := false
+	for _, file := range files {
+		content, err := os.ReadFile(file)
+		NoError(t, err)
+		for at := bytes.Index(content, []byte(text)); at >= 0; at = bytes.Index(content, []byte(text)) {
+			content[at] ^= 1
+			FlipBit(t, file, at)
+			found = true
+		}
+	}
+
+	if !found {
+		t.Fatalf("no file %s of %s holds %q", pattern, dir, text)
+	}
+}
+
+// Tables returns the paths of the tables in the store of a stopped member, by the kind of their rows (see package kv).
+func Tables(t testing.TB, dataDir string) map[byte][]string {
+	t.Helper()
+	generations, err := filepath.Glob(filepath.Join(dataDir, "store", "gen-*"))
+	if len(generations) != 1 {
+		t.Fatalf("the store has the generations %v: %v", generations, err)
+	}
+
+	db, err := pebble.Open(generations[0], &pebble.Options{ReadOnly: true, Logger: quietLogger{pebble.DefaultLogger}})
+	NoError(t, err)
+	defer db.Close()
+	levels, err := db.SSTables()
+	NoError(t, err)
+
+	tables := map[byte][]string{}
+	for _, table := range slices.Concat(levels...) {
+		kind := table.Smallest.UserKey[0]
+		name := fmt.Sprintf("%06d.sst", uint64(table.BackingSSTNum))
+		tables[kind] = append(tables[kind], filepath.Join(generations[0], name))
+	}
+	return tables
+}
+
+type quietLogger struct{ pebble.Logger }
+
+func (quietLogger) Infof(string, ...any) {}

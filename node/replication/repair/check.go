@@ -1,0 +1,154 @@
+package repair
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	// firstCheck is the time from the start to the first check. The start itself needs the disk, and a member that
+	// restarts more often than its interval must be checked too.
+	firstCheck = 30 * time.Second
+	// checkBytesPerSecond is the rate of a periodic check: a few percent of what a small cloud volume delivers. A store
+	// of 1 GiB takes 4 minutes, one of 100 GiB 7 hours.
+	checkBytesPerSecond = 4 << 20
+	// burstBytes is how much a periodic check reads between two pauses.
+	burstBytes = 256 << 10
+)
+
+// errOvertaken ends a periodic check, because another member waits for one that begins now.
+var errOvertaken = errors.New("a check was requested")
+
+// checker verifies the checksums of the whole store: periodically and slowly, and at full speed for another member
+// that is about to rely on it.
+type checker struct {
+	store  *kv.Store
+	logger logr.Logger
+	wake   chan struct{}
+
+	bytes    atomic.Uint64
+	lastPass atomic.Int64 // end of the last check without a finding, in seconds since 1970
+
+	// Both maps hold the Term of each member's question.
+	mu struct {
+		sync.Mutex
+		requested map[raft.MemberID]raft.Term
+		verified  map[raft.MemberID]raft.Term // a check that began after the question has found nothing
+	}
+}
+
+func newChecker(store *kv.Store, logger logr.Logger) *checker {
+	c := &checker{store: store, logger: logger, wake: make(chan struct{}, 1)}
+	c.mu.requested = map[raft.MemberID]raft.Term{}
+	c.mu.verified = map[raft.MemberID]raft.Term{}
+	return c
+}
+
+// isVerifiedFor reports whether the store has passed a check since a question was first asked. Otherwise it requests
+// one.
+func (c *checker) isVerifiedFor(from raft.MemberID, question raft.Term) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if verified, ok := c.mu.verified[from]; ok && verified == question {
+		return true
+	}
+
+	if c.mu.requested[from] != question {
+		c.mu.requested[from] = question
+		select {
+		case c.wake <- struct{}{}:
+		default:
+		}
+	}
+	return false
+}
+
+// run checks the store until ctx ends.
+func (c *checker) run(ctx context.Context, interval time.Duration) {
+	for pause := min(firstCheck, interval); ; pause = interval {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+			c.check(ctx, c.slowly(ctx))
+		case <-c.wake:
+			c.checkForOthers(ctx)
+		}
+	}
+}
+
+// slowly returns the pace of a periodic check.
+func (c *checker) slowly(ctx context.Context) func(bytes int) error {
+	unpaid := 0
+	return func(bytes int) error {
+		if len(c.wake) > 0 {
+			return errOvertaken
+		}
+		unpaid += bytes
+		if unpaid < burstBytes {
+			return nil
+		}
+
+		pause := time.Duration(unpaid) * time.Second / checkBytesPerSecond
+		unpaid = 0
+		return wait.Sleep(ctx, pause)
+	}
+}
+
+// checkForOthers checks the store for the questions that were asked before it begins.
+func (c *checker) checkForOthers(ctx context.Context) {
+	c.mu.Lock()
+	questions := maps.Clone(c.mu.requested)
+	c.mu.Unlock()
+
+	passed := c.check(ctx, func(int) error { return ctx.Err() })
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if passed {
+		maps.Copy(c.mu.verified, questions)
+	}
+	maps.DeleteFunc(c.mu.requested, func(from raft.MemberID, q raft.Term) bool { return questions[from] == q })
+}
+
+// check checks the whole store once. The store itself records the damage that it finds.
+func (c *checker) check(ctx context.Context, pace func(bytes int) error) (passed bool) {
+	err := c.store.Check(func(bytes int) error {
+		c.bytes.Add(uint64(bytes))
+		return pace(bytes)
+	})
+	if err == nil {
+		c.lastPass.Store(time.Now().Unix())
+		return true
+	}
+
+	expected := ctx.Err() != nil || errors.Is(err, errOvertaken) || errors.Is(err, kv.ErrCorrupt)
+	if !expected {
+		c.logger.Error(err, "cannot check the store: the next check tries again")
+	}
+	return false
+}
+
+// RegisterMetrics adds the metrics of the checks.
+func (s *Service) RegisterMetrics(to *metrics.Registry) {
+	to.Flag("raftsman_store_damaged",
+		"1 while a part of this member's store is known to be unreadable.",
+		func() bool { return s.cfg.Disk.Store.Damage() != nil })
+	to.Counter("raftsman_store_checked_bytes_total",
+		"Bytes of the store that were read to verify their checksums.",
+		s.checker.bytes.Load)
+	to.Gauge("raftsman_store_last_check_timestamp_seconds",
+		"When a check of the whole store last ended without finding damage; 0 for none since the start.",
+		func() float64 { return float64(s.checker.lastPass.Load()) })
+}
