@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 8301db5694d341b9
+    raftsman.dev/applied: 6c2591a61ac3f5e0
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -284,7 +284,6 @@ spec:
       priorityClassName: high
       securityContext:
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532

@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 515cddee4bde57a8
+    raftsman.dev/applied: 045f4a415708505c
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -277,7 +277,6 @@ spec:
       enableServiceLinks: false
       securityContext:
         fsGroup: 65532
-        fsGroupChangePolicy: OnRootMismatch
         runAsGroup: 65532
         runAsNonRoot: true
         runAsUser: 65532
