@@ -99,7 +99,7 @@ type RaftBackupSpec struct {
 	// +optional
 	Encryption *EncryptionSpec `json:"encryption,omitempty"`
 	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-	// the member's. The backup exists only if they are equal. It needs about twice the size of the data on the node's
+	// the member's. The backup exists only if they are equal. It needs about the size of the data on the node's
 	// disk.
 	// +optional
 	Verify bool `json:"verify,omitempty"`

@@ -56,7 +56,8 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 		"create an empty cluster if the location can be listed, and no cluster has written to it")
 	f.BoolVar(&o.request.KeepRevision, "keep-revision", false,
 		"do not raise the revision; only if no write has followed the restored state")
-	f.StringVar(&o.request.Scratch, "download-dir", "", "directory for the downloaded snapshot (default: --data-dir)")
+	f.StringVar(&o.request.Scratch, "download-dir", "",
+		"directory to which a --file of etcd is downloaded (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",
 		"ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
 	f.BoolVar(&o.target.Closed, "managed", false,

@@ -37,7 +37,7 @@ func newImportCommand() *cobra.Command {
 		Short: "Create the first member of a new cluster from a snapshot",
 		Long: `Create the first member of a new cluster from a file that ` + "`etcdctl snapshot save`" + ` has written.
 
-The file may come from Raftsman or from etcd. If it is packed with zip, gzip or zstd, it is unpacked into the
+The file may come from Raftsman or from etcd. If it is packed with zip, gzip or zstd, it may be unpacked into the
 temporary directory (TMPDIR). The member gets all keys with their revisions and versions, and all leases, users and
 roles. It does not get the history: the new cluster is compacted at its first revision.
 

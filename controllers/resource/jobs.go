@@ -264,7 +264,7 @@ func backupResources(b api.RaftBackupSpec, members corev1.ResourceRequirements) 
 		corev1.ResourceCPU:    quantity.MustParse("1"),
 		corev1.ResourceMemory: quantity.MustParse("512Mi"),
 	}
-	if b.Verify { // its memory grows with the number of keys
+	if b.Verify { // a restore needs as much memory as a member
 		maxLimits[corev1.ResourceMemory] = members.Limits[corev1.ResourceMemory]
 	}
 

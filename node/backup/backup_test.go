@@ -347,7 +347,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 	cluster.Stop("a")
 
 	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
-		done, err := r.RestoreWithoutOldSegments(t.Context(), nodetest.NewMemoryLoader(t), t.TempDir())
+		done, err := r.RestoreWithoutOldSegments(t.Context(), nodetest.NewMemoryLoader(t))
 		if err != nil || done.Revision != 3 {
 			t.Errorf("%+v, %v", done, err)
 		}

@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
+	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
@@ -18,8 +20,8 @@ import (
 
 // Import describes the import of a snapshot file of etcd or Raftsman into the first member of a new cluster.
 type Import struct {
-	// Path is that of the file, which may be packed (see etcdfile.Unpack). It is then unpacked below the temporary
-	// directory.
+	// Path is that of the file, which may be packed (see etcdfile.Unpack). Unless etcdfile.Scan can read it, it is
+	// then unpacked below the temporary directory.
 	Path   string
 	Target newcluster.Target
 	Bump   newcluster.Bump
@@ -70,8 +72,8 @@ func ImportFile(ctx context.Context, req Import) (Restored, error) {
 	return done, err
 }
 
-// restoreFile restores a snapshot file in the repository. dir is for temporary files.
-func (r Repository) restoreFile(ctx context.Context, into Loader, req Restore, dir string) (Restored, error) {
+// restoreFile restores a snapshot file in the repository.
+func (r Repository) restoreFile(ctx context.Context, into Loader, req Restore) (Restored, error) {
 	switch {
 	case req.Point != Point{}:
 		return Restored{}, errors.New("a snapshot file has only one state: " +
@@ -81,13 +83,16 @@ func (r Repository) restoreFile(ctx context.Context, into Loader, req Restore, d
 			"restore a backup instead, or give no public key")
 	}
 
-	downloaded := filepath.Join(dir, "download")
-	if err := r.downloadFile(ctx, req.File, downloaded); err != nil {
+	// Every attempt on a data directory uses the same name, so it deletes what a killed one has left.
+	dir := filepath.Join(req.Scratch, fmt.Sprintf("raftsman-download-%v", req.member))
+	if err := os.RemoveAll(dir); err != nil {
 		return Restored{}, err
 	}
-	file, err := r.openPacked(ctx, downloaded, dir, req.SkipHashCheck)
+	defer os.RemoveAll(dir)
+
+	file, err := r.openObject(ctx, req.File, dir, req.SkipHashCheck)
 	if err != nil {
-		return Restored{}, fmt.Errorf("%s: %w", r.url(req.File), err)
+		return Restored{}, err
 	}
 	defer file.Close()
 
@@ -100,19 +105,61 @@ func (r Repository) restoreFile(ctx context.Context, into Loader, req Restore, d
 	return done, err
 }
 
-// downloadFile decrypts and decompresses an object into a file, as far as its name says so.
-func (r Repository) downloadFile(ctx context.Context, object, to string) error {
-	dir, name := path.Split(object)
-	objects, err := r.Store.List(ctx, strings.TrimSuffix(dir, "/"))
+// openObject checks a snapshot file in the repository. It reads a file of Raftsman as a stream, and downloads any other
+// into the new directory dir.
+func (r Repository) openObject(ctx context.Context, object, dir string, skipHashCheck bool) (*etcdfile.File, error) {
+	want, err := r.findFile(ctx, object)
 	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return o.Name == name && !o.IsDir })
-	if i < 0 {
-		return fmt.Errorf("%s has no file %s: check its name", r.Store, object)
+		return nil, err
 	}
 
 	r.Progress.Printf("restoring %s", r.url(object))
-	want := expectation{name: name, bytes: objects[i].Bytes}
-	return r.read(ctx, object, func(stored io.Reader) error { return r.download(stored, want, to) })
+	if file, err := r.scanObject(ctx, object, want); !errors.Is(err, etcdfile.ErrInvalid) {
+		return file, err
+	}
+
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return nil, err
+	}
+	downloaded := filepath.Join(dir, "download")
+	err = r.read(ctx, object, func(stored io.Reader) error {
+		return r.download(ctx, stored, want, func(content io.Reader) error { return writeFile(downloaded, content) })
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	file, err := r.openPacked(ctx, downloaded, dir, skipHashCheck)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", r.url(object), err)
+	}
+	return file, nil
+}
+
+// findFile returns what the listing shows of an object.
+func (r Repository) findFile(ctx context.Context, object string) (expectation, error) {
+	dir, name := path.Split(object)
+	objects, err := r.Store.List(ctx, strings.TrimSuffix(dir, "/"))
+	if err != nil {
+		return expectation{}, err
+	}
+
+	i := slices.IndexFunc(objects, func(o objectstore.Object) bool { return o.Name == name && !o.IsDir })
+	if i < 0 {
+		return expectation{}, fmt.Errorf("%s has no file %s: check its name", r.Store, object)
+	}
+	return expectation{name: name, bytes: objects[i].Bytes}, nil
+}
+
+func writeFile(path string, content io.Reader) error {
+	file, err := os.Create(path)
+	if err != nil {
+		return err
+	}
+
+	_, err = io.Copy(file, content)
+	if errors.Is(err, syscall.ENOSPC) {
+		err = fmt.Errorf("%w; set --download-dir to a directory with room for the file", err)
+	}
+	return errors.Join(err, file.Close())
 }

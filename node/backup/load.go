@@ -10,10 +10,9 @@ import (
 	"io"
 	"math"
 	"os"
-	"path/filepath"
-	"syscall"
 
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -21,35 +20,54 @@ import (
 type Loader interface {
 	Load(kv.Contents) error
 	Replay(event kv.KeyValue) error
-	Commit() error
+	Compact(at kv.Revision) error
 	AttachedLeases() ([]int64, error)
 	Finish(kv.Completion) error
 }
 
-// downloadBackup writes the snapshot of a backup to a file in a directory, and opens it. Errors are those of read, or
-// match errKey.
-func (r Repository) downloadBackup(ctx context.Context, m Manifest, dir string) (*etcdfile.File, error) {
-	path := filepath.Join(dir, "snapshot.db")
+// openBackup checks the snapshot of a backup. It needs no temporary file: the versions are downloaded again when they
+// are read. Errors are those of read, or match errKey.
+func (r Repository) openBackup(ctx context.Context, m Manifest) (*etcdfile.File, error) {
 	want := expectation{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
-	err := r.read(ctx, m.dataPath(), func(stored io.Reader) error { return r.download(stored, want, path) })
+	file, err := r.scanObject(ctx, m.dataPath(), want)
+	if errors.Is(err, etcdfile.ErrInvalid) {
+		return nil, fmt.Errorf("%w: %w", errDamaged, err)
+	}
 	if err != nil {
 		return nil, err
 	}
 
-	file, err := r.openFile(path, false)
-	if errors.Is(err, etcdfile.ErrInvalid) {
-		return nil, fmt.Errorf("%s: %w: %w", r.Location(m), errDamaged, err)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", r.Location(m), err)
-	}
-
 	if int64(file.Head) != m.Revision {
-		err := fmt.Errorf("%s: %w: it has revision %d, but its manifest names %d",
+		return nil, fmt.Errorf("%s: %w: it has revision %d, but its manifest names %d",
 			r.Location(m), errDamaged, file.Head, m.Revision)
-		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// scanObject is etcdfile.Scan for an object.
+func (r Repository) scanObject(ctx context.Context, object string, want expectation) (file *etcdfile.File, err error) {
+	versionsRead := 0
+	again := func(use func(io.Reader) error) error {
+		get := r.Store.Get
+		if versionsRead > 1 { // the current version was rejected
+			get = r.Store.GetOriginal
+		}
+
+		decode := func(stored io.Reader) error { return r.Keys.decode(encodingOf(want.name), stored, use) }
+		if err := useObject(ctx, get, object, decode); err != nil {
+			return fmt.Errorf("read %s again: %w", r.url(object), err)
+		}
+		return nil
+	}
+
+	err = r.read(ctx, object, func(stored io.Reader) error {
+		versionsRead++
+		return r.download(ctx, stored, want, func(content io.Reader) (err error) {
+			file, err = etcdfile.Scan(content, again)
+			return err
+		})
+	})
+	return file, err
 }
 
 // expectation is what is known of a stored snapshot.
@@ -62,23 +80,20 @@ type expectation struct {
 	decodedBytes int64
 }
 
-// download decodes an object into a file. The error matches errDamaged if it is not the expected one.
-func (r Repository) download(stored io.Reader, want expectation, path string) error {
-	file, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-
+// download decodes an object, and passes its content to use. The error matches errDamaged if it is not the expected
+// one.
+func (r Repository) download(ctx context.Context, stored io.Reader, want expectation, use func(io.Reader) error) error {
 	meter := r.Progress.Bytes("downloading", want.bytes)
 	defer meter.Done()
 	hash := sha256.New()
-	in := io.TeeReader(io.LimitReader(stored, want.bytes+1), io.MultiWriter(hash, meter))
+	in := io.TeeReader(io.LimitReader(stored, want.bytes+1), io.MultiWriter(hash, watcher{ctx, meter}))
 
 	decodeErr := r.Keys.decode(encodingOf(want.name), in, func(content io.Reader) error {
-		_, err := io.Copy(file, io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)))
-		return err
+		return use(io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)))
 	})
+	if want.sha256 == "" {
+		return decodeErr
+	}
 	if errors.Is(decodeErr, errKey) && r.Keys.IdentityFile == "" {
 		return decodeErr
 	}
@@ -87,28 +102,45 @@ func (r Repository) download(stored io.Reader, want expectation, path string) er
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return fmt.Errorf("the download has failed: %w; try again", err)
 	}
-	if got := hex.EncodeToString(hash.Sum(nil)); want.sha256 != "" && got != want.sha256 {
+	if got := hex.EncodeToString(hash.Sum(nil)); got != want.sha256 {
 		return fmt.Errorf("%w: its SHA-256 is %.16s, but the manifest names %.16s", errDamaged, got, want.sha256)
 	}
+	return decodeErr
+}
 
-	if errors.Is(decodeErr, syscall.ENOSPC) {
-		return fmt.Errorf("%w; the download needs more temporary space", decodeErr)
-	}
-	return errors.Join(decodeErr, file.Close())
+// watcher counts the bytes that are written to it, and fails once ctx has ended.
+type watcher struct {
+	ctx   context.Context
+	meter *progress.Meter
+}
+
+func (w watcher) Write(p []byte) (int, error) {
+	w.meter.Add(int64(len(p)))
+	return len(p), w.ctx.Err()
 }
 
 // warnNoChecksum is the warning for a database that was copied from the directory of an etcd member.
 const warnNoChecksum = "the file has no checksum, so damage may go unnoticed; " +
 	"if it was copied from an etcd member, it may lack the last writes, which are only in that member's log"
 
-// openPacked is openFile for a file that may be packed. It unpacks it into the directory scratch.
+// openPacked checks a snapshot file that may be packed. It reads a file of Raftsman as a stream, and unpacks any other
+// into the directory scratch.
 func (r Repository) openPacked(ctx context.Context, path, scratch string, skipHashCheck bool) (*etcdfile.File, error) {
+	r.Progress.Printf("checking the snapshot")
+	if file, err := scanFile(ctx, path); err == nil || ctx.Err() != nil { // any other error is found again below
+		return file, err
+	}
+
 	plain, err := etcdfile.Unpack(ctx, path, scratch, r.Progress)
 	if err != nil {
 		return nil, err
 	}
 
-	file, err := r.openFile(plain, skipHashCheck)
+	open := etcdfile.Open
+	if skipHashCheck {
+		open = etcdfile.OpenWithoutChecksum
+	}
+	file, err := open(plain)
 	if errors.Is(err, etcdfile.ErrNoChecksum) {
 		return nil, fmt.Errorf("%w; such a file may lack the last writes: "+
 			"to use it nevertheless, set --skip-hash-check, or restore.skipHashCheck", err)
@@ -116,19 +148,26 @@ func (r Repository) openPacked(ctx context.Context, path, scratch string, skipHa
 	return file, err
 }
 
-// openFile checks a snapshot file, and reports its contents to Progress.
-func (r Repository) openFile(path string, skipHashCheck bool) (*etcdfile.File, error) {
-	open := etcdfile.Open
-	if skipHashCheck {
-		open = etcdfile.OpenWithoutChecksum
+// scanFile is etcdfile.Scan for a file.
+func scanFile(ctx context.Context, path string) (file *etcdfile.File, err error) {
+	read := func(use func(io.Reader) error) error {
+		in, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		defer in.Close()
+		return use(io.TeeReader(in, watcher{ctx: ctx}))
 	}
 
-	r.Progress.Printf("checking the snapshot")
-	file, err := open(path)
-	if err != nil {
-		return nil, err
-	}
+	err = read(func(in io.Reader) (err error) {
+		file, err = etcdfile.Scan(in, read)
+		return err
+	})
+	return file, err
+}
 
+// describeFile reports the contents of a snapshot file to Progress.
+func (r Repository) describeFile(file *etcdfile.File) {
 	c := file.Contents
 	r.Progress.Printf("snapshot at revision %d: %d keys, %d leases, %d users, %d roles",
 		c.Revision, file.Keys, len(c.Leases), len(c.Auth.Users()), len(c.Auth.Roles()))
@@ -136,12 +175,12 @@ func (r Repository) openFile(path string, skipHashCheck bool) (*etcdfile.File, e
 		r.Progress.Printf("%d keys name a lease that is not in the snapshot: they are imported without a lease",
 			file.Detached)
 	}
-	return file, nil
 }
 
 // loadFile loads the keys of a snapshot file, and reports the progress. It stops when ctx ends. It loads
 // nothing if the file exceeds a fixed limit.
 func (r Repository) loadFile(ctx context.Context, into Loader, file *etcdfile.File) error {
+	r.describeFile(file)
 	if err := file.CheckLimits(); err != nil {
 		return err
 	}

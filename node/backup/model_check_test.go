@@ -44,9 +44,8 @@ func (w *world) forget(pruned []string, newest backup.Manifest, keep backup.Keep
 
 // restore restores a point, and checks the result against the model.
 func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
-	into := nodetest.NewMemoryLoader(w.t)
-	done, err := w.repository(w.readerKeys).RestoreInto(w.t.Context(), into,
-		backup.Restore{Point: p, Scratch: w.scratch})
+	into := w.newLoader()
+	done, err := w.repository(w.readerKeys).RestoreInto(w.t.Context(), into, backup.Restore{Point: p, Scratch: noRoom})
 	if err != nil {
 		w.logf("restore of %+v is refused: %v", p, err)
 		w.totals.refused.Add(1)

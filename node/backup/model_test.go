@@ -33,13 +33,13 @@ const archiveInterval = 2 * time.Second
 //   - While the leader reports a healthy archive and no object was harmed, its revision can be restored, and after
 //     a clean stop every write.
 //   - After the faults have ended, new writes become restorable without a person.
+//   - Half of the seeds have small volumes. What ran on one is restored onto an equal one.
 //
 // A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
 // wake at the same instant.
 func TestModel(t *testing.T) {
 	t.Parallel()
 	keys := newModelKeys(t)
-	scratch := t.TempDir()
 
 	var totals modelTotals
 	t.Cleanup(func() {
@@ -48,7 +48,7 @@ func TestModel(t *testing.T) {
 	for _, seed := range seedsToRun() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, scratch, &totals).run() })
+			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, &totals).run() })
 		})
 	}
 }
@@ -89,14 +89,15 @@ func newModelKeys(t *testing.T) modelKeys {
 
 // world is one run of the model.
 type world struct {
-	t       *testing.T
-	rand    *rand.Rand
-	keys    modelKeys
-	scratch string
-	totals  *modelTotals
+	t      *testing.T
+	rand   *rand.Rand
+	keys   modelKeys
+	totals *modelTotals
 
 	bucket      *bucket
 	retainBytes atomic.Int64
+	// volumeBytes is the size of every volume; 0 is unlimited.
+	volumeBytes int64
 	// signingKeyFile is "" if the world does not sign.
 	signingKeyFile         string
 	writerKeys, readerKeys backup.Keys
@@ -123,20 +124,20 @@ type world struct {
 	log   []string
 }
 
-func newWorld(t *testing.T, seed uint64, keys modelKeys, scratch string, totals *modelTotals) *world {
+func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *world {
 	// The simulated clock begins in 2000, and the revisions of restored clusters need a later one.
 	pause(27 * 366 * 24 * time.Hour)
 
 	w := &world{
-		t:       t,
-		rand:    rand.New(rand.NewPCG(seed, 0)),
-		keys:    keys,
-		scratch: scratch,
-		totals:  totals,
-		bucket:  &bucket{objects: map[string]*storedObject{}},
-		began:   time.Now(),
+		t:      t,
+		rand:   rand.New(rand.NewPCG(seed, 0)),
+		keys:   keys,
+		totals: totals,
+		bucket: &bucket{objects: map[string]*storedObject{}},
+		began:  time.Now(),
 	}
 	w.retainBytes.Store(1 << 30)
+	w.volumeBytes = volumeBytesOf(seed)
 
 	if w.chance(4) {
 		w.writerKeys.Recipients = keys.encryption.Recipients
@@ -282,6 +283,9 @@ func (w *world) write(c *modelCluster) {
 		}
 	}
 
+	if !w.fitIntoVolume(c, &command) {
+		return
+	}
 	c.commit(command)
 	if c == w.cluster {
 		w.logf("wrote %v", c.last())

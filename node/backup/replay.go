@@ -14,10 +14,17 @@ import (
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // unknownTTL is the TTL, in seconds, of a lease that had ended before the archive recorded it.
 const unknownTTL = 60
+
+// maxTTLs is the number of leases whose TTLs a replay keeps in memory. The margin saves scans for unused ones.
+const maxTTLs = limit.Leases + limit.Leases/4
+
+// readAheadBytes bounds the size of the segments that a replay holds in memory, unless a single one is larger.
+const readAheadBytes = 12 << 20
 
 // replayer replays the archive on a loaded backup.
 type replayer struct {
@@ -45,11 +52,8 @@ func (r Repository) replay(
 		into:       into,
 		at:         base.Position,
 		time:       base.Started,
-		ttls:       map[int64]int64{},
 	}
-	for _, l := range contents.Leases {
-		p.ttls[l.ID] = l.TTL
-	}
+	p.setTTLs(contents.Leases)
 
 	completion := kv.Completion{Auth: contents.Auth, Leases: contents.Leases}
 	if base.Revision < way.revision {
@@ -133,7 +137,29 @@ func (p *replayer) replaySegment(s fetchedSegment) error {
 
 	p.meter.Add(last - p.at.Revision)
 	p.at = s.positionAt(last)
+	return p.forgetUnusedLeases()
+}
+
+// forgetUnusedLeases drops the TTLs of the leases without keys, once there are more than a cluster can have. A later
+// segment that attaches a key to one of them names its TTL again.
+func (p *replayer) forgetUnusedLeases() error {
+	if len(p.ttls) <= maxTTLs {
+		return nil
+	}
+	leases, err := p.attachedLeases()
+	if err != nil {
+		return err
+	}
+
+	p.setTTLs(leases)
 	return nil
+}
+
+func (p *replayer) setTTLs(leases []kv.Lease) {
+	p.ttls = make(map[int64]int64, len(leases))
+	for _, l := range leases {
+		p.ttls[l.ID] = l.TTL
+	}
 }
 
 // applyHeader notes the leases, the users and the time. Users have no revision, so those of a revision are the first
@@ -156,6 +182,9 @@ func (p *replayer) applyHeader(h SegmentHeader) (err error) {
 
 // applyEvents applies the events up to a revision. It reads the later ones too, because only the end shows that the
 // segment is complete.
+//
+// It then purges the history, which the new cluster does not serve. So the store holds a state that the old cluster
+// once had and one segment, however long the archive is.
 func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Revision) error {
 	for e, err := range events {
 		if err != nil {
@@ -168,7 +197,7 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 			return err
 		}
 	}
-	return p.into.Commit()
+	return p.into.Compact(last)
 }
 
 // finalUsers returns the users and roles of the route's state; nil if they are those of the backup.
@@ -218,7 +247,8 @@ func (p *replayer) attachedLeases() ([]kv.Lease, error) {
 	return leases, nil
 }
 
-// fetchAll yields segments in order, each with the error of fetch. It reads up to parallelReads of them ahead.
+// fetchAll yields segments in order, each with the error of fetch. It reads ahead, up to parallelReads segments
+// and readAheadBytes.
 func (r Repository) fetchAll(ctx context.Context, segments []Segment) iter.Seq2[fetchedSegment, error] {
 	type result struct {
 		fetched fetchedSegment
@@ -239,14 +269,21 @@ func (r Repository) fetchAll(ctx context.Context, segments []Segment) iter.Seq2[
 			}()
 		}
 
-		started := 0
-		for i := range segments {
+		started, held := 0, int64(0)
+		for i, s := range segments {
 			for ; started < min(i+parallelReads, len(segments)); started++ {
+				size := int64(segments[started].bytes)
+				if started > i && held+size > readAheadBytes {
+					break
+				}
+				held += size
 				start(started)
 			}
+
 			if next := <-results[i]; !yield(next.fetched, next.err) {
 				return
 			}
+			held -= int64(s.bytes)
 		}
 	}
 }

@@ -1,11 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -33,11 +34,12 @@ type Restore struct {
 	OrEmpty bool
 	// KeepRevision does not raise the revision. That is safe only if no write has followed the restored state.
 	KeepRevision bool
-	// Scratch is the directory for the downloaded snapshot. Default: the data directory.
+	// Scratch is the directory to which a File of etcd is downloaded. Default: the data directory. Nothing else needs a
+	// temporary file.
 	Scratch string
 
-	// requireScratch returns an error unless Scratch has room for a snapshot. It is nil if that is not known.
-	requireScratch func(bytes int64) error
+	// member is the ID of the new member, if it is known.
+	member raft.MemberID
 }
 
 func (req Restore) bump() newcluster.Bump {
@@ -80,10 +82,8 @@ func (r Repository) Restore(ctx context.Context, req Restore) (Restored, error) 
 	var done Restored
 	// The repository is not read earlier, because repeating a finished restore must not need it.
 	identity, err := newcluster.Import(req.Target, func(in *newcluster.Importer) (err error) {
-		if req.Scratch == "" {
-			req.Scratch = in.Scratch
-			req.requireScratch = in.Require
-		}
+		req.Scratch = cmp.Or(req.Scratch, in.Scratch)
+		req.member = in.Member
 		done, err = r.RestoreInto(ctx, in, req)
 		return err
 	})
@@ -95,16 +95,10 @@ func (r Repository) Restore(ctx context.Context, req Restore) (Restored, error) 
 	return done, nil
 }
 
-// RestoreInto is Restore into any empty store. It ignores the Target, and needs Scratch.
+// RestoreInto is Restore into any empty store. It ignores the Target.
 func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (Restored, error) {
-	dir, err := os.MkdirTemp(req.Scratch, "raftsman-download-")
-	if err != nil {
-		return Restored{}, err
-	}
-	defer os.RemoveAll(dir)
-
 	if req.File != "" {
-		return r.restoreFile(ctx, into, req, dir)
+		return r.restoreFile(ctx, into, req)
 	}
 	if req.SkipHashCheck {
 		return Restored{}, errors.New("every backup has a checksum: skip the hash check only for a file")
@@ -119,7 +113,7 @@ func (r Repository) RestoreInto(ctx context.Context, into Loader, req Restore) (
 		return r.restoreEmpty(ctx, into)
 	}
 
-	return r.restorePoint(ctx, into, req, dir, recentSegments)
+	return r.restorePoint(ctx, into, req, recentSegments)
 }
 
 // ErrUnreachable matches the error of a restore that could not list the repository. A later attempt may succeed.
@@ -148,9 +142,7 @@ var errNoBase = errors.New("no backup before it can be read")
 
 // restorePoint restores a point. A long archive takes much memory, so it first lists only a number of the segments
 // before the newest backup, if that may be enough.
-func (r Repository) restorePoint(
-	ctx context.Context, into Loader, req Restore, dir string, earlierSegments int,
-) (Restored, error) {
+func (r Repository) restorePoint(ctx context.Context, into Loader, req Restore, earlierSegments int) (Restored, error) {
 	if !req.Point.Time.IsZero() || req.Point.Revision != 0 {
 		earlierSegments = math.MaxInt
 	}
@@ -158,23 +150,16 @@ func (r Repository) restorePoint(
 	if err != nil {
 		return Restored{}, err
 	}
-	if req.requireScratch != nil {
-		if err := req.requireScratch(way.bases[0].SnapshotBytes); err != nil {
-			return Restored{}, err
-		}
-	}
 
-	done, err := r.restoreRoute(ctx, into, &way, req.bump(), dir)
+	done, err := r.restoreRoute(ctx, into, &way, req.bump())
 	if errors.Is(err, errNoBase) && way.catalog.partial {
-		return r.restorePoint(ctx, into, req, dir, math.MaxInt)
+		return r.restorePoint(ctx, into, req, math.MaxInt)
 	}
 	return done, err
 }
 
-// restoreRoute loads the state of a route, and completes the store. dir is for temporary files.
-func (r Repository) restoreRoute(
-	ctx context.Context, into Loader, way *route, bump newcluster.Bump, dir string,
-) (Restored, error) {
+// restoreRoute loads the state of a route, and completes the store.
+func (r Repository) restoreRoute(ctx context.Context, into Loader, way *route, bump newcluster.Bump) (Restored, error) {
 	done := Restored{
 		Branch:             way.branch.ID,
 		Revision:           way.revision,
@@ -188,7 +173,7 @@ func (r Repository) restoreRoute(
 		}
 	}
 
-	base, contents, err := r.loadBase(ctx, into, way, dir, &done)
+	base, contents, err := r.loadBase(ctx, into, way, &done)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -226,10 +211,9 @@ func clusterNumbers(ids []string) []uint64 {
 	return numbers
 }
 
-// loadBase loads the newest backup of a route that can be read, and warns about newer ones that cannot. The versions of
-// the contents cannot be read again.
+// loadBase loads the newest backup of a route that can be read, and warns about newer ones that cannot.
 func (r Repository) loadBase(
-	ctx context.Context, into Loader, way *route, dir string, done *Restored,
+	ctx context.Context, into Loader, way *route, done *Restored,
 ) (Manifest, kv.Contents, error) {
 	var newestErr error
 	for _, m := range way.bases {
@@ -238,10 +222,9 @@ func (r Repository) loadBase(
 		}
 
 		r.Progress.Printf("restoring revision %d of branch %s from backup %s", way.revision, way.branch.ID, m.Name)
-		file, err := r.downloadBackup(ctx, m, dir)
+		file, err := r.openBackup(ctx, m)
 		if err == nil {
-			err = errors.Join(r.loadFile(ctx, into, file), file.Close(), emptyDir(dir))
-			return m, file.Contents, err
+			return m, file.Contents, r.loadFile(ctx, into, file)
 		}
 		if !isLost(err) && !errors.Is(err, errKey) {
 			return Manifest{}, kv.Contents{}, err
@@ -261,9 +244,6 @@ func (r Repository) loadBase(
 	}
 	return Manifest{}, kv.Contents{}, way.refuse(fmt.Errorf("%w: %w", errNoBase, newestErr))
 }
-
-// emptyDir frees the space of the temporary files in a directory.
-func emptyDir(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) }
 
 // importFile loads a snapshot file, and completes the store.
 func (r Repository) importFile(

@@ -19,7 +19,7 @@ func (unreachableStore) List(context.Context, string) ([]objectstore.Object, err
 func TestUnreachableIsNotEmpty(t *testing.T) {
 	r := Repository{Store: unreachableStore{newFixture(t).Store}}
 
-	_, err := r.RestoreInto(t.Context(), nil, Restore{OrEmpty: true, Scratch: t.TempDir()})
+	_, err := r.RestoreInto(t.Context(), nil, Restore{OrEmpty: true})
 	if !errors.Is(err, ErrUnreachable) || !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("got %v, want ErrUnreachable with its cause", err)
 	}

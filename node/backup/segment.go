@@ -338,11 +338,13 @@ type fetchedSegment struct {
 // fetch reads a whole segment, so that nothing of a damaged one is used. Errors are those of read.
 func (r Repository) fetch(ctx context.Context, s Segment) (fetched fetchedSegment, err error) {
 	err = r.read(ctx, s.path, func(in io.Reader) error {
-		object, err := io.ReadAll(io.LimitReader(in, min(int64(s.bytes)+1, maxSegmentBytes)))
+		// A buffer that grows would take twice the memory. The size in the name may be forged.
+		object := bytes.NewBuffer(make([]byte, 0, min(s.bytes, readAheadBytes)+bytes.MinRead))
+		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.bytes)+1, maxSegmentBytes)))
 		if err != nil {
 			return err
 		}
-		fetched, err = splitSegment(s, object)
+		fetched, err = splitSegment(s, object.Bytes())
 		return err
 	})
 	return fetched, err

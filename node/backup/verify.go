@@ -83,24 +83,23 @@ func (r Repository) verifyRoute(ctx context.Context, way *route, scratch string,
 	}
 
 	return importInto(scratch, func(in *newcluster.Importer) (err error) {
-		v.Restored, err = r.restoreRoute(ctx, in, way, 0, in.Scratch)
+		v.Restored, err = r.restoreRoute(ctx, in, way, 0)
 		return err
 	})
 }
 
 // VerifyBackup restores a backup into a temporary directory below scratch, and compares the checksum of all keys in the
-// restored store with the one that the member has computed from its own. It needs free space of about twice the
-// snapshot's size.
+// restored store with the one that the member has computed from its own. It needs as much free space as that
+// member's store takes without its history.
 //
 // It returns an error if the checksums differ, and for every reason for which Restore could not load the backup.
 func (r Repository) VerifyBackup(ctx context.Context, m Manifest, scratch string) error {
 	r.Progress.Printf("verifying backup %s", m.Name)
 	err := importInto(scratch, func(in *newcluster.Importer) error {
-		file, err := r.downloadBackup(ctx, m, in.Scratch)
+		file, err := r.openBackup(ctx, m)
 		if err != nil {
 			return err
 		}
-		defer file.Close()
 
 		if _, err := r.importFile(ctx, in, file, 0); err != nil {
 			return err

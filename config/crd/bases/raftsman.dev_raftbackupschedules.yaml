@@ -294,7 +294,7 @@ spec:
                   verify:
                     description: |-
                       Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-                      the member's. The backup exists only if they are equal. It needs about twice the size of the data on the node's
+                      the member's. The backup exists only if they are equal. It needs about the size of the data on the node's
                       disk.
                     type: boolean
                 required:

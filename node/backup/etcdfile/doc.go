@@ -47,4 +47,11 @@
 // the order of all keys, which may not fit into memory. So a first scan adds up the sizes, and the file gets as many
 // pages as keys of that size can need in any order. The buckets follow, then zeros, and the root on the last page.
 // bbolt treats the zeros as free pages. They are up to 3 % of a large file.
+//
+// # Reading without a temporary file
+//
+// A file takes up to 16 times the space of its store, because its values are not compressed. Scan therefore reads a
+// written file as a stream. Backups rely on the following, so it is frozen. The buckets are auth, authRoles, authUsers,
+// key, lease and meta, in this order. Each consists of its leaves in order, its branches with the root last, and one
+// page of zeros. No key has two records. The pages in a file of etcd can have any order, so Open needs it on disk.
 package etcdfile

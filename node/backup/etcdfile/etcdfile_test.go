@@ -289,7 +289,7 @@ func TestInvalidFiles(t *testing.T) {
 	}
 	flipped, zeroed := slices.Clone(good), slices.Clone(database)
 	flipped[len(good)/2] ^= 1
-	clear(zeroed[5*pageBytes : 6*pageBytes]) // the first leaf of the keys
+	clear(zeroed[8*pageBytes : 9*pageBytes]) // the first leaf of the keys
 
 	for name, test := range map[string]struct {
 		file []byte
@@ -299,7 +299,7 @@ func TestInvalidFiles(t *testing.T) {
 		"cut":                  {database, "does not end with a checksum"},
 		"flipped bit":          {flipped, "checksum is wrong"},
 		"no database":          {withSum(make([]byte, 4*pageBytes)), "invalid database"},
-		"cut at the source":    {withSum(database[:8*pageBytes]), "not a valid snapshot"},
+		"cut at the source":    {withSum(database[:11*pageBytes]), "not a valid snapshot"},
 		"zeroed at the source": {withSum(zeroed), "database is damaged"},
 		"another database": {
 			edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketKeys)) }),

@@ -40,7 +40,8 @@ var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer vers
 // readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
 var readableVersions = []string{"", "3.6", "3.7"}
 
-// File is an open snapshot file that has been checked. It holds all keys in memory, without their values.
+// File is an open snapshot file that has been checked. Unless Scan has returned it, it holds all keys in memory,
+// without their values.
 type File struct {
 	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions
 	// can be read until Close.
@@ -49,8 +50,6 @@ type File struct {
 	// forever, so Contents has them without a lease.
 	Keys, Detached int
 
-	// Bytes is the size of the file.
-	Bytes int64
 	// Head is the revision of the file. It is that of Contents, unless the file was opened with its history.
 	Head kv.Revision
 	// NoChecksum says that the file has no checksum. Damage within a value is then not detected. If the file is from a
@@ -231,7 +230,7 @@ func (f *File) read(path string) error {
 		return err
 	}
 
-	versions := func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+	versions := func(tx buckets, visit func(kv.KeyValue) error) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
 	}
 	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(versions)}
@@ -239,30 +238,36 @@ func (f *File) read(path string) error {
 }
 
 func (f *File) readBuckets(tx *bbolt.Tx) error {
-	f.Bytes = tx.Size()
 	if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
 		return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
 	}
 
 	// The keys come last, because they depend on the compacted revision and on the leases.
-	steps := []func(*bbolt.Tx) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys}
+	steps := []func(buckets) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys}
 	for _, step := range steps {
-		if err := step(tx); err != nil {
+		if err := step(bucketsOf(tx)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// eachRecord calls visit for the records of a bucket, which may be missing. It checks their order.
-func eachRecord(tx *bbolt.Tx, name string, visit func(record) error) error {
-	b := tx.Bucket([]byte(name))
-	if b == nil {
+// buckets calls visit for the records of a bucket, which may be missing.
+type buckets func(name string, visit func(key, value []byte) error) error
+
+func bucketsOf(tx *bbolt.Tx) buckets {
+	return func(name string, visit func(key, value []byte) error) error {
+		if b := tx.Bucket([]byte(name)); b != nil {
+			return b.ForEach(visit)
+		}
 		return nil
 	}
+}
 
+// eachRecord calls visit for the records of a bucket, which may be missing. It checks their order.
+func eachRecord(tx buckets, name string, visit func(record) error) error {
 	var last []byte
-	return b.ForEach(func(key, value []byte) error {
+	return tx(name, func(key, value []byte) error {
 		if bytes.Compare(key, last) <= 0 {
 			return invalidRecord(name, key)
 		}
@@ -275,7 +280,7 @@ func invalidRecord(bucket string, key []byte) error {
 	return fmt.Errorf("record %.64x of bucket %s is damaged: %w", key, bucket, ErrInvalid)
 }
 
-func (f *File) readMeta(tx *bbolt.Tx) error {
+func (f *File) readMeta(tx buckets) error {
 	return eachRecord(tx, bucketMeta, func(r record) error {
 		switch string(r.key) {
 		case keyCompacted, keyCompactScheduled:
@@ -295,7 +300,7 @@ func (f *File) readMeta(tx *bbolt.Tx) error {
 	})
 }
 
-func (f *File) readLeases(tx *bbolt.Tx) error {
+func (f *File) readLeases(tx buckets) error {
 	return eachRecord(tx, bucketLeases, func(r record) error {
 		l, ok := decodeLease(r.value)
 		if !ok || f.leases[l.ID] {
@@ -309,7 +314,7 @@ func (f *File) readLeases(tx *bbolt.Tx) error {
 	})
 }
 
-func (f *File) readAuth(tx *bbolt.Tx) error {
+func (f *File) readAuth(tx buckets) error {
 	revision, enabled, statusErr := readAuthStatus(tx)
 	users, usersErr := decodeAll(tx, bucketUsers, &authpb.User{}, fromUser)
 	roles, rolesErr := decodeAll(tx, bucketRoles, &authpb.Role{}, fromRole)
@@ -331,7 +336,7 @@ func (f *File) readAuth(tx *bbolt.Tx) error {
 }
 
 // readAuthStatus returns the revision of the users and roles, and whether authentication is enabled.
-func readAuthStatus(tx *bbolt.Tx) (revision uint64, enabled bool, err error) {
+func readAuthStatus(tx buckets) (revision uint64, enabled bool, err error) {
 	revision = 1
 	err = eachRecord(tx, bucketAuth, func(r record) error {
 		name := string(r.key)
@@ -349,7 +354,7 @@ func readAuthStatus(tx *bbolt.Tx) (revision uint64, enabled bool, err error) {
 }
 
 // decodeAll decodes each record of a bucket into message, and converts it.
-func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, convert func(M) T) ([]T, error) {
+func decodeAll[M proto.Message, T any](tx buckets, bucket string, message M, convert func(M) T) ([]T, error) {
 	var all []T
 	err := eachRecord(tx, bucket, func(r record) error {
 		if err := unmarshal(r.value, message); err != nil {
@@ -363,7 +368,7 @@ func decodeAll[M proto.Message, T any](tx *bbolt.Tx, bucket string, message M, c
 
 // eachVersion calls visit for every record of the keys, with its number from 1. A deletion has version 0, and a record
 // that only marks a revision has no key. visit owns the key. The value is valid only during the transaction.
-func eachVersion(tx *bbolt.Tx, visit func(number int, v kv.KeyValue) error) error {
+func eachVersion(tx buckets, visit func(number int, v kv.KeyValue) error) error {
 	number := 0
 	message := &mvccpb.KeyValue{}
 	return eachRecord(tx, bucketKeys, func(r record) error {
@@ -421,7 +426,7 @@ func cutValue(encoded []byte) (value, others []byte, ok bool) {
 }
 
 // findNewest finds the revision of the file, and for each key its record in Contents.
-func (f *File) findNewest(tx *bbolt.Tx) error {
+func (f *File) findNewest(tx buckets) error {
 	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
 		f.Head = max(f.Head, v.ModRevision)
@@ -440,7 +445,7 @@ func (f *File) findNewest(tx *bbolt.Tx) error {
 }
 
 // eachCurrent calls visit for the versions of Contents. detached says that the version has lost its lease.
-func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool) error) error {
+func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
 		superseded := f.newest[string(v.Key)] != number
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
@@ -461,7 +466,7 @@ func (f *File) eachCurrent(tx *bbolt.Tx, visit func(v kv.KeyValue, detached bool
 	})
 }
 
-func (f *File) countKeys(tx *bbolt.Tx) error {
+func (f *File) countKeys(tx buckets) error {
 	return f.eachCurrent(tx, func(v kv.KeyValue, detached bool) error {
 		if v.Version > 0 {
 			f.Keys++
@@ -482,7 +487,7 @@ func (f *File) countKeys(tx *bbolt.Tx) error {
 
 // Events yields the events after the revision of Contents, up to Head. The caller owns them.
 func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
-	return f.sequence(func(tx *bbolt.Tx, visit func(kv.KeyValue) error) error {
+	return f.sequence(func(tx buckets, visit func(kv.KeyValue) error) error {
 		return eachVersion(tx, func(_ int, v kv.KeyValue) error {
 			if v.ModRevision <= f.Contents.Revision {
 				return nil
@@ -493,7 +498,14 @@ func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
 }
 
 // sequence yields what each visits. Open has read the same pages, apart from the values.
-func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
+func (f *File) sequence(each func(buckets, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
+	return sequence(func(visit func(kv.KeyValue) error) error {
+		return f.db.View(func(tx *bbolt.Tx) error { return each(bucketsOf(tx), visit) })
+	})
+}
+
+// sequence yields what each visits, with a copy of the value.
+func sequence(each func(visit func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
 	return func(yield func(kv.KeyValue, error) bool) {
 		stopped := errors.New("stopped")
 		visit := func(v kv.KeyValue) error {
@@ -511,7 +523,7 @@ func (f *File) sequence(each func(*bbolt.Tx, func(kv.KeyValue) error) error) ite
 			return nil
 		}
 
-		err := f.db.View(func(tx *bbolt.Tx) error { return each(tx, visit) })
+		err := each(visit)
 		if err != nil && !errors.Is(err, stopped) {
 			yield(kv.KeyValue{}, err)
 		}

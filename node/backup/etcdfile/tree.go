@@ -17,7 +17,7 @@ func checkTrees(tx *bbolt.Tx, file io.ReaderAt) error {
 	if err := c.checkBucket(tx.Cursor().Bucket()); err != nil {
 		return err
 	}
-	for _, name := range []string{bucketAuth, bucketRoles, bucketUsers, bucketKeys, bucketLeases, bucketMeta} {
+	for _, name := range writtenBuckets {
 		b := tx.Bucket([]byte(name))
 		if b == nil {
 			continue

@@ -69,7 +69,7 @@ func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, 
 
 	pages := int64(metaPages + 1) // the root takes one
 	for _, b := range buckets {
-		pages += b.size.maxPages()
+		pages += b.size.maxPages() + 1 // a free page follows
 	}
 	return &Export{buckets: buckets, pages: pages, sum: sum}, nil
 }
@@ -94,6 +94,7 @@ func (e *Export) Write(out io.Writer) (sum []byte, err error) {
 			return nil, err
 		}
 		roots = append(roots, child{key: []byte(b.name), page: root})
+		w.write(make([]byte, pageBytes)) // shows Scan where the bucket ends
 	}
 
 	if err := w.writeRoot(roots, e.pages); err != nil {

@@ -3,9 +3,8 @@ package newcluster
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"path/filepath"
-	"syscall"
+	"runtime/debug"
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
@@ -26,8 +25,14 @@ type Target struct {
 	Closed bool
 }
 
-// smallStore returns the options of a store that serves no clients, and must fit into any member's memory.
-func smallStore() kv.Options { return kv.Options{CacheSlots: 1 << 16, BlockCacheBytes: 16 << 20} }
+// smallStore returns the options of a store that serves no clients, and must fit into the memory of any member. Up to
+// four memtables exist at once, so they take at most a tenth of the memory limit.
+func smallStore() kv.Options {
+	const minMemTableBytes, maxMemTableBytes = 1 << 20, 16 << 20
+	memTableBytes := min(max(debug.SetMemoryLimit(-1)/40, minMemTableBytes), maxMemTableBytes)
+
+	return kv.Options{CacheSlots: 1 << 16, MemTableBytes: uint64(memTableBytes), BlockCacheBytes: memTableBytes}
+}
 
 // UndoUnused undoes a finished import of the target's cluster, so that it can be repeated with other data. It does
 // nothing to another directory, or to a member that has ever added an entry to its log. It returns an error if the log
@@ -57,7 +62,8 @@ func UndoUnused(t Target) error {
 	return dir.UndoImport()
 }
 
-// Importer fills the store of a new member. Call Load, then any of the Loader's methods, and Finish last.
+// Importer fills the store of a new member. Call Load, then any of the Loader's methods, and Finish last. Each of them
+// fails with a *SpaceError before the volume is full.
 type Importer struct {
 	*kv.Loader // nil before Load
 	Store      *kv.Store
@@ -66,10 +72,10 @@ type Importer struct {
 	// Scratch is a directory on the same volume for temporary files. Import deletes it.
 	Scratch string
 
-	target           Target
-	start            raft.LogStart
-	untilMeasurement int // bytes
-	finished         bool
+	target   Target
+	start    raft.LogStart
+	volume   *volume
+	finished bool
 }
 
 // Import creates the only member of a new cluster in a data directory without data. fill writes its state. After an
@@ -119,11 +125,12 @@ func importInto(dir *datadir.Dir, t Target, fill func(*Importer) error) error {
 
 // fillStore keeps the store open while fill runs.
 func fillStore(dir *datadir.Dir, in *Importer, fill func(*Importer) error) error {
-	store, err := kv.Open(dir.Store(), smallStore())
+	volume, err := openVolume(in.target.DataDir, dir.Store())
 	if err != nil {
 		return err
 	}
-	in.Store = store
+	in.volume = volume
+	in.Store = volume.store
 
 	err = fill(in)
 	if err == nil && !in.finished {
@@ -133,31 +140,23 @@ func fillStore(dir *datadir.Dir, in *Importer, fill func(*Importer) error) error
 	if in.Loader != nil {
 		in.Loader.Close()
 	}
-	return errors.Join(err, store.Close())
+	return errors.Join(err, volume.close())
 }
 
-// Load is kv.Store.Load, and returns its errors. It fails with syscall.ENOSPC before the volume is full.
+// Load is kv.Store.Load, and returns its errors.
 func (in *Importer) Load(c kv.Contents) error {
-	versions := c.Versions
-	c.Versions = func(yield func(kv.KeyValue, error) bool) {
-		for v, err := range versions {
-			if !yield(v, cmp.Or(err, in.checkSpace(v))) {
-				return
-			}
-		}
-	}
-
 	loader, err := in.Store.Load(c, appliedAt(in.start))
 	in.Loader = loader // fillStore closes it
 	return err
 }
 
-// Replay is kv.Loader.Replay, and returns its errors. It fails with syscall.ENOSPC before the volume is full.
-func (in *Importer) Replay(event kv.KeyValue) error {
-	if err := in.checkSpace(event); err != nil {
+// Commit is kv.Loader.Commit, and returns its errors. It gives up the history while the volume is low on space, because
+// the source may have needed less room by compacting more often.
+func (in *Importer) Commit() error {
+	if err := in.Loader.Commit(); err != nil || !in.volume.isLow() {
 		return err
 	}
-	return in.Loader.Replay(event)
+	return in.Compact(in.Revision())
 }
 
 // Finish is kv.Loader.Finish, and returns its errors. The Target decides whether the store is open to clients.
@@ -168,53 +167,9 @@ func (in *Importer) Finish(c kv.Completion) error {
 	return err
 }
 
-// maxReserve is the free space, in bytes, below which an import stops: room for the batch, the memtables and a
-// compaction. Pebble would wait forever on a full disk.
-const maxReserve = 192 << 20
-
-// checkSpace measures the free space after every MiB of versions.
-func (in *Importer) checkSpace(v kv.KeyValue) error {
-	in.untilMeasurement -= len(v.Key) + len(v.Value)
-	if in.untilMeasurement > 0 {
-		return nil
-	}
-
-	in.untilMeasurement = 1 << 20
-	return in.Require(0)
-}
-
-// Require returns a *SpaceError unless the volume has room for that many bytes, and a reserve.
-// Another error says that the free space cannot be measured.
-func (in *Importer) Require(bytes int64) error {
-	free, size, err := vfs.OS().Free(in.target.DataDir)
-	if err != nil {
-		return err
-	}
-
-	needed := bytes + min(maxReserve, size/2)
-	if free >= needed {
-		return nil
-	}
-	return &SpaceError{DataDir: in.target.DataDir, SizeBytes: size, FreeBytes: free, NeededBytes: needed}
-}
-
-// SpaceError says that the volume of the data directory is too small for an import. It matches syscall.ENOSPC.
-type SpaceError struct {
-	DataDir              string
-	SizeBytes, FreeBytes int64
-	// NeededBytes is the free space that the next step needs. The whole import may need more.
-	NeededBytes int64
-}
-
-// Error returns the message.
-func (e *SpaceError) Error() string {
-	missingMiB := (e.NeededBytes-e.FreeBytes)>>20 + 1
-	return fmt.Sprintf("the volume of %s has %d MiB free, and the import needs at least %d MiB more: "+
-		"use a larger volume: %v", e.DataDir, e.FreeBytes>>20, missingMiB, syscall.ENOSPC)
-}
-
-// Unwrap returns syscall.ENOSPC.
-func (e *SpaceError) Unwrap() error { return syscall.ENOSPC }
+// Require returns a *SpaceError unless the volume has room for that many bytes, and a reserve. Another error says that
+// the free space cannot be measured, or that the store has failed.
+func (in *Importer) Require(bytes int64) error { return in.volume.makeRoom(bytes) }
 
 // appliedAt returns the position of a store that holds everything before the start of a log.
 func appliedAt(start raft.LogStart) kv.Applied {

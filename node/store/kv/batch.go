@@ -99,6 +99,12 @@ func (b *batch) beginCount() *rangeCount { return nil }
 
 // write adds a key's new version, which replaces previous; version 0 is a deletion.
 func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta) {
+	event := b.writeWithoutHistory(kv, hash, previous)
+	b.history.add(&event)
+}
+
+// writeWithoutHistory is write, but returns the event instead of adding it to the history.
+func (b *batch) writeWithoutHistory(kv KeyValue, hash uint64, previous keyMeta) Event {
 	b.meta.hashKey(&b.buf, &kv)
 	b.meta.historySum += EventSum(&kv)
 
@@ -112,7 +118,6 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta) {
 	default:
 		event.replaced = previous.place()
 	}
-	b.history.add(&event)
 
 	if kv.Lease != 0 && kv.Lease != previous.lease {
 		b.leases.attach(kv.Lease, kv.Key)
@@ -129,6 +134,14 @@ func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta) {
 		to:     len(b.rows),
 		before: previous,
 	})
+	return event
+}
+
+// awaitDiskSpace calls Options.MakeRoom for the writes of the batch. An open lookup would keep the tables on disk that
+// Reclaim replaces.
+func (b *batch) awaitDiskSpace() error {
+	b.lookup.close()
+	return b.s.opts.MakeRoom(b.bytes())
 }
 
 // stored returns the state of the database, without the batch's own writes.

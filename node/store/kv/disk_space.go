@@ -163,6 +163,16 @@ func (s *Store) Unflushed() int64 {
 // PurgeSteps returns how many times GC has removed rows since the store was opened.
 func (s *Store) PurgeSteps() int64 { return s.purgeSteps.Load() }
 
+// Unmerged returns about how much free space the engine's pending compactions need, or 0 once the store is closed.
+func (s *Store) Unmerged() int64 {
+	p, err := s.published.pin()
+	if err != nil {
+		return 0
+	}
+	defer p.gen.release()
+	return p.gen.db.Unmerged()
+}
+
 // Reclaim frees the disk space of the history that GC has purged. It may rewrite the whole store. Errors: ErrClosed,
 // ErrCorrupt, an error of the disk, or the context's.
 func (s *Store) Reclaim(ctx context.Context) error {

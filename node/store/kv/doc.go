@@ -135,8 +135,8 @@
 // # Backups
 //
 // View.CurrentByRevision reads a state without its history, in the order of revisions. Store.Load writes such a state
-// into an empty store: each version becomes the only event of its key, at its original revision, and GC purges these
-// events as after any compaction. The Loader then replays later events, from an archive or from a running etcd.
+// into an empty store: each version keeps its original revision, and the history begins at the revision of the state,
+// as after a compaction and GC. The Loader then replays later events, from an archive or from a running etcd.
 //
 // # Results
 //

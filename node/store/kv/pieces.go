@@ -57,6 +57,10 @@ func (b *batch) makeRoom(key []byte) error {
 // writePiece moves the keys and events of the batch to the database, where only the batch itself sees them. Leases,
 // users, deduplication windows and the applied row stay in the batch.
 func (b *batch) writePiece() error {
+	if err := b.awaitDiskSpace(); err != nil {
+		return err
+	}
+
 	s := b.s
 	if s.uncommitted == nil {
 		before := &sharedSnapshot{Snapshot: s.gen.db.NewSnapshot()}

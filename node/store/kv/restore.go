@@ -82,8 +82,8 @@ func (l *Loader) writeVersions(c Contents) error {
 // Close discards what is not committed.
 func (l *Loader) Close() { l.b.end() }
 
-// writeVersion writes a version as the only event of its key. It first commits a full batch, but only between
-// revisions, because the history numbers the events of a revision within one batch. Many deletions become pieces.
+// writeVersion writes the only version of a key. It first commits a full batch, but only between revisions, because the
+// history numbers the events of a revision within one batch. Many deletions become pieces.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
 	inOrder := b.meta.revision <= kv.ModRevision && kv.ModRevision <= newest
@@ -109,7 +109,13 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 
 	b.meta.revision = kv.ModRevision
 	b.separate(&kv, nil)
-	b.write(kv, b.hash(kv.Key), keyMeta{})
+	event := b.writeWithoutHistory(kv, b.hash(kv.Key), keyMeta{})
+
+	// A watcher may start at the newest revision, and GC finds a deletion by its event. Nothing reads the other events.
+	// They contain small values, so they would double the size of the store until GC had purged them.
+	if kv.ModRevision == newest || event.Deletion() {
+		b.history.add(&event)
+	}
 	return nil
 }
 
@@ -133,6 +139,9 @@ func (l *Loader) full() bool { return l.b.bytes() >= loadBatchBytes || l.b.full(
 // commitBatch commits the batch and begins the next one.
 func (l *Loader) commitBatch() error {
 	defer l.b.begin()
+	if err := l.b.awaitDiskSpace(); err != nil {
+		return err
+	}
 	return l.b.s.commitBatch(l.b)
 }
 
@@ -303,6 +312,9 @@ func (l *Loader) Compact(at Revision) error {
 	for {
 		more, err := l.b.s.GC(loadPurgeEvents)
 		if err != nil || !more {
+			return err
+		}
+		if err := l.b.s.opts.MakeRoom(maxPurgeBytes); err != nil {
 			return err
 		}
 	}

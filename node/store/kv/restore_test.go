@@ -180,6 +180,28 @@ func TestRestoreOfManyBatches(t *testing.T) {
 	}
 }
 
+// TestLoadWritesValuesOnce: a loaded store is no larger than the compacted one that it came from.
+func TestLoadWritesValuesOnce(t *testing.T) {
+	const keys, valueBytes = 100, 400
+	var all []KeyValue
+	for i := range Revision(keys) {
+		all = append(all, KeyValue{
+			Key:            fmt.Append(nil, i),
+			Value:          make([]byte, valueBytes),
+			CreateRevision: 2 + i,
+			ModRevision:    2 + i,
+			Version:        1,
+		})
+	}
+
+	s := mustOpen(t, "s", small(vfs.NewMem()))
+	defer mustClose(t, s)
+	err := restore(s, Contents{Revision: keys + 1, Auth: auth.New(), Versions: versions(all...)})
+	if used := s.UsedBytes(); err != nil || used > keys*valueBytes*5/4 {
+		t.Errorf("%d values of %d bytes take %d: %v", keys, valueBytes, used, err)
+	}
+}
+
 func TestRestoreRejectsInvalidContents(t *testing.T) {
 	version := func(key string, create, mod Revision, lease int64) KeyValue {
 		return KeyValue{

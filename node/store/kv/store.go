@@ -65,6 +65,10 @@ type Options struct {
 	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as
 	// readers can see the change. It must not block. nil is no notification.
 	OnChange func(Changes)
+	// MakeRoom is called on the applying goroutine before a Loader, or a piece of a large deletion, writes about that
+	// many bytes. No iterator holds files then, so it may call Flush and Reclaim. Its error fails the write. nil does
+	// nothing.
+	MakeRoom func(bytes int) error
 	// DiskFull configures how Pebble waits while the disk is full or no file descriptor is left.
 	DiskFull lsm.DiskFullPolicy
 	// Clock measures time for the metrics; nil measures none. It influences nothing that is stored.
@@ -92,6 +96,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.OnChange == nil {
 		o.OnChange = func(Changes) {}
+	}
+	if o.MakeRoom == nil {
+		o.MakeRoom = func(int) error { return nil }
 	}
 }
 

@@ -111,7 +111,9 @@ type DB interface {
 	Size() int64
 	// Unflushed is an upper bound for the bytes that have been committed but not flushed.
 	Unflushed() int64
-	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space itself.
+	// Unmerged is about how many bytes the largest pending compaction writes before it frees any. Reclaim makes it 0.
+	Unmerged() int64
+	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space besides Unmerged.
 	Reclaim(ctx context.Context) error
 	// CheckFile reads the file with the highest number below before, and verifies its checksums. It returns that
 	// number, or 0 if there is no such file. It calls pace with the bytes of each read, and stops with its error.

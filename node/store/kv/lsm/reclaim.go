@@ -28,6 +28,18 @@ func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 	o.LBaseMaxBytes = tablesPerBaseLevel * o.TargetFileSizes[0]
 }
 
+// Unmerged returns the size of level 0 and of the level into which it is compacted, unless that is the lowest one. The
+// tables of level 0 overlap each other, so one compaction may take all of them. Those of other levels take only a few.
+func (d db) Unmerged() int64 {
+	levels := d.Metrics().Levels
+	for _, base := range levels[1 : len(levels)-1] {
+		if base.TablesSize > 0 {
+			return levels[0].TablesSize + base.TablesSize
+		}
+	}
+	return levels[0].TablesSize
+}
+
 // Reclaim compacts all rows into the lowest level, one table's range of keys at a time. It continues after an error,
 // because the next range may free the space that was missing, and returns the first one.
 func (d db) Reclaim(ctx context.Context) error {

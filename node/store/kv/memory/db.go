@@ -71,6 +71,9 @@ func (d *db) Size() int64 {
 // Unflushed returns 0: a flush takes no space on the simulated volume.
 func (d *db) Unflushed() int64 { return 0 }
 
+// Unmerged returns 0: there are no compactions.
+func (d *db) Unmerged() int64 { return 0 }
+
 // Reclaim flushes, which drops the deleted rows.
 func (d *db) Reclaim(context.Context) error { return d.Flush() }
 
