@@ -20,6 +20,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		RetainBytes:  m.disk.Space.Spare,
 		Reserve:      m.reserveForBackup,
 		Barrier:      m.runner.Barrier,
+		Throttle:     m.runner.Throttle,
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
 		Cluster:      func() string { return local.Cluster().String() },
 		Clock:        time.Now,

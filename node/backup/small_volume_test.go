@@ -161,3 +161,18 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 		})
 	}
 }
+
+// TestArchiveDoesNotWaitForItsInterval: the writes of one interval would be more than a small volume can retain.
+func TestArchiveDoesNotWaitForItsInterval(t *testing.T) {
+	m := startSmallMember(t, time.Hour)
+	for range 3 {
+		m.write(m.putRandom(0, 1<<20))
+	}
+
+	nodetest.Eventually(t, "an upload", func() error {
+		if s := m.cluster.Status("a").Archive; s.Revision == 1 {
+			return fmt.Errorf("the status is %+v", s)
+		}
+		return nil
+	})
+}

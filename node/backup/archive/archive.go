@@ -2,8 +2,9 @@
 // to any second or revision. Package backup defines the format.
 //
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
-// uploads. It reads the events from the store's history, so writes never wait for it, and it holds one segment in
-// memory. A leader that stops or steps down uploads once more, because it may have no successor.
+// uploads. It reads the events from the store's history, and holds one segment in memory. Writes wait only if they are
+// faster than the uploads to a location that works (see pacer). A leader that stops or steps down uploads once more,
+// because it may have no successor.
 //
 // A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
@@ -36,7 +37,7 @@ type Config struct {
 	Recipients []string
 	// SigningKeyFile has the private key with which they are signed; "" signs nothing.
 	SigningKeyFile string
-	// Interval is the time between two uploads.
+	// Interval is the time between two uploads, unless many MiB are written in it.
 	Interval time.Duration
 }
 
@@ -54,6 +55,8 @@ type Member struct {
 
 	// Barrier returns once the store has everything that was committed before the call.
 	Barrier func(context.Context) error
+	// Throttle makes the writes of the cluster wait while this member leads, or ends that. It must not block.
+	Throttle func(bool)
 	// LeaderTerm returns the term in which the member leads, or 0.
 	LeaderTerm func() uint64
 	// Cluster returns the cluster ID.
@@ -75,6 +78,7 @@ type Archiver struct {
 	member    Member
 	marks     markLog
 	retention retention
+	pacer     pacer
 
 	mu struct {
 		sync.Mutex
@@ -95,7 +99,12 @@ func New(cfg Config, m Member) *Archiver {
 	if cfg.Location == "" {
 		return nil
 	}
-	return &Archiver{cfg: cfg, member: m, retention: retention{member: m}}
+	return &Archiver{
+		cfg:       cfg,
+		member:    m,
+		retention: retention{member: m},
+		pacer:     pacer{member: m, urgent: make(chan struct{}, 1)},
+	}
 }
 
 // Run records marks, and uploads while the member leads. It returns when ctx ends. It does nothing on a nil Archiver.
@@ -107,7 +116,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { a.recordMarks(ctx) })
-	background.Go(func() { a.retention.enforceBound(ctx) })
+	background.Go(func() { a.retention.enforceBound(ctx, a.pacer.bound) })
 
 	var nextLookup time.Time
 	for wait.Sleep(ctx, leadershipInterval) == nil {
@@ -124,6 +133,8 @@ func (a *Archiver) Run(ctx context.Context) {
 
 // lead uploads until the member's leadership in a term or ctx has ended, and then once more.
 func (a *Archiver) lead(ctx context.Context, term uint64) {
+	defer a.pacer.release()
+
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
 		next := time.NewTimer(a.cfg.Interval)
@@ -133,6 +144,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 		case err := <-u.base.result:
 			u.backupEnded(err)
 		case <-next.C:
+		case <-a.pacer.urgent:
 		case <-ctx.Done():
 		}
 		next.Stop()

@@ -58,15 +58,24 @@ type soloMember struct {
 	unreachable, noMemory atomic.Bool
 	// hangs makes uploads wait until their context ends.
 	hangs atomic.Bool
+	// uploadTime is how long an upload takes, as a time.Duration.
+	uploadTime atomic.Int64
+	throttled  atomic.Bool
 	// onBarrier replaces the barrier, which otherwise succeeds at once.
 	onBarrier atomic.Pointer[func() error]
 }
 
 // startSolo starts the archiver of a follower with an empty store.
 func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
-	store, err := kv.Open("store", kv.Options{Engine: memory.New(), CacheSlots: 16, RetainHistory: true})
+	m := &soloMember{t: t, repository: repository}
+	store, err := kv.Open("store", kv.Options{
+		Engine:        memory.New(),
+		CacheSlots:    16,
+		RetainHistory: true,
+		OnChange:      func(c kv.Changes) { m.archiver.Applied(c) },
+	})
 	nodetest.NoError(t, err)
-	m := &soloMember{t: t, store: store, repository: repository}
+	m.store = store
 	m.retainBytes.Store(1 << 20)
 	m.apply(kv.Command{Open: true})
 
@@ -76,6 +85,7 @@ func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
 		RetainBytes:  m.retainBytes.Load,
 		Reserve:      m.reserve,
 		Barrier:      m.barrier,
+		Throttle:     m.throttled.Store,
 		LeaderTerm:   m.term.Load,
 		Cluster:      func() string { return clusterID },
 		Clock:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
@@ -107,13 +117,19 @@ func (m *soloMember) reserve(context.Context) (sortBytes int, release func(), er
 }
 
 func (m *soloMember) openLocation(string) (objectstore.Store, error) {
-	return failingStore{Store: m.repository.Store, failing: &m.unreachable, hanging: &m.hangs}, nil
+	return failingStore{
+		Store:   m.repository.Store,
+		failing: &m.unreachable,
+		hanging: &m.hangs,
+		delay:   &m.uploadTime,
+	}, nil
 }
 
 // failingStore can neither be listed nor written while failing is set.
 type failingStore struct {
 	objectstore.Store
 	failing, hanging *atomic.Bool
+	delay            *atomic.Int64
 }
 
 var errUnreachable = errors.New("unreachable")
@@ -133,6 +149,7 @@ func (s failingStore) PutIfAbsent(ctx context.Context, name string, content []by
 	if s.failing.Load() {
 		return errUnreachable
 	}
+	<-time.After(time.Duration(s.delay.Load()))
 	return s.Store.PutIfAbsent(ctx, name, content)
 }
 
@@ -449,10 +466,7 @@ func TestWrongClock(t *testing.T) {
 // restoredRevision restores a time into a store in memory.
 func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
 	into := nodetest.NewMemoryLoader(m.t)
-	done, err := m.repository.RestoreInto(m.t.Context(), into, backup.Restore{
-		Point:   backup.Point{Time: at},
-		Scratch: m.t.TempDir(),
-	})
+	done, err := m.repository.RestoreInto(m.t.Context(), into, backup.Restore{Point: backup.Point{Time: at}})
 	return done.Revision, err
 }
 
@@ -690,7 +704,7 @@ func TestRollbackOfUsers(t *testing.T) {
 		advance(uploadInterval)
 
 		into := nodetest.NewMemoryLoader(t)
-		done, err := repository.RestoreInto(t.Context(), into, backup.Restore{Scratch: t.TempDir()})
+		done, err := repository.RestoreInto(t.Context(), into, backup.Restore{})
 		if roles := into.Store.Auth().Roles(); err != nil || len(roles) > 0 {
 			t.Errorf("%+v has the roles %v: %v", done, roles, err)
 		}

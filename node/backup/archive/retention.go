@@ -58,7 +58,7 @@ type stretch struct {
 
 // enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would
 // not prevent the gap.
-func (r *retention) enforceBound(ctx context.Context) {
+func (r *retention) enforceBound(ctx context.Context, currentBound func() int64) {
 	var measured []stretch
 	for {
 		purgeable := r.member.Store.Compacted() - 1
@@ -72,7 +72,7 @@ func (r *retention) enforceBound(ctx context.Context) {
 			continue
 		}
 
-		bound := r.member.RetainBytes()
+		bound := currentBound()
 		room := bound
 		after := released
 		for _, s := range measured {

@@ -68,6 +68,7 @@ func (u *uploader) turn(ctx context.Context) {
 		err = u.catchUp(ctx)
 	}
 	if err != nil {
+		u.pacer.release()
 		u.relist()
 	}
 	u.reportStatus(err)
@@ -103,7 +104,10 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	stalled := u.status
 	stalled.Problem = fmt.Sprintf("a request to the archive's location has not finished for %v: "+
 		"check that it is reachable, and that its server runs", stallTime)
-	defer time.AfterFunc(stallTime, func() { u.publish(u.term, stalled) }).Stop()
+	defer time.AfterFunc(stallTime, func() {
+		u.pacer.release()
+		u.publish(u.term, stalled)
+	}).Stop()
 
 	u.pollBackup()
 	if time.Now().After(u.nextListing) {
@@ -142,15 +146,19 @@ func (u *uploader) finish(ctx context.Context) error {
 
 // uploadNext uploads one segment, if there is a reason to. more is true if it could not take all events.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
+	u.pacer.beginSegment()
 	s, err := u.cut()
 	if err != nil {
 		return false, err
 	}
+
+	succeeded := u.pacer.beginUpload(s)
 	if u.due(s) {
 		if err := u.upload(ctx, s); err != nil {
 			return false, err
 		}
 	}
+	succeeded()
 
 	if s.beforeGap {
 		u.tooLarge = u.revision + 1

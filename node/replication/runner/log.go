@@ -119,6 +119,9 @@ func (r *Runner) request(
 	return o.At, cmp.Or(err, o.Err)
 }
 
+// Throttle is replica.Replica.Throttle. It returns at once.
+func (r *Runner) Throttle(is bool) { r.inbox.call(func(x *replica.Replica) { x.Throttle(is) }) }
+
 // Purge makes an idle applier purge the history that the store no longer retains.
 func (r *Runner) Purge() { signal(r.wakeApplier) }
 
