@@ -46,13 +46,8 @@ func (r Repository) openBackup(ctx context.Context, m Manifest) (*etcdfile.File,
 
 // scanObject is etcdfile.Scan for an object.
 func (r Repository) scanObject(ctx context.Context, object string, want expectation) (file *etcdfile.File, err error) {
-	versionsRead := 0
+	var get getter
 	again := func(use func(io.Reader) error) error {
-		get := r.Store.Get
-		if versionsRead > 1 { // the current version was rejected
-			get = r.Store.GetOriginal
-		}
-
 		decode := func(stored io.Reader) error { return r.Keys.decode(encodingOf(want.name), stored, use) }
 		if err := useObject(ctx, get, object, decode); err != nil {
 			return fmt.Errorf("read %s again: %w", r.url(object), err)
@@ -60,8 +55,7 @@ func (r Repository) scanObject(ctx context.Context, object string, want expectat
 		return nil
 	}
 
-	err = r.read(ctx, object, func(stored io.Reader) error {
-		versionsRead++
+	get, err = r.readVersion(ctx, object, func(stored io.Reader) error {
 		return r.download(ctx, stored, want, func(content io.Reader) (err error) {
 			file, err = etcdfile.Scan(content, again)
 			return err

@@ -93,13 +93,22 @@ func isClusterDir(o objectstore.Object) bool { return o.IsDir && clusterPattern.
 //
 // The error names the object. It matches errMissing if there is none.
 func (r Repository) read(ctx context.Context, object string, use func(io.Reader) error) error {
+	_, err := r.readVersion(ctx, object, use)
+	return err
+}
+
+// getter opens one version of an object.
+type getter func(ctx context.Context, object string) (io.ReadCloser, error)
+
+// readVersion is read, and returns the function that opens the version which use has accepted.
+func (r Repository) readVersion(ctx context.Context, object string, use func(io.Reader) error) (getter, error) {
 	err := useObject(ctx, r.Store.Get, object, use)
 	if errors.Is(err, errDamaged) || errors.Is(err, errUntrusted) || isInaccessible(err) {
 		originalErr := useObject(ctx, r.Store.GetOriginal, object, use)
 		switch {
 		case originalErr == nil:
 			r.Progress.Printf("%s was overwritten: using its original version", r.url(object))
-			return nil
+			return r.Store.GetOriginal, nil
 		case isInaccessible(err): // it is rarely overwritten, and often one of many
 		case !isLost(originalErr) && !errors.Is(originalErr, errUntrusted):
 			r.Progress.Printf("cannot read an earlier version of %s: %v", r.url(object), originalErr)
@@ -107,17 +116,12 @@ func (r Repository) read(ctx context.Context, object string, use func(io.Reader)
 	}
 
 	if err != nil && !strings.Contains(err.Error(), object) { // the store's own errors name it
-		return fmt.Errorf("%s: %w", r.url(object), err)
+		return nil, fmt.Errorf("%s: %w", r.url(object), err)
 	}
-	return err
+	return r.Store.Get, err
 }
 
-func useObject(
-	ctx context.Context,
-	get func(context.Context, string) (io.ReadCloser, error),
-	object string,
-	use func(io.Reader) error,
-) error {
+func useObject(ctx context.Context, get getter, object string, use func(io.Reader) error) error {
 	in, err := get(ctx, object)
 	if errors.Is(err, objectstore.ErrNotFound) {
 		return errMissing
