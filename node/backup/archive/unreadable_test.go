@@ -38,11 +38,11 @@ func startWithColdStore(t *testing.T) (_ *soloMember, cold *atomic.Pointer[strin
 
 	m := startSolo(t, repository)
 	m.term.Store(1)
-	m.writeFor(5 * uploadInterval)
+	m.writeSlowlyFor(5 * uploadInterval)
 	return m, cold
 }
 
-func (m *soloMember) writeFor(d time.Duration) {
+func (m *soloMember) writeSlowlyFor(d time.Duration) {
 	for range d / uploadInterval {
 		m.put("v", "k")
 		advance(uploadInterval)
@@ -57,7 +57,7 @@ func TestUnreadableObjects(t *testing.T) {
 			m, cold := startWithColdStore(t)
 			files := m.repository.Files(dir)
 			cold.Store(new(filepath.Base(files[len(files)-1])))
-			m.writeFor(2 * uploadInterval)
+			m.writeSlowlyFor(2 * uploadInterval)
 			advance(time.Minute + 2*uploadInterval)
 
 			done, err := m.repository.RestoreInto(t.Context(), nodetest.NewMemoryLoader(t),
@@ -78,7 +78,7 @@ func TestLocationReturnsNothing(t *testing.T) {
 			m, cold := startWithColdStore(t)
 			cold.Store(&dir)
 			advance(time.Minute)
-			m.writeFor(10 * uploadInterval)
+			m.writeSlowlyFor(10 * uploadInterval)
 
 			problem := m.archiver.Status().Problem
 			if backups := m.repository.Files("data"); !strings.Contains(problem, "not accessible") || len(backups) > 2 {
