@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -372,7 +373,9 @@ func TestRestoreGivesNoSecondCluster(t *testing.T) {
 
 	// With a list of its own, b is another cluster that only names the same address.
 	other := g.configs["b"]
-	other.InitialCluster = other.InitialCluster[:2]
+	other.InitialCluster = slices.DeleteFunc(slices.Clone(other.InitialCluster), func(m membership.InitialMember) bool {
+		return m.Name == "c"
+	})
 	g.Start(other)
 	g.AwaitReady("b")
 }

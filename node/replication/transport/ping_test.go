@@ -74,7 +74,13 @@ func faultyPair(t *testing.T, l lane) (a, b *testMember, faulty *faultyConn) {
 }
 
 func (e *testMember) sendTo(to raft.MemberID, body raft.Body) {
-	e.Send([]raft.Message{{From: e.self().Member, To: to, FromBoot: e.self().Boot, Term: 3, Body: body}})
+	e.Send([]raft.Message{{
+		From:     e.self().Member,
+		To:       to,
+		FromBoot: e.self().Boot,
+		Term:     3,
+		Body:     body,
+	}})
 }
 
 // TestSilentConnectionIsReplaced: writes succeed and do not arrive, as after a peer has lost power and returned at
