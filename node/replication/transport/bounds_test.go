@@ -119,9 +119,8 @@ func TestLengthsAllocateNothing(t *testing.T) {
 }
 
 // TestSmallElementsAllocateLittle: a frame full of tiny elements takes little more memory than its size, or is
-// rejected. A frame of normal proposals is accepted.
+// rejected. A frame of normal proposals is accepted. It measures the whole process, so no other test may run meanwhile.
 func TestSmallElementsAllocateLittle(t *testing.T) {
-	t.Parallel()
 	const n = 4 << 20
 	list := func(head []byte, element ...byte) []byte {
 		return append(append(bytes.Clone(head), 0xdd, 0, n>>16, 0, 0), bytes.Repeat(element, n)...)

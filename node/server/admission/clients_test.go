@@ -165,9 +165,9 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 	}
 }
 
-// TestPermissionComesFirst: a refused request allocates neither its response nor its own decoded form.
+// TestPermissionComesFirst: a refused request allocates neither its response nor its own decoded form. It measures
+// the whole process, so no other test may run meanwhile.
 func TestPermissionComesFirst(t *testing.T) {
-	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
