@@ -223,6 +223,16 @@ func TestSalvageLosesNothingNeedlessly(t *testing.T) {
 	}
 	wantAll("manifest")
 
+	markers, err := filepath.Glob(filepath.Join(m.dir, "store", "*", "marker.manifest.*"))
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Remove(markers[0]))
+	wantAll("no marker of the manifest")
+
+	// The start of a member leaves the earlier manifest beside an equal new one.
+	newer := slices.Max(manifests) + "0"
+	nodetest.WriteFile(t, newer, nil)
+	wantAll("an empty manifest after a readable one")
+
 	nodetest.NoError(t, os.Rename(filepath.Join(m.dir, "store"), filepath.Join(m.dir, "aside-store")))
 	wantAll("quarantined")
 }

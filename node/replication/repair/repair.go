@@ -13,8 +13,8 @@
 //   - There is a source. Its own log is one if it still begins with the first entry. Another member is one if it has
 //     checked its whole store since it was asked. That it knows of no damage is not enough: three members with one bad
 //     block each would all give up their stores, and none could send a snapshot.
-//   - There is room for both stores, or a quorum of the others has intact stores. In the second case the member deletes
-//     the damaged one.
+//   - There is room for both stores, or another member is a source. In the second case the member deletes the damaged
+//     store if it is in the way. Two damaged members of three have no quorum of intact stores to wait for.
 //   - It is this member's turn. No other member is replacing its store, and none with a lower ID is about to.
 //
 // Until then the member serves what it can read, and asks again once per election timeout (raft.ClaimStoreReplaceable).
@@ -25,6 +25,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,10 +129,9 @@ func (s *Service) awaitTurn(ctx context.Context) {
 		}
 
 		others := s.poll(ctx)
-		hasSource := others.Supported || (s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 		hasRoom := s.cfg.Disk.Space.Free()-s.cfg.Disk.Space.OutBound() > s.cfg.Disk.Store.Size()
-		replaceable := others.Confirmed || (hasSource && hasRoom)
-		s.replaceable.Store(replaceable)
+		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
+		s.replaceable.Store(replaceable && !others.Denied) // a member that waits must not hold up the other one
 
 		calm++
 		waited++
@@ -184,11 +184,21 @@ func (s *Service) Finish() error {
 	return s.cfg.Dir.MarkStoreDamaged(d.damage.Error())
 }
 
-// makeRoom deletes the quarantined store before its replacement has arrived, if both may not fit and a quorum of the
-// others has intact stores.
+// makeRoom deletes the quarantined store before its replacement has arrived. With a quorum of intact stores it does so
+// if both may not fit. With a single source it waits until a snapshot has not fitted, and until it is this member's
+// turn.
 func (s *Service) makeRoom(ctx context.Context) {
 	space := s.cfg.Disk.Space
-	if !s.isQuarantining() || space.Free()-space.OutBound() > space.Size()/2 || !s.poll(ctx).Confirmed {
+	isInTheWay := s.cfg.Runner.Stats().UnfitSnapshotBytes > 0
+	mayBeInTheWay := space.Free()-space.OutBound() <= space.Size()/2
+	if !s.isQuarantining() || (!isInTheWay && !mayBeInTheWay) {
+		return
+	}
+
+	others := s.poll(ctx)
+	self := s.cfg.Runner.Status().Self
+	mustWait := slices.ContainsFunc(others.DeniedBy, func(id raft.MemberID) bool { return id < self })
+	if !others.Confirmed && (!isInTheWay || !others.Supported || mustWait) {
 		return
 	}
 
@@ -196,7 +206,7 @@ func (s *Service) makeRoom(ctx context.Context) {
 		s.cfg.Logger.Error(err, "cannot delete the quarantined store to make room for a new one")
 		return
 	}
-	s.cfg.Logger.Info("the quarantined store is deleted to make room: a quorum of the others has intact stores")
+	s.cfg.Logger.Info("the quarantined store is deleted to make room: another member has an intact store")
 }
 
 func (s *Service) isQuarantining() bool {

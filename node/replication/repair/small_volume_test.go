@@ -10,28 +10,41 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestRepairOnAFullVolume: the store takes more than half of the volume, so the damaged one must go first.
-func TestRepairOnAFullVolume(t *testing.T) {
+// startOnFullVolumes starts three members. The stores of the named ones take more than half of their volumes.
+func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {
+	t.Helper()
 	const (
 		volumeMiB  = 64
 		values     = 136
 		valueBytes = 256 << 10
 	)
-	volume := nodetest.MountVolume(t, volumeMiB)
+	volumes := map[string]nodetest.Volume{}
+	for _, name := range names {
+		volumes[name] = nodetest.MountVolume(t, volumeMiB)
+	}
+
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.KeepEntries = 10
 		cfg.SegmentBytes = 1 << 20
-		if cfg.Name == "c" {
+		if volume, ok := volumes[cfg.Name]; ok {
 			cfg.DataDir = volume.Dir
 		}
 	}, "a", "b", "c")
 
 	client := cluster.KV("a")
-	nodetest.Put(t, client, "c", valueOf("c"))
+	for _, name := range names {
+		nodetest.Put(t, client, name, valueOf(name))
+	}
 	for i := range values {
 		nodetest.Put(t, client, fmt.Sprint("k", i), string(nodetest.Incompressible(valueBytes)))
 	}
 	cluster.AwaitEqual()
+	return cluster
+}
+
+// TestRepairOnAFullVolume: the damaged store must go first.
+func TestRepairOnAFullVolume(t *testing.T) {
+	cluster := startOnFullVolumes(t, "c")
 	damage(t, cluster, "c")
 	restart(cluster, "a", "b", "c")
 
@@ -39,5 +52,24 @@ func TestRepairOnAFullVolume(t *testing.T) {
 	restart(cluster, awaitDecision(t, cluster))
 	if nodetest.Get(t, cluster.KV("c"), "c") != valueOf("c") {
 		t.Error("c has another value")
+	}
+}
+
+// TestTwoRepairsOnFullVolumes: only one member of three is intact, and the others have no room for two stores.
+func TestTwoRepairsOnFullVolumes(t *testing.T) {
+	cluster := startOnFullVolumes(t, "b", "c")
+	damage(t, cluster, "b", "c")
+	restart(cluster, "a", "b", "c")
+
+	wantListFails(t, cluster.KV("b"))
+	wantListFails(t, cluster.KV("c"))
+	for range 2 {
+		restart(cluster, awaitDecision(t, cluster))
+	}
+
+	for _, name := range []string{"b", "c"} {
+		if nodetest.Get(t, cluster.KV(name), name) != valueOf(name) {
+			t.Errorf("%s has another value", name)
+		}
 	}
 }

@@ -53,7 +53,7 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	if err := r.makeRoom(meta, needed-free); err != nil {
 		shortage = fmt.Errorf("%w; %w", shortage, err)
 		if r.room.unfitBytes.Swap(needed) == 0 {
-			r.cfg.Logger.Error(shortage, "this member cannot catch up: enlarge its volume, or delete and compact data")
+			r.cfg.Logger.Error(shortage, "this member cannot catch up")
 		}
 		_ = wait.Sleep(r.running, noRoomPause)
 	}
@@ -62,11 +62,18 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 
 // makeRoom gives up the store so that a snapshot fits, for which some bytes are missing. The error says why it does not.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
-	if r.disk.DiscardableBytes() < missing {
-		return errors.New("it would not fit in place of this member's store either")
+	discardable := r.disk.DiscardableBytes()
+	if discardable == 0 {
+		return errors.New("a quarantined store is deleted once another member has checked its own; " +
+			"if there is none, enlarge the volume")
+	}
+	if discardable < missing {
+		return errors.New("it would not fit in place of this member's store either: enlarge the volume")
 	}
 	if !r.env.OthersHold(r.running, meta.LogStart.Position.Index) {
-		return errors.New("the outdated store is kept until a quorum of the others has confirmed intact stores")
+		return errors.New("the outdated store is kept until a quorum of the others has confirmed intact stores: " +
+			"start the members that are down, or enlarge the volume; if neither is possible and the leader is intact, " +
+			"stop this member and delete the directory store in its data directory")
 	}
 
 	r.cfg.Logger.Info("restarting without the outdated store to make room for a snapshot",

@@ -28,6 +28,8 @@ const (
 type PollResult struct {
 	// Supported: at least one member says that the claim is true. Denied: at least one says that it is false.
 	Supported, Denied bool
+	// DeniedBy are those that say that it is false.
+	DeniedBy []raft.MemberID
 	// Confirmed: a quorum says that it is true. This member does not count.
 	Confirmed bool
 	// Refuted: no member supports it, and those that deny it are a quorum together with this member.
@@ -90,6 +92,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 		switch r.Verdict {
 		case raft.VerdictNo:
 			result.Denied = true
+			result.DeniedBy = append(result.DeniedBy, r.from)
 			no[r.from] = true
 		case raft.VerdictYes:
 			result.Supported = true

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -50,9 +51,16 @@ func (p Pebble) Open(dir string, s *storage.Space) (*kv.Store, error) {
 
 	options := p.Options
 	options.Logger = pebbleLogger{p, &opening}
+
+	var explained sync.Once // a member that waits during its start has no port on which it could report that
 	options.DiskFull = lsm.DiskFullPolicy{
 		ReserveBytes: uint64(s.FlushBound()),
-		Wait:         func(err error) error { return p.waitForSpace(s, err) },
+		Wait: func(err error) error {
+			if opening.Load() {
+				explained.Do(func() { p.Logger.Error(err, "the start waits until the store can write to its volume") })
+			}
+			return p.waitForSpace(s, err)
+		},
 	}
 	options.Clock = time.Now
 	options.MemTableBytes = min(uint64(storage.SegmentBytes(s.Size())), options.MemTableBytes)

@@ -2,6 +2,7 @@ package lsm
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -29,10 +30,11 @@ type Remains struct {
 }
 
 // OpenRemains opens the store in a directory, which no process may have open. It changes nothing there. Tables may be
-// missing, and so may the file that names the current generation. The error matches engine.ErrCorrupt if no generation
-// can be opened.
+// missing, and so may the files that name the current generation and its manifest. The error matches engine.ErrCorrupt
+// if no manifest of that generation is readable.
 func OpenRemains(dir string, opts Options) (*Remains, error) {
-	opts.FS = remainsFS{opts.FS}
+	files := &remainsFS{FS: opts.FS}
+	opts.FS = files
 	opts.ReadOnly = true
 	e := New(dir, opts)
 
@@ -45,7 +47,17 @@ func OpenRemains(dir string, opts Options) (*Remains, error) {
 	options.ReadOnly = true
 	options.DisableConsistencyCheck = true
 	options.DisableTableStats = true
-	db, err := pebble.Open(e.path(name), options)
+	db, err := pebble.Open(e.path(name), options.Clone())
+
+	// An earlier manifest describes an earlier state, which has its own applied index. Tables that were deleted since
+	// then are missing, and the log continues after it.
+	for _, manifest := range files.manifests(e.path(name)) {
+		if err == nil || !errors.Is(openError(err), engine.ErrCorrupt) {
+			break
+		}
+		files.manifest = manifest
+		db, err = pebble.Open(e.path(name), options.Clone())
+	}
 	if err != nil {
 		return nil, fmt.Errorf("open the store's database in %s: %w", e.path(name), openError(err))
 	}
@@ -185,7 +197,35 @@ func (r *Remains) separators(path string) (keys [][]byte) {
 
 // remainsFS takes no lock, because the directory may be read-only. It reads zeros from sectors that the disk cannot
 // read, so that Pebble reports them as damage of their table.
-type remainsFS struct{ vfs.FS }
+type remainsFS struct {
+	vfs.FS
+	// manifest, if set, takes the place of the manifest that Pebble's marker file names.
+	manifest string
+}
+
+// The beginnings of the names of Pebble's manifests, and of the empty file whose name ends with the current one.
+const (
+	manifestPrefix = "MANIFEST-"
+	markerPrefix   = "marker.manifest."
+)
+
+// manifests returns the names of the manifests in a directory, the newest first.
+func (f remainsFS) manifests(dir string) []string {
+	names, _ := f.FS.List(dir) // Pebble reports the error
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, manifestPrefix) })
+	slices.SortFunc(names, func(a, b string) int { return cmp.Or(len(b)-len(a), strings.Compare(b, a)) })
+	return names
+}
+
+func (f remainsFS) List(dir string) ([]string, error) {
+	names, err := f.FS.List(dir)
+	if err != nil || f.manifest == "" {
+		return names, err
+	}
+
+	names = slices.DeleteFunc(names, func(name string) bool { return strings.HasPrefix(name, markerPrefix) })
+	return append(names, markerPrefix+"000001."+f.manifest), nil
+}
 
 func (remainsFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
@@ -194,7 +234,7 @@ func (f remainsFS) Open(name string, _ ...vfs.OpenOption) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if strings.HasPrefix(f.PathBase(name), "MANIFEST-") {
+	if strings.HasPrefix(f.PathBase(name), manifestPrefix) {
 		return correctedManifest{file}, nil
 	}
 	return remainsFile{file}, nil
