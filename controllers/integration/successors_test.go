@@ -131,3 +131,40 @@ func TestLimitRangeKeepsMember(t *testing.T) {
 func refusedWith(text string) func(error, client.Object) bool {
 	return func(err error, _ client.Object) bool { return err != nil && strings.Contains(err.Error(), text) }
 }
+
+// TestQuotaForAllVolumes enlarges three volumes under a quota that has room for two of them, and then for all.
+func TestQuotaForAllVolumes(t *testing.T) {
+	const used = "{requests.storage: 3Gi}"
+	c := newCluster(t, "{replicas: 3, storage: {size: 1Gi}}")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	c.fillQuota(t, "{requests.storage: 5Gi}", used)
+	c.setSpec(t, "{replicas: 3, storage: {size: 2Gi}}")
+	r := c.waitReason(t, api.ReasonVolumeExpansionRefused, "raise the quota")
+	if size := r.Status.VolumeSize.String(); size != "1Gi" {
+		t.Fatalf("a volume was expanded to %s, although the others cannot follow", size)
+	}
+
+	c.fillQuota(t, "{requests.storage: 6Gi}", used)
+	c.waitReady(t)
+}
+
+// TestNewLabelReachesTheSuccessorsClaim replaces a member under a policy that is newer than the claim template.
+func TestNewLabelReachesTheSuccessorsClaim(t *testing.T) {
+	c := newCluster(t, "replicas: 3")
+	c.runOperator(t)
+	c.waitReady(t)
+	c.setSpec(t, "{replicas: 3, commonMetadata: {labels: {cost: one}}}")
+	c.waitReady(t)
+
+	trial := &corev1.PersistentVolumeClaim{Spec: c.statefulSet(t).Spec.VolumeClaimTemplates[0].Spec}
+	trial.Namespace, trial.Name = c.namespace, "trial"
+	c.policy(t, "Validating", "", "persistentvolumeclaims", `
+  validations: [{expression: "object.metadata.?labels.cost.hasValue()", message: "needs cost"}]`,
+		refusedWith("needs cost"), trial)
+
+	old := c.suite.world.ids(c.namespace)["demo-1"]
+	c.kubectl(t, "annotate", "raft/demo", api.AnnotationReplaceMember+"="+old)
+	c.waitReplaced(t, "demo-1", old)
+}

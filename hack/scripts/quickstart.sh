@@ -61,7 +61,9 @@ provide_etcdctl() {
 
   cat > "$dir/bin/etcdctl" << SCRIPT
 #!/bin/sh
-unset ETCDCTL_ENDPOINTS ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY # etcdctl rejects them together with its flags
+# A caller that names its own endpoints, such as kubectl raft etcdctl, means another cluster.
+[ -z "\${ETCDCTL_ENDPOINTS:-}" ] || exec$(quote "$PWD/bin/etcdctl") "\$@"
+unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY # etcdctl rejects them together with its flags
 exec$(quote "$@") "\$@"
 SCRIPT
   chmod +x "$dir/bin/etcdctl"
@@ -271,6 +273,7 @@ write_and_read() {
   [ "$mode" != loopback ] || see="the logs in $short_dir/data"
 
   say "writing and reading a key with etcdctl"
+  unset ETCDCTL_ENDPOINTS
   value="agreed on by three members at $(date -u +%H:%M:%S)"
   "$dir/bin/etcdctl" put greeting "$value" || fail "the write failed: see $see"
   read_back=$("$dir/bin/etcdctl" get greeting --print-value-only) || fail "the read failed: see $see"
@@ -286,6 +289,7 @@ write_env() {
 
   {
     echo "case :\$PATH in :${bin# }:*) ;; *) export PATH=${bin# }:\"\$PATH\" ;; esac"
+    echo "unset ETCDCTL_ENDPOINTS"
     [ "$mode" = loopback ] || echo "export KUBECONFIG=${kubeconfig# }"
   } > "$dir/env"
 }

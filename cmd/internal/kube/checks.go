@@ -45,6 +45,12 @@ func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Conditio
 	s.Add(topic, status.Warning, runbook, "%s", c.Status.FullMessage(condition.Message))
 }
 
+// isRefused reports whether the operator has refused to manage the RaftCluster, for example because of its size.
+func (c Cluster) isRefused() bool {
+	available := c.condition(api.ConditionAvailable)
+	return available.Status == metav1.ConditionUnknown && available.Reason == api.ReasonInvalidSpec
+}
+
 // checkConditions adds what only the operator knows.
 func (c Cluster) checkConditions(s *status.Cluster) {
 	ready := c.condition(api.ConditionReady)
@@ -53,7 +59,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	aboutMembers := []string{api.ReasonQuorumLost, api.ReasonMemberUnhealthy, api.ReasonNodeNotReady}
 
 	switch {
-	case c.Spec.Paused:
+	case c.Spec.Paused && !c.isRefused():
 		s.Add(topicSpec, status.Note, "",
 			"the operator changes and repairs nothing until: kubectl raft resume %s", c.Name)
 	case stalled.Status == metav1.ConditionTrue:
@@ -120,7 +126,7 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 	case operators.err == nil && !runs:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"no Pod of the operator is ready: the RaftCluster shows its last known state, and nothing is repaired")
-	case recorded != actual:
+	case recorded != actual && !c.isRefused():
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still says %s: if this does not change within a minute, check the operator", recorded)
 	case runs:

@@ -35,6 +35,10 @@ type Absences struct {
 
 // record sets plan.Pod.AwaitedFor.
 func (a *Absences) record(key types.NamespacedName, seen plan.Observation, now time.Time) {
+	if a == nil {
+		return
+	}
+
 	stored, _ := a.clusters.Load(key)
 	last, _ := stored.(plan.Absences)
 

@@ -51,7 +51,7 @@ type Observer struct {
 	// Reports remembers the members' last reports; nil remembers none.
 	Reports *Reports
 	Nodes   *Nodes
-	// Absences measures how long members wait for their nodes.
+	// Absences measures how long members wait for their nodes; nil measures nothing.
 	Absences *Absences
 }
 

@@ -8,7 +8,11 @@ import (
 	podresource "k8s.io/component-helpers/resource"
 )
 
-// fitsQuota reports whether a refusal is that of a quota which has enough room once some of it is freed.
+// quotaExceeded begins the refusal of a quota.
+const quotaExceeded = "exceeded quota: "
+
+// fitsQuota reports whether a refusal is that of a quota which has enough room once some of it is freed, also if that
+// many objects are replaced one after the other.
 //
 // A dry run counts an object and its predecessor together, so a quota that is exactly full refuses it. The numbers are
 // only in the text, where they include what admission has added to the object:
@@ -16,13 +20,20 @@ import (
 //	exceeded quota: small, requested: limits.memory=2Gi,pods=1, used: limits.memory=3Gi,pods=3, limited: ...
 //
 // The text names only one quota. If that one is merely full, another one that is too small goes unnoticed.
-func fitsQuota(refusal string, freed corev1.ResourceList) bool {
-	_, numbers, exceeded := strings.Cut(refusal, "exceeded quota: ")
+func fitsQuota(refusal string, freed corev1.ResourceList, copies int32) bool {
+	_, numbers, exceeded := strings.Cut(refusal, quotaExceeded)
 	requested := amounts(numbers, "requested")
 	used := amounts(numbers, "used")
 	limited := amounts(numbers, "limited")
 
 	for name, amount := range requested {
+		growth := amount.DeepCopy()
+		growth.Sub(freed[name])
+		if growth.Sign() > 0 && copies > 1 {
+			growth.Mul(int64(copies - 1))
+			amount.Add(growth)
+		}
+
 		// The predecessor may be outside the scope of the quota.
 		if others := used[name]; others.Cmp(freed[name]) > 0 {
 			amount.Add(others)

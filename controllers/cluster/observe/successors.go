@@ -48,7 +48,7 @@ func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Rene
 		set = resource.StatefulSet(c, o.Defaults, sizes)
 
 		freed := corev1.ResourceList{"count/statefulsets.apps": quantity.MustParse("1")}
-		if err := tryCreate(ctx, o.DryRun, set.DeepCopy(), freed); err != nil {
+		if err := tryCreate(ctx, o.DryRun, set.DeepCopy(), freed, 1); err != nil {
 			return fmt.Errorf("a new one is refused: %w", err)
 		}
 	}
@@ -58,25 +58,27 @@ func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Rene
 		if i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == r.Member }); i >= 0 {
 			old = &s.pods[i]
 		}
-		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member), podUsage(old)); err != nil {
+		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member), podUsage(old), 1); err != nil {
 			return fmt.Errorf("a new Pod is refused: %w", err)
 		}
 	}
 
 	if r.Claim && len(set.Spec.VolumeClaimTemplates) > 0 {
-		return o.tryClaim(ctx, set, r.Member, s.claims[r.Member])
+		return o.tryClaim(ctx, s, set, r.Member)
 	}
 	return nil
 }
 
-// tryClaim returns why a member would get no new volume from a StatefulSet. old is its claim; nil if it has none.
-func (o Observer) tryClaim(
-	ctx context.Context, set *appsv1.StatefulSet, member string, old *corev1.PersistentVolumeClaim,
-) error {
+// tryClaim returns why a member would get no new volume from a StatefulSet.
+func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.StatefulSet, member string) error {
+	old := s.claims[member] // nil if it has none
 	claim := set.Spec.VolumeClaimTemplates[0].DeepCopy()
 	claim.Namespace = set.Namespace
 	claim.Name = resource.ClaimName(member) + "-new" // only with a free name does the answer show the default class
-	if err := tryCreate(ctx, o.DryRun, claim, claimUsage(old)); err != nil {
+
+	// If the template has older labels than the spec, the operator creates the claim itself.
+	resource.SetMetadata(&claim.ObjectMeta, resource.ClaimMetadata(s.Cluster))
+	if err := tryCreate(ctx, o.DryRun, claim, claimUsage(old), 1); err != nil {
 		return fmt.Errorf("a new volume claim is refused: %w", err)
 	}
 
@@ -101,8 +103,12 @@ func (o Observer) tryClaim(
 // its node. So a template must be valid, and must not be refused where the present one is accepted. If both are
 // refused, nothing is lost, and the new one may be the first half of a correction.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet, first *corev1.Pod) error {
+	copies := int32(1)
+	if live != nil && first != nil { // a quota must have room for all Pods that a rollout replaces
+		copies = ptr.Deref(live.Spec.Replicas, 1)
+	}
 	try := func(set *appsv1.StatefulSet) error {
-		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"), podUsage(first))
+		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"), podUsage(first), copies)
 	}
 
 	next := set.DeepCopy()
@@ -126,13 +132,15 @@ func namesField(err error) bool {
 }
 
 // tryCreate returns why an object could not be created once its predecessor is gone, by a dry run. freed is what the
-// predecessor uses of quotas.
+// predecessor uses of quotas, and copies is how many such objects are replaced.
 //
 // The API server checks in this order: admission and validation, quotas, the name. So neither a name that is taken nor
 // a full quota hides another refusal. Warnings, such as those of Pod Security in the mode warn, refuse nothing.
-func tryCreate(ctx context.Context, objects client.Writer, o client.Object, freed corev1.ResourceList) error {
+func tryCreate(
+	ctx context.Context, objects client.Writer, o client.Object, freed corev1.ResourceList, copies int32,
+) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
-	if apierrors.IsAlreadyExists(err) || (apierrors.IsForbidden(err) && fitsQuota(err.Error(), freed)) {
+	if apierrors.IsAlreadyExists(err) || (apierrors.IsForbidden(err) && fitsQuota(err.Error(), freed, copies)) {
 		return nil
 	}
 	return err

@@ -15,6 +15,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	api "raftsman.dev/api/v1beta1"
 )
 
 // answering returns an API server that only answers dry runs.
@@ -99,13 +101,13 @@ func TestFitsQuota(t *testing.T) {
 		for i, word := range []string{"requested", "used", "limited"} {
 			refusal += ", " + word + ": " + c.resource + "=" + c.numbers[i]
 		}
-		if fitsQuota(refusal, c.freed) != c.fits {
+		if fitsQuota(refusal, c.freed, 1) != c.fits {
 			t.Errorf("%s: want %v for %s", c.name, c.fits, refusal)
 		}
 	}
 
 	for _, refusal := range []string{"failed quota: small: must specify limits.cpu", "exceeded quota: other words"} {
-		if fitsQuota(refusal, podUsage(&pod)) {
+		if fitsQuota(refusal, podUsage(&pod), 1) {
 			t.Errorf("this is taken for a full quota: %s", refusal)
 		}
 	}
@@ -135,9 +137,22 @@ func TestClassOfNewClaim(t *testing.T) {
 		}
 		o := Observer{DryRun: answering(t, accept), Live: fake.NewFakeClient(), Nodes: &Nodes{}}
 
-		err := o.tryClaim(t.Context(), set, "demo-0", old)
+		s := &Observation{Cluster: &api.RaftCluster{}, claims: map[string]*corev1.PersistentVolumeClaim{"demo-0": old}}
+		err := o.tryClaim(t.Context(), s, set, "demo-0")
 		if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.problem)
 		}
+	}
+}
+
+// TestQuotaFitsAllSuccessors replaces Pods of 1000Mi by ones of 1100Mi, with 200Mi to spare.
+func TestQuotaFitsAllSuccessors(t *testing.T) {
+	const refusal = "exceeded quota: q, requested: limits.memory=1100Mi, used: limits.memory=3000Mi, " +
+		"limited: limits.memory=3200Mi"
+	var pod corev1.Pod
+	decodeInto(t, "containers: [{name: a, resources: {limits: {memory: 1000Mi}}}]", &pod.Spec)
+
+	if !fitsQuota(refusal, podUsage(&pod), 2) || fitsQuota(refusal, podUsage(&pod), 3) {
+		t.Error("want room for two successors, and not for three")
 	}
 }

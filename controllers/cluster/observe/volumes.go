@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -85,17 +86,44 @@ func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 // tryExpansion records for each claim that needs a larger size whether the API server accepts it. A dry run finds this
 // out: the API server checks StorageClasses, quotas and policies, which the operator itself need not be allowed to
 // read.
+//
+// An expansion cannot be undone, and a quota may have room for each claim but not for all. So one more dry run asks for
+// the growth of all claims at once.
 func (o Observer) tryExpansion(ctx context.Context, s *Observation) {
-	for i, claim := range s.Seen.Claims {
-		if !s.Seen.Enlarges(s.Want, claim) {
+	try := func(claim plan.Claim, size quantity.Quantity) string {
+		c := s.claims[claim.Pod]
+		err := o.DryRun.Patch(ctx, c.DeepCopy(), ExpansionPatch(c, size))
+		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
+			return err.Error()
+		}
+		return ""
+	}
+
+	var accepted []*plan.Claim
+	for i := range s.Seen.Claims {
+		claim := &s.Seen.Claims[i]
+		if !s.Seen.Enlarges(s.Want, *claim) {
 			continue
 		}
 
-		c := s.claims[claim.Pod]
-		err := o.DryRun.Patch(ctx, c.DeepCopy(), ExpansionPatch(c, s.Want.Storage))
-		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
-			s.Seen.Claims[i].Refusal = err.Error()
+		claim.Refusal = try(*claim, s.Want.Storage)
+		claim.RefusedByQuota = strings.Contains(claim.Refusal, quotaExceeded)
+		if claim.Refusal == "" {
+			accepted = append(accepted, claim)
 		}
+	}
+	if len(accepted) < 2 {
+		return
+	}
+
+	first, together := accepted[0], s.Want.Storage.DeepCopy()
+	for _, claim := range accepted[1:] {
+		together.Add(s.Want.Storage)
+		together.Sub(claim.Size)
+	}
+	if refusal := try(*first, together); strings.Contains(refusal, quotaExceeded) {
+		first.Refusal = refusal
+		first.RefusedByQuota = true
 	}
 }
 

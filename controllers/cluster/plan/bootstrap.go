@@ -328,6 +328,11 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, "+
 			"or delete and recreate the RaftCluster; members: %s",
 			seen.Persisted.ClusterID, describeVolumes(want, seen))
+		if p, found := find(seen.Pods, isCorrupt); found {
+			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has any: keep the volumes, "+
+				"and restore a backup or export what is readable with raftsman backup create --salvage; members: %s",
+				p.Name, describeVolumes(want, seen))
+		}
 	case !haveQuorumOfData(seen, m.Voters()) || !haveQuorumOfData(seen, m.OldVoters()):
 		s.Action, s.Stalled = None{}, api.ReasonQuorumLost
 		s.Message = "a majority of the voters has lost its data: restore their volumes, " +
@@ -337,6 +342,9 @@ func awaitQuorum(want Spec, seen Observation) Step {
 	}
 	return s
 }
+
+// isCorrupt reports whether the member of a Pod cannot use its data.
+func isCorrupt(p Pod) bool { return p.Report != nil && p.Report.State == admin.StateCorrupt }
 
 // leaderless returns the reason and the message while no leader answers the operator. Other members may still serve
 // clients.

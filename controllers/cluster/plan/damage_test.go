@@ -3,6 +3,8 @@ package plan
 import (
 	"strings"
 	"testing"
+
+	"raftsman.dev/api/admin"
 )
 
 // TestCorruptMemberOutlivesADamagedLeader: a leader with a damaged store cannot fill a new member, so the volume of a
@@ -22,5 +24,22 @@ func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 	}
 	if text := describeDamage(seen); !strings.Contains(text, leader.Name+" reports: use --salvage") {
 		t.Error(text)
+	}
+}
+
+// TestDamageIsNotCalledHealthOrLoss: the status leads to the data that is left.
+func TestDamageIsNotCalledHealthOrLoss(t *testing.T) {
+	w := readyWorld(t)
+	seen := w.observe().seen
+	seen.Pods[1].Report.Damage = "a part of the store is unreadable"
+	if step := Next(w.want, seen, w.now); step.Done() || !strings.Contains(step.Message, "unreadable") {
+		t.Errorf("with a damaged store: %s", step)
+	}
+
+	for _, p := range seen.Pods {
+		*p.Report = admin.Status{MemberID: p.Report.MemberID, State: admin.StateCorrupt}
+	}
+	if step := Next(w.want, seen, w.now); !strings.Contains(step.Message, "keep the volumes") {
+		t.Errorf("with corrupt members: %s", step)
 	}
 }

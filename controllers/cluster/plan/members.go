@@ -131,7 +131,7 @@ func removeLostMembers(want Spec, seen Observation, leader Pod, m *Membership) (
 // claim and its Pod are deleted.
 func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Report.State != admin.StateCorrupt || !want.isDesired(p.Name) {
+		if !isCorrupt(p) || !want.isDesired(p.Name) {
 			continue
 		}
 		s := Step{

@@ -88,6 +88,9 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 			return s
 		}
 	}
+	if damage := describeDamage(seen); damage != "" {
+		return Step{Action: Wait{}, Reason: api.ReasonMemberUnhealthy, Message: damage}
+	}
 	return Step{Action: None{}, Reason: api.ReasonQuorumHealthy, Message: "all members are healthy and up to date"}
 }
 

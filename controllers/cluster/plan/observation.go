@@ -257,6 +257,8 @@ type Claim struct {
 	Fresh bool
 	// Refusal is why the API server rejects the desired size, quoted; empty if it does not.
 	Refusal string
+	// RefusedByQuota reports that the Refusal is a quota's.
+	RefusedByQuota bool
 }
 
 // Membership is a Raft configuration as a member reports it.

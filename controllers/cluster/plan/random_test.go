@@ -272,7 +272,10 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 
 // TestEarlierFailures repeats the worlds that once failed.
 func TestEarlierFailures(t *testing.T) {
-	for name, seed := range map[string]uint64{"a learner is evicted while the budget is used up": 167779554} {
+	for name, seed := range map[string]uint64{
+		"a learner is evicted while the budget is used up":      167779554,
+		"the StatefulSet is recreated too small, over and over": 652799613,
+	} {
 		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
 		}

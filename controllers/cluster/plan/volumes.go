@@ -149,7 +149,7 @@ func appliedStorage(want Spec, seen Observation) resource.Quantity {
 
 	size := want.Storage
 	for _, c := range seen.Claims {
-		if want.isDesired(c.Pod) && !c.Terminating && !c.Empty {
+		if !c.Terminating && !c.Empty { // also of a member that is about to leave: it may be the only one with data
 			size = larger(size, c.Size)
 		}
 	}
@@ -180,13 +180,17 @@ func awaitExpansion(want Spec, seen Observation, _ Pod, _ *Membership) (Step, bo
 			revert = fmt.Sprintf("set storage.size and storage.maxSize to %s", has.String())
 		}
 
+		remedy := "set allowVolumeExpansion: true in its StorageClass if the driver supports it"
+		if c.RefusedByQuota {
+			remedy = "raise the quota for all volumes"
+		}
+
 		return Step{
 			Action:  None{},
 			Reason:  api.ReasonVolumeExpansionRefused,
 			Stalled: api.ReasonVolumeExpansionRefused,
-			Message: fmt.Sprintf("the volumes stay at %s because %s cannot be expanded to %s: set "+
-				"allowVolumeExpansion: true in its StorageClass if the driver supports it, or %s (%s)",
-				has.String(), c.Name, want.Storage.String(), revert, c.Refusal),
+			Message: fmt.Sprintf("volume %s stays at %s, because it cannot be expanded to %s: %s, or %s (%s)",
+				c.Name, has.String(), want.Storage.String(), remedy, revert, c.Refusal),
 		}, true
 	}
 
