@@ -53,8 +53,12 @@ func TestModel(t *testing.T) {
 	}
 }
 
-// slowListingSeed has slow listings, and so long pauses between them, when a copy of the cluster stops.
-const slowListingSeed = 3435
+// earlierFailures are the seeds that have once found a fault.
+var earlierFailures = []uint64{
+	3435, // slow listings, and so long pauses between them, when a copy of the cluster stops
+	3786, // a copy of the cluster reaches the same version of the users with another role
+	5651, // the same after a rollback
+}
 
 // seedsToRun returns the seeds that the flags ask for, and those that have once found a fault.
 func seedsToRun() []uint64 {
@@ -66,8 +70,10 @@ func seedsToRun() []uint64 {
 	for i := range *modelSeeds {
 		list = append(list, i+1)
 	}
-	if *modelSeeds < slowListingSeed {
-		list = append(list, slowListingSeed)
+	for _, seed := range earlierFailures {
+		if seed > *modelSeeds {
+			list = append(list, seed)
+		}
 	}
 	return list
 }

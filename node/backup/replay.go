@@ -36,9 +36,10 @@ type replayer struct {
 	// at is the position of the loaded state, and time the last one at which the cluster had no later state.
 	at   Position
 	time time.Time
-	// users are those of the last segment; nil before the first one.
-	users *auth.State
-	ttls  map[int64]int64
+	// users are those of the last segment; nil before the first one. usersBranch is the branch number of that segment.
+	users       *auth.State
+	usersBranch int
+	ttls        map[int64]int64
 }
 
 // replay leads from a loaded backup to the state of a route. It returns the users and leases of that state, and which
@@ -126,6 +127,7 @@ func (p *replayer) replaySegment(s fetchedSegment) error {
 	last := min(s.End.Revision, p.way.revision)
 
 	err := p.repository.open(s, func(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+		p.usersBranch = s.Branch
 		if err := p.applyHeader(h); err != nil {
 			return err
 		}
@@ -203,14 +205,18 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 // finalUsers returns the users and roles of the route's state; nil if they are those of the backup.
 func (p *replayer) finalUsers(ctx context.Context, base Manifest) (*auth.State, error) {
 	way := p.way
-	loadedVersion := base.AuthVersion
+	loadedVersion, loadedBranch := base.AuthVersion, base.Branch
 	if p.users != nil {
-		loadedVersion = p.users.Version()
+		loadedVersion, loadedBranch = p.users.Version(), p.usersBranch
 	}
+
+	// Like a revision, a version identifies a state only within one branch. After a rollback, another change of the
+	// users gets the same version again, and the keys may be equal in both histories.
+	isLoaded := way.authVersion == loadedVersion && way.authBranch == loadedBranch
 	switch {
 	case way.users != nil:
 		return way.users, nil
-	case way.authVersion == 0 || way.authVersion == loadedVersion:
+	case way.authVersion == 0 || isLoaded:
 		return p.users, nil
 	}
 

@@ -26,8 +26,10 @@ type route struct {
 	time time.Time
 	// users are the users and roles of the state; nil if they follow from the replay.
 	users *auth.State
-	// authVersion is the version that the users and roles must have; 0 is any.
+	// authVersion is the version that the users and roles must have; 0 is any. authBranch is the number of the
+	// branch that has recorded that version.
 	authVersion uint64
+	authBranch  int
 }
 
 // route finds the way to a point. It returns an error unless the listing shows that exactly that state can be restored.
@@ -84,21 +86,23 @@ func (r Repository) findState(ctx context.Context, way *route, p Point) error {
 
 	case p.Backup != "":
 		backups := way.branch.Backups
-		way.setEnd(backups[slices.IndexFunc(backups, func(m Manifest) bool { return m.Name == p.Backup })].end())
+		named := backups[slices.IndexFunc(backups, func(m Manifest) bool { return m.Name == p.Backup })]
+		way.setEnd(named.end(), named.Branch)
 		return nil
 	}
 
-	way.setEnd(way.branch.End)
+	way.setEnd(way.branch.End, way.branch.Number)
 	if p.Branch != "" {
 		return nil
 	}
 	return way.checkUnreadable()
 }
 
-func (way *route) setEnd(e End) {
+func (way *route) setEnd(e End, branch int) {
 	way.revision = e.Revision
 	way.time = e.Time
 	way.authVersion = e.AuthVersion
+	way.authBranch = branch
 }
 
 // checkUnreadable returns an error if a backup of the line that cannot be read may have been stored after the end of
