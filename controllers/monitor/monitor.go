@@ -113,7 +113,10 @@ func (m *Controller) isUnchanged(ctx context.Context, c *api.RaftCluster, want *
 	}
 
 	found, err := read(ctx, m.Cache.Session(m.Live, m.Objects), want)
-	return err == nil && last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
+	if err != nil {
+		return false
+	}
+	return last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
 }
 
 // apply creates or updates the PodMonitor, unless its name is taken.

@@ -60,7 +60,7 @@ func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	return nil, shortage
 }
 
-// makeRoom gives up the store so that a snapshot fits, for which some bytes are missing. The error says why it does not.
+// makeRoom gives up the store for a snapshot that lacks some bytes of room. The error says why it does not.
 func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	discardable := r.disk.DiscardableBytes()
 	if discardable == 0 {
@@ -72,8 +72,8 @@ func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 	}
 	if !r.env.OthersHold(r.running, meta.LogStart.Position.Index) {
 		return errors.New("the outdated store is kept until a quorum of the others has confirmed intact stores: " +
-			"start the members that are down, or enlarge the volume; if neither is possible and the leader is intact, " +
-			"stop this member and delete the directory store in its data directory")
+			"start the members that are down, or enlarge the volume; if neither is possible and the leader is " +
+			"intact, stop this member and delete the directory store in its data directory")
 	}
 
 	r.cfg.Logger.Info("restarting without the outdated store to make room for a snapshot",

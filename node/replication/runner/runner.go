@@ -54,8 +54,8 @@ type Env interface {
 	// OthersHold reports whether a quorum of other members holds an index in intact stores. It waits for their
 	// answers, and the main loop does not call it.
 	OthersHold(ctx context.Context, index raft.Index) bool
-	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be called on
-	// any goroutine.
+	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be
+	// called on any goroutine.
 	DiscardStore()
 }
 
