@@ -1,7 +1,6 @@
 package runner
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"sync"
@@ -292,8 +291,8 @@ func (r *Runner) runOnLogWriter(f func() error) error {
 	case <-r.running.Done():
 		return outcome.ErrStopped
 	}
-	result, err := awaitResult(context.Background(), r, done)
-	return cmp.Or(err, result)
+	// Also after Stop: f may use the replica, which the main loop must leave alone until f has returned.
+	return <-done
 }
 
 // deleteQuarantined deletes the quarantined store after a new one has replaced it.
