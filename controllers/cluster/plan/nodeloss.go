@@ -58,7 +58,7 @@ func (a Absences) Record(seen Observation, now time.Time, maxGap time.Duration) 
 	return next
 }
 
-// missesOnly reports whether the member of a Pod answers nobody, while all other voters answer a leader with a quorum.
+// missesOnly reports whether only the member of this Pod is unreachable, and the leader reaches all other voters.
 func (o Observation) missesOnly(p Pod) bool {
 	leader, ok := o.Leader()
 	if !ok || p.Report != nil {

@@ -6,7 +6,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Renewal names the objects that a step destroys, or begins to destroy, so that they are created anew. The zero value
+// Renewal names the objects that a step deletes, or begins to delete, so that they are recreated. The zero value
 // names none.
 //
 // The caller of Next asks the API server whether it would accept their successors. If not, it adds the answer to

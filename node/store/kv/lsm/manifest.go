@@ -14,7 +14,7 @@ import (
 )
 
 // Pebble takes an invalid record of its manifest for a torn write. It opens at the state before that record, and
-// deletes all later tables. A record that one flipped bit makes valid again was not torn, so that case is told apart:
+// deletes all later tables. If correcting one bit makes a record valid, it is damaged and not torn. In that case
 // Open refuses the database, and Remains reads the corrected manifest.
 //
 // A manifest has LevelDB's log format: blocks, each filled with chunks. A chunk is a checksum (4 bytes), the length of
