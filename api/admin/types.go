@@ -70,6 +70,8 @@ type Status struct {
 	// Open says that the cluster accepts clients; Ready says that this member serves them now.
 	Open  bool `json:"open"`
 	Ready bool `json:"ready"`
+	// Unhealthy is nil if a joined member is healthy.
+	Unhealthy *Unhealthy `json:"unhealthy,omitempty"`
 	// Quorate says that a leader has just confirmed a linearizable read for this member. It is only set on request (GET
 	// /v1/status?quorum=1, bounded by the request's deadline).
 	Quorate bool `json:"quorate,omitempty"`
