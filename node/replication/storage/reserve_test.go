@@ -47,7 +47,7 @@ func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
 	return c
 }
 
-// fill sends numbered requests of the tenant until they fail with NOSPACE, and a compaction of the log of m0 does not
+// fill sends numbered requests of the tenant until they fail with NOSPACE, and a compaction of the logs does not
 // end that. The members free space several times on the way, so each request has a deadline of its own.
 func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 	c.t.Helper()
@@ -74,15 +74,31 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 	c.User, c.Root = c.Login("u"), c.Login("root") // with new deadlines
 }
 
-// staysFull returns an error if m0 has free space, or can still free some by itself.
+// staysFull returns an error unless the cluster stays low on space, because the leader m0 does or all others do. Equal
+// volumes do not fill up in step: each store flushes and compacts at its own times.
 func (c *tenantCluster) staysFull() error {
-	disk := c.Member("m0").Disk
+	leader := c.memberStaysFull("m0")
+	if leader == nil || len(c.names) == 1 {
+		return leader
+	}
+
+	for _, name := range c.names[1:] {
+		if err := c.memberStaysFull(name); err != nil {
+			return errors.Join(leader, err)
+		}
+	}
+	return nil
+}
+
+// memberStaysFull returns an error if a member has free space, or can still free some by itself.
+func (c *tenantCluster) memberStaysFull(name string) error {
+	disk := c.Member(name).Disk
 	segments := disk.Log.Stats().Segments
-	dir := c.volumes["m0"].Dir
+	dir := c.volumes[name].Dir
 	free, size, err := vfs.OS().Free(dir)
 	unreleased := size - free - fileBytes(dir)
 	if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
-		return fmt.Errorf("%d bytes are free, and the log has %d segments: %v", free, segments, err)
+		return fmt.Errorf("%s: %d bytes are free, and the log has %d segments: %v", name, free, segments, err)
 	}
 	return nil
 }
