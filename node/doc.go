@@ -8,6 +8,7 @@
 //	disk         the write-ahead log and the data directory
 //	raft         the consensus core
 //	outcome      the errors of a request
+//	logging      warnings, and the log lines of a fault that lasts
 //	metrics      histograms, and the registry in which each package declares its metrics
 //
 // Each of them imports only those that follow it. The packages sim and nodetest run members for tests.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/repair"
 	"raftsman.dev/node/replication/storage"
@@ -114,7 +115,7 @@ func runOnce(ctx context.Context, cfg Config, discardStore bool) (restart bool, 
 	case err := <-m.Failed():
 		stopErr := m.Stop(context.Background())
 		if errors.Is(err, repair.ErrRestart) && stopErr == nil {
-			cfg.Log.Info("restarting to replace the damaged store")
+			logging.Warn(cfg.Log, "restarting to replace the damaged store")
 			return true, nil
 		}
 		return false, outcome.OneLine(errors.Join(err, stopErr))
@@ -216,7 +217,7 @@ func (m *Member) closeDisk(closeStore func() error) error {
 		if m.runner == nil || m.runner.WaitForStore(m.cfg.DrainTimeout) {
 			errs = append(errs, closeStore())
 		} else {
-			m.cfg.Log.Info(
+			logging.Warn(m.cfg.Log,
 				"store not closed before the drain timeout: the next start replays the missing entries from the log",
 				"after", m.cfg.DrainTimeout.String(), "space", m.disk.Space.State().String())
 		}

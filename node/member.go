@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -115,7 +116,7 @@ func (m *Member) prepare() (err error) {
 		return err
 	}
 	if exposed := m.cfg.ExposedPorts(); len(exposed) > 0 {
-		m.cfg.Log.Info("serving plain text beyond loopback: restrict access to these ports, or use --tls-dir",
+		logging.Warn(m.cfg.Log, "serving plain text beyond loopback: restrict access to these ports, or use --tls-dir",
 			"ports", exposed)
 	}
 
@@ -143,7 +144,7 @@ func (m *Member) prepare() (err error) {
 // reportUnresolved logs a name in the settings that does not resolve.
 func (m *Member) reportUnresolved() {
 	if err := m.cfg.Resolve(m.running); err != nil && m.running.Err() == nil {
-		m.cfg.Log.Info("a name does not resolve: the member runs nevertheless", "error", err.Error())
+		logging.Warn(m.cfg.Log, "a name does not resolve: the member runs nevertheless", "error", err.Error())
 	}
 }
 
@@ -224,7 +225,8 @@ func (m *Member) openDataDir() (*datadir.Dir, error) {
 			return nil, err
 		}
 		if retired {
-			cfg.Log.Info("the data belongs to an abandoned cluster: it is moved aside, and the member starts empty")
+			logging.Warn(cfg.Log,
+				"the data belongs to an abandoned cluster: it is moved aside, and the member starts empty")
 		}
 	}
 
@@ -241,7 +243,7 @@ func (m *Member) openDataDir() (*datadir.Dir, error) {
 func (m *Member) openDisk() (restored raft.Restored, err error) {
 	dirID, err := vfs.DirID(m.cfg.DataDir)
 	if err != nil {
-		m.cfg.Log.Info(
+		logging.Warn(m.cfg.Log,
 			"cannot identify the data directory: if this member moves to another address, start it once with --moved",
 			"error", err.Error())
 	}
@@ -289,10 +291,6 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 // requestTimeout is how long a request waits for its outcome, in addition to two election timeouts. 5 s as in etcd.
 const requestTimeout = 5 * time.Second
 
-// diskPatience is how many election timeouts a leader waits for its disk before it transfers leadership. With the
-// default election timeout of 1 s, another member leads within 3 s.
-const diskPatience = 2
-
 func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	election := m.cfg.Ticks(m.cfg.ElectionTimeout)
 	sizes := m.cfg.Sizes
@@ -303,7 +301,6 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 			Boot:                m.identity.Boot,
 			ElectionTicks:       election,
 			HeartbeatTicks:      1,
-			DiskTimeoutTicks:    diskPatience * election,
 			TailBytes:           sizes.RecentBytes,
 			MaxUncommittedBytes: sizes.PendingBytes,
 			MaxInflightBytes:    sizes.InflightBytes,
@@ -387,7 +384,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		DiskState:    diskState,
 		Committed:    m.runner.Committed,
 		Log:          m.cfg.Log.V(1).Info,
-		Warn:         m.cfg.Log.Info,
+		Warn:         func(message string, values ...any) { logging.Warn(m.cfg.Log, message, values...) },
 		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 		PingInterval: max(m.cfg.ElectionTimeout/2, transport.MinPingInterval),
 	})
@@ -409,6 +406,7 @@ func (m *Member) applied(c kv.Changes) {
 // run starts the goroutines and servers.
 func (m *Member) run() error {
 	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
+	m.servers.redirector = etcdapi.NewRedirector(m.cfg.Name, guard)
 	m.runner.Start()
 	m.startBackgroundWork(guard)
 	if err := m.bootstrap.Start(m.running); err != nil {
@@ -418,7 +416,7 @@ func (m *Member) run() error {
 	if err := m.serve(guard); err != nil {
 		return err
 	}
-	m.background.Go(func() { m.readiness.CatchUp(m.running) })
+	m.background.Go(func() { m.readiness.Monitor(m.running, m.transport, m.cfg.Log, m.servers.redirector.Update) })
 	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.cfg.Log.Info("member is up",
 		"member", m.identity.Member.String(),
@@ -447,10 +445,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() { m.archiver.Run(m.running) })
 	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.HeartbeatInterval) })
 
-	m.every(time.Second, func() {
-		m.watch.Tick(time.Now())
-		m.readiness.UnreadyReason() // updates gRPC's health service
-	})
+	m.every(time.Second, func() { m.watch.Tick(time.Now()) })
 	m.every(time.Second, m.countKeys)
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
 }

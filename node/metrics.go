@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/server/health"
 )
@@ -28,6 +29,6 @@ const keyCountPause = 10 * time.Millisecond
 func (m *Member) countKeys() {
 	pause := func(ctx context.Context) error { return wait.Sleep(ctx, keyCountPause) }
 	if err := m.disk.Store.CountKeys(m.running, pause); err != nil && m.running.Err() == nil {
-		m.cfg.Log.Info("cannot count the keys for the metrics", "error", err.Error())
+		logging.Warn(m.cfg.Log, "cannot count the keys for the metrics", "error", err.Error())
 	}
 }

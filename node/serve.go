@@ -25,6 +25,7 @@ type servers struct {
 	quota       *admission.Quota // memory of clients
 	certs       *certs.Keeper
 	logins      *login.Service
+	redirector  *etcdapi.Redirector
 	clients     *clientport.Port
 	http        listen.HTTPServers // of the admin and metrics ports
 }
@@ -65,6 +66,7 @@ func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clie
 	return clientport.Config{
 		Listener:     m.ports.Client,
 		Guard:        guard,
+		Redirector:   m.servers.redirector,
 		HTTPHandler:  pages,
 		DrainTimeout: m.cfg.DrainTimeout,
 		Backend: clientport.Backend{

@@ -126,10 +126,10 @@ type RaftClusterSpec struct {
 	// +optional
 	RequestLimits RequestLimits `json:"requestLimits,omitzero"`
 
-	// LogLevel is the lowest level that the members log. Empty means Info. Error also turns the audit log off. A change
-	// replaces the Pods one by one.
+	// LogLevel is the lowest level that the members log. Empty means Info. Warn and Error also turn the audit log off.
+	// A change replaces the Pods one by one.
 	// +optional
-	// +kubebuilder:validation:Enum=Debug;Info;Error
+	// +kubebuilder:validation:Enum=Debug;Info;Warn;Error
 	LogLevel string `json:"logLevel,omitempty"`
 
 	// DisruptionBudget protects the members when nodes are drained.

@@ -362,14 +362,14 @@ func (d debugLines) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-const logLevelUsage = "lowest level to log: debug, info or error; warn, panic and fatal mean error"
+const logLevelUsage = "lowest level to log: debug, info, warn or error; panic and fatal mean error"
 
 // newLog returns a logger that writes one JSON object per line to standard error.
 func newLog(level string) (logr.Logger, error) {
 	levels := map[string]slog.Level{
 		"debug": slog.Level(-1),
 		"info":  slog.LevelInfo,
-		"warn":  slog.LevelError,
+		"warn":  slog.LevelWarn,
 		"error": slog.LevelError,
 		"panic": slog.LevelError,
 		"fatal": slog.LevelError,

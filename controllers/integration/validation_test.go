@@ -102,7 +102,7 @@ func refusals() []refusal {
 			"unknown log level",
 			"",
 			"{logLevel: verbose}",
-			`supported values: "Debug", "Info", "Error"`,
+			`supported values: "Debug", "Info", "Warn", "Error"`,
 		},
 		{
 			"ranges without a load balancer",

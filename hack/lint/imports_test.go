@@ -26,6 +26,7 @@ var stacks = [][]string{
 		"node/disk",
 		"node/raft",
 		"node/outcome",
+		"node/logging",
 		"node/metrics",
 		"api",
 	},

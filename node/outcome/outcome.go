@@ -27,6 +27,10 @@ var (
 	ErrNotCaughtUp = errors.New("not caught up since the start")
 	// ErrDiverged: this member's state differs from the majority's, so it does not serve clients.
 	ErrDiverged = errors.New("state differs from the majority's")
+	// ErrUseOtherMember: this member is unhealthy, and sends its clients away; nothing was done.
+	ErrUseOtherMember = errors.New("use another member")
+	// ErrWriteElsewhere is ErrUseOtherMember for a request that clients repeat only if it certainly had no effect.
+	ErrWriteElsewhere = fmt.Errorf("the write was not executed: %w", ErrUseOtherMember)
 	// ErrNotLeader: only the leader can execute the request.
 	ErrNotLeader = errors.New("not the leader")
 	// ErrLearner: a learner serves only reads of its own state.

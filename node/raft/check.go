@@ -19,6 +19,8 @@ func (m *Message) Check() error {
 			return err
 		}
 		valid = b.Prev.Index < maxCounter
+	case HeartbeatReply:
+		valid = b.Delay >= 0 && b.Delay <= maxDelay
 	case Forward:
 		valid = len(b.Proposals) > 0
 	case ForwardRefused:

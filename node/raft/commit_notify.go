@@ -38,7 +38,12 @@ func (c *Core) handleHeartbeat(from MemberID, b Heartbeat) {
 	c.setClusterSpace(b.Space)
 	if !b.NoReply {
 		c.replicated = b.Replicated
-		c.send(from, HeartbeatReply{Read: b.Read, Space: c.space, StateHash: c.compareState(b)})
+		c.send(from, HeartbeatReply{
+			Read:      b.Read,
+			Space:     c.space,
+			StateHash: c.compareState(b),
+			Delay:     c.followerDelay(),
+		})
 	}
 }
 
@@ -50,6 +55,7 @@ func (c *Core) handleHeartbeatReply(from MemberID, r HeartbeatReply) {
 
 	p.active = true
 	p.readAck = max(p.readAck, r.Read)
+	p.delay = r.Delay
 	p.spaceReported = true
 	if r.Space != p.space {
 		p.space = r.Space

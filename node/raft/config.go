@@ -15,10 +15,6 @@ type Config struct {
 	ElectionTicks int
 	// HeartbeatTicks is the interval between heartbeats. It must be less than ElectionTicks. Default 1.
 	HeartbeatTicks int
-	// DiskTimeoutTicks is how long the log writer may take to acknowledge a batch. After that a leader transfers
-	// leadership, and it steps down if no member has taken over after another election timeout. Any other member does
-	// not campaign. Default three times ElectionTicks.
-	DiskTimeoutTicks int
 	// MaxAppendBytes bounds the payload of one append. A single larger entry is sent alone. Default 1 MiB.
 	MaxAppendBytes int
 	// MaxInflightMessages and MaxInflightBytes bound the appends that are sent to one peer ahead of its acks. Defaults
@@ -42,7 +38,6 @@ type Config struct {
 func (c *Config) Default() {
 	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.HeartbeatTicks = cmp.Or(c.HeartbeatTicks, 1)
-	c.DiskTimeoutTicks = cmp.Or(c.DiskTimeoutTicks, 3*c.ElectionTicks)
 	c.MaxAppendBytes = cmp.Or(c.MaxAppendBytes, 1<<20)
 	c.MaxInflightMessages = cmp.Or(c.MaxInflightMessages, 256)
 	c.MaxInflightBytes = cmp.Or(c.MaxInflightBytes, 16<<20)
@@ -63,8 +58,6 @@ func (c *Config) Validate() error {
 	case c.HeartbeatTicks < 1 || c.ElectionTicks <= c.HeartbeatTicks:
 		return fmt.Errorf("raft: the election timeout (%d ticks) must be longer than the heartbeat interval (%d ticks)",
 			c.ElectionTicks, c.HeartbeatTicks)
-	case c.DiskTimeoutTicks < 1:
-		return fmt.Errorf("raft: the disk timeout (%d ticks) must be positive", c.DiskTimeoutTicks)
 	case c.MaxAppendBytes < 1 || c.MaxInflightMessages < 1 || c.MaxInflightBytes < 1 || c.MaxUncommittedBytes < 1 ||
 		c.TailBytes < 1:
 		return fmt.Errorf("raft: bounds must be positive")

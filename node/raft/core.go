@@ -63,6 +63,7 @@ type Core struct {
 	clusterSpace Space // which commands the leader accepts, as last received or decided
 	replicated   Index // Heartbeat.Replicated, as last received
 	stateCheck   stateCheck
+	placement    placement
 
 	repair repair
 	out    Output
@@ -146,18 +147,19 @@ func (c *Core) Tick() {
 	}
 }
 
-// canCampaignNow reports whether this member may campaign, and its disk keeps up.
+// canCampaignNow reports whether this member may campaign, and its disk keeps up. Vote requests wait for the log
+// writer, and would be outdated when they leave.
 func (c *Core) canCampaignNow() bool {
-	return c.mayCampaign() && c.hardStatePersisted() && !c.diskHangs()
+	diskKeepsUp := c.writer.waitTicks(c.now) < slowWriteElections*c.cfg.ElectionTicks
+	return c.mayCampaign() && c.hardStatePersisted() && diskKeepsUp
 }
+
+// slowWriteElections is for how many election timeouts an election waits for one write to a log.
+const slowWriteElections = 3
 
 func (c *Core) tickLeader() {
 	c.sinceHeartbeat++
-	if c.writer.waitTicks(c.now) >= c.cfg.DiskTimeoutTicks+c.cfg.ElectionTicks {
-		c.becomeFollower(c.hard.Term, 0, "its disk does not respond, and no other member took over")
-		return
-	}
-
+	c.compareDelays()
 	c.tickTransfer()
 	if c.elapsed >= c.cfg.ElectionTicks {
 		c.elapsed = 0
@@ -350,7 +352,7 @@ func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 // this member's own vote is.
 func (c *Core) Persisted(seq uint64) {
 	wasPersisted := c.hardStatePersisted()
-	for _, repairs := range c.writer.acknowledge(seq) {
+	for _, repairs := range c.writer.acknowledge(seq, c.now) {
 		c.countRepaired(repairs)
 	}
 
@@ -359,6 +361,10 @@ func (c *Core) Persisted(seq uint64) {
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
 		c.elapsed = 0 // the candidate that it voted for can only win from now on
+		if c.role == RoleCandidate {
+			// The disks of the voters may be as slow as this one. Their votes would then always arrive too late.
+			c.timeout += min(2*c.writer.lastTicks, slowWriteElections*c.cfg.ElectionTicks)
+		}
 	}
 
 	switch {
@@ -376,9 +382,6 @@ func (c *Core) Persisted(seq uint64) {
 func (c *Core) hardStatePersisted() bool {
 	return c.writer.durableHard.Term == c.hard.Term && c.writer.durableHard.Vote == c.hard.Vote
 }
-
-// diskHangs reports whether the log writer takes longer than DiskTimeoutTicks for a batch.
-func (c *Core) diskHangs() bool { return c.writer.waitTicks(c.now) >= c.cfg.DiskTimeoutTicks }
 
 // truncate drops the log from index from on.
 func (c *Core) truncate(from Index) {

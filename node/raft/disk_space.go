@@ -57,7 +57,7 @@ func (c *Core) ReportSpace(s Space) {
 	case c.role == RoleLeader:
 		c.decideSpace()
 	case changed && c.leader != 0:
-		c.send(c.leader, HeartbeatReply{Space: s})
+		c.send(c.leader, HeartbeatReply{Space: s, Delay: c.followerDelay()})
 	}
 }
 

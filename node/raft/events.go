@@ -28,6 +28,9 @@ type LeaderStopped struct{ Leader MemberID }
 // String is stable: golden scripts print it.
 func (e LeaderStopped) String() string { return fmt.Sprintf("leader %v has stopped", e.Leader) }
 
+// TransferRequested is the reason of a transfer that Core.Transfer has started.
+const TransferRequested = "requested"
+
 // TransferStarted reports that a leader has started to transfer leadership.
 type TransferStarted struct {
 	To     MemberID

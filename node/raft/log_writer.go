@@ -9,6 +9,7 @@ type logWriter struct {
 	durableHard   HardState
 	seq           uint64         // number of the last batch
 	pending       []pendingBatch // not acknowledged yet, in order
+	lastTicks     int            // how long the last acknowledged write took
 	restart       *LogStart      // log start of a received snapshot, where the next batch restarts the log
 }
 
@@ -37,7 +38,9 @@ func (w *logWriter) submit(b *Batch, last Index, now uint64) {
 
 // acknowledge records that all batches up to seq are durable. It returns the lost entries that each of them has
 // restored.
-func (w *logWriter) acknowledge(seq uint64) (repaired [][]Entry) {
+func (w *logWriter) acknowledge(seq, now uint64) (repaired [][]Entry) {
+	w.lastTicks = w.waitTicks(now)
+
 	n := 0
 	for n < len(w.pending) && w.pending[n].seq <= seq {
 		b := &w.pending[n]

@@ -61,11 +61,13 @@ type Heartbeat struct {
 }
 
 // HeartbeatReply copies Read from the heartbeat. It reports the free space of the sender's disk, and the sender's own
-// state checksum at the index of the heartbeat's StateHash, if it has one.
+// state checksum at the index of the heartbeat's StateHash, if it has one. Delay is for how many ticks the sender
+// would delay writes as the leader (placement.go).
 type HeartbeatReply struct {
 	Read      uint64
 	Space     Space
 	StateHash StateHash
+	Delay     int
 }
 
 // TimeoutNow makes a voter campaign at once (thesis §3.10).

@@ -222,6 +222,8 @@ func passInput(l *harness, kind string) {
 		l.Unreachable(2)
 	case "PeerStopped":
 		l.PeerStopped(2)
+	case "ReportDelay":
+		l.ReportDelay(1)
 	case "ReportSpace":
 		l.ReportSpace(Space{Low: true})
 	case "Backlogged":
@@ -537,6 +539,9 @@ func inputTable() []cell {
 			"becomes pre-candidate, sends VoteRequest, refuses to clients", "ignored", "ignored", "ignored",
 		}},
 		{"Backlogged", "", [4]string{
+			"updates its state", "updates its state", "updates its state", "updates its state",
+		}},
+		{"ReportDelay", "", [4]string{
 			"updates its state", "updates its state", "updates its state", "updates its state",
 		}},
 		{"ReportSpace", "", [4]string{"answers", "updates its state", "updates its state", "updates its state"}},

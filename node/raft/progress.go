@@ -29,6 +29,8 @@ type progress struct {
 	readAck        uint64
 	space          Space // free space of its disk, as last reported
 	spaceReported  bool  // it has reported its space in this term
+	delay          int   // as last reported, see placement.go
+	advantage      int   // over this leader, see compareDelays
 
 	divergence       Divergence       // where its state was found to differ, in its current boot
 	matchAtHeartbeat Index            // match at the last heartbeat tick

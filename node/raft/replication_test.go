@@ -376,7 +376,7 @@ func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	}
 }
 
-// TestDiskTimeoutToTheTick: a member campaigns one tick before DiskTimeoutTicks have passed, and not after that.
+// TestDiskTimeoutToTheTick: a member campaigns one tick before slowWriteElections have passed, and not after that.
 func TestDiskTimeoutToTheTick(t *testing.T) {
 	for _, c := range []struct {
 		age  int
@@ -390,23 +390,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		l.tick(1)
 		if l.role != c.want {
 			t.Errorf("a disk that owes an answer for %d of %d ticks: %v, want %v",
-				c.age, l.cfg.DiskTimeoutTicks, l.role, c.want)
-		}
-	}
-	for _, c := range []struct {
-		age   int
-		hands bool
-	}{{29, false}, {30, true}} {
-		l := newHarness(t, 1, voters(3))
-		l.lead()
-		l.ack(2, 3)
-		l.slow = true
-		l.propose("a")
-		l.writer.pending[0].at = l.now + 1 - uint64(c.age)
-		l.tick(1)
-		if hands := l.transferTarget != 0; hands != c.hands {
-			t.Errorf("a leader whose disk owes an answer for %d of %d ticks hands over: %v",
-				c.age, l.cfg.DiskTimeoutTicks, hands)
+				c.age, slowWriteElections*l.cfg.ElectionTicks, l.role, c.want)
 		}
 	}
 }

@@ -16,8 +16,8 @@ type BasicStatus struct {
 	Rebuilding bool
 	// Rereading is set while entries to be applied are read from the log. The next ones follow once these are applied.
 	Rereading bool
-	// DiskHangs is set if the log writer has not acknowledged a batch within DiskTimeoutTicks.
-	DiskHangs bool
+	// WriteTicks is for how long the oldest batch has been waiting for the log writer; 0 if none waits.
+	WriteTicks int
 	// Space is the state of the cluster's free disk space, as this member knows it.
 	Space Space
 	// Diverged is set if this member's own state differs from the majority's. It must not serve clients then.
@@ -72,7 +72,7 @@ func (c *Core) BasicStatus() BasicStatus {
 		Repaired:            c.repair.repaired,
 		Rebuilding:          c.rebuilding(),
 		Rereading:           c.applying+1 < c.log.firstInMemory() && !c.rebuilding(),
-		DiskHangs:           c.diskHangs(),
+		WriteTicks:          c.writer.waitTicks(c.now),
 		Space:               c.clusterSpace,
 		Diverged:            c.stateCheck.diverged,
 		Agreed:              c.stateCheck.agreed.Index,

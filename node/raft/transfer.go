@@ -1,7 +1,5 @@
 package raft
 
-import "fmt"
-
 // Transfer starts a leadership transfer to a voter that stays in the membership (thesis §3.10). If to is 0, the core
 // chooses it. Proposals are refused until another member leads or an election timeout has passed. The answer is an
 // Accepted once the transfer has begun, or a Refused, with the same ref.
@@ -20,7 +18,7 @@ func (c *Core) Transfer(ref uint64, to MemberID) {
 	default:
 		c.out.Accepted = append(c.out.Accepted, Accepted{Ref: ref})
 		if c.transferTarget == 0 {
-			c.startTransfer(target, "requested")
+			c.startTransfer(target, TransferRequested)
 		}
 	}
 }
@@ -32,27 +30,19 @@ func (c *Core) startTransfer(target *progress, reason string) {
 	c.maybeFinishTransfer(target)
 }
 
-// tickTransfer gives up a transfer after an election timeout. It starts one if this leader's own disk hangs, since it
-// could not apply anything and its clients would wait, and if this leader is out of space and another member is not.
+// tickTransfer gives up a transfer after an election timeout, plus the round trip in which the target acknowledges the
+// last entries. Without a transfer it checks whether one is due.
 func (c *Core) tickTransfer() {
 	if c.transferTarget != 0 {
 		c.transferTicks++
-		if c.transferTicks < c.cfg.ElectionTicks {
+		if c.transferTicks < c.cfg.ElectionTicks+min(c.placement.reported, 2*c.cfg.ElectionTicks) {
 			return
 		}
 		c.peer(c.transferTarget).transferFailed = true
 		c.transferTarget = 0
 	}
 
-	target := c.bestTransferTarget()
-	age := c.writer.waitTicks(c.now)
-	switch {
-	case target == nil:
-	case age >= c.cfg.DiskTimeoutTicks:
-		c.startTransfer(target, fmt.Sprintf("its disk has not answered for %d ticks", age))
-	case c.space.Out && !target.space.Out && target.ready():
-		c.startTransfer(target, fmt.Sprintf("it is %v", c.space))
-	}
+	c.yieldLeadership()
 }
 
 // maybeFinishTransfer sends TimeoutNow to the transfer target once it holds the whole log.
@@ -69,11 +59,12 @@ func (c *Core) votesInNewHalf(id MemberID) bool {
 }
 
 // bestTransferTarget returns the best target for a leadership transfer, or nil if there is none. It must stay in the
-// membership. Members that answer come first, then those that have not failed to take over before (for instance because
-// their store is being rebuilt), those with disk space, those whose state does not differ, and those with the longest
-// log.
+// membership. Members that answer come first, then those that have not failed to take over before, those with disk
+// space, those whose state does not differ, those without a long delay, those that are clearly faster than this leader,
+// and those with the longest log.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
+	slow := func(p *progress) bool { return p.delay >= c.cfg.ElectionTicks }
 	better := func(p *progress) bool {
 		switch {
 		case best == nil:
@@ -86,6 +77,10 @@ func (c *Core) bestTransferTarget() *progress {
 			return best.space.Out
 		case p.differs() != best.differs():
 			return best.differs()
+		case slow(p) != slow(best):
+			return slow(best)
+		case c.isClearlyFaster(p) != c.isClearlyFaster(best):
+			return c.isClearlyFaster(p)
 		}
 		return p.match > best.match
 	}

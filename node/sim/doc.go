@@ -14,6 +14,7 @@
 //	raft/quorum                 runs
 //	raft/codec                  runs
 //	outcome                     its errors are used
+//	logging                     warnings are discarded
 //	metrics                     log and store count, without a clock; nothing reads the counts
 //	metrics/metricstest         none: it is for other tests
 //

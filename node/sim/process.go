@@ -89,6 +89,8 @@ func (h *host) disturbClock() {
 
 func (h *host) tick() {
 	if h.w.now >= h.clock.frozen {
+		// No round trips are measured here. A slow process reports up to six ticks, so that leaders yield in any state.
+		h.replica.ReportDelay(int(h.lag / (10 * millisecond)))
 		h.replica.Tick()
 		h.pump()
 	}

@@ -80,6 +80,13 @@ var disturbances = map[string]func(w *World, leader *host, load *steadyLoad){
 		leader.kill()
 		w.after(w.between(second, 5*second), leader.restart)
 	},
+	"a slow disk of the leader": func(_ *World, leader *host, _ *steadyLoad) { leader.slowDisk() },
+	"slow disks everywhere": func(w *World, _ *host, _ *steadyLoad) {
+		for _, h := range w.hosts {
+			h.slowDisk()
+		}
+	},
+	"a slow leader": func(_ *World, leader *host, _ *steadyLoad) { leader.slowProcess() },
 	"a clogged link to the leader": func(w *World, leader *host, load *steadyLoad) {
 		w.net.clog(link{load.member.id, leader.id})
 	},
@@ -128,7 +135,7 @@ func disturbSteadyLoad(seed uint64, disturbance string) error {
 	}
 
 	disturbances[disturbance](w, leader, load)
-	w.runUntil(w.now+10*second, nil) // the longest fault
+	w.runUntil(w.now+10*second, nil) // most faults end within this time
 
 	for end := w.now + recoveryTime; w.failed == nil && !load.servesAll(); {
 		if w.now > end {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -155,6 +156,6 @@ func (p *pacer) throttleLocked(throttle bool) {
 
 	if throttle && time.Since(p.logged) >= throttleLogInterval {
 		p.logged = time.Now()
-		p.member.Log.Info("slowing down the writes, because the archive does not keep pace with them")
+		logging.Warn(p.member.Log, "slowing down the writes, because the archive does not keep pace with them")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
@@ -86,7 +87,7 @@ func (r *retention) enforceBound(ctx context.Context, currentBound func() int64)
 		}
 
 		if room < 0 {
-			r.member.Log.Info(
+			logging.Warn(r.member.Log,
 				"purging compacted history that may not be archived, because it takes too much disk space",
 				"archived", int64(released), "revision", int64(purgeable), "boundBytes", bound)
 			r.update(func() { r.abandoned = purgeable })

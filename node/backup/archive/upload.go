@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -162,7 +163,7 @@ func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
 
 	if s.beforeGap {
 		u.tooLarge = u.revision + 1
-		u.member.Log.Info("a revision deletes too many keys for the archive, continuing from a new backup",
+		logging.Warn(u.member.Log, "a revision deletes too many keys for the archive, continuing from a new backup",
 			"revision", int64(u.tooLarge))
 	}
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
@@ -131,7 +132,7 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 
 	result := s.Transport.Poll(ctx, q, own.Membership)
 	if result.Refuted {
-		s.Logger.Info("a quorum refutes the claim of a peer about this member", "claim", q.Claim.String())
+		logging.Warn(s.Logger, "a quorum refutes the claim of a peer about this member", "claim", q.Claim.String())
 		if q.Claim == raft.ClaimDiverged {
 			runner.Peers{Runner: s.Runner}.ClearDivergence()
 		}

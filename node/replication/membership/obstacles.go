@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/raft/quorum"
 )
@@ -69,7 +70,7 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 		l.logger.Error(nil, o.message, values...)
 		return
 	}
-	l.logger.Info(o.message, values...)
+	logging.Warn(l.logger, o.message, values...)
 }
 
 // checkNew returns why this member, whose log is empty, must not found a cluster now, or nil if it must.

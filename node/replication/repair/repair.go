@@ -33,6 +33,7 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
@@ -206,7 +207,7 @@ func (s *Service) makeRoom(ctx context.Context) {
 		s.cfg.Logger.Error(err, "cannot delete the quarantined store to make room for a new one")
 		return
 	}
-	s.cfg.Logger.Info("the quarantined store is deleted to make room: another member has an intact store")
+	logging.Warn(s.cfg.Logger, "the quarantined store is deleted to make room: another member has an intact store")
 }
 
 func (s *Service) isQuarantining() bool {

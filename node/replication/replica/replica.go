@@ -298,6 +298,9 @@ func (r *Replica) Unreachable(peer raft.MemberID) { r.core.Unreachable(peer) }
 // PeerStopped reports that the process of a peer seems to have ended: see raft.Core.PeerStopped.
 func (r *Replica) PeerStopped(peer raft.MemberID) { r.core.PeerStopped(peer) }
 
+// ReportDelay reports by how much this member would delay writes as the leader: see raft.Core.ReportDelay.
+func (r *Replica) ReportDelay(ticks int) { r.core.ReportDelay(ticks) }
+
 // Change requests a membership change. The outcome reports whether it has begun.
 func (r *Replica) Change(c raft.Change, done chan<- ChangeOutcome) {
 	r.core.ChangeMembership(r.registerChange(done), c)

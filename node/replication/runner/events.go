@@ -1,6 +1,9 @@
 package runner
 
-import "raftsman.dev/node/raft"
+import (
+	"raftsman.dev/node/logging"
+	"raftsman.dev/node/raft"
+)
 
 // LogEvent logs an event of the core, except raft.CommittedConflict, which is logged once another member supports it.
 func (r *Runner) LogEvent(e raft.Event) {
@@ -12,23 +15,31 @@ func (r *Runner) LogEvent(e raft.Event) {
 		log.Info("role changed",
 			"role", e.Role.String(), "term", uint64(e.Term), "leader", name(e.Leader), "reason", e.Reason)
 	case raft.LeaderStopped:
-		log.Info("the leader has closed its connection and no longer answers: not waiting for the election timeout",
+		logging.Warn(log,
+			"the leader has closed its connection and no longer answers: not waiting for the election timeout",
 			"leader", name(e.Leader))
 	case raft.EntriesLost:
-		log.Info("entries of the log were lost on disk: requesting them from peers",
+		logging.Warn(log, "entries of the log were lost on disk: requesting them from peers",
 			"count", e.Count, "first", uint64(e.First), "last", uint64(e.Last))
 	case raft.EntriesRepaired:
 		log.Info("lost entries of the log were recovered from a peer", "count", e.Count, "left", e.Left)
 	case raft.Diverged:
 		where := []any{"index", uint64(e.Divergence.Index), "sum", e.Divergence.Own, "majority", e.Divergence.Majority}
 		if e.Affected == r.Status().Self {
-			log.Info("state of this member differs from the majority's: it no longer serves clients",
+			log.Error(nil, "state of this member differs from the majority's: it no longer serves clients",
 				append(where, "next", "restart the process: it rebuilds its store from a peer's snapshot")...)
 		} else {
-			log.Info("state of another member differs from the majority's",
+			log.Error(nil, "state of another member differs from the majority's",
 				append(where, "member", name(e.Affected))...)
 		}
 	case raft.CommittedConflict:
+	case raft.TransferStarted:
+		if e.Reason == raft.TransferRequested {
+			log.Info("transferring leadership on request", "peer", name(e.To))
+		} else {
+			logging.Warn(log, "transferring leadership to a member that is better off",
+				"peer", name(e.To), "cause", e.Reason)
+		}
 	case raft.SpaceChanged:
 		log.Info("disk space of the cluster changed", "space", e.Space.String())
 	case raft.ConfigChanged:

@@ -122,6 +122,17 @@ func (r *Runner) request(
 // Throttle is replica.Replica.Throttle. It returns at once.
 func (r *Runner) Throttle(is bool) { r.inbox.call(func(x *replica.Replica) { x.Throttle(is) }) }
 
+// ReportDelay is raft.Core.ReportDelay for a duration. It returns at once.
+func (r *Runner) ReportDelay(delay time.Duration) {
+	ticks := int(delay.Round(r.cfg.TickInterval) / r.cfg.TickInterval)
+	r.inbox.call(func(x *replica.Replica) { x.ReportDelay(ticks) })
+}
+
+// LogWriteWait returns the age of the oldest unfinished write to the log; 0 if there is none.
+func (r *Runner) LogWriteWait() time.Duration {
+	return time.Duration(r.Status().WriteTicks) * r.cfg.TickInterval
+}
+
 // Purge makes an idle applier purge the history that the store no longer retains.
 func (r *Runner) Purge() { signal(r.wakeApplier) }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -235,7 +236,7 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 	e.loops.Go(func() {
 		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
 		if err != nil {
-			e.cfg.Logger.Info("cannot read old entries from the log",
+			logging.Warn(e.cfg.Logger, "cannot read old entries from the log",
 				"peer", f.To.String(), "index", f.From, "error", err.Error())
 			span = raft.Span{}
 		}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
@@ -76,7 +77,7 @@ func (r *Runner) makeRoom(meta snapshot.Meta, missing int64) error {
 			"intact, stop this member and delete the directory store in its data directory")
 	}
 
-	r.cfg.Logger.Info("restarting without the outdated store to make room for a snapshot",
+	logging.Warn(r.cfg.Logger, "restarting without the outdated store to make room for a snapshot",
 		"bytes", meta.Bytes, "applied", uint64(r.Status().Applied), "index", uint64(meta.LogStart.Position.Index))
 	r.env.DiscardStore()
 	<-r.running.Done() // no other snapshot begins meanwhile

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -119,7 +120,7 @@ func (r *Runner) sendSnapshot(to raft.MemberID, term raft.Term) (raft.Position, 
 	logStart := func() raft.Index { return r.Status().First }
 	at, first, err := r.snapshots.dispatcher.Send(r.running, to, term, logStart)
 	if first && err != nil {
-		r.cfg.Logger.Info("cannot send a snapshot", "peer", r.Status().Name(to), "error", err.Error())
+		logging.Warn(r.cfg.Logger, "cannot send a snapshot", "peer", r.Status().Name(to), "error", err.Error())
 	}
 	return at, err
 }

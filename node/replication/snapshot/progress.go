@@ -8,6 +8,7 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 )
 
@@ -151,7 +152,7 @@ func (t *transfer) logValues() []any {
 
 func (t *transfer) interrupt(err error) {
 	t.interrupted.Store(true)
-	t.logger.Info("snapshot transfer interrupted", append(t.logValues(), "error", err.Error())...)
+	logging.Warn(t.logger, "snapshot transfer interrupted", append(t.logValues(), "error", err.Error())...)
 }
 
 // end removes the transfer from the list. err says why the snapshot was not transferred; nil: it was.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 )
 
@@ -68,8 +69,13 @@ func (s *Space) Measure() (raft.Space, error) {
 	s.low.Store(now.Low)
 	s.out.Store(now.Out)
 	if now != before {
-		s.cfg.Logger.Info("disk space changed", "state", now.String(), "free", free, "size", size,
-			"lowBelow", s.cfg.Bounds.low(size), "outBelow", s.cfg.Bounds.out(size))
+		values := []any{"state", now.String(), "free", free, "size", size,
+			"lowBelow", s.cfg.Bounds.low(size), "outBelow", s.cfg.Bounds.out(size)}
+		if now.Low {
+			logging.Warn(s.cfg.Logger, "disk space changed", values...)
+		} else {
+			s.cfg.Logger.Info("disk space changed", values...)
+		}
 	}
 
 	return now, nil

@@ -154,6 +154,7 @@ func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
 		return frameHeartbeat, nil
 	case raft.HeartbeatReply:
 		v.Flags, v.A = packFlags(b.Space.Low, b.Space.Out), b.Read
+		v.B = uint64(b.Delay)
 		e.fillStateHash(b.StateHash)
 		return frameHeartbeatReply, nil
 	case raft.TimeoutNow:
@@ -329,7 +330,12 @@ func (d *decoder) body(kind uint8) (raft.Body, error) {
 		}, err
 	case frameHeartbeatReply:
 		p, err := d.stateHash()
-		return raft.HeartbeatReply{Read: v.A, Space: raft.Space{Low: first, Out: second}, StateHash: p}, err
+		return raft.HeartbeatReply{
+			Read:      v.A,
+			Space:     raft.Space{Low: first, Out: second},
+			StateHash: p,
+			Delay:     int(v.B),
+		}, err
 	case frameTimeoutNow:
 		return raft.TimeoutNow{}, nil
 	case frameForward:

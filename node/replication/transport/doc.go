@@ -178,7 +178,7 @@
 //	4     AppendReply       a match index, b index and c term of the hint; flags 1 rejected
 //	5     Heartbeat         a commit index, b read round, c replicated index; flags 1 low on space, 2 out of space,
 //	                        4 diverged, 8 quiet; refs index and checksum of the state, or nil
-//	6     HeartbeatReply    a read round; flags 1 low on space, 2 out of space; refs as in Heartbeat
+//	6     HeartbeatReply    a read round, b delay; flags 1 low on space, 2 out of space; refs as in Heartbeat
 //	7     TimeoutNow
 //	8     Forward           refs and payloads of the proposals; raw one byte for each: 1 lets the data grow, 2 repairs
 //	9     ForwardRefused    a reason; refs of the proposals
@@ -188,8 +188,10 @@
 //	13    RepairRequest     a first and b last index of the damaged entries
 //	14    RepairReply       a first index in the log of the sender; raw entries
 //	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
-//	16    ping              no array, but 8 bytes that only the sender interprets; sent twice a second
-//	17    pong              the body of a ping, or zeros if other bytes have arrived; the only frame of the acceptor
+//	16    ping              no array, but a clock that only the sender interprets (8 bytes), and the sender's wait
+//	                        (8 bytes, see Contact): nanoseconds plus one, or 0 for none; sent twice a second
+//	17    pong              as a ping, with the clock of the ping, or 0 if other bytes have arrived; the only frame of
+//	                        the acceptor
 //
 // Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
 // of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
 )
@@ -28,6 +29,7 @@ type peer struct {
 	boot    atomic.Uint64      // see verifiedBoot
 	stalled [lanes]atomic.Bool // see watch
 	metrics peerMetrics
+	contact contactRecord
 
 	// Guarded by the transport's lock.
 	isMember bool     // in the membership
@@ -37,7 +39,9 @@ type peer struct {
 	mu struct {
 		sync.Mutex
 		connected  bool
-		clientURLs string // from its last answer
+		changed    time.Time // when connected last did
+		failure    string    // why the last dial or connection has failed
+		clientURLs string    // from its last answer
 		queues     [lanes]queue
 		reported   bool // the handler was notified that messages are lost
 	}
@@ -63,6 +67,9 @@ func newPeer(t *Transport, id raft.MemberID) *peer {
 	for l := range lanes {
 		p.wake[l] = make(chan struct{}, 1)
 	}
+	p.mu.changed = time.Now()
+	p.mu.failure = "the first attempt has no answer yet"
+	p.contact.timeout = stalledIntervals * t.cfg.PingInterval
 	p.metrics.roundTrips = newRoundTrips()
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	return p
@@ -72,7 +79,25 @@ func newPeer(t *Transport, id raft.MemberID) *peer {
 func (p *peer) status() PeerStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return PeerStatus{ID: p.id, Connected: p.mu.connected, ClientURLs: p.mu.clientURLs}
+
+	s := PeerStatus{
+		ID:         p.id,
+		Connected:  p.mu.connected,
+		ClientURLs: p.mu.clientURLs,
+		Contact:    p.contact.get(),
+	}
+	if !s.Connected {
+		s.Downtime = time.Since(p.mu.changed)
+		s.Failure = p.mu.failure
+	}
+	return s
+}
+
+// recordFailure records why a dial or a connection has failed.
+func (p *peer) recordFailure(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.failure = outcome.OneLine(err).Error()
 }
 
 // verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.
@@ -189,6 +214,7 @@ func (p *peer) run() {
 	for p.ctx.Err() == nil {
 		conns, answer, err := p.dial()
 		if err != nil {
+			p.recordFailure(err)
 			p.t.cfg.Log("cannot connect to peer",
 				"peer", p.id.String(), "error", err.Error(), "retryIn", backoff.String())
 			p.awaitRetry(backoff)
@@ -199,6 +225,7 @@ func (p *peer) run() {
 
 		err = p.use(conns, answer)
 		if p.ctx.Err() == nil {
+			p.recordFailure(err)
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
 			_ = wait.Sleep(p.ctx, minBackoff)
 		}
@@ -267,6 +294,7 @@ func (p *peer) setConnected(up bool, clientURLs string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.connected = up
+	p.mu.changed = time.Now()
 	p.mu.clientURLs = clientURLs
 	p.mu.reported = !up
 	p.mu.queues = [lanes]queue{}
@@ -285,7 +313,7 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-ping.C:
-			if _, err := c.Write(pingFrame(framePing, uint64(p.t.clock()))); err != nil {
+			if _, err := c.Write(p.t.ping(l)); err != nil {
 				return err
 			}
 			if idle && enc.buf.Cap() > readBufferBytes {

@@ -47,7 +47,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 			from.Member, ErrHandshake)
 	}
 
-	conn := &pongingConn{Conn: c, lastPong: time.Now()}
+	conn := &pongingConn{Conn: c, peer: p, lastPong: time.Now()}
 	r := receiver{
 		t:    t,
 		peer: p,
@@ -63,7 +63,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 			t.cfg.Handler.Connected(from.Member, boot) // a false boot must not lock out the real member
 		}
 		if r.verified {
-			t.wg.Go(func() { t.reportIfStopped(from) })
+			t.wg.Go(func() { t.reportIfStopped(from, &p.contact) })
 		}
 	}()
 
@@ -81,7 +81,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 
 // reportIfStopped finds out why the connection of a peer has ended, and calls Handler.PeerStopped if that process no
 // longer answers at its address. A timeout proves nothing: the network may be slow.
-func (t *Transport) reportIfStopped(peer Identity) {
+func (t *Transport) reportIfStopped(peer Identity, contact *contactRecord) {
 	ctx, cancel := context.WithTimeout(t.ctx, identityTimeout)
 	defer cancel()
 
@@ -90,6 +90,7 @@ func (t *Transport) reportIfStopped(peer Identity) {
 	runs := err == nil && answer.Member == peer.Member && answer.Boot == peer.Boot
 	timedOut := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
 	if !runs && !timedOut {
+		contact.recordStop()
 		t.cfg.Handler.PeerStopped(peer.Member)
 	}
 }

@@ -135,7 +135,7 @@ func FuzzHandshake(f *testing.F) {
 		}).encode()
 		for _, seen := range []raft.Boot{0, 99} {
 			r := (&recollection{Record: PeerRecord{Boot: seen}}).encode()
-			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, pingFrame(framePing, 1)))
+			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, pingFrame(framePing, 1, 1)))
 			f.Add(h[:len(h)-4], r[:len(r)-4], encodeQuestion(raft.Question{}))
 		}
 	}

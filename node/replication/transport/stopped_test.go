@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"testing"
+	"time"
 )
 
 // TestStoppedPeerIsReported: a peer that has sent messages closes its connections and its port.
@@ -21,14 +22,14 @@ func TestOnlyStoppedPeersAreReported(t *testing.T) {
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
 
-	a.reportIfStopped(b.self())
+	a.reportIfStopped(b.self(), &contactRecord{})
 	if len(a.stopped) > 0 {
 		t.Fatal("a running peer is reported")
 	}
 
 	earlier := b.self()
 	earlier.Boot--
-	a.reportIfStopped(earlier)
+	a.reportIfStopped(earlier, &contactRecord{})
 	if len(a.stopped) != 1 {
 		t.Error("a peer that has restarted is not reported")
 	}
@@ -38,8 +39,24 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 	timeOut := func(context.Context, string) (net.Conn, error) { return nil, context.DeadlineExceeded }
 	a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{Dial: timeOut})
 
-	a.reportIfStopped(Identity{Member: 2, Boot: 5})
+	a.reportIfStopped(Identity{Member: 2, Boot: 5}, &contactRecord{})
 	if len(a.stopped) > 0 {
 		t.Error("a peer is reported after a timeout")
+	}
+}
+
+// TestStopAfterSilenceProvesNothing: the connections to a member behind a partition end too, but later.
+func TestStopAfterSilenceProvesNothing(t *testing.T) {
+	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
+		c := contactRecord{timeout: time.Minute, last: time.Now().Add(-silence)}
+		c.recordStop()
+		if got := c.get(); got.Recent || got.Stopped != stopped {
+			t.Errorf("after a silence of %v: %+v", silence, got)
+		}
+
+		c.recordWait(8)
+		if got := c.get(); got != (Contact{Recent: true, Wait: 7}) {
+			t.Errorf("after another ping: %+v", got)
+		}
 	}
 }

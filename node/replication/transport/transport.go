@@ -108,6 +108,10 @@ type PeerStatus struct {
 	Address   string // the known address at which it answered last
 	// ClientURLs are the client URLs that the member sent when this member last connected to it, separated by commas.
 	ClientURLs string
+	// Downtime is for how long the peer has not been connected, and Failure says why. Both are zero while it is.
+	Downtime time.Duration
+	Failure  string
+	Contact  Contact
 }
 
 // Transport carries messages between this member and its peers.
@@ -117,7 +121,8 @@ type Transport struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	created time.Time // see clock
+	created time.Time     // see clock
+	wait    atomic.Uint64 // see ReportWait; as in a ping
 
 	handshaker handshaker
 	streams    streams

@@ -156,7 +156,7 @@ func bodies() []raft.Body {
 			Diverged:  true,
 		},
 		raft.Heartbeat{Commit: 6, Space: raft.Space{Low: true}, NoReply: true},
-		raft.HeartbeatReply{Read: 9},
+		raft.HeartbeatReply{Read: 9, Delay: 3},
 		raft.HeartbeatReply{Space: raft.Space{Low: true}},
 		raft.HeartbeatReply{Space: raft.Space{Low: true, Out: true}, StateHash: raft.StateHash{Index: 1024, Sum: 7}},
 		raft.TimeoutNow{},

@@ -127,6 +127,9 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 	}
 
 	st.Ready = m.Readiness.UnreadyReason() == ""
+	if st.State == admin.StateJoined {
+		st.Unhealthy = m.Readiness.Verdict().Unhealthy
+	}
 }
 
 func (m Member) snapshotStreams() (all []admin.SnapshotStream) {
@@ -331,7 +334,6 @@ func fillRaftStatus(st *admin.Status, s raft.Status) {
 	st.Lost = uint64(s.Lost)
 	st.Repaired = s.Repaired
 	st.Rebuilding = s.Rebuilding
-	st.DiskHangs = s.DiskHangs
 	st.Role = roleOf(s)
 	st.NoSpace = s.Space.Low
 	st.Diverged = divergence(s.Diverged)

@@ -50,6 +50,7 @@ const (
 type Account struct {
 	quota      *Quota
 	number     uint64 // ascends with the time of Open
+	opened     time.Time
 	disconnect func()
 	cancel     atomic.Pointer[func()] // see CancelOnDisconnect
 	share      atomic.Pointer[share]  // written under the quota's lock
@@ -241,8 +242,18 @@ func (a *Account) Quota() *Quota { return a.quota }
 // Turns returns the share of the account's identity in the processors.
 func (a *Account) Turns() *turn.Share { return a.share.Load().work }
 
-// Disconnect closes the connection of a client that reads too slowly.
+// Opened returns when the connection was accepted.
+func (a *Account) Opened() time.Time { return a.opened }
+
+// Disconnect closes the connection.
 func (a *Account) Disconnect() {
+	if a.disconnect != nil {
+		a.cutOff()
+	}
+}
+
+// DisconnectStalled closes the connection of a client that reads too slowly.
+func (a *Account) DisconnectStalled() {
 	if a.disconnect != nil {
 		a.CountStall()
 		a.cutOff()

@@ -3,6 +3,7 @@ package admission
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"raftsman.dev/node/store/turn"
 )
@@ -102,7 +103,7 @@ func (q *Quota) Open(id Identity, disconnect func()) (*Account, error) {
 
 	q.mu.opened++
 	q.mu.connections++
-	a := &Account{quota: q, number: q.mu.opened, disconnect: disconnect}
+	a := &Account{quota: q, number: q.mu.opened, opened: time.Now(), disconnect: disconnect}
 	a.joinLocked(id)
 
 	hasPlace := q.mu.connections <= q.maxConnections || a.displaceLocked(byConnections, 0)

@@ -9,6 +9,7 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/api/pki"
+	"raftsman.dev/node/logging"
 )
 
 // ReloadInterval is how often a member calls Keeper.Reload.
@@ -99,13 +100,13 @@ func (k *Keeper) use(files contents) (err error) {
 	}
 
 	if next.policies[Peer].mayAdmitClientsOf(next.policies[Client]) {
-		k.log.Info("one CA signs for members and clients, so a client certificate that also allows server " +
+		logging.Warn(k.log, "one CA signs for members and clients, so a client certificate that also allows server "+
 			"authentication can act as a member: use two CAs, or set --peer-cert-allowed-cn")
 	}
 
 	for _, port := range []Port{Client, Peer, Admin} {
 		if warning := next.policies[port].warning(k.now()); warning != "" {
-			k.log.Info("check the certificate",
+			logging.Warn(k.log, "check the certificate",
 				"port", string(port), "file", k.options.Files(port).Cert, "warning", warning)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/logging"
 )
 
 const (
@@ -134,11 +135,6 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 	}
 
 	total, due := k.countFailure(c.port)
-	log := k.log.V(1)
-	if due {
-		log = k.log
-	}
-
 	values := []any{
 		"port", string(c.port),
 		"remote", c.RemoteAddr().String(),
@@ -156,7 +152,12 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 			"issuer", clip(chain[0].Issuer),
 			"expires", chain[0].NotAfter)
 	}
-	log.Info("handshake failed", values...)
+
+	if due {
+		logging.Warn(k.log, "handshake failed", values...)
+	} else {
+		k.log.V(1).Info("handshake failed", values...)
+	}
 }
 
 // countFailure counts a failed handshake. due is true at most once per failureLogInterval for each port.

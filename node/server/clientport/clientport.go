@@ -62,9 +62,10 @@ const (
 
 // Config configures a Port.
 type Config struct {
-	Listener net.Listener
-	Backend  Backend
-	Guard    *etcdapi.Guard
+	Listener   net.Listener
+	Backend    Backend
+	Guard      *etcdapi.Guard
+	Redirector *etcdapi.Redirector
 	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
@@ -105,7 +106,7 @@ func Serve(cfg Config) (*Port, error) {
 	identify := func(c net.Conn) admission.Identity { return etcdapi.IdentityOf(cfg.Backend.AuthState(), c) }
 	port := gateway.Split(cfg.Quota.Listener(cfg.Listener, identify), handshakeTimeout)
 	p.serving.Go(port.Serve)
-	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(port.GRPC())) })
+	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(cfg.Redirector.Listener(port.GRPC()))) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
 
 	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests(), etcdapi.MemberIdentity)
@@ -118,7 +119,7 @@ func Serve(cfg Config) (*Port, error) {
 }
 
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// passes the meter, the observer, the guard, the authorizer and the limiter, in this order.
+// passes the meter, the observer, the redirector, the guard, the authorizer and the limiter, in this order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
@@ -142,12 +143,12 @@ func (p *Port) createGRPCServers() {
 	options = append(options, grpclimit.Options(cfg.Quota, cfg.Limits.MaxMessageBytes(), traffic)...)
 
 	meter := grpcmeter.Options(acceptedTLS{insecure.NewCredentials()}, cfg.Guard.Finish)
-	// Forwarded requests are not observed: the member that forwards them counts them.
-	observer := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(p.observer.Unary),
-		grpc.ChainStreamInterceptor(p.observer.Stream),
+	// Forwarded requests are neither observed nor redirected: the member that forwards them does that.
+	forClients := []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(p.observer.Unary, cfg.Redirector.Unary),
+		grpc.ChainStreamInterceptor(p.observer.Stream, cfg.Redirector.Stream),
 	}
-	p.grpc = grpc.NewServer(slices.Concat(meter, observer, options)...)
+	p.grpc = grpc.NewServer(slices.Concat(meter, forClients, options)...)
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
 

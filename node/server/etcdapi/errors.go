@@ -77,6 +77,8 @@ var translations = []translation{
 	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
 	{outcome.ErrNotCaughtUp, unavailable("this member is still catching up after its start: " +
 		"retry later or use another member")},
+	// etcd's Go client repeats a write at its next endpoint only after this very text (isSafeRetryMutableRPC).
+	{outcome.ErrWriteElsewhere, status.Error(codes.Unavailable, "there is no connection available")},
 	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},
 	{outcome.ErrMemberNotFound, rpctypes.ErrGRPCMemberNotFound},

@@ -74,7 +74,7 @@ func (s *Services) limitView(ctx context.Context) (stop func()) {
 	go func() {
 		for wait.Sleep(ctx, viewGrace) == nil {
 			if count, lowOnSpace := s.Purges(); lowOnSpace && count != before {
-				grpclimit.Account(ctx).Disconnect()
+				grpclimit.Account(ctx).DisconnectStalled()
 				return
 			}
 		}

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/logging"
 )
 
 // slowRequest is the duration from which a unary call is logged, as in etcd.
@@ -81,7 +83,7 @@ func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err e
 	}
 
 	work := o.work()
-	o.log.Info("slow request", append(line,
+	logging.Warn(o.log, "slow request", append(line,
 		"other", formatDuration(took-t.recorded),
 		"memberLogSyncs", formatDuration(work.LogSyncs-t.workBefore.LogSyncs),
 		"memberApplies", formatDuration(work.Applies-t.workBefore.Applies),

@@ -1,5 +1,3 @@
-// Package health serves Kubernetes probes and monitoring tools over HTTP, with etcd's paths and formats: /livez and
-// /readyz with named checks, /health, and /version.
 package health
 
 import (

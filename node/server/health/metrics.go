@@ -10,6 +10,22 @@ func (r *Readiness) RegisterMetrics(to *metrics.Registry) {
 	to.Flag("raftsman_ready",
 		"1 while this member is ready to serve clients, as /readyz reports it.",
 		func() bool { return r.UnreadyReason() == "" })
+	to.Flag("raftsman_healthy",
+		"1 while this member completes linearizable reads and writes to its log within three election timeouts.",
+		func() bool { return r.Verdict().Unhealthy == nil })
+	to.Register(metrics.Metric{
+		Name:   "raftsman_unhealthy_cause",
+		Type:   metrics.TypeGauge,
+		Labels: []string{"cause"},
+		Help:   "1 while this member is unhealthy. Causes: Starting, Disk, NoLeader, Network, Lagging, Store.",
+	}, func(s metrics.Series) {
+		if u := r.Verdict().Unhealthy; u != nil {
+			s.Value(1, string(u.Cause))
+		}
+	})
+	to.Flag("raftsman_sends_clients_away",
+		"1 while this member is unhealthy, and makes its clients use other members.",
+		func() bool { return r.Verdict().SendsClientsAway() })
 	to.Counter("etcd_server_health_failures",
 		"Requests of /health that this member answered with a failure.",
 		r.healthFailures.Load)

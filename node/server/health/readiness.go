@@ -18,15 +18,8 @@ import (
 )
 
 const (
-	// readyElections is the number of election timeouts for which a member stays ready after the loss of its leader. So
-	// an election does not remove all members from the Service.
-	readyElections = 5
-	// readyLag is the number of committed entries that a ready member may not have applied yet.
-	readyLag = 10_000
 	// stuckAfter is how long the main loop may make no progress before the member counts as stuck.
 	stuckAfter = 15 * time.Second
-	// slowApply is how long the applier may work on one entry before that is a reason not to be ready.
-	slowApply = 2 * time.Second
 	// applierStuckAfter is how long the applier may work without a write to the store before it counts as stuck. What
 	// an entry reads without writing is bounded, and takes seconds.
 	applierStuckAfter = time.Minute
@@ -38,14 +31,15 @@ const (
 //
 // After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries
 // of the log are committed. So the member first requests a read index, as a linearizable read does, and applies
-// everything up to it (CatchUp). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does
+// everything up to it (Monitor). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does
 // not serve clients, as in etcd.
 type Readiness struct {
-	runner          *runner.Runner
-	store           *kv.Store
-	electionTimeout time.Duration
-	grpc            *health.Server
-	healthFailures  atomic.Uint64
+	runner         *runner.Runner
+	store          *kv.Store
+	period         time.Duration // see checksPerPeriod
+	verdict        atomic.Pointer[Verdict]
+	grpc           *health.Server
+	healthFailures atomic.Uint64
 
 	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
 	stopping context.Context // ends when clients' streams must end
@@ -53,43 +47,26 @@ type Readiness struct {
 	draining atomic.Bool
 	disabled context.Context // ends when the member rejects clients permanently
 	disable  context.CancelFunc
-	mu       struct {
-		sync.Mutex
-		readyUntil time.Time
-	}
+	updating sync.Mutex // orders the updates of grpc
 }
 
 // NewReadiness creates the readiness of a member that has just started.
 func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Duration) *Readiness {
 	stopping, stop := context.WithCancel(context.Background())
 	disabled, disable := context.WithCancel(context.Background())
-	return &Readiness{
-		runner:          r,
-		store:           store,
-		electionTimeout: electionTimeout,
-		grpc:            health.NewServer(),
-		caughtUp:        make(chan struct{}),
-		stopping:        stopping,
-		stop:            stop,
-		disabled:        disabled,
-		disable:         disable,
+	readiness := &Readiness{
+		runner:   r,
+		store:    store,
+		period:   max(electionTimeout, time.Second),
+		grpc:     health.NewServer(),
+		caughtUp: make(chan struct{}),
+		stopping: stopping,
+		stop:     stop,
+		disabled: disabled,
+		disable:  disable,
 	}
-}
-
-// CatchUp waits until this member has applied everything that was committed before it started. Without a quorum it
-// waits until ctx ends.
-func (r *Readiness) CatchUp(ctx context.Context) {
-	for ctx.Err() == nil {
-		err := r.runner.Barrier(ctx)
-		if err == nil {
-			close(r.caughtUp)
-			r.UnreadyReason()
-			return
-		}
-		if errors.Is(err, outcome.ErrStopped) {
-			return
-		}
-	}
+	readiness.verdict.Store(&Verdict{Unhealthy: new(starting())})
+	return readiness
 }
 
 func (r *Readiness) hasCaughtUp() bool {
@@ -175,10 +152,10 @@ func (r *Readiness) Serving() error {
 // UnreadyReason returns why the member is not ready, or "" if it is ready. It also updates gRPC's health service,
 // which notifies its watchers.
 func (r *Readiness) UnreadyReason() string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.updating.Lock()
+	defer r.updating.Unlock()
 
-	reason := r.reasonLocked()
+	reason := r.unreadyReason()
 	status := healthpb.HealthCheckResponse_SERVING
 	if reason != "" {
 		status = healthpb.HealthCheckResponse_NOT_SERVING
@@ -187,7 +164,7 @@ func (r *Readiness) UnreadyReason() string {
 	return reason
 }
 
-func (r *Readiness) reasonLocked() string {
+func (r *Readiness) unreadyReason() string {
 	status := r.runner.Status()
 	if r.draining.Load() {
 		return "stopping"
@@ -199,34 +176,11 @@ func (r *Readiness) reasonLocked() string {
 		return err.Error()
 	}
 
-	reason := transientReason(status, r.hasCaughtUp())
-	now := time.Now()
-	if reason == "" {
-		r.mu.readyUntil = now.Add(readyElections * r.electionTimeout)
+	if v := r.Verdict(); v.SendsClientsAway() || v.readsFail {
+		return v.Unhealthy.Message
 	}
-	if now.Before(r.mu.readyUntil) {
-		return ""
-	}
-	return reason
-}
-
-// transientReason returns why a voter cannot serve clients at the moment, or "". Such a reason makes a ready member
-// unready only if it lasts for readyElections.
-func transientReason(status *runner.Status, caughtUp bool) string {
-	lag := int64(status.Commit) - int64(status.Applied)
-	switch {
-	case status.Leader == 0:
-		return "no leader is known"
-	case !caughtUp:
-		return "the store has not applied all entries that were committed before this member started"
-	case status.DiskHangs:
-		return "the disk does not respond"
-	case lag > 0 && status.Lost > 0:
-		return fmt.Sprintf("the store waits for %d lost entries of the log", status.Lost)
-	case lag > 0 && status.Applier.Busy > slowApply:
-		return fmt.Sprintf("the store has applied no entry for %v", status.Applier.Busy)
-	case lag > readyLag:
-		return fmt.Sprintf("the store is %d entries behind", lag)
+	if !r.hasCaughtUp() {
+		return starting().Message
 	}
 	return ""
 }
@@ -331,6 +285,9 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	}
 	if serializable {
 		return nil
+	}
+	if v := r.Verdict(); v.SendsClientsAway() {
+		return errors.New("RANGE ERROR:" + v.Unhealthy.Message)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/go-logr/logr"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -133,7 +134,8 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 			Compact: &kv.Compaction{Revision: at},
 		})
 		if err = cmp.Or(err, res.Err); err != nil {
-			log.Info("compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
+			logging.Warn(log,
+				"compaction failed; retrying at the next interval", "revision", int64(at), "error", err.Error())
 		} else {
 			log.V(1).Info("history compacted", "revision", int64(at))
 		}

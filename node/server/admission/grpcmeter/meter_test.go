@@ -328,7 +328,7 @@ func TestDisconnectCancelsStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	account.Disconnect()
+	account.DisconnectStalled()
 	if stream.Err() == nil {
 		t.Error("the stream continues")
 	}

@@ -1,0 +1,84 @@
+package etcdapi
+
+import (
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+	"raftsman.dev/node/server/health"
+)
+
+// needs says what a member must achieve to serve a call.
+type needs uint8
+
+const (
+	needsNothing needs = iota // the call reads this member's own state, or is an administrator's
+	needsLeader               // the leader answers it, however far this member's store lags
+	needsRead                 // it needs an up-to-date store
+	needsWrite                // it needs that too, and a client repeats it only if it certainly had no effect
+)
+
+// metBy reports whether a member that sends its clients away still serves such a call.
+func (n needs) metBy(v *health.Verdict) bool {
+	return n == needsNothing || (n == needsLeader && v.ReachesLeader)
+}
+
+// needsOf returns the needs of a call. request is nil for a stream. A request that is not decoded yet, because it is
+// large or compressed, does not count as serializable.
+func needsOf(method string, request any) needs {
+	switch method {
+	case pb.KV_Range_FullMethodName:
+		if r, ok := request.(*pb.RangeRequest); ok && r.Serializable {
+			return needsNothing
+		}
+		return needsRead
+
+	case pb.KV_Txn_FullMethodName:
+		if r, ok := request.(*pb.TxnRequest); ok && onlySerializableReads(r) {
+			return needsNothing
+		}
+		return needsWrite
+
+	case pb.Cluster_MemberList_FullMethodName:
+		if r, ok := request.(*pb.MemberListRequest); ok && !r.Linearizable {
+			return needsNothing
+		}
+		return needsRead
+
+	case pb.Lease_LeaseKeepAlive_FullMethodName,
+		pb.Lease_LeaseTimeToLive_FullMethodName:
+		return needsLeader
+
+	case pb.Watch_Watch_FullMethodName,
+		pb.Auth_Authenticate_FullMethodName,
+		v3electionpb.Election_Leader_FullMethodName,
+		v3electionpb.Election_Observe_FullMethodName:
+		return needsRead
+
+	case pb.KV_Put_FullMethodName,
+		pb.KV_DeleteRange_FullMethodName,
+		pb.KV_Compact_FullMethodName,
+		pb.Lease_LeaseGrant_FullMethodName,
+		pb.Lease_LeaseRevoke_FullMethodName,
+		v3lockpb.Lock_Lock_FullMethodName,
+		v3lockpb.Lock_Unlock_FullMethodName,
+		v3electionpb.Election_Campaign_FullMethodName,
+		v3electionpb.Election_Proclaim_FullMethodName,
+		v3electionpb.Election_Resign_FullMethodName:
+		return needsWrite
+	}
+	return needsNothing
+}
+
+func onlySerializableReads(r *pb.TxnRequest) bool {
+	other := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
+	hasOperations := len(r.Success)+len(r.Failure) > 0
+	return hasOperations && !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
+}
+
+// waitsInQueue reports whether a unary call waits for other clients, and so has no timeout.
+func waitsInQueue(method string) bool {
+	return method == v3lockpb.Lock_Lock_FullMethodName || method == v3electionpb.Election_Campaign_FullMethodName
+}

@@ -1,0 +1,184 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/raft/quorum"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/transport"
+)
+
+// Times in periods. A period is the election timeout, and at least a second.
+const (
+	checksPerPeriod = 4
+	// unhealthyPeriods is the wait at which a member becomes unhealthy. An election takes up to two periods.
+	unhealthyPeriods = 3
+	// recentPeriods is for how long a wait counts after it has ended.
+	recentPeriods = 2
+	// leaderlessPeriods is for how long a member stays ready without a leader, so that even a second election does not
+	// remove all members from the Service.
+	leaderlessPeriods = 5
+)
+
+// Verdict is the result of one check of a member's health. It is immutable.
+type Verdict struct {
+	// Unhealthy is nil if the member is healthy.
+	Unhealthy *admin.Unhealthy
+	// OthersServe says that the member is unhealthy, and that another voter reports a much shorter wait.
+	OthersServe bool
+	// ReachesLeader says that a leader answers this member in time. That is all that renewals of leases need.
+	ReachesLeader bool
+
+	readsFail bool          // linearizable reads do not complete before they time out
+	wait      time.Duration // the longest one of the last recentPeriods
+}
+
+// SendsClientsAway reports whether the member's clients should use another member.
+func (v *Verdict) SendsClientsAway() bool { return v.Unhealthy != nil && v.Unhealthy.SendsClientsAway }
+
+// observation is the input of one check.
+type observation struct {
+	status   *runner.Status
+	peers    map[raft.MemberID]transport.PeerStatus
+	caughtUp bool // a read has completed since the start
+
+	// The ages of unfinished work; 0 if there is none.
+	confirmation time.Duration // the part of a read that only needs the leader
+	read         time.Duration
+	logWrite     time.Duration
+}
+
+func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
+	v.Incoming, v.Outgoing = o.status.Membership.Voters()
+	return v
+}
+
+// assessor turns a series of observations into verdicts.
+type assessor struct {
+	period time.Duration
+
+	waits    []time.Duration // of the last recentPeriods
+	caughtUp bool            // in the last observation
+	last     Verdict
+}
+
+// limit returns the wait at which a member becomes unhealthy.
+func (a *assessor) limit() time.Duration { return unhealthyPeriods * a.period }
+
+// assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
+func (a *assessor) assess(o observation) Verdict {
+	wait := max(o.read, o.logWrite)
+	if len(a.waits) == recentPeriods*checksPerPeriod {
+		a.waits = slices.Delete(a.waits, 0, 1)
+	}
+	a.waits = append(a.waits, wait)
+
+	leaderless := o.status.Leader == 0
+	v := Verdict{
+		ReachesLeader: !leaderless && o.confirmation < a.period*recentPeriods,
+		readsFail:     o.read >= requestTimeout+2*a.period || (leaderless && o.read >= leaderlessPeriods*a.period),
+		wait:          slices.Max(a.waits),
+	}
+
+	// The wait for the first read says nothing about the next ones, so a member that has started need not recover.
+	recovering := a.caughtUp && a.last.Unhealthy != nil && v.wait >= a.limit()/2
+	switch {
+	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
+		v.Unhealthy = new(diagnose(o))
+	case !o.caughtUp:
+		v.Unhealthy = new(starting())
+	case recovering:
+		v.Unhealthy = new(*a.last.Unhealthy)
+	}
+
+	// Clients that have stayed through a fault are not sent away while the member recovers.
+	failsClients := v.Unhealthy != nil && (wait >= a.limit() || a.last.SendsClientsAway())
+	if failsClients && o.voters().Has(o.status.Self) {
+		v.OthersServe = a.othersServe(o, v.wait)
+		v.Unhealthy.SendsClientsAway = v.OthersServe || (o.caughtUp && silentPeersAreQuorum(o))
+	}
+
+	a.caughtUp = o.caughtUp
+	a.last = v
+	return v
+}
+
+// othersServe reports whether another voter is healthy, and clearly better off than a member with this wait.
+func (a *assessor) othersServe(o observation, wait time.Duration) bool {
+	bound := wait / 3
+	if a.last.OthersServe {
+		bound = wait / 2 // so that the result does not change back and forth at the bound
+	}
+
+	for id, p := range o.peers {
+		if o.voters().Has(id) && p.Contact.Recent && p.Contact.Wait < min(bound, a.limit()) {
+			return true
+		}
+	}
+	return false
+}
+
+// silentPeersAreQuorum reports whether the members of which nothing is known could serve clients by themselves.
+func silentPeersAreQuorum(o observation) bool {
+	silent := map[raft.MemberID]bool{}
+	for id, p := range o.peers {
+		silent[id] = !p.Contact.Recent && !p.Contact.Stopped
+	}
+	return quorum.Vote(o.voters(), silent) == quorum.Won
+}
+
+// delay returns the value for raft.Core.ReportDelay: the round trip to the nearest quorum or, if this member is so
+// slow that others serve its clients, the limit. Its wait would be wrong there: a follower may wait because the
+// leader's disk is frozen, and must still look better than that leader.
+func (a *assessor) delay(o observation) time.Duration {
+	switch {
+	case a.last.OthersServe:
+		return a.limit()
+	case !o.voters().Has(o.status.Self):
+		return 0
+	}
+
+	// Reached returns the greatest value that a quorum has, so the times are negated.
+	return -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
+		if id != o.status.Self && !o.peers[id].Connected {
+			return -a.limit()
+		}
+		return -o.peers[id].Contact.RoundTrip
+	})
+}
+
+func starting() admin.Unhealthy {
+	return because(admin.CauseStarting, "it has not applied all entries that were committed before it started")
+}
+
+// diagnose names the first step at which the requests of an unhealthy member wait.
+func diagnose(o observation) admin.Unhealthy {
+	s := o.status
+	switch {
+	case s.IsDiverged():
+		return because(admin.CauseStore, "its state differs from the majority's")
+	case s.Rebuilding:
+		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
+	case o.logWrite > o.read/2:
+		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
+	case s.Leader == 0:
+		return because(admin.CauseNoLeader, "no leader is known")
+	case o.confirmation > o.read/2 && s.Leads():
+		return because(admin.CauseNetwork, "it leads, but no quorum answers in time")
+	case o.confirmation > o.read/2:
+		return because(admin.CauseNetwork, fmt.Sprintf("the leader %s does not answer it in time", s.Name(s.Leader)))
+	case s.Lost > 0:
+		return because(admin.CauseLagging, "its store waits for lost entries of the log")
+	case s.Applier.Busy > 0 || s.Applied < min(s.Commit, s.Durable):
+		return because(admin.CauseLagging, "its store does not apply the committed entries in time")
+	}
+	return because(admin.CauseLagging, "it does not receive the committed entries in time")
+}
+
+func because(cause admin.Cause, message string) admin.Unhealthy {
+	return admin.Unhealthy{Cause: cause, Message: message}
+}

@@ -1,0 +1,147 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/transport"
+)
+
+func waits(d time.Duration) transport.Contact { return transport.Contact{Recent: true, Wait: d} }
+
+// follower returns the observation of member 1, which follows member 2, and has these contacts to 2, 3 and so on.
+func follower(read time.Duration, contacts ...transport.Contact) observation {
+	o := observation{
+		status:   &runner.Status{Self: 1, BasicStatus: raft.BasicStatus{Leader: 2}},
+		peers:    map[raft.MemberID]transport.PeerStatus{},
+		caughtUp: true,
+		read:     read,
+	}
+
+	members := []raft.Member{{ID: 1, Suffrage: raft.SuffrageVoter}}
+	for i, c := range contacts {
+		id := raft.MemberID(2 + i)
+		members = append(members, raft.Member{ID: id, Suffrage: raft.SuffrageVoter})
+		o.peers[id] = transport.PeerStatus{Connected: c.Recent, Contact: c}
+	}
+	o.status.Membership.Members = members
+	return o
+}
+
+func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
+	const long = 4 * time.Second
+	well := waits(0)
+	slow := waits(2 * time.Second)
+	silent := transport.Contact{}
+	stopped := transport.Contact{Stopped: true}
+
+	for name, c := range map[string]struct {
+		observation
+		unhealthy, away bool
+	}{
+		"an election":               {follower(2*time.Second, silent, well), false, false},
+		"others serve":              {follower(long, well, well), true, true},
+		"cut from the leader":       {follower(long, silent, well), true, true},
+		"cut from all":              {follower(long, silent, silent), true, true},
+		"two of five are cut off":   {follower(long, silent, silent, silent, slow), true, true},
+		"all are slow":              {follower(long, slow, slow), true, false},
+		"all are unhealthy":         {follower(time.Minute, waits(long), waits(long)), true, false},
+		"the others have stopped":   {follower(long, stopped, stopped), true, false},
+		"one is silent, one down":   {follower(long, silent, stopped), true, false},
+		"another member has booted": {follower(long, stopped, waits(transport.MaxWait)), true, false},
+		"the only member":           {follower(long), true, false},
+	} {
+		a := assessor{period: time.Second}
+		v := a.assess(c.observation)
+		if (v.Unhealthy != nil) != c.unhealthy || v.SendsClientsAway() != c.away {
+			t.Errorf("%s: %+v, want unhealthy %v and clients sent away %v", name, v.Unhealthy, c.unhealthy, c.away)
+		}
+	}
+}
+
+func TestCauses(t *testing.T) {
+	for want, change := range map[admin.Cause]func(*observation){
+		admin.CauseLagging:  func(*observation) {},
+		admin.CauseDisk:     func(o *observation) { o.logWrite, o.read = o.read, 0 },
+		admin.CauseNetwork:  func(o *observation) { o.confirmation = o.read },
+		admin.CauseNoLeader: func(o *observation) { o.status.Leader = 0 },
+		admin.CauseStore:    func(o *observation) { o.status.Rebuilding = true },
+		admin.CauseStarting: func(o *observation) { o.caughtUp, o.read = false, 0 },
+	} {
+		o := follower(3*time.Second, waits(0), waits(0))
+		change(&o)
+
+		a := assessor{period: time.Second}
+		v := a.assess(o)
+		cutOff := want == admin.CauseNetwork || want == admin.CauseNoLeader
+		if v.Unhealthy == nil || v.Unhealthy.Cause != want || v.ReachesLeader == cutOff {
+			t.Errorf("%+v, reaches its leader: %v; want the cause %s", v.Unhealthy, v.ReachesLeader, want)
+		}
+	}
+}
+
+// TestVerdictDoesNotFlap: reads take between 2 and 4 s for a while, and then are fast again.
+func TestVerdictDoesNotFlap(t *testing.T) {
+	for _, others := range []time.Duration{0, 2 * time.Second} {
+		a := assessor{period: time.Second}
+		check := func(read time.Duration) Verdict { return a.assess(follower(read, waits(others), waits(others))) }
+		check(3 * time.Second)
+
+		for _, seconds := range []int{4, 2, 2, 3, 2} {
+			for i := range seconds*checksPerPeriod + 1 {
+				v := check(time.Duration(i) * time.Second / checksPerPeriod)
+				if v.Unhealthy == nil || v.SendsClientsAway() != (others == 0) || v.readsFail {
+					t.Fatalf("others wait %v: %+v, reads fail: %v", others, v.Unhealthy, v.readsFail)
+				}
+			}
+		}
+
+		for range recentPeriods * checksPerPeriod {
+			check(0)
+		}
+		if a.last.Unhealthy != nil {
+			t.Errorf("others wait %v: still %+v", others, a.last.Unhealthy)
+		}
+	}
+}
+
+// TestHealthyWithFirstRead: however long a member has waited for it.
+func TestHealthyWithFirstRead(t *testing.T) {
+	a := assessor{period: time.Second}
+	o := follower(time.Minute, waits(0), waits(0))
+	o.caughtUp = false
+	a.assess(o)
+
+	if v := a.assess(follower(0, waits(0), waits(0))); v.Unhealthy != nil {
+		t.Errorf("%+v", v.Unhealthy)
+	}
+}
+
+func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
+	at := func(d time.Duration) transport.Contact { return transport.Contact{Recent: true, RoundTrip: d} }
+	down := transport.Contact{}
+	for want, o := range map[time.Duration]observation{
+		0:               follower(0),
+		1:               follower(0, at(200), at(1)),
+		200:             follower(0, at(200), down),
+		20:              follower(0, at(40), at(10), at(30), at(20)),
+		3 * time.Second: follower(time.Minute, at(1), at(1)),
+	} {
+		a := assessor{period: time.Second}
+		a.assess(o)
+		if got := a.delay(o); got != want {
+			t.Errorf("the delay is %v, want %v", got, want)
+		}
+	}
+}
+
+func TestSuspensionCountsAsOnePeriod(t *testing.T) {
+	p := probe{period: time.Second}
+	p.began.Store(new(time.Now().Add(-time.Minute)))
+	if got := p.measure(); got != time.Second {
+		t.Errorf("the wait is %v", got)
+	}
+}

@@ -1,0 +1,109 @@
+package health
+
+import (
+	"maps"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/logging"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/raft/quorum"
+	"raftsman.dev/node/replication/transport"
+)
+
+// faultLog logs the faults that the checks of health find.
+type faultLog struct {
+	log   logr.Logger
+	limit time.Duration // see assessor.limit
+
+	own, quorum, space, states logging.Fault
+	peers                      map[raft.MemberID]*logging.Fault
+}
+
+func newFaultLog(log logr.Logger, limit time.Duration) *faultLog {
+	return &faultLog{log: log, limit: limit, peers: map[raft.MemberID]*logging.Fault{}}
+}
+
+// update logs the result of a check. A member outside a cluster has no faults: package membership logs what it waits
+// for.
+func (l *faultLog) update(o observation, v *Verdict) {
+	s := o.status
+	if s.Suffrage(s.Self) == 0 || s.Removed {
+		return
+	}
+
+	l.updateOwn(v)
+	l.updatePeers(o, v)
+
+	if s.Space.Low {
+		l.space.Report(l.log, "the cluster refuses writes that add data", "space", s.Space.String(),
+			"next", "delete keys and compact, or enlarge the volumes")
+	} else {
+		l.space.Clear(l.log, "the cluster has disk space again")
+	}
+
+	if s.Leads() && s.DivergenceSuspected > s.Agreed {
+		l.states.Report(l.log, "the states of the members differ, and no majority agrees",
+			"index", uint64(s.DivergenceSuspected))
+	} else {
+		l.states.Clear(l.log, "this member no longer finds states without a majority")
+	}
+}
+
+func (l *faultLog) updateOwn(v *Verdict) {
+	u := v.Unhealthy
+	switch {
+	case u == nil:
+		l.own.Clear(l.log, "this member is healthy again")
+	case u.SendsClientsAway:
+		l.own.Report(l.log, "this member is unhealthy, and sends its clients to other members", "cause", u.Message)
+	case u.Cause != admin.CauseStarting:
+		l.own.Report(l.log, "this member is unhealthy", "cause", u.Message)
+	}
+}
+
+func (l *faultLog) updatePeers(o observation, v *Verdict) {
+	maps.DeleteFunc(l.peers, func(id raft.MemberID, _ *logging.Fault) bool { return o.status.Suffrage(id) == 0 })
+
+	connected := map[raft.MemberID]bool{o.status.Self: true}
+	var unreachable []string
+	for _, x := range o.status.Membership.Members {
+		p, isPeer := o.peers[x.ID]
+		if !isPeer {
+			continue
+		}
+
+		l.updatePeer(x, p, v)
+		connected[x.ID] = p.Downtime < l.limit
+		if !connected[x.ID] {
+			unreachable = append(unreachable, x.Name)
+		}
+	}
+
+	if quorum.Vote(o.voters(), connected) == quorum.Lost {
+		l.quorum.Report(l.log, "this member cannot reach a quorum", "peers", unreachable,
+			"next", "start these members, or repair the network")
+	} else {
+		l.quorum.Clear(l.log, "this member reaches a quorum again")
+	}
+}
+
+func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict) {
+	if l.peers[x.ID] == nil {
+		l.peers[x.ID] = &logging.Fault{}
+	}
+	fault := l.peers[x.ID]
+
+	// A fault of the whole cluster makes every peer wait, and so does a start.
+	waitsAlone := v.wait < l.limit/2 && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
+	switch {
+	case p.Downtime >= l.limit:
+		fault.Report(l.log, "cannot connect to a member", "peer", x.Name, "error", p.Failure)
+	case p.Contact.Recent && waitsAlone:
+		fault.Report(l.log, "another member is unhealthy: its own log has the cause", "peer", x.Name)
+	case p.Connected && p.Contact.Recent && p.Contact.Wait < l.limit/2:
+		fault.Clear(l.log, "a member is connected and healthy again", "peer", x.Name)
+	}
+}

@@ -1,0 +1,127 @@
+package health
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
+)
+
+// Verdict returns the result of the last check of the member's health.
+func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
+
+// Monitor checks the member's health until ctx ends, and logs its faults and those of its peers. It passes each
+// verdict to checked, which must not block.
+func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func(*Verdict)) {
+	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}
+	reads := probe{period: r.period, request: r.read, succeeded: make(chan struct{}, 1)}
+	var probes sync.WaitGroup
+	defer probes.Wait()
+	probes.Go(func() { confirmations.run(ctx) })
+	probes.Go(func() { reads.run(ctx) })
+
+	a := assessor{period: r.period}
+	faults := newFaultLog(log, a.limit())
+	tick := time.Tick(r.period / checksPerPeriod)
+	firstRead := reads.succeeded
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		case <-firstRead:
+			firstRead = nil
+		}
+
+		o := observation{
+			status:       r.runner.Status(),
+			peers:        byID(peers.Peers()),
+			caughtUp:     firstRead == nil,
+			confirmation: confirmations.measure(),
+			read:         reads.measure(),
+			logWrite:     r.runner.LogWriteWait(),
+		}
+		v := a.assess(o)
+
+		if o.caughtUp {
+			peers.ReportWait(v.wait)
+		} else {
+			peers.ReportWait(transport.MaxWait) // its wait is short only because it has just begun
+		}
+		r.runner.ReportDelay(a.delay(o))
+		checked(&v)
+		r.verdict.Store(&v)
+		if o.caughtUp && !r.hasCaughtUp() {
+			close(r.caughtUp) // last, so that the requests which it releases find a healthy member
+		}
+
+		r.UnreadyReason() // updates gRPC's health service
+		faults.update(o, &v)
+	}
+}
+
+// read waits for what a client's linearizable read waits for.
+func (r *Readiness) read(ctx context.Context) error {
+	if r.hasCaughtUp() && r.runner.Status().IsDiverged() {
+		return outcome.ErrDiverged
+	}
+	return r.runner.Barrier(ctx)
+}
+
+func byID(peers []transport.PeerStatus) map[raft.MemberID]transport.PeerStatus {
+	all := make(map[raft.MemberID]transport.PeerStatus, len(peers))
+	for _, p := range peers {
+		all[p.ID] = p
+	}
+	return all
+}
+
+// probe repeats a request, and measures for how long it has been waiting for a success.
+type probe struct {
+	period    time.Duration
+	request   func(context.Context) error
+	succeeded chan struct{} // if not nil, receives a value after a success, unless it holds one
+
+	began    atomic.Pointer[time.Time] // of the first attempt since the last success; nil before that attempt
+	measured time.Duration
+}
+
+func (p *probe) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		p.began.CompareAndSwap(nil, new(time.Now()))
+		err := p.request(ctx)
+		if errors.Is(err, outcome.ErrNoLeader) {
+			continue // the request has timed out, and a pause would delay the first success
+		}
+
+		if err == nil {
+			p.began.Store(nil)
+			select {
+			case p.succeeded <- struct{}{}:
+			default:
+			}
+		}
+		_ = wait.Sleep(ctx, p.period/2)
+	}
+}
+
+// measure returns the present wait. It grows by at most a period from call to call: a process that was suspended must
+// not send its clients away at the moment at which it can serve them again.
+func (p *probe) measure() time.Duration {
+	var age time.Duration
+	if began := p.began.Load(); began != nil {
+		age = time.Since(*began)
+	}
+
+	p.measured = min(age, p.measured+p.period)
+	return p.measured
+}
