@@ -235,8 +235,9 @@ func passInput(l *harness, kind string) {
 
 // fingerprint formats the state of a member that messages may change.
 func fingerprint(l *harness) string {
-	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v",
-		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots, l.backlogged)
+	return fmt.Sprintf("%+v %+v %+v %v %v %v %v %v %v %v",
+		l.Status(), l.space, l.hard, l.log.start.Position, l.remoteReads, l.rounds, l.newReads, l.boots, l.backlogged,
+		l.placement)
 }
 
 // observe passes one message to a member in a role and describes the effects.
