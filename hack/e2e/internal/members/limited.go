@@ -12,13 +12,37 @@ import (
 	"raftsman.dev/cmd/raftsman/launch"
 )
 
-// Limits are the resources of each member, in bytes.
+// Limits are the resources of each member. Sizes are in bytes.
 type Limits struct {
 	// Memory is the limit of the member's control group; 0 for no control group.
 	Memory int64
 	// Disk is the size of the member's own volume; 0 for none. A volume stays mounted if this process is killed, unless
 	// it runs in InNamespace.
 	Disk int64
+	// Hosts has a host of a Network for each member; nil for loopback.
+	Hosts []Host
+	// Prepare, unless it is nil, is called for each member before it starts, for example to mount its data directory.
+	Prepare func(launch.Member) error
+}
+
+// Host is a network namespace for one member.
+type Host struct {
+	ClientIP  string // reachable from this process
+	PeerIP    string // reachable from the other hosts
+	namespace string // the file at which it is mounted
+}
+
+// place moves the addresses of a member to the host.
+func (h Host) place(m *launch.Member) {
+	m.Client = h.ClientIP + ":2379"
+	m.Peer = h.PeerIP + ":2380"
+	m.Metrics = h.ClientIP + ":2381"
+	m.Admin = h.ClientIP + ":2382"
+}
+
+// command returns a command that runs the given one on the host.
+func (h Host) command(command ...string) []string {
+	return append([]string{"nsenter", "--net=" + h.namespace}, command...)
 }
 
 // Limited is a group whose members can be killed and started one by one. Each can have a control group and a volume of
@@ -27,6 +51,7 @@ type Limited struct {
 	*Group
 	cgroups []*Cgroup // by member; nil without a memory limit
 	mounts  []string
+	hosts   []Host
 }
 
 // StartLimited starts a group without data, in a new directory below root, and returns when it is ready. The names of
@@ -42,9 +67,10 @@ func StartLimited(ctx context.Context, s System, root string, limits Limits) (*L
 		return nil, errors.Join(err, ports.Release())
 	}
 
-	l := &Limited{}
-	l.Group, err = ports.newGroup(s, dir)
-	if err == nil && s.separately != nil {
+	l := &Limited{hosts: limits.Hosts}
+	l.Group, err = ports.newGroup(s, dir, l.hosts)
+	// `raftsman local` runs only on loopback. Members on hosts form their cluster themselves.
+	if err == nil && s.separately != nil && l.hosts == nil {
 		err = errors.Join(l.form(ctx, nil), l.stop())
 	}
 	if err == nil {
@@ -71,6 +97,12 @@ func (l *Limited) provide(name string, limits Limits) error {
 
 			l.cgroups = append(l.cgroups, memory)
 			if err := memory.Limit(limits.Memory); err != nil {
+				return err
+			}
+		}
+
+		if limits.Prepare != nil {
+			if err := limits.Prepare(m); err != nil {
 				return err
 			}
 		}
@@ -165,6 +197,9 @@ func (l *Limited) launch(i int, flags ...string) (*launch.Process, error) {
 	}
 
 	command := append(commands(l.Group)[i], flags...)
+	if l.hosts != nil {
+		command = l.hosts[i].command(command...)
+	}
 	if l.cgroups != nil {
 		command = l.cgroups[i].Command(command)
 	}
@@ -176,6 +211,9 @@ func (l *Limited) launch(i int, flags ...string) (*launch.Process, error) {
 func (l *Limited) AwaitMember(ctx context.Context, i int) error {
 	return l.Await(ctx, func(ctx context.Context) error { return l.ready(ctx, l.Members[i]) })
 }
+
+// Process returns the process of member i.
+func (l *Limited) Process(i int) *launch.Process { return l.processes[i] }
 
 // KillMember kills member i, and waits until it has exited.
 func (l *Limited) KillMember(i int) error {

@@ -80,35 +80,35 @@ type Cgroup struct {
 }
 
 // findCgroups returns possible control groups with the given name, the best one first.
-func findCgroups(name string) ([]*Cgroup, error) {
+func findCgroups(controller, name string) ([]*Cgroup, error) {
 	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return nil, err
 	}
-	_, v2 := os.Stat(memoryV1)
-	return cgroups(name, string(own), v2 == nil)
+	_, v2 := os.Stat(filepath.Join(cgroupRoot, controller))
+	return cgroups(controller, name, string(own), v2 == nil)
 }
 
-// cgroups returns possible control groups for memory with the given name: below the group of this process, beside it,
-// and at the top. In version 2 a group with processes cannot have children, and in a container the top is the group of
-// this process.
+// cgroups returns possible control groups for a controller with the given name: below the group of this process, beside
+// it, and at the top. In version 2 a group with processes cannot have children, and in a container the top is the group
+// of this process.
 //
-// own is the content of /proc/self/cgroup, and v1 whether the memory controller is mounted in version 1.
-func cgroups(name, own string, v1 bool) (all []*Cgroup, err error) {
-	root := "/sys/fs/cgroup"
+// own is the content of /proc/self/cgroup, and v1 whether the controller is mounted in version 1.
+func cgroups(controller, name, own string, v1 bool) (all []*Cgroup, err error) {
+	root := cgroupRoot
 	line := `(?m)^0::(.*)$`
 	peak := "memory.peak"
 	limit := "memory.max"
 	if v1 {
-		root = memoryV1
-		line = `(?m)^\d+:(?:.*,)?memory(?:,.*)?:(.*)$`
+		root = filepath.Join(cgroupRoot, controller)
+		line = `(?m)^\d+:(?:.*,)?` + controller + `(?:,.*)?:(.*)$`
 		peak = "memory.max_usage_in_bytes"
 		limit = "memory.limit_in_bytes"
 	}
 
 	group := regexp.MustCompile(line).FindStringSubmatch(own)
 	if group == nil {
-		return nil, errors.New("no control group for memory in /proc/self/cgroup")
+		return nil, fmt.Errorf("no control group for %s in /proc/self/cgroup", controller)
 	}
 
 	for _, parent := range []string{group[1], path.Dir(group[1]), "/"} {
@@ -117,13 +117,13 @@ func cgroups(name, own string, v1 bool) (all []*Cgroup, err error) {
 	return all, nil
 }
 
-// memoryV1 is where the memory controller is mounted in version 1.
-const memoryV1 = "/sys/fs/cgroup/memory"
+// cgroupRoot is where control groups are mounted. Version 1 has a directory for each controller there.
+const cgroupRoot = "/sys/fs/cgroup"
 
 // NewCgroup creates a control group. It returns an error if none can be created that counts memory and accepts
 // processes.
 func NewCgroup(name string) (*Cgroup, error) {
-	all, err := findCgroups(name)
+	all, err := findCgroups("memory", name)
 	for _, c := range all {
 		made := c.create()
 		if made == nil {
@@ -204,8 +204,9 @@ func (c *Cgroup) Remove() error {
 
 // RemoveCgroups removes all control groups whose names begin with prefix.
 func RemoveCgroups(prefix string) error {
-	all, err := findCgroups(prefix + "*")
-	for _, c := range all {
+	all, err := findCgroups("memory", prefix+"*")
+	cpu, _ := findCgroups("cpu", prefix+"*") // without this controller there is nothing to remove
+	for _, c := range append(all, cpu...) {
 		dirs, _ := filepath.Glob(c.dir) // the pattern is valid
 		for _, dir := range dirs {
 			err = errors.Join(err, (&Cgroup{dir: dir}).Remove())

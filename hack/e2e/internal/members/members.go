@@ -1,6 +1,7 @@
 // Package members runs groups of members of Raftsman or etcd as processes on this machine, for tests and measurements.
 // It reserves ports, starts and stops groups, measures their CPU time and memory, and limits memory. The processes
-// themselves are those of package local, with which a test can also kill and restart single members.
+// themselves are those of package local, with which a test can also kill and restart single members. A Network
+// gives each member a network namespace, and the links between them can fail.
 package members
 
 import (
@@ -181,15 +182,16 @@ func (p *Ports) Bootstrap(ctx context.Context, binary, dir string, flags ...stri
 // start starts a group with its data in dir and waits until its members are voters that serve linearizable reads. If it
 // fails, some processes may run.
 func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup) (*Group, error) {
-	g, err := p.newGroup(s, dir)
+	g, err := p.newGroup(s, dir, nil)
 	if err != nil {
 		return g, err
 	}
 	return g, g.form(ctx, memory)
 }
 
-// newGroup returns a group without processes, also if it cannot create the certificates.
-func (p *Ports) newGroup(s System, dir string) (g *Group, err error) {
+// newGroup returns a group without processes, also if it cannot create the certificates. Without hosts, its
+// members listen on loopback.
+func (p *Ports) newGroup(s System, dir string, hosts []Host) (g *Group, err error) {
 	g = &Group{
 		System:      s,
 		Members:     p.Members(dir)[:s.size],
@@ -197,8 +199,11 @@ func (p *Ports) newGroup(s System, dir string) (g *Group, err error) {
 		Credentials: insecure.NewCredentials(),
 		ports:       p,
 	}
+	for i, h := range hosts {
+		h.place(&g.Members[i])
+	}
 	if s.TLS {
-		g.Credentials, err = createCertificates(dir)
+		g.Credentials, err = createCertificates(dir, hosts)
 	}
 	return g, err
 }

@@ -133,19 +133,19 @@ func TestCgroups(t *testing.T) {
 		"9:name=systemd:/\n4:cpu,memory:/a/b\n0::/\n": {"/a/b/x", "/a/x"},
 		"4:memory:/a\n": {"/a/x", "/x"},
 	} {
-		all, err := cgroups("x", text, true)
+		all, err := cgroups("memory", "x", text, true)
 		if err != nil || all[0].dir != "/sys/fs/cgroup/memory"+want[0] ||
 			all[1].dir != "/sys/fs/cgroup/memory"+want[1] {
 			t.Errorf("%q: %v, %v", text, all, err)
 		}
 	}
 
-	all, err := cgroups("x", "0::/user.slice/y.scope\n", false)
+	all, err := cgroups("memory", "x", "0::/user.slice/y.scope\n", false)
 	if err != nil || all[0].dir != "/sys/fs/cgroup/user.slice/y.scope/x" ||
 		all[1].dir != "/sys/fs/cgroup/user.slice/x" || all[2].dir != "/sys/fs/cgroup/x" {
 		t.Errorf("%v, %v", all, err)
 	}
-	if _, err := cgroups("x", "0::/\n", true); err == nil {
+	if _, err := cgroups("memory", "x", "0::/\n", true); err == nil {
 		t.Error("a group without the memory controller was found")
 	}
 }

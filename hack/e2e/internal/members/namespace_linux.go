@@ -17,6 +17,15 @@ import (
 // The child gets a new temporary directory, whose name begins with prefix, in TMPDIR and in the given environment
 // variable. InNamespace removes it afterwards, and the control groups whose names begin with the directory's name.
 func InNamespace(prefix, variable string) (code int, err error) {
+	return inNamespaces(prefix, variable, syscall.CLONE_NEWPID)
+}
+
+// InNetworkNamespace is InNamespace with a new network namespace too, which no packet can leave. NewNetwork needs it.
+func InNetworkNamespace(prefix, variable string) (code int, err error) {
+	return inNamespaces(prefix, variable, syscall.CLONE_NEWPID|syscall.CLONE_NEWNET)
+}
+
+func inNamespaces(prefix, variable string, cloneFlags uintptr) (code int, err error) {
 	if os.Geteuid() != 0 {
 		return 1, errors.New("mounts and namespaces need root: run this as root on Linux")
 	}
@@ -44,7 +53,7 @@ func InNamespace(prefix, variable string) (code int, err error) {
 	inner.Env = append(os.Environ(), variable+"="+dir, "TMPDIR="+dir)
 
 	inner.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:   syscall.CLONE_NEWPID,
+		Cloneflags:   cloneFlags,
 		Unshareflags: syscall.CLONE_NEWNS,
 		Pdeathsig:    syscall.SIGKILL,
 		Setpgid:      true,

@@ -20,8 +20,12 @@ const certificateLifetime = 24 * time.Hour
 func tlsDir(dir string) string { return filepath.Join(dir, "tls") }
 
 // createCertificates creates the certificates of the group in dir, and returns the credentials of its clients.
-func createCertificates(dir string) (credentials.TransportCredentials, error) {
-	if err := certs.Create(tlsDir(dir), "local", []string{"127.0.0.1"}, time.Now(), certificateLifetime); err != nil {
+func createCertificates(dir string, hosts []Host) (credentials.TransportCredentials, error) {
+	addresses := []string{"127.0.0.1"}
+	for _, h := range hosts {
+		addresses = append(addresses, h.ClientIP, h.PeerIP)
+	}
+	if err := certs.Create(tlsDir(dir), "local", addresses, time.Now(), certificateLifetime); err != nil {
 		return nil, err
 	}
 
