@@ -174,6 +174,14 @@ torture: build
 		-torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
 
+.PHONY: partial-failures
+partial-failures: build $(BIN)/devcluster
+	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e && \
+		RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
+		-partial.etcd "$$etcd" -partial.rows '$(value RUN)' -partial.system '$(SYSTEM)' \
+		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
+
 .PHONY: monitoring
 monitoring: build
 	cd hack/e2e && RAFTSMAN_MONITORING=$(BIN)/raftsman $(GO_TEST) ./monitoring -count=1 -v -timeout 15m -run 'Test$(RUN)'

@@ -12,13 +12,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	fusefs "github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 )
 
 // disk is a FUSE file system for the data of one member. It passes all operations on to another directory, except that
-// fsync can hang or fail. The member runs the unmodified binary.
+// fsync can be slow, hang or fail, and writes can hang. The member runs the unmodified binary.
 type disk struct {
 	server *fuse.Server
 	state  atomic.Pointer[fsyncState]
@@ -26,9 +27,11 @@ type disk struct {
 
 // fsyncState is the behaviour of fsync: it waits until hang is closed, unless hang is nil, and returns errno.
 type fsyncState struct {
-	hang  chan struct{}
-	errno syscall.Errno
-	seen  atomic.Int64 // number of affected calls
+	hang   chan struct{}
+	errno  syscall.Errno
+	delay  time.Duration // added to every fsync
+	frozen bool          // writes wait for hang too
+	seen   atomic.Int64  // number of affected calls
 }
 
 // diskNode is a file or directory.
@@ -44,8 +47,9 @@ func (n *diskNode) WrapChild(_ context.Context, ops fusefs.InodeEmbedder) fusefs
 
 // Fsync implements fs.NodeFsyncer, for fsync and fdatasync of files and of directories.
 func (n *diskNode) Fsync(_ context.Context, f fusefs.FileHandle, flags uint32) syscall.Errno {
-	if s := n.d.state.Load(); s.hang != nil || s.errno != 0 {
+	if s := n.d.state.Load(); s.hang != nil || s.errno != 0 || s.delay > 0 {
 		s.seen.Add(1)
+		pause(context.Background(), s.delay)
 		if s.hang != nil {
 			<-s.hang
 		}
@@ -59,33 +63,57 @@ func (n *diskNode) Fsync(_ context.Context, f fusefs.FileHandle, flags uint32) s
 	return 0 // a directory: its entries are in the kernel's cache, and this test has no power failures
 }
 
+// Write implements fs.NodeWriter.
+func (n *diskNode) Write(ctx context.Context, f fusefs.FileHandle, data []byte, offset int64) (uint32, syscall.Errno) {
+	if s := n.d.state.Load(); s.frozen {
+		s.seen.Add(1)
+		<-s.hang
+	}
+	return f.(fusefs.FileWriter).Write(ctx, data, offset)
+}
+
 // mountDisk moves the data of a stopped member to a new disk.
 func (g *group) mountDisk(m *member) *disk {
 	g.t.Helper()
-	under := m.Dir + ".disk"
-	if err := errors.Join(os.Rename(m.Dir, under), os.Mkdir(m.Dir, 0o700)); err != nil {
-		g.t.Fatal(err)
-	}
-
-	root, err := fusefs.NewLoopbackRoot(under)
+	d, err := newDisk(m.Dir)
 	if err != nil {
-		g.t.Fatal(err)
-	}
-
-	d := &disk{}
-	d.state.Store(&fsyncState{})
-	d.server, err = fusefs.Mount(m.Dir, &diskNode{root.(*fusefs.LoopbackNode), d}, &fusefs.Options{
-		MountOptions: fuse.MountOptions{DirectMountStrict: true, FsName: "torture", Name: "torture"},
-	})
-	if err != nil {
-		g.t.Fatalf("mount a file system in user space at %s (is there a /dev/fuse?): %v", m.Dir, err)
-	}
-	if err := keepFuse(); err != nil {
 		g.t.Fatal(err)
 	}
 
 	g.heals, g.unmounts = append(g.heals, d.heal), append(g.unmounts, d.server.Unmount)
 	return d
+}
+
+// newDisk mounts a disk at dir, with the files that dir has.
+func newDisk(dir string) (*disk, error) {
+	under := dir + ".disk"
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Rename(dir, under), os.Mkdir(dir, 0o700)); err != nil {
+		return nil, err
+	}
+
+	root, err := fusefs.NewLoopbackRoot(under)
+	if err != nil {
+		return nil, err
+	}
+
+	// No process may start between the mount and keepFuse.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+
+	d := &disk{}
+	d.state.Store(&fsyncState{})
+	d.server, err = fusefs.Mount(dir, &diskNode{root.(*fusefs.LoopbackNode), d}, &fusefs.Options{
+		MountOptions: fuse.MountOptions{
+			DirectMountStrict:    true,
+			FsName:               "torture",
+			Name:                 "torture",
+			DisabledCapabilities: fuse.CAP_PASSTHROUGH, // writes would bypass diskNode.Write
+		},
+	})
+	if err != nil {
+		return nil, fmt.Errorf("mount a file system in user space at %s (is there a /dev/fuse?): %w", dir, err)
+	}
+	return d, keepFuse()
 }
 
 // keepFuse closes the descriptors of /dev/fuse on exec. A member that inherits the descriptor of its own disk would
@@ -119,6 +147,14 @@ func keepFuse() error {
 
 // hang makes every fsync wait until heal.
 func (d *disk) hang() *fsyncState { return d.become(&fsyncState{hang: make(chan struct{})}) }
+
+// freeze makes every write and every fsync wait until heal.
+func (d *disk) freeze() *fsyncState {
+	return d.become(&fsyncState{hang: make(chan struct{}), frozen: true})
+}
+
+// slow adds a delay to every fsync.
+func (d *disk) slow(delay time.Duration) *fsyncState { return d.become(&fsyncState{delay: delay}) }
 
 // failing makes every fsync fail with errno.
 func (d *disk) failing(errno syscall.Errno) *fsyncState { return d.become(&fsyncState{errno: errno}) }

@@ -75,7 +75,12 @@ func TestMain(m *testing.M) {
 	if os.Getenv(envBinary) == "" || os.Getenv(envInner) != "" {
 		os.Exit(m.Run())
 	}
-	code, err := members.InNamespace("raftsman-torture-", envInner)
+
+	isolate := members.InNamespace
+	if *partialFlags.enabled {
+		isolate = members.InNetworkNamespace
+	}
+	code, err := isolate("raftsman-torture-", envInner)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "torture:", err)
 		code = max(code, 1)

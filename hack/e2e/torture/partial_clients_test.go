@@ -1,0 +1,267 @@
+//go:build linux
+
+package torture
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/stats"
+)
+
+// The light load of each client. Requests begin at a fixed rate, whether or not the earlier ones have ended. Otherwise
+// a client would send the fewest requests while they fail.
+const (
+	requestInterval = 500 * time.Millisecond
+	requestTimeout  = 5 * time.Second
+	witnessBytes    = 2000 // more than one packet, so that a put meets an MTU black hole
+	witnessTTL      = 15 * time.Second
+	witnessPrefix   = "witness/"
+)
+
+// The keep-alive settings of all clients, as in docs/failures.md. gRPC allows no shorter interval.
+const (
+	keepAliveTime    = 10 * time.Second
+	keepAliveTimeout = 3 * time.Second
+)
+
+// request is a put or a get that has ended.
+type request struct {
+	began       time.Time
+	ended       time.Time
+	revision    int64 // 0 if it failed
+	noEndpoints bool  // no member was ready when it ended
+}
+
+func (r request) failed() bool { return r.revision == 0 }
+
+// witness is a client that records the service that it gets: it puts, gets, watches the puts of all witnesses, and
+// renews a lease.
+type witness struct {
+	name        string
+	client      *clientv3.Client
+	connections connectionCounter
+
+	mu      sync.Mutex
+	puts    []request // in the order of their ends
+	gets    []request
+	watched map[int64]time.Time // when the event of each revision arrived
+}
+
+// connect returns a client that is closed at the end of the trial.
+func (x *trial) connect(endpoints []string, options ...grpc.DialOption) (*clientv3.Client, error) {
+	config, err := x.group.ClientTLS("root")
+	if err != nil {
+		return nil, err
+	}
+
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints:            endpoints,
+		TLS:                  config,
+		DialTimeout:          patience,
+		DialKeepAliveTime:    keepAliveTime,
+		DialKeepAliveTimeout: keepAliveTimeout,
+		DialOptions:          options,
+		Logger:               zap.NewNop(),
+	})
+	if err == nil {
+		x.clients = append(x.clients, c)
+	}
+	return c, err
+}
+
+// connectTo returns a client behind the Service that starts on member i.
+func (x *trial) connectTo(i int) (*clientv3.Client, error) {
+	return x.connect(x.group.URLs()[i:i+1], grpc.WithContextDialer(x.service.dialer()))
+}
+
+// addWitness starts a witness, which runs until ctx ends.
+func (x *trial) addWitness(ctx context.Context, name string, endpoints []string, options ...grpc.DialOption) error {
+	w := &witness{name: name, watched: map[int64]time.Time{}}
+	w.connections.opened = func(to fmt.Stringer) { x.events.add("%s: connected to %s", name, to) }
+	c, err := x.connect(endpoints, append(options, grpc.WithStatsHandler(&w.connections))...)
+	if err != nil {
+		return err
+	}
+	w.client = c
+	if err := x.holdLease(ctx, c, witnessTTL); err != nil {
+		return err
+	}
+
+	x.witnesses = append(x.witnesses, w)
+	x.work.Go(func() { x.watch(ctx, w) })
+	x.requests.Go(func() {
+		key := witnessPrefix + name
+		for range ticks(x.sending, requestInterval) {
+			x.requests.Go(func() { x.send(ctx, w, clientv3.OpPut(key, randomValue(witnessBytes))) })
+			x.requests.Go(func() { x.send(ctx, w, clientv3.OpGet(key)) })
+		}
+	})
+	return nil
+}
+
+// send sends a put or a get, and records it.
+func (x *trial) send(ctx context.Context, w *witness, op clientv3.Op) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	acknowledged := x.acknowledged.Load()
+	r := request{began: time.Now()}
+	response, err := w.client.Do(ctx, op)
+	switch {
+	case err != nil:
+		x.events.add("%s: put=%v failed after %s: %v", w.name, op.IsPut(), seconds(time.Since(r.began)), err)
+	case op.IsPut():
+		r.revision = response.Put().Header.Revision
+		x.acknowledged.Store(r.revision)
+	default:
+		r.revision = response.Get().Header.Revision
+		if r.revision < acknowledged {
+			x.miss("stale read")
+		}
+	}
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	r.ended = time.Now()
+	r.noEndpoints = len(x.service.endpoints()) == 0
+	if op.IsPut() {
+		w.puts = append(w.puts, r)
+	} else {
+		w.gets = append(w.gets, r)
+	}
+}
+
+// watch records events until ctx ends. Each put raises the version of its key by one, so a missing or repeated event
+// shows in the versions. The watch does not require a leader, which is the client's default.
+func (x *trial) watch(ctx context.Context, w *witness) {
+	versions := map[string]int64{}
+	for response := range w.client.Watch(ctx, witnessPrefix, clientv3.WithPrefix(), clientv3.WithRev(1)) {
+		if err := response.Err(); err != nil {
+			x.events.add("%s: watch: %v", w.name, err)
+		}
+		for _, event := range response.Events {
+			key := string(event.Kv.Key)
+			if event.Kv.Version != versions[key]+1 {
+				x.miss("gap in a watch")
+			}
+			versions[key] = event.Kv.Version
+
+			w.mu.Lock()
+			w.watched[event.Kv.ModRevision] = time.Now()
+			w.mu.Unlock()
+		}
+	}
+	if ctx.Err() == nil {
+		x.miss("a watch was canceled")
+	}
+}
+
+// status returns the status of the member to which the witness is connected. Client.Status would open a connection.
+func (w *witness) status(ctx context.Context) (*pb.StatusResponse, error) {
+	return pb.NewMaintenanceClient(w.client.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+}
+
+// servedSince reports whether a put and a get that began after a time have succeeded.
+func (w *witness) servedSince(since time.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	succeeded := func(r request) bool { return r.began.After(since) && !r.failed() }
+	return slices.ContainsFunc(w.puts, succeeded) && slices.ContainsFunc(w.gets, succeeded)
+}
+
+func (w *witness) hasWatched(revision int64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	_, ok := w.watched[revision]
+	return ok
+}
+
+// holdLease grants a lease and renews it for the rest of the trial.
+func (x *trial) holdLease(ctx context.Context, c *clientv3.Client, ttl time.Duration) error {
+	lease, err := c.Grant(ctx, int64(ttl/time.Second))
+	if err != nil {
+		return fmt.Errorf("grant a lease: %w", err)
+	}
+
+	// With a context that can end, the client starts a goroutine for each lease. Closing the client ends the renewals.
+	renewals, err := c.KeepAlive(context.WithoutCancel(ctx), lease.ID)
+	if err != nil {
+		return err
+	}
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.leases = append(x.mu.leases, heldLease{id: lease.ID, renewals: renewals})
+	return nil
+}
+
+// heldLease is a lease that a client renews.
+type heldLease struct {
+	id       clientv3.LeaseID
+	renewals <-chan *clientv3.LeaseKeepAliveResponse
+}
+
+// givenUp reports whether the client has stopped renewing: the lease has expired, or no renewal was confirmed within
+// its TTL.
+func (l heldLease) givenUp() bool {
+	for {
+		select {
+		case _, open := <-l.renewals:
+			if !open {
+				return true
+			}
+		default:
+			return false
+		}
+	}
+}
+
+// connectionCounter is a stats.Handler that counts the connections that have completed their TLS handshake.
+type connectionCounter struct {
+	atomic.Int64
+	opened func(to fmt.Stringer)
+}
+
+func (c *connectionCounter) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
+	c.Add(1)
+	c.opened(info.RemoteAddr)
+	return ctx
+}
+
+func (*connectionCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
+	return ctx
+}
+func (*connectionCounter) HandleConn(context.Context, stats.ConnStats) {}
+func (*connectionCounter) HandleRPC(context.Context, stats.RPCStats)   {}
+
+// ticks yields at once and then at each interval, until ctx ends.
+func ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for ctx.Err() == nil && yield(time.Now()) {
+			select {
+			case <-ticker.C:
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// randomValue returns a value that cannot be compressed.
+func randomValue(bytes int) string {
+	value := make([]byte, bytes)
+	_, _ = rand.Read(value) // never fails
+	return string(value)
+}

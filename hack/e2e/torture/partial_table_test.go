@@ -1,0 +1,232 @@
+//go:build linux
+
+package torture
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// The bounds.
+const (
+	// serviceBound is how long a client may be without service, or its watch stale, while a healthy majority exists.
+	serviceBound = 10 * time.Second
+	// maxLateFailures is the share of one client's requests that may fail after serviceBound. A client with all
+	// endpoints that keeps using a sick member is never without service for long, but loses a third of its requests.
+	maxLateFailures = 0.1
+	// Leadership may change when a fault begins and when it ends. Each connection of a witness may be replaced once.
+	maxLeaderChanges = 2
+	maxReconnections = 2 * size
+)
+
+// Smaller differences between the systems count as noise. An election alone takes between one and two seconds.
+const (
+	timeNoise     = 2 * time.Second
+	failureNoise  = 0.05
+	latencyNoise  = 20 * time.Millisecond
+	latencyFactor = 1.5
+)
+
+// figures are the results of a trial. tableLegend defines those that are printed.
+type figures struct {
+	outage        time.Duration
+	failures      float64
+	lateFailures  float64       // of the client with the most, see maxLateFailures
+	latency       time.Duration // requestTimeout if most puts failed
+	staleWatch    time.Duration
+	leases        int
+	lostLeases    int
+	leaderChanges int
+	reconnections int
+	// needlesslyUnready means that late in the fault, most puts succeeded while the Service had no endpoints.
+	needlesslyUnready bool
+}
+
+// summarize computes the figures that follow from the requests and watches. No request may be running.
+func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
+	var all, puts []request
+	for _, w := range witnesses {
+		own := slices.Concat(w.puts, w.gets)
+		all = append(all, own...)
+		puts = append(puts, w.puts...)
+		f.outage = max(f.outage, p.longestGap(w.puts), p.longestGap(w.gets))
+		f.lateFailures = max(f.lateFailures, share(between(own, p.began.Add(serviceBound), p.healed), request.failed))
+	}
+	f.failures = share(between(all, p.began, p.healed), request.failed)
+
+	for _, w := range witnesses {
+		f.staleWatch = max(f.staleWatch, w.longestLag(between(puts, p.began, p.stopped), now))
+	}
+
+	// The end of the fault rescues the puts of its last seconds, so they do not count. A brief fault has no others.
+	late := between(puts, p.began.Add(serviceBound), p.healed.Add(-requestTimeout))
+	if len(late) == 0 {
+		late = between(puts, p.began, p.healed)
+	}
+	f.latency = medianLatency(late)
+	f.needlesslyUnready = share(late, func(r request) bool { return !r.failed() && r.noEndpoints }) > 0.5
+	return f
+}
+
+// longestGap returns the longest time in which none of the requests succeeded.
+func (p period) longestGap(requests []request) (longest time.Duration) {
+	last := p.began
+	for _, r := range requests {
+		if !r.failed() && r.ended.After(last) {
+			longest = max(longest, r.ended.Sub(last))
+			last = r.ended
+		}
+	}
+	return max(longest, p.stopped.Sub(last))
+}
+
+// longestLag returns the longest time between the success of a put and its event.
+func (w *witness) longestLag(puts []request, now time.Time) (longest time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	for _, r := range puts {
+		if r.failed() {
+			continue
+		}
+		arrived, ok := w.watched[r.revision]
+		if !ok {
+			arrived = now
+		}
+		longest = max(longest, arrived.Sub(r.ended))
+	}
+	return longest
+}
+
+// between returns the requests that began between two times.
+func between(requests []request, from, to time.Time) []request {
+	outside := func(r request) bool { return r.began.Before(from) || r.began.After(to) }
+	return slices.DeleteFunc(slices.Clone(requests), outside)
+}
+
+func share(requests []request, counts func(request) bool) float64 {
+	count := 0
+	for _, r := range requests {
+		if counts(r) {
+			count++
+		}
+	}
+	return float64(count) / float64(max(len(requests), 1))
+}
+
+// medianLatency counts a failed request as one that took requestTimeout.
+func medianLatency(requests []request) time.Duration {
+	var latencies []time.Duration
+	for _, r := range requests {
+		if !r.failed() {
+			latencies = append(latencies, r.ended.Sub(r.began))
+		}
+	}
+
+	slices.Sort(latencies)
+	if middle := len(requests) / 2; middle < len(latencies) {
+		return latencies[middle]
+	}
+	return requestTimeout
+}
+
+// misses returns the bounds of a row that the figures miss.
+func (f figures) misses(r row) []string {
+	return trueKeys(map[string]bool{
+		"too long without service":       r.expect == served && f.outage > serviceBound,
+		"requests keep failing":          r.expect == served && f.lateFailures > maxLateFailures,
+		"stale watch":                    r.expect == served && f.staleWatch > serviceBound,
+		"lost leases":                    r.expect == served && f.lostLeases > 0,
+		"connections flap":               r.expect == calm && f.reconnections > maxReconnections,
+		"leadership flaps":               r.expect != reported && f.leaderChanges > maxLeaderChanges,
+		"serves, but no member is ready": f.needlesslyUnready,
+		"L stays the leader":             r.newLeader && f.leaderChanges == 0,
+		"needless leader change":         r.sameLeader && f.leaderChanges > 0,
+	})
+}
+
+// behind returns the figures that are worse than etcd's beyond the noise.
+func (f figures) behind(etcd figures) []string {
+	return trueKeys(map[string]bool{
+		"time without service": f.outage > etcd.outage+timeNoise,
+		"failed requests":      f.failures > etcd.failures+failureNoise,
+		"latency":              float64(f.latency-latencyNoise) > latencyFactor*float64(etcd.latency),
+		"stale watch":          f.staleWatch > etcd.staleWatch+timeNoise,
+		"lost leases":          f.lostLeases > etcd.lostLeases,
+	})
+}
+
+func trueKeys(conditions map[string]bool) []string {
+	maps.DeleteFunc(conditions, func(_ string, holds bool) bool { return !holds })
+	return slices.Sorted(maps.Keys(conditions))
+}
+
+const tableHeader = "| fault | system | without service | failed | put latency | stale watch | lost leases " +
+	"| leader changes | reconnections | remarks |\n" +
+	"| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: | ---: | --- |\n"
+
+const tableLegend = `
+L is the leader when the fault begins, and F a follower. A fault lasts 25 s unless its row gives a time. Link faults
+affect the traffic between members, and distances are round-trip times. In the rows "CPU for", the member shares that
+time with a busy process. The data directories are in memory, so an fsync takes only the time that its row adds.
+
+There are four clients: one with all endpoints, and one on each member as behind a Service. Each sends two puts of 2 KB
+and two linearizable gets a second with a timeout of 5 s, watches all puts, and renews a lease of 15 s. They use etcd's
+Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
+
+- Without service: the longest time in which one client had no successful put, or no successful get; at best 0.5 s.
+- Failed: the share of all requests that began during the fault and failed.
+- Put latency: the median from 10 s after the start of the fault to 5 s before its end, or in all of a short fault.
+- Stale watch: the longest time between the success of a put and its event at any client.
+- Lost leases: expired, or given up by the client because no renewal was confirmed within the TTL.
+- Reconnections: new connections of the four clients, which begin with six.
+`
+
+// markdownTable returns the table of finished trials. The trial of etcd follows that of Raftsman for the same row.
+func markdownTable(trials []*trial) string {
+	table := tableHeader
+	for i, x := range trials {
+		name := x.row.name
+		if i > 0 && trials[i-1].row.name == name {
+			name = ""
+		}
+
+		var behind []string
+		if i+1 < len(trials) && trials[i+1].row.name == name && trials[i+1].err == nil {
+			behind = x.figures.behind(trials[i+1].figures)
+		}
+		table += x.tableLine(name, behind) + "\n"
+	}
+	return table + tableLegend
+}
+
+func (x *trial) tableLine(name string, behind []string) string {
+	if x.err != nil {
+		return fmt.Sprintf("| %s | %s | | | | | | | | not measured |", name, x.system.Name)
+	}
+
+	remarks := slices.Clone(x.mu.notes)
+	if name != "" && x.row.expect == calm {
+		remarks = append(remarks, "no healthy majority")
+	}
+	if len(x.mu.misses) > 0 {
+		remarks = append(remarks, "**misses:** "+strings.Join(x.mu.misses, ", "))
+	}
+	if len(behind) > 0 {
+		remarks = append(remarks, "**behind etcd:** "+strings.Join(behind, ", "))
+	}
+
+	f := x.figures
+	latency := fmt.Sprintf("%d ms", f.latency.Milliseconds())
+	if f.latency >= requestTimeout {
+		latency = "most fail"
+	}
+	return fmt.Sprintf("| %s | %s | %s | %.0f%% | %s | %s | %d of %d | %d | %d | %s |",
+		name, x.system.Name, seconds(f.outage), 100*f.failures, latency, seconds(f.staleWatch),
+		f.lostLeases, f.leases, f.leaderChanges, f.reconnections, strings.Join(remarks, "; "))
+}
+
+func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
