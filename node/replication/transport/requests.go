@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 
@@ -10,9 +11,31 @@ import (
 
 // DialRequests opens a request connection to a member, which accepts it from its Requests listener. The caller closes
 // the connection. The error matches ErrHandshake if another member answers or the member refuses the connection.
+//
+// A firewall can forget this one connection while the lanes work. gRPC's pings would notice that after 15 s, when the
+// leases of the forwarded renewals have expired. So on Linux the connection fails if TCP gets no acknowledgement for as
+// long as a lane may be silent. A leader that is only slow to respond still acknowledges.
 func (t *Transport) DialRequests(ctx context.Context, to raft.MemberID) (net.Conn, error) {
 	c, _, err := t.dialPeer(ctx, kindRequests, to)
-	return c, err
+	if err != nil {
+		return nil, err
+	}
+
+	if socket := socketOf(c); socket != nil {
+		if err := setUserTimeout(socket, lostIntervals*t.cfg.PingInterval); err != nil {
+			return nil, errors.Join(fmt.Errorf("set the timeout of a request connection: %w", err), c.Close())
+		}
+	}
+	return c, nil
+}
+
+// socketOf returns the TCP connection below TLS and other wrappers, or nil if there is none.
+func socketOf(c net.Conn) *net.TCPConn {
+	if wrapper, ok := c.(interface{ NetConn() net.Conn }); ok {
+		return socketOf(wrapper.NetConn())
+	}
+	socket, _ := c.(*net.TCPConn)
+	return socket
 }
 
 // Requests returns the listener for the request connections of other members. Closing it does not close the transport.

@@ -151,6 +151,9 @@ type conn struct {
 	protocols []string
 }
 
+// NetConn returns the underlying connection, as the method of tls.Conn does.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 func (c *conn) Read(b []byte) (int, error) {
 	if c.unread == nil {
 		return c.Conn.Read(b)

@@ -1,0 +1,59 @@
+package transport
+
+import (
+	"errors"
+	"net"
+	"os"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// dropIncoming makes the kernel drop all packets for a connection, acknowledgements included.
+func dropIncoming(t *testing.T, c net.Conn) {
+	t.Helper()
+	raw, err := socketOf(c).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	controlled := raw.Control(func(fd uintptr) {
+		err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+	})
+	if errors.Is(err, unix.EPERM) {
+		t.Skip("this kernel allows a filter on a TCP socket only for root")
+	}
+	if err := errors.Join(controlled, err); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestSilentRequestConnectionFails: a request connection outlasts a member that does not respond, but fails when its
+// packets are lost.
+func TestSilentRequestConnectionFails(t *testing.T) {
+	t.Parallel()
+	a, b, _ := faultyPair(t, controlLane)
+	b.SetPeers([]Peer{{ID: 1}})
+	c, err := a.DialRequests(t.Context(), 2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	if _, err := c.Write([]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.SetReadDeadline(time.Now().Add(2 * lostIntervals * testPingInterval)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("the connection to a slow member ends with %v", err)
+	}
+
+	dropIncoming(t, c)
+	if err := echo(c); !errors.Is(err, unix.ETIMEDOUT) {
+		t.Errorf("the silent connection ends with %v", err)
+	}
+}
