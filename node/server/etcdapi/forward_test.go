@@ -79,6 +79,31 @@ func TestForwardingOverPeerPort(t *testing.T) {
 	}
 }
 
+// TestForwardedRenewalsAreSmall: the leader sends only the TTL to a follower, which adds the rest for its client.
+func TestForwardedRenewalsAreSmall(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	follower := cluster.Follower()
+	ctx := nodetest.Context(t)
+	_, err := pb.NewLeaseClient(cluster.Dial(follower)).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 1, TTL: 60})
+	nodetest.NoError(t, err)
+
+	renew := func(conn *grpc.ClientConn) *pb.LeaseKeepAliveResponse {
+		stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		r, err := stream.Recv()
+		nodetest.NoError(t, err)
+		return r
+	}
+	if r := renew(dialAsMember(t, cluster, follower, cluster.Leader())); r.TTL != 60 || r.ID != 0 || r.Header != nil {
+		t.Errorf("a member gets %v", r)
+	}
+	if r := renew(cluster.Dial(follower)); r.TTL != 60 || r.ID != 1 || r.Header.GetRevision() == 0 {
+		t.Errorf("a client gets %v", r)
+	}
+}
+
 // TestIdleKeepAlivesDoNotBlockOthers: clients of a follower keep more streams open than the leader allows on the one
 // connection between them.
 func TestIdleKeepAlivesDoNotBlockOthers(t *testing.T) {

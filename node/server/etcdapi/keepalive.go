@@ -111,11 +111,17 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 // keepAlive renews a batch of leases and responds. The header is created before the renewal: a lease that is gone at
 // some revision never appears as renewed at a later one.
 func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *leaderStream, ids []int64) error {
-	before := s.services.Header().Revision
+	before := header(s.services, s.services.Header().Revision)
 	ttls, failure := s.renewOrForward(stream.Context(), toLeader, ids)
 
+	// A follower needs only the TTL. The rest would multiply the bytes, and with them the round trips of a batch.
+	forwarded := FromMember(stream.Context())
 	for i, ttl := range ttls {
-		response := &pb.LeaseKeepAliveResponse{Header: header(s.services, before), ID: ids[i], TTL: ttl}
+		response := &pb.LeaseKeepAliveResponse{TTL: ttl}
+		if !forwarded {
+			response.Header = before
+			response.ID = ids[i]
+		}
 		if err := stream.Send(response); err != nil {
 			return err
 		}
