@@ -30,7 +30,7 @@ var (
 	// ErrUseOtherMember: this member is unhealthy, and sends its clients away; nothing was done.
 	ErrUseOtherMember = errors.New("use another member")
 	// ErrWriteElsewhere is ErrUseOtherMember for a request that clients repeat only if it certainly had no effect.
-	ErrWriteElsewhere = fmt.Errorf("the write was not executed: %w", ErrUseOtherMember)
+	ErrWriteElsewhere = errors.New("write through another member")
 	// ErrNotLeader: only the leader can execute the request.
 	ErrNotLeader = errors.New("not the leader")
 	// ErrLearner: a learner serves only reads of its own state.

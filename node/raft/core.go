@@ -77,6 +77,7 @@ type leaderState struct {
 	sinceHeartbeat int         // in ticks
 	transferTarget MemberID
 	transferTicks  int
+	yielding       bool // the transfer is to a faster member, see yieldLeadership
 	rounds         []readRound
 	newReads       []pendingRead // requested since the last Take
 }

@@ -93,6 +93,7 @@ func (c *Core) yieldLeadership() {
 		// The bound lets this member take over again from a leader that is much worse off.
 		c.placement.resignedDelay = min(delay, c.cfg.ElectionTicks/2)
 		c.placement.resignedUntil = c.now + uint64(resignedElections*c.cfg.ElectionTicks)
+		c.yielding = true
 		target.advantage = 0 // if the transfer fails, writes are accepted for a while before the next one
 		c.startTransfer(target, fmt.Sprintf("it delays writes by %d ticks, that member by %d", delay, target.delay))
 	}

@@ -96,6 +96,30 @@ func TestFailedYieldTriesOtherMember(t *testing.T) {
 	}
 }
 
+// TestYieldDoesNotWaitForSlowLink: unlike a requested transfer, it ends with an election even if the last entries
+// never arrive.
+func TestYieldDoesNotWaitForSlowLink(t *testing.T) {
+	for _, requested := range []bool{false, true} {
+		l := leaderOfThree(t)
+		l.ack(2, 3)
+		l.propose("on its way")
+		if requested {
+			l.input(func(c *Core) { c.Transfer(1, 2) })
+		} else {
+			l.ReportDelay(20)
+		}
+
+		for range 3 * l.cfg.ElectionTicks {
+			l.step(2, 2, HeartbeatReply{})
+			l.step(3, 2, HeartbeatReply{})
+			l.tick(1)
+		}
+		if asked := len(sentTo[TimeoutNow](l, 2)) > 0; asked == requested {
+			t.Errorf("requested: %v; member 2 is asked to campaign: %v", requested, asked)
+		}
+	}
+}
+
 // reportedDelay returns the delay that a follower of member 2 reports.
 func (l *harness) reportedDelay() int {
 	l.takeSent()

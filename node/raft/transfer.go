@@ -30,13 +30,18 @@ func (c *Core) startTransfer(target *progress, reason string) {
 	c.maybeFinishTransfer(target)
 }
 
-// tickTransfer gives up a transfer after an election timeout, plus the round trip in which the target acknowledges the
-// last entries. Without a transfer it checks whether one is due.
+// tickTransfer gives up a transfer after an election timeout. Without a transfer it checks whether one is due.
 func (c *Core) tickTransfer() {
 	if c.transferTarget != 0 {
 		c.transferTicks++
-		if c.transferTicks < c.cfg.ElectionTicks+min(c.placement.reported, 2*c.cfg.ElectionTicks) {
+		if c.transferTicks < c.cfg.ElectionTicks {
 			return
+		}
+		if c.yielding {
+			// The link of this leader may be too slow for the rest of its log. The faster members are a quorum, and can
+			// elect one of them without those entries, which their origins then propose again.
+			c.send(c.transferTarget, TimeoutNow{})
+			c.yielding = false
 		}
 		c.peer(c.transferTarget).transferFailed = true
 		c.transferTarget = 0

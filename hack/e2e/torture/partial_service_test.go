@@ -16,7 +16,7 @@ import (
 
 // The readiness probe of a member's Pod, as in controllers/resource/statefulset.go.
 const (
-	probePeriod   = 2 * time.Second
+	probePeriod   = time.Second
 	probeTimeout  = 2 * time.Second
 	probeFailures = 2
 )

@@ -18,8 +18,9 @@ const (
 	// endpoints that keeps using a sick member is never without service for long, but loses a third of its requests.
 	maxLateFailures = 0.1
 	// Leadership may change when a fault begins and when it ends. Each connection of a witness may be replaced once.
+	// The three of the client with all endpoints then count twice, because a member turns the first attempt away.
 	maxLeaderChanges = 2
-	maxReconnections = 2 * size
+	maxReconnections = 3 * size
 )
 
 // Smaller differences between the systems count as noise. An election alone takes between one and two seconds.

@@ -300,22 +300,34 @@ func (x *trial) runFault(ctx context.Context, load func()) error {
 	return x.heals.run()
 }
 
-// checkLocalReads checks that the client of L can still read its member's status and data.
+// checkLocalReads checks that L still serves its status and its data at its own address. Through the Service it may
+// not: a member without contact must assume that the others serve, and disconnects its clients once.
 func (x *trial) checkLocalReads(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
-	w := x.witnesses[x.index(roleL)]
 	var reads sync.WaitGroup
+	defer reads.Wait()
 	reads.Go(func() {
-		if _, err := w.status(ctx); err != nil {
+		if _, err := x.witnesses[x.index(roleL)].status(ctx); err != nil {
+			x.note("no status through the Service")
+		}
+	})
+
+	url := x.group.URLs()[x.index(roleL)]
+	c, err := x.connect([]string{url})
+	if err != nil {
+		x.miss("no connection")
+		return
+	}
+	reads.Go(func() {
+		if _, err := c.Status(ctx, url); err != nil {
 			x.miss("no status")
 		}
 	})
-	if _, err := w.client.Get(ctx, witnessPrefix+w.name, clientv3.WithSerializable()); err != nil {
+	if _, err := c.Get(ctx, witnessPrefix, clientv3.WithSerializable()); err != nil {
 		x.miss("no serializable read")
 	}
-	reads.Wait()
 }
 
 // awaitWitnesses waits until a condition holds for all witnesses, and records a miss if that takes too long.

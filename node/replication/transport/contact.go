@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// roundTripSamples is how many of the last round trips Contact.RoundTrip covers: 4 s with the default interval.
-const roundTripSamples = 8
+// roundTripSamples is how many of the last round trips Contact.RoundTrip covers: 2 s with the default interval.
+const roundTripSamples = 4
 
 // MaxWait is the greatest Contact.Wait. It stands for a member that has not served a request yet.
 const MaxWait = 1000 * time.Hour
@@ -21,7 +21,8 @@ type Contact struct {
 	Stopped bool
 	// Wait is the value that the peer has last passed to ReportWait.
 	Wait time.Duration
-	// RoundTrip is the shortest of the last round trips, so a burst of data does not raise it. 0 before the first.
+	// RoundTrip is the shortest of the last round trips, so one slow pong does not raise it. While a ping has been
+	// waiting for longer than that, it is the age of that ping. It is 0 before the first pong of a connection.
 	RoundTrip time.Duration
 }
 
@@ -30,13 +31,14 @@ func (t *Transport) ReportWait(wait time.Duration) { t.wait.Store(uint64(wait) +
 
 // contactRecord collects the Contact of one peer.
 type contactRecord struct {
-	timeout time.Duration // of Contact.Recent
+	interval time.Duration // between two pings
 
 	mu         sync.Mutex
 	last       time.Time
 	wait       time.Duration
 	stopped    bool
 	roundTrips []time.Duration
+	answered   time.Time // when the last ping was sent that has a pong
 }
 
 // recordWait records the field wait of a ping or a pong: 0 for none, or else the nanoseconds plus one.
@@ -59,6 +61,14 @@ func (c *contactRecord) recordRoundTrip(took time.Duration) {
 		c.roundTrips = slices.Delete(c.roundTrips, 0, 1)
 	}
 	c.roundTrips = append(c.roundTrips, took)
+	c.answered = time.Now().Add(-took)
+}
+
+// forgetRoundTrips is called for a new connection.
+func (c *contactRecord) forgetRoundTrips() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.roundTrips = nil
 }
 
 // recordStop records that the peer's connection has ended and its port does not answer. After a silence that proves
@@ -66,7 +76,7 @@ func (c *contactRecord) recordRoundTrip(took time.Duration) {
 func (c *contactRecord) recordStop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last.IsZero() || time.Since(c.last) < c.timeout {
+	if c.last.IsZero() || time.Since(c.last) < stalledIntervals*c.interval {
 		c.stopped = true
 	}
 }
@@ -76,12 +86,12 @@ func (c *contactRecord) get() Contact {
 	defer c.mu.Unlock()
 
 	contact := Contact{
-		Recent:  !c.stopped && time.Since(c.last) < c.timeout,
+		Recent:  !c.stopped && time.Since(c.last) < stalledIntervals*c.interval,
 		Stopped: c.stopped,
 		Wait:    c.wait,
 	}
 	if len(c.roundTrips) > 0 {
-		contact.RoundTrip = slices.Min(c.roundTrips)
+		contact.RoundTrip = max(slices.Min(c.roundTrips), time.Since(c.answered)-c.interval)
 	}
 	return contact
 }

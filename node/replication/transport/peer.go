@@ -69,7 +69,7 @@ func newPeer(t *Transport, id raft.MemberID) *peer {
 	}
 	p.mu.changed = time.Now()
 	p.mu.failure = "the first attempt has no answer yet"
-	p.contact.timeout = stalledIntervals * t.cfg.PingInterval
+	p.contact.interval = t.cfg.PingInterval
 	p.metrics.roundTrips = newRoundTrips()
 	p.ctx, p.cancel = context.WithCancel(t.ctx)
 	return p
@@ -272,6 +272,7 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	if answer.unknownAddress == "" {
 		p.boot.Store(uint64(answer.Boot))
 	}
+	p.contact.forgetRoundTrips()
 	p.setConnected(true, answer.ClientURLs)
 	p.t.cfg.Handler.Connected(p.id, answer.Boot)
 

@@ -48,7 +48,7 @@ func TestTimeoutIsNotReportedAsStopped(t *testing.T) {
 // TestStopAfterSilenceProvesNothing: the connections to a member behind a partition end too, but later.
 func TestStopAfterSilenceProvesNothing(t *testing.T) {
 	for silence, stopped := range map[time.Duration]bool{0: true, time.Hour: false} {
-		c := contactRecord{timeout: time.Minute, last: time.Now().Add(-silence)}
+		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}
 		c.recordStop()
 		if got := c.get(); got.Recent || got.Stopped != stopped {
 			t.Errorf("after a silence of %v: %+v", silence, got)

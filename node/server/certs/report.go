@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"slices"
@@ -153,9 +154,12 @@ func (k *Keeper) reportFailure(c *conn, err error) {
 			"expires", chain[0].NotAfter)
 	}
 
-	if due {
+	switch {
+	case due && !c.dialed && errors.Is(err, io.EOF): // usually a TCP probe, or a dial that was canceled
+		k.log.Info("handshake failed", values...)
+	case due:
 		logging.Warn(k.log, "handshake failed", values...)
-	} else {
+	default:
 		k.log.V(1).Info("handshake failed", values...)
 	}
 }

@@ -44,7 +44,7 @@ func rejectionReasons() []reason {
 		{"slow_client", anyOf(admission.ErrSlowClient)},
 		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
 		{"too_costly", tooCostly},
-		{"unhealthy", anyOf(outcome.ErrUseOtherMember)},
+		{"unhealthy", anyOf(outcome.ErrUseOtherMember, outcome.ErrWriteElsewhere)},
 		{"not_serving", anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged, outcome.ErrLearner)},
 	}
 }

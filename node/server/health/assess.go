@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/raft/quorum"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv"
 )
 
 // Times in periods. A period is the election timeout, and at least a second.
@@ -28,7 +29,7 @@ const (
 type Verdict struct {
 	// Unhealthy is nil if the member is healthy.
 	Unhealthy *admin.Unhealthy
-	// OthersServe says that the member is unhealthy, and that another voter reports a much shorter wait.
+	// OthersServe says that the member is unhealthy, and that other voters report much shorter waits.
 	OthersServe bool
 	// ReachesLeader says that a leader answers this member in time. That is all that renewals of leases need.
 	ReachesLeader bool
@@ -44,6 +45,7 @@ func (v *Verdict) SendsClientsAway() bool { return v.Unhealthy != nil && v.Unhea
 type observation struct {
 	status   *runner.Status
 	peers    map[raft.MemberID]transport.PeerStatus
+	alarms   []kv.Alarm
 	caughtUp bool // a read has completed since the start
 
 	// The ages of unfinished work; 0 if there is none.
@@ -61,26 +63,50 @@ func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 type assessor struct {
 	period time.Duration
 
-	waits    []time.Duration // of the last recentPeriods
-	caughtUp bool            // in the last observation
-	last     Verdict
+	waits        []time.Duration // of the last recentPeriods
+	caughtUp     bool            // in the last observation
+	commit       raft.Index      // in the last observation
+	uncommitted  time.Duration   // for how long the entry after commit has been waiting
+	behindChecks int             // how many in a row have found others better off
+	last         Verdict
 }
 
 // limit returns the wait at which a member becomes unhealthy.
 func (a *assessor) limit() time.Duration { return unhealthyPeriods * a.period }
 
-// assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
-func (a *assessor) assess(o observation) Verdict {
+// timeout returns the wait at which the request of a client fails.
+func (a *assessor) timeout() time.Duration { return requestTimeout + 2*a.period }
+
+// recordWait returns the member's present wait, and adds it to the recent ones.
+func (a *assessor) recordWait(o observation) time.Duration {
+	s := o.status
+	a.uncommitted += a.period / checksPerPeriod
+	if s.Commit != a.commit || s.Commit == s.Last {
+		a.commit = s.Commit
+		a.uncommitted = 0
+	}
+
+	// A slow commit alone may be that of a large entry. If reads stop too, it shows when the fault began: behind a link
+	// that drops only large packets, a leader's writes fail seconds before its reads.
 	wait := max(o.read, o.logWrite)
+	if o.confirmation >= a.period {
+		wait = max(wait, a.uncommitted)
+	}
+
 	if len(a.waits) == recentPeriods*checksPerPeriod {
 		a.waits = slices.Delete(a.waits, 0, 1)
 	}
 	a.waits = append(a.waits, wait)
+	return wait
+}
 
+// assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
+func (a *assessor) assess(o observation) Verdict {
+	wait := a.recordWait(o)
 	leaderless := o.status.Leader == 0
 	v := Verdict{
 		ReachesLeader: !leaderless && o.confirmation < a.period*recentPeriods,
-		readsFail:     o.read >= requestTimeout+2*a.period || (leaderless && o.read >= leaderlessPeriods*a.period),
+		readsFail:     o.read >= a.timeout() || (leaderless && o.read >= leaderlessPeriods*a.period),
 		wait:          slices.Max(a.waits),
 	}
 
@@ -95,11 +121,18 @@ func (a *assessor) assess(o observation) Verdict {
 		v.Unhealthy = new(*a.last.Unhealthy)
 	}
 
+	a.behindChecks++
+	if !a.othersAreBetter(o, v.wait) {
+		a.behindChecks = 0
+	}
+
 	// Clients that have stayed through a fault are not sent away while the member recovers.
-	failsClients := v.Unhealthy != nil && (wait >= a.limit() || a.last.SendsClientsAway())
+	failsClients := v.Unhealthy != nil && (wait >= a.limit() || a.last.OthersServe)
 	if failsClients && o.voters().Has(o.status.Self) {
-		v.OthersServe = a.othersServe(o, v.wait)
-		v.Unhealthy.SendsClientsAway = v.OthersServe || (o.caughtUp && silentPeersAreQuorum(o))
+		// When a fault of the whole cluster ends, some member is always the first to recover, by a moment.
+		v.OthersServe = a.behindChecks > checksPerPeriod
+		contactReturns := a.last.SendsClientsAway() && a.behindChecks > 0
+		v.Unhealthy.SendsClientsAway = v.OthersServe || contactReturns || (o.caughtUp && silentPeersAreQuorum(o))
 	}
 
 	a.caughtUp = o.caughtUp
@@ -107,19 +140,26 @@ func (a *assessor) assess(o observation) Verdict {
 	return v
 }
 
-// othersServe reports whether another voter is healthy, and clearly better off than a member with this wait.
-func (a *assessor) othersServe(o observation, wait time.Duration) bool {
-	bound := wait / 3
+// othersAreBetter reports whether most voters in contact are healthy, and clearly better off than a member with this
+// wait. One is not enough while this member's requests still succeed: on slow links a leader always waits less than its
+// followers, and it would get all clients.
+func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
+	bound := min(wait/3, a.limit()/2)
 	if a.last.OthersServe {
-		bound = wait / 2 // so that the result does not change back and forth at the bound
+		bound = min(wait/2, a.limit()) // so that the result does not change back and forth at the bound
 	}
 
+	better, others := 0, 0
 	for id, p := range o.peers {
-		if o.voters().Has(id) && p.Contact.Recent && p.Contact.Wait < min(bound, a.limit()) {
-			return true
+		switch {
+		case !o.voters().Has(id) || !p.Contact.Recent:
+		case p.Contact.Wait < bound:
+			better++
+		default:
+			others++
 		}
 	}
-	return false
+	return better > others || (better > 0 && wait >= a.timeout())
 }
 
 // silentPeersAreQuorum reports whether the members of which nothing is known could serve clients by themselves.

@@ -31,6 +31,27 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 	return o
 }
 
+// settle returns the verdict once an observation has lasted for more than a period.
+func (a *assessor) settle(o observation) Verdict {
+	for range checksPerPeriod {
+		a.assess(o)
+	}
+	return a.assess(o)
+}
+
+// TestClientsStayWhenQuorumReturns: the members that have returned complete their reads first.
+func TestClientsStayWhenQuorumReturns(t *testing.T) {
+	stopped := transport.Contact{Stopped: true}
+	a := assessor{period: time.Second}
+	a.settle(follower(time.Minute, stopped, stopped))
+
+	for i, read := range []time.Duration{time.Minute, time.Minute, 0, 0, 0, 0, 0} {
+		if v := a.assess(follower(read, waits(0), waits(0))); v.SendsClientsAway() {
+			t.Errorf("check %d sends the clients away", i)
+		}
+	}
+}
+
 func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	const long = 4 * time.Second
 	well := waits(0)
@@ -47,6 +68,8 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		"cut from the leader":       {follower(long, silent, well), true, true},
 		"cut from all":              {follower(long, silent, silent), true, true},
 		"two of five are cut off":   {follower(long, silent, silent, silent, slow), true, true},
+		"only the leader is fast":   {follower(long, well, slow), true, false},
+		"only the leader serves":    {follower(time.Minute, well, waits(long)), true, true},
 		"all are slow":              {follower(long, slow, slow), true, false},
 		"all are unhealthy":         {follower(time.Minute, waits(long), waits(long)), true, false},
 		"the others have stopped":   {follower(long, stopped, stopped), true, false},
@@ -55,10 +78,26 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		"the only member":           {follower(long), true, false},
 	} {
 		a := assessor{period: time.Second}
-		v := a.assess(c.observation)
+		v := a.settle(c.observation)
 		if (v.Unhealthy != nil) != c.unhealthy || v.SendsClientsAway() != c.away {
 			t.Errorf("%s: %+v, want unhealthy %v and clients sent away %v", name, v.Unhealthy, c.unhealthy, c.away)
 		}
+	}
+}
+
+func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
+	a := assessor{period: time.Second}
+	o := follower(0, waits(0), waits(0))
+	o.status.Last = 1
+	for range 5 {
+		if v := a.settle(o); v.Unhealthy != nil {
+			t.Fatalf("while a large entry is on its way: %+v", v.Unhealthy)
+		}
+	}
+
+	o.confirmation, o.read = time.Second, time.Second
+	if a.assess(o).Unhealthy == nil {
+		t.Error("healthy, although writes have stopped long ago, and now reads too")
 	}
 }
 
@@ -88,7 +127,7 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 	for _, others := range []time.Duration{0, 2 * time.Second} {
 		a := assessor{period: time.Second}
 		check := func(read time.Duration) Verdict { return a.assess(follower(read, waits(others), waits(others))) }
-		check(3 * time.Second)
+		a.settle(follower(3*time.Second, waits(others), waits(others)))
 
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
 			for i := range seconds*checksPerPeriod + 1 {
@@ -131,7 +170,7 @@ func TestDelayIsRoundTripToNearestQuorum(t *testing.T) {
 		3 * time.Second: follower(time.Minute, at(1), at(1)),
 	} {
 		a := assessor{period: time.Second}
-		a.assess(o)
+		a.settle(o)
 		if got := a.delay(o); got != want {
 			t.Errorf("the delay is %v, want %v", got, want)
 		}

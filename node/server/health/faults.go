@@ -18,8 +18,8 @@ type faultLog struct {
 	log   logr.Logger
 	limit time.Duration // see assessor.limit
 
-	own, quorum, space, states logging.Fault
-	peers                      map[raft.MemberID]*logging.Fault
+	own, quorum, space, alarm, states logging.Fault
+	peers                             map[raft.MemberID]*logging.Fault
 }
 
 func newFaultLog(log logr.Logger, limit time.Duration) *faultLog {
@@ -42,6 +42,14 @@ func (l *faultLog) update(o observation, v *Verdict) {
 			"next", "delete keys and compact, or enlarge the volumes")
 	} else {
 		l.space.Clear(l.log, "the cluster has disk space again")
+	}
+
+	if len(o.alarms) > 0 {
+		a := o.alarms[0]
+		l.alarm.Report(l.log, "an alarm makes the cluster refuse writes", "alarm", a.Type.String(),
+			"member", s.Name(raft.MemberID(a.Member)), "next", "remove its cause, and run `etcdctl alarm disarm`")
+	} else {
+		l.alarm.Clear(l.log, "all alarms are disarmed")
 	}
 
 	if s.Leads() && s.DivergenceSuspected > s.Agreed {

@@ -42,8 +42,15 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			firstRead = nil
 		}
 
+		status := r.runner.Status()
+		if firstRead != nil && status.Suffrage(status.Self) == 0 {
+			confirmations.reset() // the time before a member has joined is no wait
+			reads.reset()
+		}
+
 		o := observation{
-			status:       r.runner.Status(),
+			status:       status,
+			alarms:       r.store.Alarms(),
 			peers:        byID(peers.Peers()),
 			caughtUp:     firstRead == nil,
 			confirmation: confirmations.measure(),
@@ -111,6 +118,13 @@ func (p *probe) run(ctx context.Context) {
 			}
 		}
 		_ = wait.Sleep(ctx, p.period/2)
+	}
+}
+
+// reset makes the present wait begin now.
+func (p *probe) reset() {
+	if began := p.began.Load(); began != nil {
+		p.began.CompareAndSwap(began, new(time.Now()))
 	}
 }
 
