@@ -24,3 +24,9 @@ const (
 	CauseLagging  Cause = "Lagging"  // it does not receive or apply the committed entries in time
 	CauseStore    Cause = "Store"    // its store is being rebuilt, or differs from the majority's
 )
+
+// Slow reports whether a member is unhealthy, but still serves clients.
+func (s *Status) Slow() bool { return s.Unhealthy != nil && s.Ready }
+
+// DiskFails reports whether a member serves no clients because it cannot write its log in time.
+func (s *Status) DiskFails() bool { return s.Unhealthy != nil && s.Unhealthy.Cause == CauseDisk && !s.Ready }

@@ -56,7 +56,7 @@ const (
 	ReasonUnsupportedUpgradePath = "UnsupportedUpgradePath"
 	// ReasonApplyingObjects means that the operator updates Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
-	// ReasonMemberUnhealthy means that a member is down while the others serve clients.
+	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"
 	// ReasonNodeNotReady means that a member is down because Kubernetes reports its node as not ready.
 	ReasonNodeNotReady = "NodeNotReady"

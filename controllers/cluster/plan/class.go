@@ -76,7 +76,7 @@ func deleteEmptyClaims(want Spec, seen Observation) (Step, bool) {
 // changeLearnerClass begins to replace a learner whose volume has an earlier class. It may never catch up there.
 func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	for _, e := range m.Members {
-		if isVoter(e) || isHealthy(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
+		if isVoter(e) || keepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
 			continue
 		}
 		if c, _ := seen.claim(e.Name); seen.discardsClassOf(want, c) && hasSpareCopy(leader) {
@@ -86,15 +86,16 @@ func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) 
 	return Step{}, false
 }
 
-// changeMemberClass begins to replace one member whose volume has another class, the leader last. The rules before it
-// have made sure that all members are healthy, so the previous replacement is complete.
+// changeMemberClass begins to replace one member whose volume has another class. The rules before it have made sure
+// that all members vote, so the previous replacement is complete.
 func changeMemberClass(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
-	var next Pod
-	for _, c := range slices.Backward(seen.Claims) {
-		if want.changesClassOf(c) && (next.Name == "" || next.Name == leader.Name) {
-			next, _ = seen.pod(c.Pod)
+	var pending []Pod
+	for _, c := range seen.Claims {
+		if p, ok := seen.pod(c.Pod); ok && want.changesClassOf(c) {
+			pending = append(pending, p)
 		}
 	}
+	next := firstToDisrupt(pending, leader)
 
 	switch {
 	case seen.ClassProblem != "":

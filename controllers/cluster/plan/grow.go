@@ -77,7 +77,7 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 	s := Step{Reason: api.ReasonReplacingMember, Operation: bootstrapOr(seen, api.OperationReplaceMember)}
 	change := ChangeMembership{Leader: leader, Index: m.Index}
 	for _, id := range replacing {
-		if !isHealthy(leader, id) {
+		if !keepsUp(leader, id) {
 			continue
 		}
 		e, _ := m.Find(id)
@@ -134,7 +134,7 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	_, fresh := newLearners(want, seen, m)
 	s := Step{Reason: api.ReasonWaitingForLearnerCatchUp, Operation: bootstrapOr(seen, api.OperationScaleOut)}
 	for _, id := range fresh {
-		if !isHealthy(leader, id) {
+		if !keepsUp(leader, id) {
 			return s.wait("waiting for learner %s to catch up", m.names([]string{id}))
 		}
 	}

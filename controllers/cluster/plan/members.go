@@ -44,7 +44,7 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 
 	voters := m.Voters()
 	if seen.Persisted.Initialized || len(voters) != int(want.Replicas) ||
-		countHealthy(leader, voters, nil) < int32(len(voters)) {
+		countKeepingUp(leader, voters, nil) < int32(len(voters)) {
 		return Step{}, false
 	}
 
@@ -181,7 +181,7 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
 	_, fresh := newLearners(want, seen, m)
-	fresh = slices.DeleteFunc(fresh, func(id string) bool { return !isHealthy(leader, id) })
+	fresh = slices.DeleteFunc(fresh, func(id string) bool { return !keepsUp(leader, id) })
 	before, after := m.Voters(), append(without(m.Voters(), removed), fresh...)
 	if len(removed) == 0 || len(after) == 0 {
 		return Step{}, false
@@ -192,7 +192,8 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		Operation: bootstrapOr(seen, api.OperationScaleIn),
 		Message:   "scaling in: removing members " + m.names(removed),
 	}
-	enoughRemain := countHealthy(leader, after, seen.membersBeingDeleted()) >= quorum(len(after))
+	unreliable := append(seen.membersBeingDeleted(), seen.unavailableMembers()...)
+	enoughRemain := countKeepingUp(leader, after, unreliable) >= quorum(len(after))
 	if !enoughRemain || !keepsQuorum(leader, before, after, seen.terminatingMembers()) {
 		s.Action, s.Message = Wait{}, s.Message+"; waiting for more healthy voters among the remaining members"
 		// The remaining members may need the others to recover.
@@ -221,14 +222,20 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 }
 
 // transferLeadership turns s into a transfer of leadership to the best candidate: preferably one with the newest
-// revision, then the one with the lowest ordinal.
+// revision, then the one with the lowest ordinal. A slow member is chosen only if neither the leader nor any candidate
+// is healthy.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
+	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
+	if len(healthy) > 0 || !leader.isImpaired() {
+		candidates = healthy
+	}
+
 	best, found := Pod{}, false
 	for _, p := range seen.Pods {
-		if p.Report == nil || p.Name == leader.Name || p.Terminating {
+		if p.Report == nil || p.Name == leader.Name || p.Terminating || p.isFailing() {
 			continue
 		}
-		if !slices.Contains(candidates, p.Report.MemberID) || !isHealthy(leader, p.Report.MemberID) {
+		if !slices.Contains(candidates, p.Report.MemberID) || !keepsUp(leader, p.Report.MemberID) {
 			continue
 		}
 		newer := seen.outdated(best) && !seen.outdated(p)

@@ -40,7 +40,7 @@ var quorumRules = []quorumRule{
 	restartRemovedMember, addLearners, replaceLostMembers,
 	evictBeforeDataLoss, removeMembers, scaleOut, promoteLearners, scaleIn, deleteVolumes,
 	relaxDisruptionBudget, replaceMember, recreateStatefulSet, rollingUpdate,
-	awaitMembers, pendingReplacement, changeMemberClass, awaitExpansion,
+	awaitMembers, pendingReplacement, changeMemberClass, awaitHealth, awaitExpansion,
 }
 
 // Next returns the step to perform now. Its action is None if the cluster is as desired or nothing may be done.

@@ -362,7 +362,7 @@ func (o Observation) isMember(p Pod) bool {
 func (o Observation) Leader() (Pod, bool) {
 	var leader Pod
 	for _, p := range o.Pods {
-		leads := o.isMember(p) && p.Report.Role == admin.RoleLeader && p.Report.Quorate && p.Report.Membership != nil
+		leads := p.joined() && p.Report.Role == admin.RoleLeader && o.reachesQuorum(p) && p.Report.Membership != nil
 		if leads && (leader.Report == nil || p.Report.Term > leader.Report.Term) {
 			leader = p
 		}
@@ -387,7 +387,11 @@ func (o Observation) Membership() *Membership {
 
 // Available reports whether a quorum has just answered a linearizable read.
 func (o Observation) Available() bool {
-	return slices.ContainsFunc(o.Pods, func(p Pod) bool { return o.isMember(p) && p.Report.Quorate })
+	return slices.ContainsFunc(o.Pods, o.reachesQuorum)
+}
+
+func (o Observation) reachesQuorum(p Pod) bool {
+	return o.isMember(p) && (p.Report.Quorate || o.leadsSlowly(p))
 }
 
 // Counts are the numbers in the status that change when an operation makes progress.

@@ -20,10 +20,10 @@ func budgetFor(m *Membership) int32 {
 	return max(budget(len(m.Voters())), budget(len(m.OldVoters())))
 }
 
-// isHealthy reports whether a member has answered the leader recently and has caught up. A learner that has not
+// keepsUp reports whether a member has answered the leader recently and has caught up. A learner that has not
 // caught up counts as failed, and so does an unreachable member. A voter under load may lag further behind than a
 // learner, as long as it receives entries without a gap.
-func isHealthy(leader Pod, id string) bool {
+func keepsUp(leader Pod, id string) bool {
 	if id == leader.Report.MemberID {
 		return true
 	}
@@ -41,8 +41,8 @@ func progress(leader Pod, id string) admin.Progress {
 // keepsQuorum reports whether the voters before a change and the voters after it both have a quorum without the members
 // that have failed or are to be disrupted.
 func keepsQuorum(leader Pod, before, after, disrupted []string) bool {
-	return countHealthy(leader, before, disrupted) >= quorum(len(before)) &&
-		countHealthy(leader, after, disrupted) >= quorum(len(after))
+	return countKeepingUp(leader, before, disrupted) >= quorum(len(before)) &&
+		countKeepingUp(leader, after, disrupted) >= quorum(len(after))
 }
 
 // terminatingMembers returns the IDs of the members whose Pod is being deleted. They still answer the leader, but not
@@ -78,10 +78,10 @@ func (o Observation) memberIDs(which func(Pod) bool) []string {
 	return ids
 }
 
-func countHealthy(leader Pod, voters, disrupted []string) int32 {
+func countKeepingUp(leader Pod, voters, disrupted []string) int32 {
 	var n int32
 	for _, id := range voters {
-		if isHealthy(leader, id) && !slices.Contains(disrupted, id) {
+		if keepsUp(leader, id) && !slices.Contains(disrupted, id) {
 			n++
 		}
 	}

@@ -39,6 +39,9 @@ func (w *world) runUntilDone() error {
 		if len(w.violations) > 0 {
 			break
 		}
+		if s.Waiting() && s.Operation == api.OperationScaleIn {
+			w.slowRevision = "" // scaling in goes before the rollout, and rightly waits for healthy members
+		}
 		if s.Refusal != "" {
 			w.revertVersion()
 		}
@@ -276,7 +279,7 @@ func TestEarlierFailures(t *testing.T) {
 		"a learner is evicted while the budget is used up":      167779554,
 		"the StatefulSet is recreated too small, over and over": 652799613,
 	} {
-		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
+		if w, err := runWorld(seed, basicFaults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
 		}
 	}

@@ -71,13 +71,15 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 }
 
 // canReplace reports whether the cluster can do without a member: it does not vote, or at least two others do and all
-// of them are healthy.
+// of them are healthy. See healthObstacle for the exception.
 func canReplace(seen Observation, leader Pod, e admin.Member) bool {
 	if !isVoter(e) {
 		return true
 	}
 	rest := without(leader.membership().Voters(), []string{e.ID})
-	return len(rest) > 1 && countHealthy(leader, rest, seen.membersBeingDeleted()) == int32(len(rest))
+	deleted := seen.membersBeingDeleted()
+	missing := func(id string) bool { return !keepsUp(leader, id) || slices.Contains(deleted, id) }
+	return len(rest) > 1 && !slices.ContainsFunc(rest, missing) && seen.healthObstacle(leader, e.ID) == ""
 }
 
 // deleteReplacedMember deletes the volume claim and then the Pod of a member that is being replaced, after its removal
@@ -142,7 +144,7 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 // hasSpareCopy reports whether at least two healthy voters have the data. With fewer, as after a recovery, the volume
 // of a former member may still be needed.
 func hasSpareCopy(leader Pod) bool {
-	return countHealthy(leader, leader.membership().Voters(), nil) >= 2
+	return countKeepingUp(leader, leader.membership().Voters(), nil) >= 2
 }
 
 // hasNoOtherData reports whether a Pod's volume is known to be empty, or to hold data of this cluster. Only a person

@@ -7,9 +7,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// rollingUpdate replaces Pods with an outdated revision one by one: unready Pods first, then followers from the
-// highest ordinal down, the leader last and only after it has transferred leadership. The next Pod is replaced only
-// when all other members are healthy.
+// rollingUpdate replaces Pods with an outdated revision one by one: unready Pods first, then in the order of
+// firstToDisrupt, and the leader only after it has transferred leadership. The next Pod is replaced only when all other
+// members are healthy, or healthObstacle tolerates them.
 func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	next, ok := nextToUpdate(seen, leader)
 	if !ok {
@@ -32,13 +32,20 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	}
 	s.Renews.Claim = claim.Terminating
 
-	anyHeldBack := false
+	disrupted := seen.memberIDs(func(p Pod) bool { return p.Name == next.Name })
+	if why := seen.healthObstacle(leader, disrupted...); why != "" {
+		return s.wait("waiting before %s is updated, because %s", next.Name, why)
+	}
+
+	available := countKeepingUp(leader, voters, append(seen.unavailableMembers(), disrupted...))
+	budgetMissesMember := next.isImpaired() && available < budget(len(voters))
 	for _, p := range seen.Pods {
 		heldBack := seen.isHeldBack(p)
-		anyHeldBack = anyHeldBack || heldBack
+		budgetMissesMember = budgetMissesMember || heldBack
 
-		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && isHealthy(leader, p.Report.MemberID)
-		if p.Name != next.Name && !serves {
+		serves := !p.Terminating && (p.Ready || heldBack) && p.Report != nil && keepsUp(leader, p.Report.MemberID)
+		tolerated := !p.Terminating && p.isImpaired() // by healthObstacle
+		if p.Name != next.Name && !serves && !tolerated {
 			return s.wait("waiting for %s to be healthy before %s is updated%s",
 				p.Name, next.Name, withReason(p.NotReadyReason))
 		}
@@ -52,8 +59,8 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 	}
 	// A cluster of one or two members tolerates no disruption, so the budget would always refuse the eviction. This
 	// disruption is intended, because a person has changed the template. The budget also misses the members of Pods
-	// that are held back.
-	if len(voters) <= 2 || anyHeldBack {
+	// that are held back, and those that send their clients away but keep the log.
+	if len(voters) <= 2 || budgetMissesMember {
 		s.Action = DeletePod{Pod: next, StatefulSet: seen.StatefulSet}
 	}
 	return s, true
@@ -79,7 +86,10 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 		if !ok || !claim.Terminating || p.Terminating || !want.isDesired(p.Name) || !seen.isMember(p) {
 			continue
 		}
-		if !keepsQuorum(leader, voters, voters, append(seen.terminatingMembers(), p.Report.MemberID)) {
+		if !keepsQuorum(leader, voters, voters, append(seen.unavailableMembers(), p.Report.MemberID)) {
+			continue
+		}
+		if seen.healthObstacle(leader, p.Report.MemberID) != "" {
 			continue
 		}
 
@@ -106,18 +116,16 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 
 // nextToUpdate returns the next Pod with an outdated revision to replace.
 func nextToUpdate(seen Observation, leader Pod) (Pod, bool) {
-	var next Pod
-	for _, p := range slices.Backward(seen.Pods) {
-		if !seen.outdated(p) {
-			continue
-		}
-		if !p.Ready || p.Terminating {
+	outdated := slices.DeleteFunc(slices.Clone(seen.Pods), func(p Pod) bool { return !seen.outdated(p) })
+	anyImpaired := slices.ContainsFunc(outdated, Pod.isImpaired)
+	for _, p := range slices.Backward(outdated) {
+		canWait := p.Ready || (anyImpaired && seen.isHeldBack(p))
+		if !canWait || p.Terminating {
 			return p, true
 		}
-		if next.Name == "" || next.Name == leader.Name {
-			next = p
-		}
 	}
+
+	next := firstToDisrupt(outdated, leader)
 	return next, next.Name != ""
 }
 
@@ -147,9 +155,11 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 			return s.wait("Pod %s is being replaced", p.Name)
 		case p.Report == nil:
 			return s.wait("%s does not answer%s", p.Name, withReason(p.UnreachableReason))
+		case p.isImpaired() && seen.claimDeletion(p.Name) == "":
+			continue // awaitHealth reports it
 		case p.Name != leader.Name && !progress(leader, p.Report.MemberID).Active:
 			return s.wait("the leader %s gets no replies from %s", leader.Name, p.Name)
-		case !isHealthy(leader, p.Report.MemberID):
+		case !keepsUp(leader, p.Report.MemberID):
 			return s.wait("%s has not caught up with the leader", p.Name)
 		case !p.Ready || !p.Report.Ready:
 			return s.wait("%s does not serve clients yet%s", p.Name, withReason(p.NotReadyReason))

@@ -31,6 +31,8 @@ import (
 //	delete-claim disk=N              another client deletes the claim, which stays until its Pod stops
 //	delete pod=N | lose disk=N       delete a Pod, without or with its disk
 //	corrupt disk=N                   corrupt the data of a member
+//	freeze disk=N | thaw disk=N      freeze a disk, or make it healthy
+//	slow-disks | starve              members are slow on the present volumes, or with the present template
 //	disconnect pod=N | reconnect pod=N   the member does not answer the operator, or answers again
 //	block pod=N | unblock pod=N      Kubernetes refuses to create the Pod, or accepts it again
 //	refuse [KIND]                    the API server refuses to create every Pod, claim or StatefulSet; or nothing
@@ -130,6 +132,14 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.pods[at].terminating, w.claims[at].terminating = true, true
 	case "corrupt":
 		w.claims[at].corrupt = true
+	case "freeze":
+		w.claims[at].sickness = frozen
+	case "thaw":
+		w.claims[at].sickness = notSick
+	case "slow-disks":
+		w.slowDown(at)
+	case "starve":
+		w.starve(at)
 	case "delete":
 		w.pods[at].terminating = true
 	case "disconnect", "reconnect":

@@ -237,7 +237,7 @@ func lag(seen Observation, id string) string {
 
 	p := progress(leader, id)
 	switch {
-	case isHealthy(leader, id):
+	case keepsUp(leader, id):
 		return "ok"
 	case p.Mode == "snapshot" || !p.Active:
 		return "far"
@@ -356,7 +356,7 @@ func describeAlarms(seen Observation) string {
 }
 
 // degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
-// are down or lag behind, or desired members do not vote.
+// are down, unhealthy or lag behind, or desired members do not vote.
 func degradation(want Spec, seen Observation) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
@@ -370,12 +370,8 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 	}
 
 	voters := leader.membership().Voters()
-	if down := int32(len(voters)) - countHealthy(leader, voters, nil); down > 0 {
-		why := fmt.Sprintf("%d of %d voters are down or lag behind the leader", down, len(voters))
-		if lost := seen.describeLostNodes(); lost != "" {
-			return true, api.ReasonNodeNotReady, why + ": " + lost
-		}
-		return true, api.ReasonMemberUnhealthy, why
+	if reason, why := describeFailures(seen, leader); why != "" {
+		return true, reason, why
 	}
 	if len(voters) < int(want.Replicas) {
 		return true, api.ReasonMissingVoters, fmt.Sprintf("%d of %d members are voters", len(voters), want.Replicas)
@@ -388,4 +384,29 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 	}
 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
+}
+
+// describeFailures returns how many voters do not keep up with the leader, and which are unhealthy.
+func describeFailures(seen Observation, leader Pod) (reason, why string) {
+	reason = api.ReasonMemberUnhealthy
+	voters := leader.membership().Voters()
+	down := slices.DeleteFunc(slices.Clone(voters), func(id string) bool { return keepsUp(leader, id) })
+
+	var failures []string
+	if len(down) > 0 {
+		lost := seen.describeLostNodes()
+		if lost != "" {
+			reason, lost = api.ReasonNodeNotReady, ": "+lost
+		}
+		failures = append(failures,
+			fmt.Sprintf("%d of %d voters are down or lag behind the leader%s", len(down), len(voters), lost))
+	}
+
+	for _, p := range seen.Pods {
+		// A new learner is unhealthy until it has caught up, which is no failure.
+		if p.unhealthy() != nil && slices.Contains(voters, p.Report.MemberID) {
+			failures = append(failures, describeUnhealthy(p))
+		}
+	}
+	return reason, strings.Join(failures, "; ")
 }

@@ -16,7 +16,10 @@ type fault struct {
 }
 
 // faults are drawn with equal probability. Those that are listed twice are more frequent.
-func faults() []fault {
+func faults() []fault { return append(basicFaults(), healthFaults()...) }
+
+// basicFaults are the faults for which the seeds of TestEarlierFailures hold.
+func basicFaults() []fault {
 	return []fault{
 		{"another size", (*world).changeReplicas}, {"another size", (*world).changeReplicas},
 		{"another template", func(w *world, _ int) bool { w.template(w.id("r"), false); return true }},
@@ -237,10 +240,14 @@ func (w *world) heal() {
 	if slices.Contains(w.badRevisions, w.revision) {
 		w.template(w.id("r"), false)
 	}
+	if w.revision == w.slowRevision {
+		w.template(w.id("faster"), false)
+	}
 
 	for _, c := range w.claims {
 		if c != nil {
 			c.nodeLostAt = time.Time{}
+			c.sickness = notSick
 		}
 	}
 	if !providesVolumes(w.want.Class) {

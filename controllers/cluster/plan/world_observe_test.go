@@ -143,6 +143,11 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		r.Commit = g.membership.Index
 		r.NoSpace = c.disk.Low && g.leader == c.member
 		r.Membership, r.Quorate = (*admin.Membership)(g.membership), g.leader != ""
+		w.reportHealth(r, n)
+		if e, _ := g.membership.Find(c.member); e.Suffrage == admin.SuffrageLearner {
+			r.Role = admin.RoleLearner
+		}
+
 		switch {
 		case g.leader == c.member:
 			r.Role = admin.RoleLeader
@@ -186,6 +191,7 @@ func hashStatus(seen Observation) uint64 {
 		bit(p.Ready && !p.Terminating)
 		bit(seen.outdated(p))
 		bit(p.Report != nil)
+		bit(p.unhealthy() != nil)
 		if p.Report != nil {
 			leads := p.Report.Role == admin.RoleLeader
 			bit(leads)

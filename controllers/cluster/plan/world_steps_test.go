@@ -102,6 +102,7 @@ func (w *world) perform(at *snapshot, s Step) {
 		w.tally.events[s.Event]++
 	}
 	w.checkSuccessors(at, s)
+	w.checkHealth(at, s)
 
 	switch a := s.Action.(type) {
 	case ApplyObjects:

@@ -58,9 +58,11 @@ type world struct {
 	badRevisions []string
 	// unreadyRevision is one whose Pods run a member, but never become ready.
 	unreadyRevision string
-	pods            [slots]*podState
-	claims          [slots]*claimState
-	groups          []*group
+	// slowRevision is one whose members are slow.
+	slowRevision string
+	pods         [slots]*podState
+	claims       [slots]*claimState
+	groups       []*group
 	// serving is the group that has been opened to clients, nil before that.
 	serving *group
 	// unreachable are Pods that do not answer the operator now.
@@ -128,6 +130,7 @@ type claimState struct {
 	member        string
 	cluster       string
 	corrupt       bool
+	sickness      sickness
 	copied        bool // of another member's disk
 	class         string
 	fresh         bool
@@ -597,7 +600,7 @@ func (w *world) serves(n int) bool {
 		return false
 	}
 	e, _ := g.membership.Find(c.member)
-	return votes(e) || voted(e)
+	return (votes(e) || voted(e)) && !w.sendsClientsAway(n)
 }
 
 // newestVersion returns the newest minor version that a member runs.
