@@ -138,7 +138,9 @@ func memberPod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
 	// Replaying a long log may take minutes. After that, a member that makes no progress is restarted.
 	member.StartupProbe = probe("/livez", 1, 600)
 	member.LivenessProbe = probe("/livez", 10, 3)
-	member.ReadinessProbe = probe("/readyz", 2, 2)
+	// An unhealthy member closes its clients' connections 4 s after it became unready. The Service must have dropped it
+	// by then, or the clients return to it.
+	member.ReadinessProbe = probe("/readyz", 1, 2)
 	return spec
 }
 

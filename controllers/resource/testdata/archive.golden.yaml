@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 6c2591a61ac3f5e0
+    raftsman.dev/applied: afb3e72601254655
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -232,7 +232,7 @@ spec:
             path: /readyz
             port: metrics
             scheme: HTTPS
-          periodSeconds: 2
+          periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
         resources:

@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 045f4a415708505c
+    raftsman.dev/applied: e279d18a9efc695d
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -246,7 +246,7 @@ spec:
             path: /readyz
             port: metrics
             scheme: HTTPS
-          periodSeconds: 2
+          periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
         resources:

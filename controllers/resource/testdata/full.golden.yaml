@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: a170c68cecd6e734
+    raftsman.dev/applied: 436f36627c96b31e
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -260,7 +260,7 @@ spec:
             path: /readyz
             port: metrics
             scheme: HTTPS
-          periodSeconds: 2
+          periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
         resources:
