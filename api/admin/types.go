@@ -106,9 +106,6 @@ type Status struct {
 	// counts those restored since the process started. A member with lost entries votes, but cannot become leader.
 	Lost     uint64 `json:"lost,omitempty"`
 	Repaired uint64 `json:"repaired,omitempty"`
-	// DiskHangs says that a write to the log has not ended for two election timeouts. The member still answers
-	// heartbeats, so the leader reports it as active.
-	DiskHangs bool `json:"diskHangs,omitempty"`
 	// Rebuilding says that the store is lost and waits for a peer's snapshot. The member votes and keeps the log, but
 	// otherwise counts as failed.
 	Rebuilding bool `json:"rebuilding,omitempty"`

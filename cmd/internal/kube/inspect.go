@@ -141,7 +141,7 @@ func (c Cluster) recordedTolerance() *int {
 
 	healthy := 0
 	for _, m := range c.Status.Members {
-		if m.Lag == "ok" && (m.Role == status.RoleLeader || m.Role == status.RoleVoter) {
+		if m.Ready && m.Lag == "ok" && (m.Role == status.RoleLeader || m.Role == status.RoleVoter) {
 			healthy++
 		}
 	}

@@ -50,7 +50,13 @@ func newWorld() *world {
 
 	for i, role := range []string{status.RoleLeader, status.RoleVoter, status.RoleVoter} {
 		name := fmt.Sprint("demo-", i)
-		s.Members = append(s.Members, api.MemberStatus{Name: name, ID: fmt.Sprint("id", i), Role: role, Lag: "ok"})
+		s.Members = append(s.Members, api.MemberStatus{
+			Name:  name,
+			ID:    fmt.Sprint("id", i),
+			Role:  role,
+			Ready: true,
+			Lag:   "ok",
+		})
 		w.addPod(name, map[string]string{api.LabelCluster: "demo"})
 	}
 	w.addPod("raftsman", map[string]string{api.LabelName: "raftsman", api.LabelComponent: "operator"})

@@ -145,20 +145,18 @@ func (p *present) impairment(id string) string {
 	}
 
 	switch {
-	case status.Diverged != nil || progress.Diverged != nil:
+	case progress.Diverged != nil:
 		return "has a state that differs from the majority's"
-	case status.DiskHangs:
-		return "has a disk that hangs"
 	case status.Disk != nil && status.Disk.UnfitSnapshotBytes > 0:
 		return "has no room for a snapshot"
-	case status.Rebuilding:
-		return "rebuilds its store"
 	case status.Disk != nil && status.Disk.Out:
 		return "has a full disk"
 	case status.Lost > 0:
 		return "repairs its log"
 	case progress.Mode == "snapshot":
 		return "receives a snapshot"
+	case status.Unhealthy != nil:
+		return "is unhealthy: " + status.Unhealthy.Message
 	}
 	return ""
 }
@@ -166,8 +164,8 @@ func (p *present) impairment(id string) string {
 // canAcknowledge reports whether a member is up and can write its log, as a commit needs it of a majority.
 func (p *present) canAcknowledge(id string) bool {
 	m := p.find(id)
-	hangs := m != nil && m.answers && m.status().DiskHangs
-	return p.isUp(id) && !hangs
+	fails := m != nil && m.answers && m.status().DiskFails()
+	return p.isUp(id) && !fails
 }
 
 func (p *present) isHealthy(id string) bool { return p.isUp(id) && p.impairment(id) == "" }

@@ -74,6 +74,14 @@ func (w *world) cutOff(name string) {
 	}
 }
 
+// slowDisks makes members unhealthy.
+func (w *world) slowDisks(ready bool, names ...string) {
+	for _, name := range names {
+		w.status(name).Ready = ready
+		w.status(name).Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "its disk is slow"}
+	}
+}
+
 // loseLeader makes a fail, and lets the others notice.
 func (w *world) loseLeader() {
 	w.hide("a")
@@ -129,23 +137,20 @@ func TestSummary(t *testing.T) {
 			levelWarning, survivesNone + " c is down or cut off.",
 		},
 		{
-			"a follower rebuilds its store",
-			func(w *world) { w.status("c").Rebuilding = true },
-			levelWarning, survivesNone + " c rebuilds its store.",
+			"a follower is unhealthy",
+			func(w *world) { w.slowDisks(false, "c") },
+			levelWarning, survivesNone + " c is unhealthy: its disk is slow.",
 		},
 		{
-			"the disk of a follower hangs",
-			func(w *world) { w.status("c").DiskHangs = true },
-			levelWarning, survivesNone + " c has a disk that hangs.",
+			"both followers are unhealthy, but ready",
+			func(w *world) { w.slowDisks(true, "b", "c") },
+			levelWarning, survivesNone + " b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
 		{
-			"the disks of both followers hang",
-			func(w *world) {
-				w.status("b").DiskHangs = true
-				w.status("c").DiskHangs = true
-			},
+			"both followers are unhealthy, and not ready",
+			func(w *world) { w.slowDisks(false, "b", "c") },
 			levelCritical, "The cluster is not serving writes: too few voters can write to their disks. " +
-				"b has a disk that hangs. c has a disk that hangs.",
+				"b is unhealthy: its disk is slow. c is unhealthy: its disk is slow.",
 		},
 		{
 			"a former leader has suspected a difference",

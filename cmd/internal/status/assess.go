@@ -58,7 +58,7 @@ func (c *Cluster) joined() (reports []*admin.Status) {
 // leader returns the report of the leader that has a quorum; nil if it has not answered.
 func (c *Cluster) leader() (leader *admin.Status) {
 	for _, r := range c.joined() {
-		leads := r.Role == admin.RoleLeader && r.Quorate && r.Membership != nil
+		leads := r.Role == admin.RoleLeader && reachesQuorum(r) && r.Membership != nil
 		if leads && (leader == nil || r.Term > leader.Term) {
 			leader = r
 		}
@@ -83,7 +83,7 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
 		m.Role = string(r.State)
-		m.Ready = r.Ready && r.Quorate // its probe fails only some seconds after it has lost the leader
+		m.Ready = r.Ready && reachesQuorum(r) // its probe fails only some seconds after it has lost the leader
 		m.Version = r.Version
 		m.Disk = diskState(r.Disk)
 	}
@@ -162,18 +162,17 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 		return c.verdictWithoutMembers()
 	}
 
-	hangs := func(r *admin.Status) bool { return !canAcknowledge(r) }
 	v := Verdict{State: Unavailable, Source: SourceMembers}
 	switch {
 	case len(joined) == 0:
 		v.Why = "no member that answers belongs to a cluster"
-	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Quorate }):
+	case !slices.ContainsFunc(joined, reachesQuorum):
 		v.Why = "no member that answers has a quorum"
 	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
 		v.Why = "the cluster is not open to clients yet"
 	case leader == nil:
 		v.State = Available
-	case c.spare(leader, canAcknowledge) < 0 && slices.ContainsFunc(joined, hangs):
+	case c.spare(leader, canAcknowledge) < 0 && slices.ContainsFunc(joined, (*admin.Status).DiskFails):
 		v.Why = "too few voters can write to their disks"
 	default:
 		v.State = Available
@@ -191,15 +190,20 @@ func (c *Cluster) verdict(leader *admin.Status) Verdict {
 	return v
 }
 
+// reachesQuorum reports whether a member completes linearizable reads. On a slow member they outlast a status request.
+func reachesQuorum(r *admin.Status) bool {
+	return r.Quorate || (r.Slow() && r.Leader != "")
+}
+
 // canAcknowledge reports whether a member can write its log. It answers heartbeats even if it cannot.
-func canAcknowledge(r *admin.Status) bool { return !r.DiskHangs }
+func canAcknowledge(r *admin.Status) bool { return !r.DiskFails() }
 
 // hasSpace reports whether a member's disk is not full.
 func hasSpace(r *admin.Status) bool { return r.Disk == nil || !r.Disk.Out }
 
 // canLead reports whether a member could take the place of a failed leader.
 func canLead(r *admin.Status) bool {
-	return canAcknowledge(r) && hasSpace(r) && r.Diverged == nil && !r.Rebuilding && r.Lost == 0
+	return r.Unhealthy == nil && hasSpace(r) && r.Lost == 0
 }
 
 // spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It
@@ -320,28 +324,24 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "it belongs to another cluster, " + r.ClusterID
 	case r.Diverged != nil:
 		return fmt.Sprintf("its state differs from the majority's at index %d", r.Diverged.Index)
-	case r.DiskHangs:
-		return "its disk hangs"
 	case r.Disk != nil && r.Disk.UnfitSnapshotBytes > 0:
 		return fmt.Sprintf("its volume has no room for a snapshot of %s: enlarge it",
 			output.Bytes(r.Disk.UnfitSnapshotBytes))
 	case r.Damage != "":
 		return r.Damage
-	case r.Rebuilding:
-		return "it has lost its store, and waits for a snapshot"
 	case r.Lost > 0:
 		return fmt.Sprintf("its disk has lost %d log entries, which no other member has restored yet", r.Lost)
+	case r.Unhealthy != nil && (leader != nil || r.Unhealthy.Cause != admin.CauseNoLeader):
+		return fmt.Sprintf("it is unhealthy (%s): %s", r.Unhealthy.Cause, r.Unhealthy.Message)
 	case leader == nil:
 		return "" // the check of the quorum says it once for all members
-	case !r.Quorate:
-		return "it cannot reach the leader"
 	case m.Role == RoleLearner:
 		return "it is a learner, and does not vote yet"
 	case !repliesToLeader(leader, m.ID):
 		return "the leader gets no replies from it"
 	case !keepsUp(leader, m.ID):
 		return "it has not caught up with the leader"
-	case !r.Ready:
+	case !m.Ready:
 		return "it does not serve clients"
 	}
 	return ""

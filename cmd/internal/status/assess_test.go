@@ -37,6 +37,11 @@ func healthy() (*Cluster, *admin.Status) {
 	return c, leader
 }
 
+func freeze(m Member) {
+	m.Report.Ready = false
+	m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "frozen"}
+}
+
 func TestAssess(t *testing.T) {
 	tests := []struct {
 		want   string
@@ -55,13 +60,18 @@ func TestAssess(t *testing.T) {
 			l.Disk = &admin.Disk{Out: true}
 		}},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
-		{"c: its disk hangs", ExitWarning, func(c *Cluster, _ *admin.Status) { c.Members[2].Report.DiskHangs = true }},
-		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) {
-			c.Members[2].Report.Rebuilding = true
-		}},
+		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
+		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
 		{"Unavailable: too few voters can write", ExitFailed, func(c *Cluster, _ *admin.Status) {
-			c.Members[1].Report.DiskHangs = true
-			c.Members[2].Report.DiskHangs = true
+			freeze(c.Members[1])
+			freeze(c.Members[2])
+		}},
+		{"a: it is unhealthy (Lagging): slow", ExitWarning, func(c *Cluster, _ *admin.Status) {
+			for _, m := range c.Members {
+				m.Report.Leader = "a"
+				m.Report.Quorate = false
+				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "slow"}
+			}
 		}},
 		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
