@@ -17,7 +17,12 @@ const maxOperations = 200
 func (g *group) describeCluster(context.Context) (page.Cluster, error) {
 	cluster := page.Cluster{Name: "local", Location: "processes on this machine", Writing: g.writing.Load()}
 	for _, m := range g.members() {
-		described := page.Member{Name: m.Name, URL: "http://" + m.Metrics, Process: m.state}
+		described := page.Member{
+			Name:      m.Name,
+			ClientURL: g.cfg.clientScheme() + "://" + m.Client,
+			URL:       "http://" + m.Metrics,
+			Process:   m.state,
+		}
 
 		switch {
 		case m.exit != "":

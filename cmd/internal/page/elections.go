@@ -21,6 +21,9 @@ type election struct {
 	Cause   string   `json:"cause"`
 	Steps   []step   `json:"steps"`
 	Ballots []ballot `json:"ballots"`
+	// FailoverSeconds is the time from the last message of the previous leader until the candidate has won; 0 if it is
+	// unknown, or if that leader has transferred its leadership.
+	FailoverSeconds float64 `json:"failoverSeconds,omitempty"`
 }
 
 // step is one step of an election.
@@ -118,6 +121,7 @@ func wonElection(o *observation, name string, events []admin.Event, elected int)
 	e.Time = won.Time
 	e.Term = won.Term
 	e.Won = true
+	e.FailoverSeconds = failoverTime(sinceLastLeader(events[:elected]), won).Seconds()
 
 	e.countVotes(votersOf(won.Members), events)
 	e.Steps = append(e.Steps, step{
@@ -127,6 +131,17 @@ func wonElection(o *observation, name string, events []admin.Event, elected int)
 		Text:  name + " is the leader",
 	})
 	return e
+}
+
+// failoverTime returns how long the winner of an election had no leader, from its events since it last had one. The
+// result may be off by one heartbeat interval.
+func failoverTime(events []admin.Event, won admin.Event) time.Duration {
+	for _, event := range events {
+		if event.Kind == admin.EventTimeout && event.Peer != "" {
+			return event.Silence + won.Time.Sub(event.Time)
+		}
+	}
+	return 0
 }
 
 // attempt tells what a member has done to become leader since it last had one, up to the end of events.

@@ -79,6 +79,22 @@ func TestCauseOfAnElection(t *testing.T) {
 	}
 }
 
+func TestFailoverTime(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	w.happen("a", 30, timeout("c", 3))
+	w.happen("a", 12, following("b", 4), timeout("b", 4))
+	w.win(10, "")
+	if got := w.view().Election.FailoverSeconds; got != 3.2 {
+		t.Errorf("the failover took %v s, want 1.2 s of silence and 2 s for the election", got)
+	}
+
+	w = newWorld("a", "b", "c")
+	w.win(10, "b")
+	if got := w.view().Election.FailoverSeconds; got != 0 {
+		t.Errorf("a transfer is shown as a failover of %v s", got)
+	}
+}
+
 func TestBallots(t *testing.T) {
 	w := newWorld("a", "b", "c")
 	w.happen("a", 12, admin.Event{Kind: admin.EventVote, Term: 4, Peer: "b", Granted: true}) // a lost campaign

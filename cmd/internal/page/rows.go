@@ -5,16 +5,18 @@ import (
 	"context"
 	"errors"
 	"net/url"
+	"time"
 
 	"raftsman.dev/api/admin"
 )
 
 // row is one member in the table.
 type row struct {
-	Name    string       `json:"name"`
-	Node    string       `json:"node"`
-	Zone    string       `json:"zone"`
-	Process ProcessState `json:"process"`
+	Name      string       `json:"name"`
+	Node      string       `json:"node"`
+	Zone      string       `json:"zone"`
+	ClientURL string       `json:"clientURL"`
+	Process   ProcessState `json:"process"`
 
 	// Role is the member's Raft role, or else its state, such as "stopped" or "unjoined".
 	Role  string `json:"role"`
@@ -23,6 +25,8 @@ type row struct {
 	Note string `json:"note"`
 	// Stale says that the member does not answer: the remaining fields are the last that are known.
 	Stale bool `json:"stale"`
+	// Answered is the time of its last answer.
+	Answered time.Time `json:"answered,omitzero"`
 
 	Term uint64      `json:"term"`
 	Disk *admin.Disk `json:"disk"`
@@ -48,8 +52,10 @@ func (p *present) row(m *memberState) row {
 		Name:      m.Name,
 		Node:      m.Node,
 		Zone:      m.Zone,
+		ClientURL: m.ClientURL,
 		Process:   m.Process,
 		Stale:     !m.answers,
+		Answered:  m.received,
 		Term:      status.Term,
 		Disk:      status.Disk,
 		Held:      status.Last,

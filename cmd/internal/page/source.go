@@ -34,6 +34,8 @@ type Member struct {
 	// Node and Zone say where it runs; both may be empty.
 	Node string
 	Zone string
+	// ClientURL is where clients on this machine reach the member; it may be empty.
+	ClientURL string
 
 	// URL is the base URL of the metrics port, such as https://demo-0:2381. If it is empty, the member is not asked.
 	URL string

@@ -33,6 +33,13 @@ func (b *browser) followers() (string, string) {
 	return others[0], others[1]
 }
 
+// remove removes a member, and confirms it.
+func (b *browser) remove(name string) {
+	b.t.Helper()
+	b.click("Remove " + name)
+	b.click("Remove the member")
+}
+
 // TestKillTheLeader reads from the page what a new user asks: who leads, why, and how many failures are survived.
 func TestKillTheLeader(t *testing.T) {
 	c := startCluster(t)
@@ -51,7 +58,8 @@ func TestKillTheLeader(t *testing.T) {
 
 	b.await("#verdict", survivesNone+" "+old+" is down")
 	b.await(rowOf(leader), "Leader")
-	b.await(rowOf(old), `Stopped`)
+	b.await(rowOf(old), `http://127\.0\.0\.1:\d+ Stopped figures from \d+ s ago`)
+	b.await("#figures", `failover took [\d.]+ m?s`)
 	b.await("#trace", "Proposed to "+leader+".*"+old+" acknowledges not seen")
 	b.await("#timeline", leader+" was elected in term .* You killed "+old)
 
@@ -105,7 +113,12 @@ func TestAddAndRemove(t *testing.T) {
 	}
 
 	old := b.leader()
-	b.click("Remove " + old)
+	b.click("Remove m3")
+	b.await("#removal", `^Remove m3\?`)
+	b.checkAccessibility("confirmation")
+	b.click("Cancel") // m3 is among the three voters below
+
+	b.remove(old)
 	b.await("#timeline", old+` was removed\.`)
 	b.await("#election", "^The leader "+old+" transferred its leadership")
 	b.await(rowOf(old), "^$")
@@ -122,7 +135,7 @@ func TestLostQuorum(t *testing.T) {
 
 	b.click("Freeze " + frozen)
 	b.await(rowOf(frozen), "Frozen")
-	b.click("Remove " + killed)
+	b.remove(killed)
 	b.await("#command-error", "the remaining voters would have no quorum")
 
 	b.click("Kill " + killed)

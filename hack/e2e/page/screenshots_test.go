@@ -55,7 +55,7 @@ func TestScreenshots(t *testing.T) {
 	b.setScreen(wide, "light")
 	b.click("Add a member")
 	b.await("#timeline", "m3 became a voter")
-	b.click("Remove m3")
+	b.remove("m3")
 	b.await(rowOf("m3"), "^$")
 	b.await("#command-status", "^$")
 	b.shoot("events", `[aria-labelledby="timeline-title"]`)

@@ -55,12 +55,29 @@ function button(label, attributes) {
 
 /** Sends the command of every button that is pressed, after a call of onCommand. */
 export function listenForCommands(onCommand) {
-  document.addEventListener("click", (event) => {
+  document.addEventListener("click", async (event) => {
     const pressed = event.target.closest("button[data-action]:not([aria-disabled])");
-    if (pressed !== null) {
-      onCommand();
-      run(pressed.dataset.action, pressed.dataset.member);
+    if (pressed === null) {
+      return;
     }
+
+    const { action, member } = pressed.dataset;
+    if (action !== "remove" || await confirmRemoval(member)) {
+      onCommand();
+      run(action, member);
+    }
+  });
+}
+
+/** Resolves to whether the user confirms the removal of a member. */
+function confirmRemoval(member) {
+  const dialog = document.getElementById("removal");
+  render("removal-title", `Remove ${member}?`);
+  dialog.returnValue = ""; // Escape would keep the previous answer
+  dialog.showModal();
+
+  return new Promise((resolve) => {
+    dialog.addEventListener("close", () => resolve(dialog.returnValue === "remove"), { once: true });
   });
 }
 

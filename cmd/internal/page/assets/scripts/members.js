@@ -2,7 +2,7 @@
 
 import { memberButtons } from "./controls.js";
 import { html, render, spoken } from "./dom.js";
-import { bytes, integer, none, percent } from "./format.js";
+import { ago, bytes, integer, none, percent } from "./format.js";
 import { icon } from "./icons.js";
 import { commonScale, logStrip, scaleEnds } from "./strip.js";
 
@@ -17,7 +17,7 @@ const roleIcons = {
 
 export function renderMembers(view) {
   const scale = commonScale(view.members);
-  const rows = view.members.map((member) => row(member, scale, view.controls));
+  const rows = view.members.map((member) => row(member, scale, view.controls, view.time));
   render("members", html("thead", {}, header(scale, view.controls)), html("tbody", {}, rows));
 }
 
@@ -37,7 +37,7 @@ function header(scale, hasControls) {
   );
 }
 
-function row(member, scale, hasControls) {
+function row(member, scale, hasControls, now) {
   // On a narrow screen the header is hidden, and a cell shows its label.
   const cell = (name, label, ...content) => html("td", { class: `column-${name}`, "data-label": label }, content);
 
@@ -45,7 +45,7 @@ function row(member, scale, hasControls) {
     "tr",
     { "data-key": member.name, "data-role": member.role, "data-level": member.level, "data-stale": member.stale },
     html("th", { scope: "row", class: "column-member" }, html("span", { class: "name" }, member.name), place(member)),
-    cell("role", null, role(member)),
+    cell("role", null, role(member, now)),
     cell("term", "Term", member.term > 0 ? integer(member.term) : none),
     cell("log", null, logStrip(member, scale)),
     cell("lag", "Lag", member.lag === null ? none : integer(member.lag)),
@@ -54,14 +54,15 @@ function row(member, scale, hasControls) {
   );
 }
 
-function place({ node, zone }) {
-  return [node, zone].filter(Boolean).map((name) => html("small", { class: "place", title: name }, name));
+function place({ clientURL, node, zone }) {
+  return [clientURL, node, zone].filter(Boolean).map((name) => html("small", { class: "place", title: name }, name));
 }
 
-function role(member) {
+function role(member, now) {
   return [
     html("span", { class: "badge" }, icon(roleIcons[member.role] ?? member.level), member.role),
     member.note !== "" && html("small", {}, member.note),
+    member.stale && member.answered && html("small", {}, `figures from ${ago(member.answered, now)}`),
   ];
 }
 

@@ -1,7 +1,7 @@
 // The top of the page: one sentence, and the four numbers behind it.
 
 import { html, render } from "./dom.js";
-import { ago, clock, integer, none } from "./format.js";
+import { ago, clock, duration, integer, none } from "./format.js";
 import { icon } from "./icons.js";
 
 export function renderSummary(view) {
@@ -40,7 +40,9 @@ function electionFigure(election, now) {
   if (election === null) {
     return ["unknown"];
   }
-  return election.won ? [ago(election.time, now)] : ["undecided"];
+
+  const failover = election.failoverSeconds > 0 && `failover took ${duration(election.failoverSeconds)}`;
+  return election.won ? [ago(election.time, now), failover] : ["undecided"];
 }
 
 function figure(name, value, remark) {
