@@ -41,6 +41,7 @@ func memberP99(metric string) query {
 
 func overview() row {
 	ready := "sum(" + members.of("raftsman_ready") + ")"
+	healthy := "sum(" + members.of("raftsman_ready") + " * raftsman_healthy)"
 	quorum := "(floor(max(" + members.of("raftsman_voters") + ") / 2) + 1)"
 
 	return row{"Overview", []panel{
@@ -48,8 +49,8 @@ func overview() row {
 			TextMode(common.BigValueTextModeName).
 			NoValue("none"),
 		figure("Ready members", "Voters that serve clients.", units.Short, ready),
-		figure("Failures survived", "How many more members may fail. Below 0 there is no quorum.", units.Short,
-			ready+" - "+quorum).
+		figure("Failures survived", "How many more members may fail. Below 0 too few are healthy.", units.Short,
+			healthy+" - "+quorum).
 			Thresholds(colors("red", "green")),
 		figure("Keys", "Keys in the store.", units.Short, "max("+members.of("etcd_debugging_mvcc_keys_total")+")"),
 		figure("Room for data", "Free space above the reserve, on the fullest disk.", units.BytesIEC,

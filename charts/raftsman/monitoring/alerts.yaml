@@ -46,6 +46,20 @@ groups:
           description: >-
             Members of cluster {{ $labels.namespace }}/{{ $labels.name }} that are not ready or cannot be scraped: {{ $value }}.
 
+      # The cause is not a label of the alert: a change of the cause would restart the 5 minutes. A new learner is unhealthy
+      # until it has caught up. Without any leader all members are, and RaftsmanUnavailable says so.
+      - alert: RaftsmanMemberUnhealthy
+        expr: |
+          max by (namespace, name, instance) (raftsman_healthy == 0 and etcd_server_is_learner == 0 and raftsman_voters > 0)
+          and on (namespace, name) etcd_server_has_leader{job=~"etcd/.+/.+"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member does not complete its reads or the writes to its log in time.
+          description: >-
+            Member {{ $labels.instance }} of cluster {{ $labels.namespace }}/{{ $labels.name }} is unhealthy. The metric
+            raftsman_unhealthy_cause says why.
+
       - alert: RaftsmanFrequentElections
         expr: max by (namespace, name) (increase(etcd_server_leader_changes_seen_total{job=~"etcd/.+/.+"}[15m])) >= 4
         for: 5m

@@ -43,6 +43,7 @@ func healthy() values {
 		`0:etcd_server_is_leader`:               "1",
 		`raftsman_voters`:                       "3",
 		`raftsman_ready`:                        "1",
+		`raftsman_healthy`:                      "1",
 		`raftsman_no_space`:                     "0",
 		`raftsman_disk_free_bytes`:              "2001",
 		`raftsman_disk_reserve_bytes`:           "1000",
@@ -102,7 +103,7 @@ func ruleCases() []ruleCase {
 	fires := func(name string, fault values, alerts ...string) ruleCase { return ruleCase{name, fault, alerts} }
 
 	return []ruleCase{
-		fires("no leader", values{"etcd_server_has_leader": "0"}, "RaftsmanUnavailable"),
+		fires("no leader", values{"etcd_server_has_leader": "0", "raftsman_healthy": "0"}, "RaftsmanUnavailable"),
 		fires("one member knows no leader", values{"1:etcd_server_has_leader": "0"}),
 		fires("the operator cannot read", values{available: "0"}, "RaftsmanUnavailable"),
 		fires("only the scrapes fail", values{"up": "0"}, "RaftsmanMemberDown"),
@@ -124,6 +125,8 @@ func ruleCases() []ruleCase {
 			"raftsman_voters":        "0",
 		}),
 		fires("a member is not ready", values{"1:raftsman_ready": "0"}, "RaftsmanMemberDown"),
+		fires("a member is unhealthy", values{"1:raftsman_healthy": "0"}, "RaftsmanMemberUnhealthy"),
+		fires("a learner catches up", values{"1:raftsman_healthy": "0", "1:etcd_server_is_learner": "1"}),
 		fires("the disks of both followers hang", values{"1:raftsman_ready": "0", "2:raftsman_ready": "0"},
 			"RaftsmanMemberDown", "RaftsmanUnavailable"),
 		fires("a former leader has suspected a difference", values{"1:raftsman_suspected_index": "3072"}),
