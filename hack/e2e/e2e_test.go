@@ -40,6 +40,8 @@ func (s *suite) scenarios() []scenario {
 		{"stopped member: catches up by snapshot, states are equal", s.stoppedLong, false},
 		{"stale addresses: members find each other through the headless service", s.staleAddresses, false},
 		{"roll: a changed template reaches every member, the leader last", s.roll, false},
+		{"unhealthy, egress dropped: reported, and a rollout stops no other member", s.egressDropped, false},
+		{"unhealthy, disk frozen: reported, and a rollout stops no other member", s.diskFrozen, false},
 		{"volumes grow: under load, and no Pod restarts", s.growVolumes, false},
 		{"volumes damaged: those of pod-0 and another member, which are replaced", s.volumesDamaged, false},
 		{"disk full: reported before writes are rejected, and the cluster recovers with free space", s.diskFull, false},

@@ -144,11 +144,17 @@ spec:
 // tightCluster creates the cluster tight with its volumes, and waits until it is ready.
 func (s *suite) tightCluster(t *testing.T) cluster {
 	t.Helper()
+	return s.clusterOnMounts(t, "mount -t tmpfs -o size=96m,mode=0777 tight /var/lib/tight")
+}
+
+// clusterOnMounts is tightCluster with the shell command that mounts /var/lib/tight on a node.
+func (s *suite) clusterOnMounts(t *testing.T, mount string) cluster {
+	t.Helper()
 	s.client(t)
 	s.restrict(t, "tight")
 	text := ""
 	for n := range 3 {
-		s.onNode(t, n, "mkdir -p /var/lib/tight && mount -t tmpfs -o size=96m,mode=0777 tight /var/lib/tight")
+		s.onNode(t, n, "mkdir -p /var/lib/tight; "+mount)
 		text += fmt.Sprintf(tightVolume, n)
 	}
 
