@@ -35,12 +35,16 @@ const (
 	keepAliveTimeout = 3 * time.Second
 )
 
+// allEndpoints is the name of the witness that knows all members.
+const allEndpoints = "client of all"
+
 // request is a put or a get that has ended.
 type request struct {
 	began       time.Time
 	ended       time.Time
-	revision    int64 // 0 if it failed
-	noEndpoints bool  // no member was ready when it ended
+	revision    int64  // 0 if it failed
+	term        uint64 // in which a put has succeeded, or 0
+	noEndpoints bool   // no member was ready when it ended
 }
 
 func (r request) failed() bool { return r.revision == 0 }
@@ -123,6 +127,7 @@ func (x *trial) send(ctx context.Context, w *witness, op clientv3.Op) {
 		x.events.add("%s: put=%v failed after %s: %v", w.name, op.IsPut(), seconds(time.Since(r.began)), err)
 	case op.IsPut():
 		r.revision = response.Put().Header.Revision
+		r.term = response.Put().Header.RaftTerm
 		x.acknowledged.Store(r.revision)
 	default:
 		r.revision = response.Get().Header.Revision

@@ -28,7 +28,7 @@ func TestFiguresShowMisses(t *testing.T) {
 			want:  []string{"requests keep failing", "too long without service"},
 		},
 	} {
-		w := &witness{watched: map[int64]time.Time{}}
+		w := &witness{name: allEndpoints, watched: map[int64]time.Time{}}
 		for second := range int64(30) {
 			r := request{began: at(second), ended: at(second)}
 			if !c.fails(second) {

@@ -40,9 +40,14 @@ const (
 	served expectation = iota
 	// calm: no healthy majority exists. Leadership and connections must not flap.
 	calm
+	// unstable: as calm, but no link delivers heartbeats within the election timeout, so elections are unavoidable.
+	// Their number is only compared with etcd's.
+	unstable
 	// reported: the figures have no bounds, because members cannot reach their clients or must reject requests.
 	reported
 )
+
+func (e expectation) lacksMajority() bool { return e == calm || e == unstable }
 
 // role is what a member is when the fault begins.
 type role int
@@ -172,15 +177,15 @@ func systematicRows() (rows []row) {
 		duration time.Duration
 	}{
 		{"round trip of 50 ms", roundTrip(50 * time.Millisecond), mild, 0},
-		{"round trip of 1.5 s", roundTrip(1500 * time.Millisecond), severe, 0},
+		{"round trip of 1.5 s", roundTrip(1500 * time.Millisecond), unstable, 0},
 		{"bandwidth of 1 Mbit/s", bandwidth(1_000_000), mild, 0},
-		{"bandwidth of 100 kbit/s", bandwidth(100_000), severe, 0},
+		{"bandwidth of 100 kbit/s", bandwidth(100_000), unstable, 0},
 		{"packet loss of 2%", bothWays(members.Link{Loss: 0.02}), mild, 0},
-		{"packet loss of 30%", bothWays(members.Link{Loss: 0.3}), severe, 0},
+		{"packet loss of 30%", bothWays(members.Link{Loss: 0.3}), unstable, 0},
 		{"cut for 3 s", cut, mild, briefly},
 		{"cut", cut, severe, 0},
 		{"MTU black hole for 3 s", blackHole, mild, briefly},
-		{"MTU black hole", blackHole, severe, 0},
+		{"MTU black hole", blackHole, unstable, 0},
 		{"fsync takes 100 ms", slowFsync(100 * time.Millisecond), mild, 0},
 		{"fsync takes 3 s", slowFsync(3 * time.Second), severe, 0},
 		{"disk frozen for 3 s", frozenDisk(), mild, briefly},

@@ -14,13 +14,14 @@ import (
 const (
 	// serviceBound is how long a client may be without service, or its watch stale, while a healthy majority exists.
 	serviceBound = 10 * time.Second
-	// maxLateFailures is the share of one client's requests that may fail after serviceBound. A client with all
-	// endpoints that keeps using a sick member is never without service for long, but loses a third of its requests.
+	// maxLateFailures is the share of requests that may fail after serviceBound for the client with all endpoints. If
+	// it keeps using a sick member, it is never without service for long, but loses a third of its requests.
 	maxLateFailures = 0.1
-	// Leadership may change when a fault begins and when it ends. Each connection of a witness may be replaced once.
-	// The three of the client with all endpoints then count twice, because a member turns the first attempt away.
+	// Leadership may change when a fault begins and when it ends.
 	maxLeaderChanges = 2
-	maxReconnections = 3 * size
+	// A fault of all members may reach one of them first, so each connection may be closed twice. Those of the client
+	// with all endpoints count double, because a member turns the first new attempt away.
+	maxReconnections = 2 * (size + 2*size)
 )
 
 // Smaller differences between the systems count as noise. An election alone takes between one and two seconds.
@@ -35,7 +36,7 @@ const (
 type figures struct {
 	outage        time.Duration
 	failures      float64
-	lateFailures  float64       // of the client with the most, see maxLateFailures
+	lateFailures  float64       // see maxLateFailures
 	latency       time.Duration // requestTimeout if most puts failed
 	staleWatch    time.Duration
 	leases        int
@@ -54,9 +55,12 @@ func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
 		all = append(all, own...)
 		puts = append(puts, w.puts...)
 		f.outage = max(f.outage, p.longestGap(w.puts), p.longestGap(w.gets))
-		f.lateFailures = max(f.lateFailures, share(between(own, p.began.Add(serviceBound), p.healed), request.failed))
+		if w.name == allEndpoints {
+			f.lateFailures = share(between(own, p.began.Add(serviceBound), p.healed), request.failed)
+		}
 	}
 	f.failures = share(between(all, p.began, p.healed), request.failed)
+	f.leaderChanges = laterTerms(puts)
 
 	for _, w := range witnesses {
 		f.staleWatch = max(f.staleWatch, w.longestLag(between(puts, p.began, p.stopped), now))
@@ -70,6 +74,18 @@ func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
 	f.latency = medianLatency(late)
 	f.needlesslyUnready = share(late, func(r request) bool { return !r.failed() && r.noEndpoints }) > 0.5
 	return f
+}
+
+// laterTerms counts the terms after the first in which puts have succeeded. The members' own metric would also count
+// each return of a follower to the same leader.
+func laterTerms(puts []request) int {
+	terms := map[uint64]bool{}
+	for _, r := range puts {
+		if !r.failed() {
+			terms[r.term] = true
+		}
+	}
+	return max(len(terms)-1, 0)
 }
 
 // longestGap returns the longest time in which none of the requests succeeded.
@@ -141,8 +157,8 @@ func (f figures) misses(r row) []string {
 		"requests keep failing":          r.expect == served && f.lateFailures > maxLateFailures,
 		"stale watch":                    r.expect == served && f.staleWatch > serviceBound,
 		"lost leases":                    r.expect == served && f.lostLeases > 0,
-		"connections flap":               r.expect == calm && f.reconnections > maxReconnections,
-		"leadership flaps":               r.expect != reported && f.leaderChanges > maxLeaderChanges,
+		"connections flap":               r.expect.lacksMajority() && f.reconnections > maxReconnections,
+		"leadership flaps":               (r.expect == served || r.expect == calm) && f.leaderChanges > maxLeaderChanges,
 		"serves, but no member is ready": f.needlesslyUnready,
 		"L stays the leader":             r.newLeader && f.leaderChanges == 0,
 		"needless leader change":         r.sameLeader && f.leaderChanges > 0,
@@ -157,6 +173,7 @@ func (f figures) behind(etcd figures) []string {
 		"latency":              float64(f.latency-latencyNoise) > latencyFactor*float64(etcd.latency),
 		"stale watch":          f.staleWatch > etcd.staleWatch+timeNoise,
 		"lost leases":          f.lostLeases > etcd.lostLeases,
+		"leader changes":       f.leaderChanges > etcd.leaderChanges+maxLeaderChanges,
 	})
 }
 
@@ -183,6 +200,7 @@ Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 - Put latency: the median from 10 s after the start of the fault to 5 s before its end, or in all of a short fault.
 - Stale watch: the longest time between the success of a put and its event at any client.
 - Lost leases: expired, or given up by the client because no renewal was confirmed within the TTL.
+- Leader changes: the terms after the first in which a put succeeded.
 - Reconnections: new connections of the four clients, which begin with six.
 `
 
@@ -210,7 +228,7 @@ func (x *trial) tableLine(name string, behind []string) string {
 	}
 
 	remarks := slices.Clone(x.mu.notes)
-	if name != "" && x.row.expect == calm {
+	if name != "" && x.row.expect.lacksMajority() {
 		remarks = append(remarks, "no healthy majority")
 	}
 	if len(x.mu.misses) > 0 {

@@ -194,10 +194,7 @@ func (x *trial) measure(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	before, err := x.readCounters(ctx)
-	if err != nil {
-		return err
-	}
+	before := x.connections()
 
 	if err := x.runFault(ctx, load); err != nil {
 		return err
@@ -211,14 +208,10 @@ func (x *trial) measure(ctx context.Context) error {
 	last := x.acknowledged.Load()
 	x.awaitWitnesses(ctx, "a watch does not catch up", func(w *witness) bool { return w.hasWatched(last) })
 
-	after, err := x.readCounters(ctx)
-	if err != nil {
-		return err
-	}
+	after := x.connections()
 
 	x.figures = x.summarize(x.witnesses, time.Now())
-	x.figures.reconnections = after.connections - before.connections
-	x.figures.leaderChanges = after.leaderChangesSince(before)
+	x.figures.reconnections = after - before
 	if err := x.countLeases(ctx); err != nil {
 		return err
 	}
@@ -242,7 +235,7 @@ func (x *trial) startClients(ctx context.Context) (load func(), err error) {
 		}
 		pause(ctx, requestInterval/(size+1)) // spreads the requests
 	}
-	if err := x.addWitness(ctx, "client of all", urls); err != nil {
+	if err := x.addWitness(ctx, allEndpoints, urls); err != nil {
 		return nil, err
 	}
 
@@ -286,7 +279,7 @@ func (x *trial) runFault(ctx context.Context, load func()) error {
 	}
 
 	duration := cmp.Or(x.row.duration, faultDuration)
-	if x.row.expect == calm {
+	if x.row.expect.lacksMajority() {
 		pause(ctx, duration-requestTimeout)
 		x.checkLocalReads(ctx)
 	}
@@ -343,39 +336,12 @@ func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*wit
 	x.miss(miss)
 }
 
-// counters are totals since the start of the members and the witnesses.
-type counters struct {
-	leaderChanges [size]int
-	connections   int
-}
-
-// leaderChangesSince returns the changes that a majority has seen. A member that was cut off also counts its return to
-// the same leader, and one that was restarted counts from 0.
-func (c counters) leaderChangesSince(before counters) int {
-	var changes []int
-	for i := range size {
-		changes = append(changes, max(c.leaderChanges[i]-before.leaderChanges[i], 0))
-	}
-	slices.Sort(changes)
-	return changes[size/2]
-}
-
-func (x *trial) readCounters(ctx context.Context) (c counters, err error) {
+// connections returns how many connections the witnesses have opened.
+func (x *trial) connections() (n int) {
 	for _, w := range x.witnesses {
-		c.connections += int(w.connections.Load())
+		n += int(w.connections.Load())
 	}
-
-	err = x.group.Await(ctx, func(ctx context.Context) error {
-		for i, m := range x.group.Members {
-			values, err := members.Metrics(ctx, m.Metrics, "etcd_server_leader_changes_seen_total")
-			if err != nil {
-				return err
-			}
-			c.leaderChanges[i] = int(values[0])
-		}
-		return nil
-	})
-	return c, err
+	return n
 }
 
 // countLeases counts a lease as lost if its client has given it up, or if the cluster no longer has it.
