@@ -139,7 +139,7 @@ func (c *Core) Tick() {
 
 	onlyVoter := c.isOnlyVoter()
 	switch {
-	case c.elapsed < c.timeout && !onlyVoter:
+	case c.elapsed < c.timeout+c.campaignExtension() && !onlyVoter:
 		c.repeatPreVote()
 	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
@@ -151,18 +151,15 @@ func (c *Core) Tick() {
 // canCampaignNow reports whether this member may campaign, and its disk keeps up. Vote requests wait for the log
 // writer, and would be outdated when they leave.
 func (c *Core) canCampaignNow() bool {
-	diskKeepsUp := c.writer.waitTicks(c.now) < slowWriteElections*c.cfg.ElectionTicks
+	diskKeepsUp := c.writer.waitTicks(c.now) < maxWaitElections*c.cfg.ElectionTicks
 	return c.mayCampaign() && c.hardStatePersisted() && diskKeepsUp
 }
-
-// slowWriteElections is for how many election timeouts an election waits for one write to a log.
-const slowWriteElections = 3
 
 func (c *Core) tickLeader() {
 	c.sinceHeartbeat++
 	c.compareDelays()
 	c.tickTransfer()
-	if c.elapsed >= c.cfg.ElectionTicks {
+	if c.elapsed >= c.cfg.ElectionTicks+c.checkQuorumExtension() {
 		c.elapsed = 0
 		if !c.quorumActive() {
 			c.becomeFollower(c.hard.Term, 0, "lost contact with a quorum")
@@ -364,7 +361,7 @@ func (c *Core) Persisted(seq uint64) {
 		c.elapsed = 0 // the candidate that it voted for can only win from now on
 		if c.role == RoleCandidate {
 			// The disks of the voters may be as slow as this one. Their votes would then always arrive too late.
-			c.timeout += min(2*c.writer.lastTicks, slowWriteElections*c.cfg.ElectionTicks)
+			c.timeout += c.extensionFor(c.writer.lastTicks)
 		}
 	}
 

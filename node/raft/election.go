@@ -96,7 +96,7 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 
 	// Leader stickiness (thesis §4.2.3): a member that has a leader ignores vote requests of a higher term, unless the
 	// leader itself has started the campaign.
-	hasLeader := c.leader != 0 && c.elapsed < c.cfg.ElectionTicks
+	hasLeader := c.leader != 0 && c.elapsed < c.cfg.ElectionTicks+c.checkQuorumExtension()
 	if hasLeader && !req.Transfer && m.Term > c.hard.Term {
 		return
 	}

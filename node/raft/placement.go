@@ -33,6 +33,8 @@ const (
 	delayFactor = 3
 	// resignedElections is for how many election timeouts a member reports the delay with which it gave up leadership.
 	resignedElections = 300
+	// maxWaitElections is for how many further election timeouts a member waits at most for a slow disk or link.
+	maxWaitElections = 3
 	// maxDelay bounds a reported delay.
 	maxDelay = 1 << 20
 )
@@ -113,4 +115,28 @@ func (c *Core) fasterPeersAreQuorum() bool {
 		faster[p.id] = p.ready() && 2*p.delay <= c.leaderDelay()
 	}
 	return quorum.Vote(c.voters, faster) == quorum.Won
+}
+
+// extensionFor returns by how many ticks a timeout is extended for answers with this delay.
+func (c *Core) extensionFor(delay int) int { return min(2*delay, maxWaitElections*c.cfg.ElectionTicks) }
+
+// campaignExtension lets faster members campaign first, and lets a campaign last until its votes can arrive. It does
+// not delay the moment at which a follower gives up on its leader.
+func (c *Core) campaignExtension() int {
+	if c.leader != 0 {
+		return 0
+	}
+	return c.extensionFor(c.placement.reported)
+}
+
+// checkQuorumExtension keeps a leader from stepping down over late answers while even the fastest of its possible
+// successors reports a delay. It is 0 in other roles.
+func (c *Core) checkQuorumExtension() int {
+	fastest := -1
+	for _, p := range c.peers {
+		if c.votesInNewHalf(p.id) && (fastest < 0 || p.delay < fastest) {
+			fastest = p.delay
+		}
+	}
+	return c.extensionFor(max(fastest, 0))
 }

@@ -175,3 +175,45 @@ func TestElectionOnSlowDisks(t *testing.T) {
 	l.step(2, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
 	l.wantRole(RoleLeader, 2)
 }
+
+// TestElectionOnSlowLinks: a round trip takes longer than the longest election timeout.
+func TestElectionOnSlowLinks(t *testing.T) {
+	l := newHarness(t, 1, voters(3))
+	roundTrip := 5 * l.cfg.ElectionTicks / 2
+	l.ReportDelay(roundTrip)
+	l.step(2, 1, TimeoutNow{})
+
+	l.tick(roundTrip)
+	l.step(2, 2, VoteReply{Granted: true, Campaign: l.Core.campaign})
+	l.wantRole(RoleLeader, 2)
+}
+
+// TestLateAnswersDeposeOnlyForFasterMember: answers stop for two election timeouts, and then for ever.
+func TestLateAnswersDeposeOnlyForFasterMember(t *testing.T) {
+	for delay, want := range map[int]Role{0: RoleFollower, 10: RoleLeader} {
+		l := leaderOfThree(t)
+		l.step(2, 2, HeartbeatReply{Delay: maxDelay})
+		l.step(3, 2, HeartbeatReply{Delay: delay})
+		l.tick(2 * l.cfg.ElectionTicks)
+		l.wantRole(want, 2)
+
+		l.tick(2 * maxWaitElections * l.cfg.ElectionTicks)
+		if l.role == RoleLeader {
+			t.Errorf("with a delay of %d it leads without a quorum", delay)
+		}
+	}
+}
+
+// TestOnlyHeartbeatsPreventElection: the appends of a former leader may go on arriving from the queue of a slow link.
+func TestOnlyHeartbeatsPreventElection(t *testing.T) {
+	for campaigns, body := range map[bool]Body{false: Heartbeat{}, true: Append{Prev: Position{1, 1}}} {
+		l := newHarness(t, 1, voters(3))
+		for range 2 * l.cfg.ElectionTicks {
+			l.step(2, 1, body)
+			l.tick(1)
+		}
+		if got := len(sentTo[VoteRequest](l, 3)) > 0; got != campaigns {
+			t.Errorf("with a %T at every tick it campaigns: %v", body, got)
+		}
+	}
+}

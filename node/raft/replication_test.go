@@ -376,7 +376,7 @@ func TestBatchesHaveNoSpareCapacity(t *testing.T) {
 	}
 }
 
-// TestDiskTimeoutToTheTick: a member campaigns one tick before slowWriteElections have passed, and not after that.
+// TestDiskTimeoutToTheTick: a member campaigns one tick before maxWaitElections have passed, and not after that.
 func TestDiskTimeoutToTheTick(t *testing.T) {
 	for _, c := range []struct {
 		age  int
@@ -390,7 +390,7 @@ func TestDiskTimeoutToTheTick(t *testing.T) {
 		l.tick(1)
 		if l.role != c.want {
 			t.Errorf("a disk that owes an answer for %d of %d ticks: %v, want %v",
-				c.age, slowWriteElections*l.cfg.ElectionTicks, l.role, c.want)
+				c.age, maxWaitElections*l.cfg.ElectionTicks, l.role, c.want)
 		}
 	}
 }

@@ -155,7 +155,10 @@ func (c *Core) followLeader(m Message) error {
 		return nil
 	}
 
-	c.resetElectionTimer()
+	// An append may have waited behind others for many seconds, so it does not show that its sender still leads.
+	if !m.CarriesData() {
+		c.resetElectionTimer()
+	}
 	return nil
 }
 

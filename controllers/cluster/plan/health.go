@@ -18,7 +18,7 @@ import (
 //	db-0     db-1     db-2     may be restarted
 //	healthy  healthy  Disk     db-2
 //	Lagging  Lagging  Lagging  any one: all are slow, so all stay ready
-//	Lagging  Lagging  healthy  db-0 or db-1: both now send their clients to db-2, but still keep the log
+//	Lagging  Lagging  healthy  db-0 or db-1: both may send their clients to db-2, but still keep the log
 //	Lagging  Disk     healthy  none: without db-0, every commit would wait for the disk of db-1
 
 // unhealthy returns why the member of a Pod is unhealthy; nil if it is healthy or does not answer.

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// roundTripSamples is how many of the last round trips Contact.RoundTrip covers: 2 s with the default interval.
-const roundTripSamples = 4
+// roundTripSamples is how many of the last round trips Contact.RoundTrip covers: 5 s with the default interval.
+const roundTripSamples = 10
 
 // MaxWait is the greatest Contact.Wait. It stands for a member that has not served a request yet.
 const MaxWait = 1000 * time.Hour
@@ -19,15 +19,20 @@ type Contact struct {
 	// Stopped says that the contact has ended because the process did. Without Recent and Stopped nothing is known: the
 	// peer may be down, or serve clients behind a partition.
 	Stopped bool
-	// Wait is the value that the peer has last passed to ReportWait.
-	Wait time.Duration
-	// RoundTrip is the shortest of the last round trips, so one slow pong does not raise it. While a ping has been
-	// waiting for longer than that, it is the age of that ping. It is 0 before the first pong of a connection.
+	// Wait and QuorumRoundTrip are the values that the peer has last passed to Report, in whole milliseconds.
+	Wait            time.Duration
+	QuorumRoundTrip time.Duration
+	// RoundTrip is the mean of the last round trips, which includes the time for repeating lost packets. While a ping
+	// has been waiting for longer, it is the age of that ping. It is 0 before the first pong of a connection.
 	RoundTrip time.Duration
 }
 
-// ReportWait sets how long requests wait at this member. Peers receive it with the next ping or pong.
-func (t *Transport) ReportWait(wait time.Duration) { t.wait.Store(uint64(wait) + 1) }
+// Report sets how long requests wait at this member, and its round trip to the nearest quorum. Peers receive both with
+// the next ping or pong.
+func (t *Transport) Report(wait, quorumRoundTrip time.Duration) {
+	millis := func(d time.Duration) uint64 { return uint64(min(d, MaxWait).Milliseconds()) }
+	t.report.Store(millis(quorumRoundTrip)<<32 | (millis(wait) + 1))
+}
 
 // contactRecord collects the Contact of one peer.
 type contactRecord struct {
@@ -36,13 +41,14 @@ type contactRecord struct {
 	mu         sync.Mutex
 	last       time.Time
 	wait       time.Duration
+	toQuorum   time.Duration
 	stopped    bool
 	roundTrips []time.Duration
 	answered   time.Time // when the last ping was sent that has a pong
 }
 
-// recordWait records the field wait of a ping or a pong: 0 for none, or else the nanoseconds plus one.
-func (c *contactRecord) recordWait(field uint64) {
+// recordReport records the report in a ping or a pong. The package documentation has its format.
+func (c *contactRecord) recordReport(field uint64) {
 	if field == 0 {
 		return
 	}
@@ -50,7 +56,8 @@ func (c *contactRecord) recordWait(field uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = time.Now()
-	c.wait = time.Duration(min(field-1, uint64(MaxWait)))
+	c.wait = time.Duration(uint32(field)-1) * time.Millisecond
+	c.toQuorum = time.Duration(field>>32) * time.Millisecond
 	c.stopped = false
 }
 
@@ -86,12 +93,17 @@ func (c *contactRecord) get() Contact {
 	defer c.mu.Unlock()
 
 	contact := Contact{
-		Recent:  !c.stopped && time.Since(c.last) < stalledIntervals*c.interval,
-		Stopped: c.stopped,
-		Wait:    c.wait,
+		Recent:          !c.stopped && time.Since(c.last) < stalledIntervals*c.interval,
+		Stopped:         c.stopped,
+		Wait:            c.wait,
+		QuorumRoundTrip: c.toQuorum,
 	}
 	if len(c.roundTrips) > 0 {
-		contact.RoundTrip = max(slices.Min(c.roundTrips), time.Since(c.answered)-c.interval)
+		var sum time.Duration
+		for _, took := range c.roundTrips {
+			sum += took
+		}
+		contact.RoundTrip = max(sum/time.Duration(len(c.roundTrips)), time.Since(c.answered)-c.interval)
 	}
 	return contact
 }

@@ -150,7 +150,7 @@
 //
 // # Limits
 //
-// A handshake may take 3 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. An
+// A handshake may take 5 s, and a frame 10 s from its header on. A snapshot ends after 30 s without progress. An
 // accepted connection for messages is closed after a minute without a frame.
 //
 // Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a
@@ -188,8 +188,9 @@
 //	13    RepairRequest     a first and b last index of the damaged entries
 //	14    RepairReply       a first index in the log of the sender; raw entries
 //	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
-//	16    ping              no array, but a clock that only the sender interprets (8 bytes), and the sender's wait
-//	                        (8 bytes, see Contact): nanoseconds plus one, or 0 for none; sent twice a second
+//	16    ping              no array, but a clock that only the sender interprets (8 bytes), and the sender's report
+//	                        in milliseconds: its wait plus one (4) and its round trip to a quorum (4), or zeros for
+//	                        none (see Contact); sent twice a second
 //	17    pong              as a ping, with the clock of the ping, or 0 if other bytes have arrived; the only frame of
 //	                        the acceptor
 //

@@ -39,21 +39,21 @@ var errNoPong = errors.New("nothing arrives at the peer")
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }
 
 // pingFrame returns a frame of the kind framePing or framePong.
-func pingFrame(kind uint8, clock, wait uint64) []byte {
+func pingFrame(kind uint8, clock, report uint64) []byte {
 	frame := binary.LittleEndian.AppendUint64(make([]byte, frameHeader), clock)
-	frame = binary.LittleEndian.AppendUint64(frame, wait)
+	frame = binary.LittleEndian.AppendUint64(frame, report)
 	binary.LittleEndian.PutUint32(frame, pingBodyBytes)
 	frame[4] = kind
 	binary.LittleEndian.PutUint32(frame[8:], frameSum(frame[:8], frame[frameHeader:]))
 	return frame
 }
 
-// ping returns the next ping of a lane. On the data lane it has no wait, which could be outdated when it arrives.
+// ping returns the next ping of a lane. On the data lane it has no report, which could be outdated when it arrives.
 func (t *Transport) ping(l lane) []byte {
 	if l == dataLane {
 		return pingFrame(framePing, uint64(t.clock()), 0)
 	}
-	return pingFrame(framePing, uint64(t.clock()), t.wait.Load())
+	return pingFrame(framePing, uint64(t.clock()), t.report.Load())
 }
 
 func writeFrames(c net.Conn, frames []byte) error {
@@ -98,12 +98,12 @@ func (p *peer) watch(l lane, c net.Conn) error {
 // receivePong checks a frame, and records the round-trip time of the control lane. The error matches ErrFrame.
 func (p *peer) receivePong(l lane, frame []byte) error {
 	clock := binary.LittleEndian.Uint64(frame[frameHeader:])
-	wait := binary.LittleEndian.Uint64(frame[frameHeader+8:])
-	if !bytes.Equal(frame, pingFrame(framePong, clock, wait)) {
+	report := binary.LittleEndian.Uint64(frame[frameHeader+8:])
+	if !bytes.Equal(frame, pingFrame(framePong, clock, report)) {
 		return fmt.Errorf("the peer sends %x instead of a pong: %w", frame, ErrFrame)
 	}
 
-	p.contact.recordWait(wait)
+	p.contact.recordReport(report)
 	took := p.t.clock() - time.Duration(clock)
 	if l == controlLane && clock != 0 && took >= 0 {
 		p.metrics.roundTrips.Observe(took)
@@ -134,11 +134,11 @@ func (c *pongingConn) answerPing(kind uint8, body []byte) error {
 		return nil
 	}
 
-	c.peer.contact.recordWait(binary.LittleEndian.Uint64(body[8:]))
+	c.peer.contact.recordReport(binary.LittleEndian.Uint64(body[8:]))
 	return c.pong(binary.LittleEndian.Uint64(body))
 }
 
 func (c *pongingConn) pong(clock uint64) error {
 	c.lastPong = time.Now()
-	return writeFrames(c.Conn, pingFrame(framePong, clock, c.peer.t.wait.Load()))
+	return writeFrames(c.Conn, pingFrame(framePong, clock, c.peer.t.report.Load()))
 }

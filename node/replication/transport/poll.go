@@ -16,7 +16,7 @@ import (
 
 const (
 	// pollTimeout bounds a whole poll.
-	pollTimeout = dialTimeout + helloTimeout
+	pollTimeout = 5 * time.Second
 	// maxPolled bounds the addresses of one poll.
 	maxPolled = 64
 	// questionSize and maxAnswerSize are in bytes, with the checksum.

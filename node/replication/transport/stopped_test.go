@@ -54,8 +54,10 @@ func TestStopAfterSilenceProvesNothing(t *testing.T) {
 			t.Errorf("after a silence of %v: %+v", silence, got)
 		}
 
-		c.recordWait(8)
-		if got := c.get(); got != (Contact{Recent: true, Wait: 7}) {
+		var peer Transport
+		peer.Report(MaxWait, time.Second)
+		c.recordReport(peer.report.Load())
+		if got := c.get(); got != (Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second}) {
 			t.Errorf("after another ping: %+v", got)
 		}
 	}

@@ -82,9 +82,9 @@ const (
 	maxQueueBytes    = 64 << 20
 	maxWriteBytes    = 1 << 20 // encoded frames are written once they have this size
 	maxQueueMessages = 8192
-	maxNonMembers    = 64 // with this many peers, no further sender outside the membership is accepted
-	dialTimeout      = 2 * time.Second
-	helloTimeout     = 3 * time.Second
+	maxNonMembers    = 64              // with this many peers, no further sender outside the membership is accepted
+	dialTimeout      = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
+	helloTimeout     = 5 * time.Second
 	writeTimeout     = 5 * time.Second // of a pong
 	streamTimeout    = 30 * time.Second
 	identityTimeout  = time.Second      // for the check which process answers at the address of a member
@@ -122,7 +122,7 @@ type Transport struct {
 	wg   sync.WaitGroup
 
 	created time.Time     // see clock
-	wait    atomic.Uint64 // see ReportWait; as in a ping
+	report  atomic.Uint64 // see Report; as in a ping
 
 	handshaker handshaker
 	streams    streams

@@ -78,7 +78,9 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 // DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
 // plain text. The error is that of the TCP connection or of the TLS handshake.
 func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
-	raw, err := (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext(ctx, "tcp", address)
+	// An address may be outdated, so TCP gets little time. Once a machine has answered, TLS may take what ctx allows.
+	dialer := net.Dialer{Timeout: 2 * time.Second, KeepAlive: 5 * time.Second}
+	raw, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

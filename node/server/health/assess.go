@@ -36,6 +36,7 @@ type Verdict struct {
 
 	readsFail bool          // linearizable reads do not complete before they time out
 	wait      time.Duration // the longest one of the last recentPeriods
+	expected  time.Duration // how long a new request would probably wait; peers receive this
 }
 
 // SendsClientsAway reports whether the member's clients should use another member.
@@ -52,6 +53,8 @@ type observation struct {
 	confirmation time.Duration // the part of a read that only needs the leader
 	read         time.Duration
 	logWrite     time.Duration
+
+	lastRead time.Duration // how long the last completed read took
 }
 
 func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
@@ -59,15 +62,26 @@ func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 	return v
 }
 
+// window holds the values of the checks in the last recentPeriods.
+type window []time.Duration
+
+func (w *window) add(value time.Duration) {
+	if len(*w) == recentPeriods*checksPerPeriod {
+		*w = slices.Delete(*w, 0, 1)
+	}
+	*w = append(*w, value)
+}
+
 // assessor turns a series of observations into verdicts.
 type assessor struct {
 	period time.Duration
 
-	waits        []time.Duration // of the last recentPeriods
-	caughtUp     bool            // in the last observation
-	commit       raft.Index      // in the last observation
-	uncommitted  time.Duration   // for how long the entry after commit has been waiting
-	behindChecks int             // how many in a row have found others better off
+	waits        window
+	logWrites    window
+	caughtUp     bool          // in the last observation
+	commit       raft.Index    // in the last observation
+	uncommitted  time.Duration // for how long the entry after commit has been waiting
+	behindChecks int           // how many in a row have found others better off
 	last         Verdict
 }
 
@@ -93,10 +107,8 @@ func (a *assessor) recordWait(o observation) time.Duration {
 		wait = max(wait, a.uncommitted)
 	}
 
-	if len(a.waits) == recentPeriods*checksPerPeriod {
-		a.waits = slices.Delete(a.waits, 0, 1)
-	}
-	a.waits = append(a.waits, wait)
+	a.waits.add(wait)
+	a.logWrites.add(o.logWrite)
 	return wait
 }
 
@@ -108,10 +120,15 @@ func (a *assessor) assess(o observation) Verdict {
 		ReachesLeader: !leaderless && o.confirmation < a.period*recentPeriods,
 		readsFail:     o.read >= a.timeout() || (leaderless && o.read >= leaderlessPeriods*a.period),
 		wait:          slices.Max(a.waits),
+		expected:      max(wait, o.lastRead, slices.Max(a.logWrites)),
+	}
+
+	if !o.caughtUp {
+		v.expected = transport.MaxWait // its wait may be short only because it has just begun
 	}
 
 	// The wait for the first read says nothing about the next ones, so a member that has started need not recover.
-	recovering := a.caughtUp && a.last.Unhealthy != nil && v.wait >= a.limit()/2
+	recovering := a.caughtUp && a.last.Unhealthy != nil && v.wait >= a.period
 	switch {
 	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
 		v.Unhealthy = new(diagnose(o))
@@ -126,18 +143,31 @@ func (a *assessor) assess(o observation) Verdict {
 		a.behindChecks = 0
 	}
 
-	// Clients that have stayed through a fault are not sent away while the member recovers.
-	failsClients := v.Unhealthy != nil && (wait >= a.limit() || a.last.OthersServe)
-	if failsClients && o.voters().Has(o.status.Self) {
-		// When a fault of the whole cluster ends, some member is always the first to recover, by a moment.
-		v.OthersServe = a.behindChecks > checksPerPeriod
-		contactReturns := a.last.SendsClientsAway() && a.behindChecks > 0
-		v.Unhealthy.SendsClientsAway = v.OthersServe || contactReturns || (o.caughtUp && silentPeersAreQuorum(o))
+	if v.Unhealthy != nil {
+		a.decideOnClients(&v, o, wait)
 	}
 
 	a.caughtUp = o.caughtUp
 	a.last = v
 	return v
+}
+
+// decideOnClients decides whether an unhealthy member with this present wait sends its clients away.
+func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
+	v.Unhealthy.SendsClientsAway = false
+	if v.Unhealthy.Cause == admin.CauseStarting || !o.voters().Has(o.status.Self) {
+		return
+	}
+
+	// When a fault of the whole cluster ends, some member is the first to recover. So the others must have been better
+	// off for a while, and this member must still be slow.
+	stillSlow := v.expected >= a.period || a.last.OthersServe
+	v.OthersServe = stillSlow && a.behindChecks > checksPerPeriod
+
+	// Over a bad link the reports of peers come and go, and are outdated. They do not call the clients back to a member
+	// that is still stuck.
+	othersMayServe := a.last.SendsClientsAway() || (o.caughtUp && silentPeersAreQuorum(o))
+	v.Unhealthy.SendsClientsAway = v.OthersServe || (wait >= a.limit() && othersMayServe)
 }
 
 // othersAreBetter reports whether most voters in contact are healthy, and clearly better off than a member with this
@@ -149,11 +179,15 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 		bound = min(wait/2, a.limit()) // so that the result does not change back and forth at the bound
 	}
 
+	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is.
+	distance := a.quorumRoundTrip(o)
+	muchCloser := func(c transport.Contact) bool { return distance >= a.period && c.QuorumRoundTrip < a.period/10 }
+
 	better, others := 0, 0
 	for id, p := range o.peers {
 		switch {
 		case !o.voters().Has(id) || !p.Contact.Recent:
-		case p.Contact.Wait < bound:
+		case p.Contact.Wait < bound || muchCloser(p.Contact):
 			better++
 		default:
 			others++
@@ -175,10 +209,15 @@ func silentPeersAreQuorum(o observation) bool {
 // slow that others serve its clients, the limit. Its wait would be wrong there: a follower may wait because the
 // leader's disk is frozen, and must still look better than that leader.
 func (a *assessor) delay(o observation) time.Duration {
-	switch {
-	case a.last.OthersServe:
+	if a.last.OthersServe {
 		return a.limit()
-	case !o.voters().Has(o.status.Self):
+	}
+	return a.quorumRoundTrip(o)
+}
+
+// quorumRoundTrip returns the round trip from a voter to the nearest quorum, or the limit if it is connected to none.
+func (a *assessor) quorumRoundTrip(o observation) time.Duration {
+	if !o.voters().Has(o.status.Self) {
 		return 0
 	}
 

@@ -58,6 +58,9 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	slow := waits(2 * time.Second)
 	silent := transport.Contact{}
 	stopped := transport.Contact{Stopped: true}
+	farFromThis := transport.Contact{Recent: true, Wait: long, RoundTrip: time.Second}
+	farFromAll := farFromThis
+	farFromAll.QuorumRoundTrip = time.Second
 
 	for name, c := range map[string]struct {
 		observation
@@ -70,6 +73,8 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		"two of five are cut off":   {follower(long, silent, silent, silent, slow), true, true},
 		"only the leader is fast":   {follower(long, well, slow), true, false},
 		"only the leader serves":    {follower(time.Minute, well, waits(long)), true, true},
+		"its own link is slow":      {follower(long, farFromThis, farFromThis), true, true},
+		"all links are slow":        {follower(long, farFromAll, farFromAll), true, false},
 		"all are slow":              {follower(long, slow, slow), true, false},
 		"all are unhealthy":         {follower(time.Minute, waits(long), waits(long)), true, false},
 		"the others have stopped":   {follower(long, stopped, stopped), true, false},
@@ -98,6 +103,20 @@ func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	o.confirmation, o.read = time.Second, time.Second
 	if a.assess(o).Unhealthy == nil {
 		t.Error("healthy, although writes have stopped long ago, and now reads too")
+	}
+}
+
+// TestOutdatedReportDoesNotRecallClients: they return once a read of the member itself has completed.
+func TestOutdatedReportDoesNotRecallClients(t *testing.T) {
+	silent, slow := transport.Contact{}, waits(time.Minute)
+	a := assessor{period: time.Second}
+	a.settle(follower(time.Minute, silent, silent))
+
+	if v := a.settle(follower(time.Minute, slow, slow)); !v.SendsClientsAway() || v.OthersServe {
+		t.Errorf("while it is stuck: %+v, others serve: %v", v.Unhealthy, v.OthersServe)
+	}
+	if v := a.assess(follower(0, slow, slow)); v.SendsClientsAway() {
+		t.Error("sends its clients to members that are as slow")
 	}
 }
 

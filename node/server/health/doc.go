@@ -9,11 +9,11 @@
 // link, a disk or a processor that clients would notice shows in this one figure, so none has a rule of its own.
 //
 // A member becomes unhealthy when its wait reaches 3 s, which is longer than an election. It is healthy again once the
-// wait has stayed below 1.5 s for 2 s. All these times grow with an election timeout above 1 s.
+// wait has stayed below 1 s for 2 s. All these times grow with an election timeout above 1 s.
 //
 // # Where clients are served best
 //
-// Members send each other their longest wait of the last 2 s (transport.Contact). An unhealthy member compares:
+// Members send each other their latest waits and round trips (transport.Contact). An unhealthy member compares:
 //
 //	own wait  other voters      conclusion                 ready                       clients
 //	3 s       0 s, 0 s          others serve               no                          are sent away

@@ -55,15 +55,12 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			caughtUp:     firstRead == nil,
 			confirmation: confirmations.measure(),
 			read:         reads.measure(),
+			lastRead:     time.Duration(reads.last.Load()),
 			logWrite:     r.runner.LogWriteWait(),
 		}
 		v := a.assess(o)
 
-		if o.caughtUp {
-			peers.ReportWait(v.wait)
-		} else {
-			peers.ReportWait(transport.MaxWait) // its wait is short only because it has just begun
-		}
+		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
 		checked(&v)
 		r.verdict.Store(&v)
@@ -99,6 +96,7 @@ type probe struct {
 	succeeded chan struct{} // if not nil, receives a value after a success, unless it holds one
 
 	began    atomic.Pointer[time.Time] // of the first attempt since the last success; nil before that attempt
+	last     atomic.Int64              // the wait for the last success, in nanoseconds
 	measured time.Duration
 }
 
@@ -111,6 +109,7 @@ func (p *probe) run(ctx context.Context) {
 		}
 
 		if err == nil {
+			p.last.Store(int64(time.Since(*p.began.Load())))
 			p.began.Store(nil)
 			select {
 			case p.succeeded <- struct{}{}:
