@@ -38,7 +38,8 @@ func (o Observation) providesClass() bool {
 func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 	set := seen.StatefulSet
 	tooSmall := set.Storage.Cmp(want.Storage) < 0 && slices.ContainsFunc(seen.Claims, want.changesClassOf)
-	outdated := set.OtherClass || tooSmall || seen.templateTooLarge(want)
+	tooLarge := set.Storage.Cmp(seen.templateSize(want)) > 0 // a size that no volume has was corrected in the spec
+	outdated := set.OtherClass || tooSmall || tooLarge
 	if !outdated || set.Terminating || seen.quorumLost(want) || !seen.canApplyStatefulSet(want) {
 		return Step{}, false
 	}

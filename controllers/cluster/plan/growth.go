@@ -46,7 +46,9 @@ func (o Observation) NeededStorage(want Spec) resource.Quantity {
 func (o Observation) commonSize(want Spec) resource.Quantity {
 	var sizes []resource.Quantity
 	for _, c := range o.claimsInUse(want) {
-		sizes = append(sizes, c.Size, c.Capacity)
+		if o.mayHoldData(c) {
+			sizes = append(sizes, c.Size, c.Capacity)
+		}
 	}
 	if len(sizes) == 0 {
 		return resource.Quantity{}
@@ -54,12 +56,26 @@ func (o Observation) commonSize(want Spec) resource.Quantity {
 	return slices.MinFunc(sizes, func(a, b resource.Quantity) int { return a.Cmp(b) })
 }
 
-// templateTooLarge reports whether new volumes would be larger than the spec asks for, and than any existing volume.
-// That follows the correction of a size for which there is no volume.
-func (o Observation) templateTooLarge(want Spec) bool {
-	size := o.StatefulSet.Storage
-	hasSize := func(c Claim) bool { return !c.Empty && c.Size.Cmp(size) >= 0 }
-	return size.Cmp(want.Storage) > 0 && !slices.ContainsFunc(o.Claims, hasSize)
+// templateSize returns the volume size of a new StatefulSet. The volume of a new member must hold the data of the
+// others, also if theirs have grown beyond the size in the spec.
+//
+// A StatefulSet is recreated for its size only if that is below want.Storage or above templateSize. A new one is
+// neither, because the result does not depend on the StatefulSet: commonSize does, but never exceeds the largest claim
+// that counts here.
+func (o Observation) templateSize(want Spec) resource.Quantity {
+	size := want.Storage
+	for _, c := range o.Claims {
+		if o.mayHoldData(c) { // also of a member that is about to leave: it may be the only one with data
+			size = larger(size, c.Size)
+		}
+	}
+	return size
+}
+
+// mayHoldData reports whether the size of a claim counts for new volumes. A deleted claim keeps its data until its Pod
+// ends. Before the cluster is initialized, that is the data of an earlier cluster of the same name.
+func (o Observation) mayHoldData(c Claim) bool {
+	return !c.Empty && (!c.Terminating || o.Persisted.Initialized)
 }
 
 // grownSize returns the size that a disk needs; zero if it has enough room, or if it has reached the limit. It starts

@@ -40,3 +40,35 @@ func TestSizeIsAMinimum(t *testing.T) {
 		}
 	}
 }
+
+// TestNewStatefulSetIsKept checks for all pairs of claims that a StatefulSet that was just created is not recreated.
+func TestNewStatefulSetIsKept(t *testing.T) {
+	sizes := []resource.Quantity{resource.MustParse("1Gi"), resource.MustParse("3Gi")}
+	var claims []Claim
+	for _, size := range sizes {
+		for _, capacity := range sizes {
+			for _, c := range []Claim{{}, {Empty: true}, {Terminating: true}} {
+				c.Size, c.Capacity = size, capacity
+				c.OtherClass = true
+				claims = append(claims, c)
+			}
+		}
+	}
+
+	wanted := func(seen Observation) Spec {
+		want := Spec{Name: "db", Replicas: 1, Class: "fast", Storage: resource.MustParse("2Gi")}
+		want.Storage = seen.NeededStorage(want)
+		return want
+	}
+	for _, first := range claims {
+		for _, second := range claims {
+			first.Pod, second.Pod = "db-0", "db-1"
+			seen := Observation{Claims: []Claim{first, second}}
+			seen.StatefulSet = &StatefulSet{Replicas: 2, Storage: appliedStorage(wanted(seen), seen)}
+
+			if _, recreates := changeTemplateClass(wanted(seen), seen); recreates {
+				t.Fatalf("a template of %s is replaced, with the claims %+v", &seen.StatefulSet.Storage, seen.Claims)
+			}
+		}
+	}
+}

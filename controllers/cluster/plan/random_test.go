@@ -278,6 +278,7 @@ func TestEarlierFailures(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"a learner is evicted while the budget is used up":      167779554,
 		"the StatefulSet is recreated too small, over and over": 652799613,
+		"the same with larger claims that have no volumes":      114623013,
 	} {
 		if w, err := runWorld(seed, basicFaults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())

@@ -140,20 +140,12 @@ func (o Observation) canApplyStatefulSet(want Spec) bool {
 	return !rejected && o.ClassProblem == "" && UnsupportedUpgrade(want.Version, o) == ""
 }
 
-// appliedStorage returns the volume size with which the StatefulSet is applied. The volume of a new member must hold
-// the data of the others, also if theirs have grown beyond the size in the spec.
+// appliedStorage returns the volume size with which the StatefulSet is applied. It is immutable in an existing one.
 func appliedStorage(want Spec, seen Observation) resource.Quantity {
 	if seen.StatefulSet != nil {
 		return seen.StatefulSet.Storage
 	}
-
-	size := want.Storage
-	for _, c := range seen.Claims {
-		if !c.Terminating && !c.Empty { // also of a member that is about to leave: it may be the only one with data
-			size = larger(size, c.Size)
-		}
-	}
-	return size
+	return seen.templateSize(want)
 }
 
 // finishExpansion marks the step that applies the StatefulSet which recreateStatefulSet has deleted as the end of the
