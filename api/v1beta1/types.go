@@ -382,7 +382,7 @@ type RaftClusterStatus struct {
 	// hibernated.
 	// +optional
 	HibernatedReplicas int32 `json:"hibernatedReplicas,omitempty"`
-	// Version that all members run. Empty while they run different versions.
+	// Version that all members run. It keeps its value while they run different versions, or none answers.
 	// +optional
 	Version string `json:"version,omitempty"`
 	// TLS is the state of encryption and certificates.

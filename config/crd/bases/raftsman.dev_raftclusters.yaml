@@ -8903,8 +8903,8 @@ spec:
                 format: int32
                 type: integer
               version:
-                description: Version that all members run. Empty while they run different
-                  versions.
+                description: Version that all members run. It keeps its value while
+                  they run different versions, or none answers.
                 type: string
               volumeSize:
                 anyOf:

@@ -148,6 +148,7 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 	return plan.PersistedState{
 		ClusterID:          c.Status.ClusterID,
 		Initialized:        meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized),
+		Version:            c.Status.Version,
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,
 		Restore:            c.Status.Restore,

@@ -136,6 +136,8 @@ type PersistedState struct {
 	// member does not answer.
 	BootstrapMember string
 	Initialized     bool
+	// Version is the last one that all members ran; empty if it is not known.
+	Version string
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation

@@ -155,20 +155,6 @@ func operation(seen Observation, step Step, now time.Time) *api.Operation {
 	return op
 }
 
-func commonVersion(seen Observation) string {
-	version := ""
-	for _, p := range seen.Pods {
-		if p.Report == nil {
-			continue
-		}
-		if version != "" && p.Report.Version != version {
-			return ""
-		}
-		version = p.Report.Version
-	}
-	return version
-}
-
 // members lists the Pods and the members without a Pod, by ordinal. before is the previous list.
 func members(want Spec, seen Observation, before []api.MemberStatus) []api.MemberStatus {
 	var list []api.MemberStatus

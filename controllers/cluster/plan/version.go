@@ -79,8 +79,10 @@ type release struct{ member, version string }
 
 // runningVersions returns the versions that have written the cluster's data: those that the members report, and the
 // image tags of ready Pods whose members do not answer. A Pod that has never served clients does not count, so that a
-// bad image can be reverted. Neither does a cluster that was never opened to clients. While the cluster is hibernated
-// it is the version of the StatefulSet's template.
+// bad image can be reverted. Neither does a cluster that was never opened to clients.
+//
+// While no member runs, the version in the status counts. Otherwise an outage would let a refused version into the
+// template, and deleteDeadPods would start all members with it.
 func (o Observation) runningVersions() []release {
 	var all []release
 	for _, p := range o.Pods {
@@ -92,10 +94,27 @@ func (o Observation) runningVersions() []release {
 		}
 	}
 
-	if len(o.Pods) == 0 && o.Persisted.HibernatedReplicas > 0 && o.StatefulSet != nil {
-		all = append(all, release{"the hibernated cluster", o.StatefulSet.Version})
+	if len(all) == 0 && o.Persisted.Initialized && o.Persisted.Version != "" {
+		all = append(all, release{"the cluster", o.Persisted.Version})
 	}
 	return all
+}
+
+// commonVersion returns the version that all answering members run. While none answers, or their versions differ, the
+// previous one stays. During an upgrade from 1.5 to 1.6 that is 1.5, from which UnsupportedUpgrade allows just these
+// two.
+func commonVersion(seen Observation) string {
+	common := ""
+	for _, p := range seen.Pods {
+		if !p.joined() {
+			continue
+		}
+		if common != "" && p.Report.Version != common {
+			return seen.Persisted.Version
+		}
+		common = p.Report.Version
+	}
+	return cmp.Or(common, seen.Persisted.Version)
 }
 
 // withoutRollout returns the observation as if no Pod had an outdated revision, while the StatefulSet's template must

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
 
@@ -79,13 +80,57 @@ func TestRunningVersions(t *testing.T) {
 			false,
 		},
 		"a cluster that is hibernated": {
-			Observation{Persisted: PersistedState{HibernatedReplicas: 3}, StatefulSet: &StatefulSet{Version: "1.2.0"}},
+			Observation{Persisted: PersistedState{Initialized: true, HibernatedReplicas: 3, Version: "1.2.0"}},
 			true,
 		},
 		"a StatefulSet that has no Pods so far": {Observation{StatefulSet: &StatefulSet{Version: "1.2.0"}}, false},
 	} {
 		if got := UnsupportedUpgrade("1.4.0", c.seen); (got != "") != c.refused {
 			t.Errorf("%s: %q, want it refused: %v", what, got, c.refused)
+		}
+	}
+}
+
+// TestVersionDuringOutage sets a version while all members of 1.5 are down. In the second round one of them ran 1.6.
+func TestVersionDuringOutage(t *testing.T) {
+	for _, first := range []int{5, 6} {
+		for wanted, applied := range map[int]int{4: 5, 5: 5, 6: 6, 7: 5} {
+			w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+			w.requireDone(t)
+			w.pods[0].minor = first
+			w.operate(false)
+
+			for _, c := range w.claims[:3] {
+				c.nodeLostAt = w.now
+			}
+			w.setVersion(wanted)
+			for range 5 {
+				w.tick()
+				w.operate(false)
+			}
+
+			if got := w.statefulSet.Version; got != tagOf(applied) {
+				t.Errorf("db-0 ran 1.%d and the spec has 1.%d: the template has %s, want 1.%d",
+					first, wanted, got, applied)
+			}
+		}
+	}
+}
+
+// TestVersionThatNeverRanIsReverted upgrades the only member to an image that does not start.
+func TestVersionThatNeverRanIsReverted(t *testing.T) {
+	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 1})
+	w.requireDone(t)
+
+	for _, minor := range []int{6, 5} {
+		w.setVersion(minor)
+		w.template(w.id("r"), minor == 6)
+		for range 20 {
+			w.tick()
+			w.operate(false)
+		}
+		if got := w.pods[0].minor; got != minor {
+			t.Fatalf("the Pod has version 1.%d, want 1.%d", got, minor)
 		}
 	}
 }

@@ -26,6 +26,10 @@ func (w *world) operate(half bool) Step {
 
 	w.persistOperation(operation(s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
+	if version := commonVersion(s.seen); version != w.persisted.Version {
+		w.persisted.Version = version
+		w.resourceVersion++
+	}
 	if w.rng.IntN(16) == 0 {
 		w.checkStatus(s, step)
 	}

@@ -569,6 +569,7 @@ func (w *world) startCluster() {
 	g.leader = w.claims[w.rng.IntN(int(size))].member
 	w.groups, w.serving = []*group{g}, g
 	w.persisted = PersistedState{ClusterID: g.id, BootstrapMember: w.claims[0].member, Initialized: true}
+	w.persisted.Version = w.want.Version
 }
 
 // persistOperation persists the operation in the status.
