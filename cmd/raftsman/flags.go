@@ -156,8 +156,8 @@ type clientFlags struct {
 	user      string
 }
 
-// defaultEndpoint is etcdctl's.
-const defaultEndpoint = "http://127.0.0.1:2379"
+// defaultEndpoint is etcdctl's. It has no scheme, so that the flags for certificates select TLS.
+const defaultEndpoint = "127.0.0.1:2379"
 
 func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 	f := cmd.Flags()

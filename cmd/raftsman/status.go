@@ -34,7 +34,7 @@ every member is at the same distance from its peer port. The default endpoints a
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	local := []string{"http://127.0.0.1:2381", "http://127.0.0.1:2391", "http://127.0.0.1:2401"}
+	local := []string{"127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401"}
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "metrics-endpoints", local,
 		"comma-separated URLs of the members' metrics ports")
 	cmd.Flags().Lookup("metrics-endpoints").DefValue = "[]" // too long for a line of the help, which describes it
