@@ -68,7 +68,7 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 
 	job, err := observe.Job(ctx, c.Live, b, resource.BackupJobName(b))
 	if !isUnfinished(*b) {
-		return 0, errors.Join(err, c.retireJob(ctx, b, job), c.saveRecord(ctx, b))
+		return 0, errors.Join(err, c.retireJob(ctx, b, job), c.saveRecord(ctx, b, metav1.GetControllerOf(b) == nil))
 	}
 
 	before := b.Status.DeepCopy()
@@ -161,12 +161,13 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 			return err
 		}
 	}
-	if !metav1.IsControlledBy(b, schedule) || !hasNameOf(schedule, b) {
+	unscheduled := !metav1.IsControlledBy(b, schedule) || !hasNameOf(schedule, b) || hasPassed(schedule, b)
+	if unscheduled {
 		// Anyone can copy the label. Such a backup neither prunes, nor takes the place of a scheduled one.
 		delete(completed.Labels, api.LabelSchedule)
 	}
 
-	if err := c.saveRecord(ctx, b); err != nil {
+	if err := c.saveRecord(ctx, b, unscheduled); err != nil {
 		return err
 	}
 	job := resource.BackupJob(completed, schedule.Spec.Keep, cluster, c.Defaults)

@@ -25,6 +25,8 @@ type record struct {
 	Name      string      `json:"name"`
 	UID       types.UID   `json:"uid"`
 	CreatedAt metav1.Time `json:"createdAt"`
+	// Unscheduled reports that no schedule has requested this run, whatever its name, label and owner say.
+	Unscheduled bool `json:"unscheduled,omitempty"`
 	// Status is set once the backup has ended.
 	Status *api.RaftBackupStatus `json:"status,omitempty"`
 }
@@ -40,13 +42,15 @@ func recordOf(b *api.RaftBackup) (record, bool) {
 }
 
 // saveRecord writes the record of a RaftBackup unless it is up to date. b gets the new annotation and resource version.
-func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup) error {
+// unscheduled is used only for a new record.
+func (c *Controller) saveRecord(ctx context.Context, b *api.RaftBackup, unscheduled bool) error {
 	r, exists := recordOf(b)
 	if exists && (r.Status != nil || isUnfinished(*b)) {
 		return nil
 	}
 	if !exists {
 		r = record{Namespace: b.Namespace, Name: b.Name, UID: b.UID, CreatedAt: b.CreationTimestamp}
+		r.Unscheduled = unscheduled
 	}
 	if !isUnfinished(*b) {
 		r.Status = &b.Status

@@ -229,3 +229,31 @@ func TestRestoredHistory(t *testing.T) {
 		t.Errorf("the history has %d backups, want 2 with %s first: %v", len(kept), newer.Name, err)
 	}
 }
+
+// TestBackupWithoutRecord applies RaftBackups after the schedule has completed the backup of day 2. Their Jobs fail, as
+// they do if the name is in use. Only the failure of the schedule's next backup is a failure of the schedule.
+func TestBackupWithoutRecord(t *testing.T) {
+	for day := 1; day <= 3; day++ {
+		for _, hasOwner := range []bool{true, false} {
+			f := newFixture(t)
+			f.schedule.Status.LastSuccessfulBackup = f.scheduled(2).Name
+			f.schedule.Status.LastScheduleTime = new(metav1.Date(2026, 1, 2, 0, 0, 0, 0, time.UTC))
+			f.must(f.Objects.Update(t.Context(), f.schedule))
+
+			b := f.scheduled(day)
+			if !hasOwner {
+				b.OwnerReferences = nil
+			}
+			f.create(b)
+			prunes := slices.Contains(f.job(b).Spec.Template.Spec.Containers[0].Args, "--keep=2")
+			f.end(b, batchv1.JobFailed)
+
+			kept, err := f.history(t.Context(), f.schedule)
+			f.must(err)
+			fails := readiness(kept).Reason == api.BackupReasonFailed
+			if want := hasOwner && day == 3; fails != want || prunes != want {
+				t.Errorf("day %d, owner %v: the schedule fails: %v; the Job prunes: %v", day, hasOwner, fails, prunes)
+			}
+		}
+	}
+}

@@ -162,14 +162,24 @@ func hasNameOf(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasPrefix && err == nil
 }
 
+// hasPassed reports whether a schedule has completed the backup with the name of b, or a later one. b was then applied
+// again without its record. Names sort by time, but after an edit of the schedule the newest run may be due earlier
+// than the last success.
+func hasPassed(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+	last := s.Status.LastSuccessfulBackup
+	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))
+}
+
 // belongsTo reports whether a RaftBackup with the label of a schedule is part of its history. Those that were restored
 // with the schedule have lost their owner.
 func belongsTo(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
+	r, _ := recordOf(b)
+	if r.Unscheduled {
+		return false
+	}
 	if metav1.GetControllerOf(b) != nil {
 		return metav1.IsControlledBy(b, s)
 	}
-
-	r, _ := recordOf(b)
 	return hasNameOf(s, b) && r.Namespace == b.Namespace && !isUnfinished(*b)
 }
 
