@@ -25,6 +25,7 @@ type createOptions struct {
 	request        backup.Request
 	bytesPerSecond int64
 	keep           backup.Keep
+	startBefore    time.Time
 	verify         bool
 	salvage        bool
 }
@@ -65,6 +66,8 @@ that this one has replaced.`,
 		"name of the series to which the backup belongs; backups without one are never deleted")
 	f.IntVar(&o.keep.Count, "keep", 0, "greatest number of backups of --schedule to keep")
 	f.DurationVar(&o.keep.MaxAge, "keep-for", 0, "greatest age of the backups of --schedule to keep")
+	f.TimeVar(&o.startBefore, "start-before", time.Time{}, []string{time.RFC3339},
+		"time in RFC 3339 after which the command refuses to start")
 	cmd.MarkFlagsMutuallyExclusive("salvage", "schedule")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "endpoints")
 	cmd.MarkFlagsMutuallyExclusive("data-dir", "bytes-per-second")
@@ -75,6 +78,11 @@ that this one has replaced.`,
 const minBytesPerSecond = 256 << 10
 
 func (o *createOptions) validate() error {
+	if !o.startBefore.IsZero() && time.Now().After(o.startBefore) {
+		return fmt.Errorf("this request expired at %s (--start-before): nothing was stored or deleted; "+
+			"request a new backup", formatTime(o.startBefore))
+	}
+
 	if rate := o.bytesPerSecond; rate != 0 && rate < minBytesPerSecond {
 		return fmt.Errorf("--bytes-per-second is %d: it must be at least %d, or 0", rate, minBytesPerSecond)
 	}

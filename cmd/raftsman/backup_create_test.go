@@ -37,3 +37,13 @@ func TestSalvage(t *testing.T) {
 	cluster.Start(cfg)
 	cluster.AwaitKeyCount("a", 1)
 }
+
+func TestExpiredBackupDoesNotStart(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	create := "raftsman backup create --name one --to " + t.TempDir() +
+		" --endpoints " + cluster.Member("a").ClientAddress()
+
+	wantError(t, create+" --start-before 2001-01-01T00:00:00Z", "expired")
+	_, err := execute(t.Context(), create+" --start-before 2999-01-01T00:00:00Z") // fails if the name is in use
+	nodetest.NoError(t, err)
+}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -248,6 +249,11 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	if schedule := b.Labels[api.LabelSchedule]; schedule != "" {
 		addArgs(pod, "--schedule="+schedule, fmt.Sprint("--keep=", keep.Count))
 		addArgs(pod, fmt.Sprint("--keep-for=", keep.MaxAge.Or(0)))
+
+		// A tool such as Velero may create this Job again days later, and Kubernetes runs it without the operator. Its
+		// backup would push another one out of the schedule. Until the timeout a copy is like a retry.
+		deadline := b.CreationTimestamp.Add(b.Spec.Timeout.Or(0))
+		addArgs(pod, "--start-before="+deadline.UTC().Format(time.RFC3339))
 	}
 	return j
 }

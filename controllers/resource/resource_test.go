@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
@@ -53,6 +54,8 @@ func TestGoldenJobs(t *testing.T) {
 	}}
 
 	b.Name = "daily-20261224030000"
+	b.CreationTimestamp.Time = time.Date(2026, 12, 24, 3, 0, 0, 0, time.UTC)
+	b.Spec.Timeout = "12h"
 	b.UID = "00000000-0000-0000-0000-000000000004"
 	b.Labels = map[string]string{api.LabelSchedule: "daily"}
 	checkGolden(t, "testdata/jobs.golden.yaml", RestoreJob(c, d, "archive-0", c.InitialRestore()), RecoveryJob(c, d),

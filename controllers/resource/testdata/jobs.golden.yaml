@@ -293,6 +293,7 @@ spec:
         - --schedule=daily
         - --keep=7
         - --keep-for=720h0m0s
+        - --start-before=2026-12-24T15:00:00Z
         env:
         - name: HTTPS_PROXY
           value: http://proxy:3128
