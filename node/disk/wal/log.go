@@ -38,12 +38,13 @@ type Options struct {
 
 // Stats are counters since Open.
 type Stats struct {
-	Syncs    uint64 // fdatasyncs of appended batches
-	Entries  uint64 // entries appended
-	Bytes    uint64 // bytes written
-	Lost     uint64 // lost entries that Open found
-	Repaired uint64 // lost entries that were filled since
-	Segments int    // segments on disk
+	Syncs     uint64 // fdatasyncs of appended batches
+	Entries   uint64 // entries appended
+	Bytes     uint64 // bytes written
+	Lost      uint64 // lost entries that Open found
+	Repaired  uint64 // lost entries that were filled since
+	TornBytes int64  // bytes of a torn write that Open removed from the end
+	Segments  int    // segments on disk
 }
 
 // Log is the log of one member. Append, Compact, Seal, Reserve, Release and Close must be called from one goroutine.

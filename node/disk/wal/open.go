@@ -230,7 +230,7 @@ func (r *replay) restored() raft.Restored {
 	for len(r.entries) > 0 && r.entries[0].Index <= l.start.Position.Index {
 		r.entries = r.entries[1:]
 	}
-	l.mu.stats = Stats{}
+	l.mu.stats = Stats{TornBytes: r.tornBytes}
 	for _, e := range r.entries {
 		if e.Lost() {
 			l.mu.stats.Lost++

@@ -30,6 +30,7 @@ type replay struct {
 	announced bool       // the previous segment ends with a next record
 	left      int64      // end of the last write in the previous segment
 	missing   bool       // no log exists: the creation of its first segment was interrupted
+	tornBytes int64      // see Stats.TornBytes
 	described *laterHead // the newest head that describes lost entries, if it belongs to a torn write
 
 	// A damaged log is cut at the position of the store, or restarts there.

@@ -254,6 +254,8 @@ func (s *segment) clearFrom(at int64) error {
 	if s.replay.readErr != nil {
 		return s.replay.readErr
 	}
+	s.replay.tornBytes += end - at
+
 	zeros := make([]byte, min(end-at, maxRecordBytes))
 	for ; at < end; at += int64(len(zeros)) {
 		if _, err := s.file.WriteAt(zeros[:min(end-at, int64(len(zeros)))], at); err != nil {

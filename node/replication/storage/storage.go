@@ -191,6 +191,11 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 	}
 
 	d.Log = log
+	if torn := log.Stats().TornBytes; torn > 0 {
+		d.cfg.Logger.Info("dropped an incomplete write at the end of the log: this is normal after a crash or "+
+			"a power loss; otherwise check the disk",
+			"bytes", torn, "index", uint64(restored.LogStart.Position.Index)+uint64(len(restored.Entries)))
+	}
 
 	if damage == nil {
 		damage = d.checkStoreReachesLog(restored)

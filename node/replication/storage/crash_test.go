@@ -1,0 +1,134 @@
+package storage_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/kv/memory"
+)
+
+// openOn opens the data directory of a file system in memory. Pebble cannot use that, so two files stand for a store
+// that has applied entries 1 and 2.
+func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, err error) {
+	cfg.FS = fsys
+	cfg.Path = "data"
+	cfg.Home = datadir.Home{Address: "a:1"}
+	cfg.SegmentBytes = 16 << 10
+	cfg.OpenStore = func(dir string, _ *storage.Space) (*kv.Store, error) {
+		files, _ := fsys.List(dir) // a missing directory is an empty store
+		if len(files) == 1 {
+			return nil, errors.New("half of the store is deleted")
+		}
+
+		store, err := kv.Open(dir, kv.Options{Engine: memory.New()})
+		if err == nil && len(files) == 2 {
+			members := raft.Membership{Members: []raft.Member{{ID: 1, Name: "b", Suffrage: raft.SuffrageVoter}}}
+			_, err = store.Apply([]kv.Entry{{Index: 1, Term: 1}, {Index: 2, Term: 1}}, 1, members.AppendTo(nil))
+		}
+		return store, err
+	}
+
+	if cfg.Dir, err = datadir.Open(fsys, cfg.Path, "a", 1, datadir.Random64); err != nil {
+		return nil, raft.Restored{}, err
+	}
+	return storage.Open(cfg)
+}
+
+// appendEntry appends an entry, and a vote for member 7.
+func appendEntry(d *storage.Disk, index raft.Index) error {
+	entry := raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: nodetest.Incompressible(1000)}
+	entry.Seal()
+	return d.Log.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 7}, Entries: []raft.Entry{entry}}})
+}
+
+// newVolume returns a volume with three entries in the log, of which the store has applied two.
+func newVolume(t *testing.T) *vfs.Mem {
+	t.Helper()
+	volume := vfs.NewMem()
+	d, _, err := openOn(volume, storage.Config{})
+	nodetest.NoError(t, err)
+	for i := range raft.Index(3) {
+		nodetest.NoError(t, appendEntry(d, i+1))
+	}
+	nodetest.NoError(t, d.Close())
+
+	nodetest.NoError(t, volume.MkdirAll("data/store"))
+	for _, name := range []string{"1", "2"} {
+		nodetest.NoError(t, vfs.WriteFile(volume, "data/store", name, nil))
+	}
+	return volume.Clone()
+}
+
+// TestPowerLossWhileStoreIsDiscarded cuts the power after each change of the disk. The member keeps its vote and its
+// last entry. It has its old store, or an empty one and a log that cannot rebuild the old one.
+func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
+	before := newVolume(t)
+	rng := rand.New(rand.NewPCG(1, 1))
+
+	for changes, complete := 0, false; !complete; changes++ {
+		volume := before.Clone()
+		faulty := vfs.NewFaulty(volume, vfs.Rule{Ops: vfs.OpChange, After: changes, Err: syscall.EIO})
+		d, _, err := openOn(faulty, storage.Config{DiscardStore: true})
+		if complete = !errors.Is(err, syscall.EIO); complete {
+			nodetest.NoError(t, err)
+			nodetest.NoError(t, d.Close())
+		}
+
+		for range 8 {
+			if err := checkAfterDiscard(volume.Crash(rng), complete); err != nil {
+				t.Fatalf("after %d changes: %v", changes, err)
+			}
+		}
+	}
+}
+
+func checkAfterDiscard(volume vfs.FS, complete bool) error {
+	d, log, err := openOn(volume, storage.Config{})
+	if err != nil {
+		return err
+	}
+
+	applied, start := d.Store.Applied().Index, int(log.LogStart.Position.Index)
+	kept := applied == 2 && !complete
+	discarded := applied == 0 && start == 2
+	if (!kept && !discarded) || start+len(log.Entries) != 3 || log.Hard.Vote != 7 {
+		err = fmt.Errorf("applied %d, %d entries after index %d, %+v", applied, len(log.Entries), start, log.Hard)
+	}
+	return errors.Join(err, d.Close())
+}
+
+// TestTornWriteIsLogged starts three times. Only the second start follows a torn write.
+func TestTornWriteIsLogged(t *testing.T) {
+	volume := newVolume(t)
+	for start := range 3 {
+		var lines strings.Builder
+		logger := funcr.New(func(_, line string) { lines.WriteString(line) }, funcr.Options{})
+		faulty := vfs.NewFaulty(volume)
+		d, _, err := openOn(faulty, storage.Config{Logger: logger})
+		nodetest.NoError(t, err)
+		if strings.Contains(lines.String(), "incomplete write") != (start == 1) {
+			t.Errorf("start %d logs %q", start, &lines)
+		}
+
+		if start == 0 {
+			faulty.Set(vfs.Rule{Ops: vfs.OpWrite, Err: syscall.EIO, Torn: true})
+			if appendEntry(d, 4) == nil {
+				t.Fatal("the write is not torn")
+			}
+		}
+		nodetest.NoError(t, d.Close())
+		volume = volume.Clone()
+	}
+}
