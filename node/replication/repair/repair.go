@@ -52,7 +52,7 @@ const (
 	// patientPolls is for how many polls a member waits for its turn if its own log is the only source. The member
 	// that it waits for may need a snapshot of this one.
 	patientPolls = 60
-	// checkPolls is for how many polls OthersHold waits. The sender of a snapshot waits for at most 30 s.
+	// checkPolls is for how many polls OthersHold waits, unless its context ends earlier.
 	checkPolls = 10
 )
 

@@ -210,7 +210,7 @@ func (r *Runner) Stats() Stats {
 		Installed: r.counters.installed.Load(),
 		Waiting:   r.replica.PendingProposals(),
 
-		UnfitSnapshotBytes: r.room.unfitBytes.Load(),
+		UnfitSnapshotBytes: r.unfitSnapshotBytes(),
 	}
 }
 

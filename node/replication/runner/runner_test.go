@@ -46,6 +46,13 @@ func newRunner(t *testing.T) *Runner {
 // newRunnerWith is newRunner with a function that the applier calls after each batch.
 func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
 	t.Helper()
+	return newRunnerIn(t, alone{t}, kv.Options{OnChange: onChange})
+}
+
+// newRunnerIn is newRunner with an environment, and options for the store.
+func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
+	t.Helper()
+	options.MemTableBytes = 4 << 20
 	path := filepath.Join(t.TempDir(), "data")
 	dir, err := datadir.Open(vfs.OS(), path, "a", 1, datadir.Random64)
 	if err != nil {
@@ -54,7 +61,7 @@ func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
 
 	log := testr.New(t)
 	store := ondisk.Pebble{
-		Options: kv.Options{MemTableBytes: 4 << 20, OnChange: onChange},
+		Options: options,
 		Running: t.Context(),
 		Failed:  alone{t}.StorageFailed,
 		Logger:  log,
@@ -84,7 +91,7 @@ func newRunnerWith(t *testing.T, onChange func(kv.Changes)) *Runner {
 		TickInterval: 10 * time.Millisecond,
 		Cluster:      func() raft.ClusterID { return 1 },
 		Logger:       log,
-	}, disk, restored, alone{t})
+	}, disk, restored, env)
 	if err != nil {
 		t.Fatal(err)
 	}

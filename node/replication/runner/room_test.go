@@ -1,0 +1,126 @@
+package runner
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/store/kv"
+)
+
+// unconfirmed is an environment whose other members never confirm their stores.
+type unconfirmed struct {
+	alone
+	asked int
+}
+
+func (u *unconfirmed) OthersHold(ctx context.Context, _ raft.Index) bool {
+	u.asked++
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline)+noRoomPause >= 30*time.Second {
+		u.t.Error("the member may wait for longer than the sender of the snapshot")
+	}
+	return false
+}
+
+// applyUpTo makes a runner the only member, and writes until it has applied an index.
+func applyUpTo(t *testing.T, r *Runner, index raft.Index) {
+	t.Helper()
+	if err := r.Bootstrap(t.Context(), raft.Member{ID: r.Status().Self, Name: "a", PeerAddress: "a:1"}); err != nil {
+		t.Fatal(err)
+	}
+	for r.disk.Store.Applied().Index < uint64(index) {
+		if _, err := r.Propose(t.Context(), put("k"), 0); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := r.AwaitStatus(t.Context(), func(s *Status) bool { return s.Applied >= index }); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// snapshotAt returns the stream of another member's snapshot at an index.
+func snapshotAt(t *testing.T, index raft.Index) (snapshot.Meta, io.ReadWriter) {
+	t.Helper()
+	peer := newRunner(t)
+	applyUpTo(t, peer, index)
+	view, start, err := peer.pinState()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var stream bytes.Buffer
+	meta := snapshot.Meta{ID: 1, Cluster: 1, Term: start.Position.Term, LogStart: start}
+	err = snapshot.NewSource(meta, view.ExportFrom).Send(&stream, snapshot.HeldChunks{}, func(int) error { return nil })
+	if err := errors.Join(err, view.Close()); err != nil {
+		t.Fatal(err)
+	}
+
+	return meta, struct {
+		io.Reader
+		io.Writer
+	}{&stream, io.Discard}
+}
+
+// failSnapshot returns a runner whose volume has filled up while it received a snapshot that seemed to fit.
+func failSnapshot(t *testing.T, env Env) (*Runner, snapshot.Meta) {
+	t.Helper()
+	var full atomic.Bool
+	fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if full.Load() && op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+
+	r := newRunnerIn(t, env, kv.Options{FS: fs})
+	applyUpTo(t, r, 5)
+	meta, stream := snapshotAt(t, 10)
+
+	full.Store(true)
+	defer full.Store(false)
+	if err := r.ReceiveSnapshot(2, stream); !errors.Is(err, syscall.ENOSPC) {
+		t.Fatalf("the snapshot ends with %v, want ENOSPC", err)
+	}
+	return r, meta
+}
+
+// After ENOSPC the next attempt tries to make room. The member reports the shortage until it has caught up.
+func TestSnapshotFillsTheVolume(t *testing.T) {
+	env := &unconfirmed{alone: alone{t}}
+	r, meta := failSnapshot(t, env)
+	if err := r.checkRoom(meta); !errors.Is(err, errNoRoom) || env.asked != 1 {
+		t.Fatalf("the next attempt asks the others %d times, and returns %v", env.asked, err)
+	}
+
+	applyUpTo(t, r, meta.LogStart.Position.Index-1)
+	if r.Stats().UnfitSnapshotBytes == 0 {
+		t.Error("the member is behind the snapshot, and reports no shortage")
+	}
+
+	applyUpTo(t, r, meta.LogStart.Position.Index)
+	if n := r.Stats().UnfitSnapshotBytes; n != 0 {
+		t.Errorf("the member has caught up from the log, and still needs %d bytes", n)
+	}
+}
+
+// A member that has caught up since an ENOSPC does not give up its store for a later snapshot that fits.
+func TestEarlierShortageIsForgotten(t *testing.T) {
+	r, meta := failSnapshot(t, alone{t})
+	applyUpTo(t, r, meta.LogStart.Position.Index)
+
+	meta.LogStart.Position.Index += 100
+	if err := r.checkRoom(meta); err != nil {
+		t.Error(err)
+	}
+}
