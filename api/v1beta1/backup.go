@@ -105,7 +105,7 @@ type RaftBackupSpec struct {
 	Verify bool `json:"verify,omitempty"`
 	// BytesPerSecond limits the rate before compression, so that clients are not slowed down. Empty means no limit.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('64Ki')) && !quantity(string(self)).isGreaterThan(quantity('1Ti'))",message="bytesPerSecond must be between 64Ki and 1Ti, for example 20Mi; omit it for no limit"
+	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('256Ki')) && !quantity(string(self)).isGreaterThan(quantity('1Ti'))",message="bytesPerSecond must be between 256Ki and 1Ti, for example 20Mi; omit it for no limit"
 	BytesPerSecond *resource.Quantity `json:"bytesPerSecond,omitempty"`
 	// Timeout is how long the backup may take, from the creation of the RaftBackup, before it fails.
 	// +optional
