@@ -100,7 +100,7 @@ func (h *host) sealSoon() {
 // diskTime returns the duration of one write. It is mostly short, and now and then as long as an election.
 func (h *host) diskTime() int64 {
 	d := h.w.between(30, 300) + h.diskDelay
-	if h.w.chance(h.w.plan.DiskStutter) {
+	if !h.w.healed && h.w.chance(h.w.plan.DiskStutter) {
 		h.w.countFault("disk stutters")
 		d += h.w.between(millisecond, second)
 	}

@@ -222,6 +222,7 @@ func (w *World) pendingWork() string {
 // heal ends every fault and starts each host that still has its data.
 func (w *World) heal() {
 	w.noFaults = true
+	w.healed = true
 	w.net.heal()
 	for _, h := range w.hosts {
 		h.disk.SetSize(0)

@@ -32,6 +32,7 @@ type World struct {
 	scheduled int64
 	queue     []event // the next one is the last
 	noFaults  bool    // the second phase: no more faults
+	healed    bool    // the second phase has begun
 
 	hosts   []*host // all that were ever created; their members have the IDs 1, 2, 3 ...
 	net     network
