@@ -109,7 +109,7 @@ func (c *Core) remove(m *Membership, change Change) Refusal {
 // caughtUp reports whether a learner may be promoted: appends are streamed to it, and it lacks at most CaughtUpLag
 // entries of the commit index.
 func (c *Core) caughtUp(p *progress) bool {
-	return p.mode == ModeStream && p.match+c.cfg.CaughtUpLag >= c.commit
+	return p.alive() && p.mode == ModeStream && p.match+c.cfg.CaughtUpLag >= c.commit
 }
 
 // leaveJoint ends a joint membership once it is committed. Any leader does this, also one that found the joint

@@ -97,7 +97,9 @@ func (c *Core) yieldLeadership() {
 		c.placement.resignedUntil = c.now + uint64(resignedElections*c.cfg.ElectionTicks)
 		c.yielding = true
 		target.advantage = 0 // if the transfer fails, writes are accepted for a while before the next one
-		c.startTransfer(target, fmt.Sprintf("it delays writes by %d ticks, that member by %d", delay, target.delay))
+		c.startTransfer(target,
+			fmt.Sprintf("it delays writes by %d heartbeat intervals, that member by %d",
+				delay/c.cfg.HeartbeatTicks, target.delay/c.cfg.HeartbeatTicks))
 	}
 }
 

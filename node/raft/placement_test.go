@@ -217,3 +217,19 @@ func TestOnlyHeartbeatsPreventElection(t *testing.T) {
 		}
 	}
 }
+
+// TestSilentLearnerHasNotCaughtUp: in an idle cluster its log stays complete, but a quorum could not count on it.
+func TestSilentLearnerHasNotCaughtUp(t *testing.T) {
+	l := newHarness(t, 1, membershipOf(SuffrageVoter, SuffrageVoter, SuffrageLearner))
+	l.lead()
+	l.ack(2, 3)
+	before := l.caughtUp(l.peer(3))
+
+	for range 2 * l.cfg.ElectionTicks {
+		l.ack(2)
+		l.tick(1)
+	}
+	if after := l.caughtUp(l.peer(3)); !before || after {
+		t.Errorf("caught up while it answers: %v, and after a silence: %v", before, after)
+	}
+}

@@ -314,7 +314,7 @@ func TestCaughtUpAtTheBound(t *testing.T) {
 		{ModeProbe, 20, false},
 		{ModeSnapshot, 20, false},
 	} {
-		if got := l.caughtUp(&progress{mode: c.mode, match: c.match}); got != c.want {
+		if got := l.caughtUp(&progress{active: true, mode: c.mode, match: c.match}); got != c.want {
 			t.Errorf("%v at %d of 20: caught up %v", c.mode, c.match, got)
 		}
 	}

@@ -461,7 +461,10 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 		e := &members[i]
 		switch {
 		case slices.Contains(change.Promote, e.ID):
-			if !w.hasCaughtUp(e.ID) {
+			// A leader promotes no learner that has stopped answering, as one may have since an old operator's plan.
+			p := w.pods[w.ordinal(e.Name)]
+			stopped := p == nil || !p.running
+			if !w.hasCaughtUp(e.ID) || stopped {
 				return
 			}
 			e.Suffrage, joint = admin.SuffrageIncoming, true
