@@ -29,4 +29,6 @@ const (
 func (s *Status) Slow() bool { return s.Unhealthy != nil && s.Ready }
 
 // DiskFails reports whether a member serves no clients because it cannot write its log in time.
-func (s *Status) DiskFails() bool { return s.Unhealthy != nil && s.Unhealthy.Cause == CauseDisk && !s.Ready }
+func (s *Status) DiskFails() bool {
+	return s.Unhealthy != nil && s.Unhealthy.Cause == CauseDisk && !s.Ready
+}

@@ -4043,11 +4043,12 @@ spec:
                     c.name == ''raftsman'')'
               logLevel:
                 description: |-
-                  LogLevel is the lowest level that the members log. Empty means Info. Error also turns the audit log off. A change
-                  replaces the Pods one by one.
+                  LogLevel is the lowest level that the members log. Empty means Info. Warn and Error also turn the audit log off.
+                  A change replaces the Pods one by one.
                 enum:
                 - Debug
                 - Info
+                - Warn
                 - Error
                 type: string
               networkPolicy:
