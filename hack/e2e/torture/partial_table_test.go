@@ -152,13 +152,14 @@ func medianLatency(requests []request) time.Duration {
 
 // misses returns the bounds of a row that the figures miss.
 func (f figures) misses(r row) []string {
+	stable := r.expect == served || r.expect == calm
 	return trueKeys(map[string]bool{
 		"too long without service":       r.expect == served && f.outage > serviceBound,
 		"requests keep failing":          r.expect == served && f.lateFailures > maxLateFailures,
 		"stale watch":                    r.expect == served && f.staleWatch > serviceBound,
 		"lost leases":                    r.expect == served && f.lostLeases > 0,
 		"connections flap":               r.expect.lacksMajority() && f.reconnections > maxReconnections,
-		"leadership flaps":               (r.expect == served || r.expect == calm) && f.leaderChanges > maxLeaderChanges,
+		"leadership flaps":               stable && f.leaderChanges > maxLeaderChanges,
 		"serves, but no member is ready": f.needlesslyUnready,
 		"L stays the leader":             r.newLeader && f.leaderChanges == 0,
 		"needless leader change":         r.sameLeader && f.leaderChanges > 0,

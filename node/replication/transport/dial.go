@@ -104,7 +104,12 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 			if err == nil {
 				return c, answer, true
 			}
-			errs = append(errs, err)
+
+			// Discovery also finds the other members. After the first failure, their answers would only hide the cause.
+			isOther := answer.Member != 0 && answer.Member != id
+			if !isOther || len(errs) == 1 {
+				errs = append(errs, err)
+			}
 		}
 		return nil, hello{}, false
 	}

@@ -160,6 +160,7 @@ func (b Backend) Status() etcdapi.Status {
 		DBSizeQuota: b.Disk.QuotaBytes(),
 		NoSpace:     status.Space.Low,
 		Alarms:      b.Disk.Store.Alarms(),
+		Unhealthy:   b.Readiness.Verdict().Unhealthy,
 		Leader:      uint64(status.Leader),
 		Index:       uint64(status.Commit),
 		Applied:     uint64(status.Applied),

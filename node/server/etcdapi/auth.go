@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"slices"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -62,9 +63,16 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	if err := s.services.Serving(); err != nil && !errors.Is(err, outcome.ErrLearner) {
 		return nil, err
 	}
-	if err := s.services.CatchUp(ctx); err != nil {
+
+	err := s.services.CatchUp(ctx)
+	if errors.Is(err, outcome.ErrNoLeader) {
+		// etcd's client logs in before it opens a stream. After one of etcd's own errors it ends its watches for good.
+		return nil, fmt.Errorf("no leader has confirmed the login in time: %w", outcome.ErrUseOtherMember)
+	}
+	if err != nil {
 		return nil, err
 	}
+
 	token, err := s.services.Logins.Login(ctx, s.services.AuthState(), originOf(ctx), r.GetName(), r.GetPassword())
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }

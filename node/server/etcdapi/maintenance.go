@@ -41,6 +41,8 @@ func (s *maintenanceServer) Status(context.Context, *pb.StatusRequest) (*pb.Stat
 	}
 	if st.Leader == 0 {
 		out.Errors = append(out.Errors, "etcdserver: no leader")
+	} else if u := st.Unhealthy; u != nil && u.SendsClientsAway {
+		out.Errors = append(out.Errors, "raftsman: unhealthy: "+u.Message)
 	}
 	return out, nil
 }

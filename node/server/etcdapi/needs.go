@@ -52,7 +52,6 @@ func needsOf(method string, request any) needs {
 		return needsLeader
 
 	case pb.Watch_Watch_FullMethodName,
-		pb.Auth_Authenticate_FullMethodName,
 		v3electionpb.Election_Leader_FullMethodName,
 		v3electionpb.Election_Observe_FullMethodName:
 		return needsRead
@@ -62,6 +61,7 @@ func needsOf(method string, request any) needs {
 		pb.KV_Compact_FullMethodName,
 		pb.Lease_LeaseGrant_FullMethodName,
 		pb.Lease_LeaseRevoke_FullMethodName,
+		pb.Auth_Authenticate_FullMethodName, // only reads, but etcd's client retries it like a write
 		v3lockpb.Lock_Lock_FullMethodName,
 		v3lockpb.Lock_Unlock_FullMethodName,
 		v3electionpb.Election_Campaign_FullMethodName,

@@ -163,6 +163,12 @@ func (s *kvServer) leave(ctx context.Context, t ticket, conditions ...*pb.Compar
 // retry on another member. holder is the first key as far as it is known. Errors are dropped, because the client gets
 // that of its call, and the key ends with its lease at the latest.
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
+	// The client was sent away, and retries elsewhere with this very key. A deletion from here could arrive seconds
+	// later, and would fail that retry. So the key stays, as it does after a crash of this member.
+	if u := q.services.Status().Unhealthy; u != nil && u.SendsClientsAway {
+		return
+	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
 	defer cancel()
 

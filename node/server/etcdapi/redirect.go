@@ -23,7 +23,7 @@ const (
 	// serviceDelay is the time after which a Service no longer routes to a member that has become unready: two failed
 	// probes, a second apart, and the update of the nodes.
 	serviceDelay = 4 * time.Second
-	// maxRoundInterval bounds the time between two rounds, which doubles from serviceDelay on.
+	// maxRoundInterval bounds the time between two rounds, which doubles each time.
 	maxRoundInterval = time.Minute
 	// closeDelay lets a refusal reach its client before the connection ends. The client then knows that it may retry.
 	closeDelay = 100 * time.Millisecond
@@ -40,7 +40,7 @@ const (
 // it cannot serve, and it closes the connections that have such calls if they are older than the last round:
 //
 //	0 s          the member becomes unready, and refuses calls
-//	0 s          a round, if others are known to serve. The Service may still lead a client back to this member
+//	0 s, 2 s     rounds, if others are known to serve. The Service may still lead a client back to this member
 //	4 s          a round: the Service has dropped this member
 //	8 s, 16 s …  rounds, if others are known to serve: for slower load balancers
 //
@@ -103,11 +103,11 @@ func (r *Redirector) Update(v *health.Verdict) {
 
 func (r *Redirector) roundIsDueLocked(v *health.Verdict) bool {
 	leftService := r.mu.began.Add(serviceDelay)
-	if r.mu.lastRound.Before(leftService) {
-		return !time.Now().Before(leftService) || (v.OthersServe && r.mu.lastRound.IsZero())
+	if r.mu.lastRound.Before(leftService) && !time.Now().Before(leftService) {
+		return true
 	}
 
-	interval := min(r.mu.lastRound.Sub(r.mu.began), maxRoundInterval)
+	interval := min(max(r.mu.lastRound.Sub(r.mu.began), serviceDelay/2), maxRoundInterval)
 	return v.OthersServe && time.Since(r.mu.lastRound) >= interval
 }
 
@@ -141,10 +141,10 @@ func (r *Redirector) admit(c call) error {
 	r.mu.Unlock()
 
 	switch {
-	case !v.OthersServe && requiresLeader(c.ctx):
-		return r.guard.Finish(rpctypes.ErrGRPCNoLeader) // there may be none, and this client has asked to know
 	case c.needs == needsWrite && admission.RelayOf(c.ctx) == nil:
 		return r.guard.Finish(outcome.ErrWriteElsewhere)
+	case !v.OthersServe && requiresLeader(c.ctx):
+		return r.guard.Finish(rpctypes.ErrGRPCNoLeader) // there may be none, and this client has asked to know
 	}
 	return r.guard.Finish(fmt.Errorf("%s is unhealthy: %s: %w", r.name, v.Unhealthy.Message, outcome.ErrUseOtherMember))
 }

@@ -19,7 +19,7 @@ func TestRoundsOfDisconnections(t *testing.T) {
 		verdict health.Verdict
 		seconds []int
 	}{
-		"others serve": {health.Verdict{Unhealthy: away, OthersServe: true}, []int{0, 4, 8, 16, 32, 64, 124, 184}},
+		"others serve": {health.Verdict{Unhealthy: away, OthersServe: true}, []int{0, 2, 4, 8, 16, 32, 64, 124, 184}},
 		"no contact":   {health.Verdict{Unhealthy: away}, []int{4}},
 		"all are slow": {health.Verdict{Unhealthy: &admin.Unhealthy{}}, nil},
 	} {

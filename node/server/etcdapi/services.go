@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/login"
@@ -46,8 +47,9 @@ type Status struct {
 	DBSizeQuota            int64 // the size at which writes are rejected, as currently estimated
 	Leader, Index, Applied uint64
 	Learner                bool
-	NoSpace                bool       // writes that grow the data are rejected for lack of disk space
-	Alarms                 []kv.Alarm // that clients have activated
+	NoSpace                bool             // writes that grow the data are rejected for lack of disk space
+	Alarms                 []kv.Alarm       // that clients have activated
+	Unhealthy              *admin.Unhealthy // nil if this member is healthy
 }
 
 // Services are the parts of a member that answer clients. All methods are safe for concurrent use. Errors are those

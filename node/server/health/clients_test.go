@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -85,13 +86,17 @@ func checkRefusals(t *testing.T, cluster *nodetest.Cluster, sick string, client 
 	const refusals = `raftsman_rejected_requests_total{reason="unhealthy"}`
 	before := cluster.Metric(sick, refusals)
 	nodetest.Eventually(t, "refused writes", func() error {
-		_, err := client.Put(ctx, "other", "v")
+		_, err := client.Put(clientv3.WithRequireLeader(ctx), "other", "v")
 		nodetest.NoError(t, err)
 		if n := cluster.Metric(sick, refusals) - before; n < 3 {
 			return fmt.Errorf("%g refusals", n)
 		}
 		return nil
 	})
+
+	for range 3 { // once at each member; only a healthy one gives this answer
+		nodetest.Expect(t, rpctypes.ErrAuthNotEnabled)(client.Authenticate(ctx, "user", "password"))
+	}
 
 	conn, err := grpc.NewClient(cluster.Member(sick).ClientAddress(),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -66,9 +66,10 @@ func (l *faultLog) updateOwn(v *Verdict) {
 	case u == nil:
 		l.own.Clear(l.log, "this member is healthy again")
 	case u.SendsClientsAway:
-		l.own.Report(l.log, "this member is unhealthy, and sends its clients to other members", "cause", u.Message)
+		l.own.Report(l.log, "this member is unhealthy, and sends its clients to other members",
+			"cause", string(u.Cause), "error", u.Message)
 	case u.Cause != admin.CauseStarting:
-		l.own.Report(l.log, "this member is unhealthy", "cause", u.Message)
+		l.own.Report(l.log, "this member is unhealthy", "cause", string(u.Cause), "error", u.Message)
 	}
 }
 
