@@ -24,6 +24,10 @@ func (w *world) next(s *snapshot) Step {
 		if !ok || !w.now.Before(t.until) || !step.Housekeeping() {
 			return step
 		}
+		if len(s.seen.Deferred) > 100 {
+			w.violation("deferred steps undo each other: %s", step)
+			return step
+		}
 		s.seen = s.seen.AssumeDone(DeferredStep{Step: step, Refusal: t.refusal, Permanent: true})
 	}
 }

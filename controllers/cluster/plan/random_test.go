@@ -286,6 +286,18 @@ func TestEarlierFailures(t *testing.T) {
 	}
 }
 
+// TestEarlierFailuresWithAllFaults is TestEarlierFailures for worlds that need the whole list of faults.
+func TestEarlierFailuresWithAllFaults(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"a learner is promoted after its node has lost power": 510653996,
+		"the budget is lowered and raised, over and over":     73576854,
+	} {
+		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
+		}
+	}
+}
+
 func TestStalledAfterDeadline(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

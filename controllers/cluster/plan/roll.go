@@ -102,11 +102,14 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 				"volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
 			Renews: newMember(p.Name),
 		}
-		if need := budgetFor(m); *seen.MinAvailable > need {
+
+		// The transfer comes first. While it has to wait, promoteLearners takes its turn and raises the budget, which
+		// must not be lowered here again.
+		if p.Name == leader.Name {
+			s = transferLeadership(seen, leader, without(voters, []string{p.Report.MemberID}), s)
+		} else if need := budgetFor(m); *seen.MinAvailable > need {
 			// It was raised for voters that have not joined yet, and would always refuse the eviction.
 			s.Action, s.Event = SetMinAvailable{need}, ""
-		} else if p.Name == leader.Name {
-			s = transferLeadership(seen, leader, without(voters, []string{p.Report.MemberID}), s)
 		}
 		return s, !s.Waiting()
 	}
