@@ -86,9 +86,9 @@ spec:
                 pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
-                - message: bytesPerSecond must be between 64Ki and 1Ti, for example
+                - message: bytesPerSecond must be between 256Ki and 1Ti, for example
                     20Mi; omit it for no limit
-                  rule: '!quantity(string(self)).isLessThan(quantity(''64Ki'')) &&
+                  rule: '!quantity(string(self)).isLessThan(quantity(''256Ki'')) &&
                     !quantity(string(self)).isGreaterThan(quantity(''1Ti''))'
               clusterName:
                 description: ClusterName names a RaftCluster in this namespace.
