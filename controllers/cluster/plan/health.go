@@ -118,6 +118,18 @@ func (o Observation) leadsSlowly(p Pod) bool {
 	return confirmedBy(p.membership().Voters()) && confirmedBy(p.membership().OldVoters())
 }
 
+// orUpdateOfUnhealthy replaces a step that waits for healthy members by the update of an unhealthy member, if that is
+// safe now. The new template may be the remedy, and the step would keep the rollout from ever beginning.
+func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {
+	if next, _ := nextToUpdate(seen, leader); !s.Waiting() || !next.isImpaired() {
+		return s
+	}
+	if update, _ := rollingUpdate(want, seen, leader, leader.membership()); !update.Waiting() {
+		return update
+	}
+	return s
+}
+
 // awaitHealth waits for unhealthy members. It follows the rules that may bring the remedy.
 func awaitHealth(_ Spec, seen Observation, _ Pod, _ *Membership) (Step, bool) {
 	why := describeUnhealthy(seen.Pods...)

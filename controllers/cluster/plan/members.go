@@ -203,7 +203,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 				"but too few of the remaining members are healthy: restoring %d Pods first",
 				seen.StatefulSet.Replicas, n)
 		}
-		return s, true
+		return orUpdateOfUnhealthy(want, seen, leader, s), true
 	}
 
 	if need := max(budget(len(before)), budget(len(after))); *seen.MinAvailable < need {
@@ -212,7 +212,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 	}
 	if slices.Contains(removed, leader.Report.MemberID) {
 		if stay := without(before, removed); len(stay) > 0 {
-			return transferLeadership(seen, leader, stay, s), true
+			return orUpdateOfUnhealthy(want, seen, leader, transferLeadership(seen, leader, stay, s)), true
 		}
 	}
 
@@ -222,11 +222,11 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 }
 
 // transferLeadership turns s into a transfer of leadership to the best candidate: preferably one with the newest
-// revision, then the one with the lowest ordinal. A slow member is chosen only if neither the leader nor any candidate
-// is healthy.
+// revision, then the one with the lowest ordinal. A slow member is chosen only if no candidate is healthy, and no
+// client loses by it: the leader is unhealthy too, or the cluster is not open yet.
 func transferLeadership(seen Observation, leader Pod, candidates []string, s Step) Step {
 	healthy := slices.DeleteFunc(slices.Clone(candidates), func(id string) bool { return !seen.isHealthy(leader, id) })
-	if len(healthy) > 0 || !leader.isImpaired() {
+	if len(healthy) > 0 || (!leader.isImpaired() && leader.Report.Open) {
 		candidates = healthy
 	}
 

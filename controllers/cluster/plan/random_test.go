@@ -172,6 +172,9 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 	return w, w.checkDone()
 }
 
+// maxFailures is the number of failed worlds that ends a run. One long run can thus find several rare faults.
+const maxFailures = 10
+
 // runWorlds runs n worlds on all processors. It returns the seeds that failed.
 func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
 	sum = newTally()
@@ -189,9 +192,9 @@ func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
 					break
 				}
 				if _, err := runWorld(first+i, all, own, false); err != nil {
-					stop.Store(true)
 					mu.Lock()
 					failed = append(failed, first+i)
+					stop.Store(len(failed) >= maxFailures)
 					mu.Unlock()
 				}
 			}
@@ -220,6 +223,7 @@ func TestRandomWorlds(t *testing.T) {
 	began := time.Now()
 	sum, failed := runWorlds(first, *worlds)
 	if len(failed) > 0 {
+		t.Logf("failed seeds: %v", failed)
 		w, err := runWorld(failed[0], faults(), newTally(), true)
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}
@@ -291,6 +295,7 @@ func TestEarlierFailuresWithAllFaults(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"a learner is promoted after its node has lost power": 510653996,
 		"the budget is lowered and raised, over and over":     73576854,
+		"a scale-in waits for a member that needs the update": 696855879,
 	} {
 		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())

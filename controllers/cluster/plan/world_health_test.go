@@ -91,7 +91,7 @@ func (w *world) reportHealth(r *admin.Status, n int) {
 func (w *world) checkHealth(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
 	case TransferLeadership:
-		if to := a.To.Report; to.Unhealthy != nil && (a.Leader.Report.Unhealthy == nil || (to.Open && !to.Ready)) {
+		if to := a.To.Report; to.Unhealthy != nil && to.Open && (a.Leader.Report.Unhealthy == nil || !to.Ready) {
 			w.violation("%s chooses an unhealthy leader", s)
 		}
 	case EvictPod:
