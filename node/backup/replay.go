@@ -21,7 +21,7 @@ import (
 const unknownTTL = 60
 
 // maxTTLs is the number of leases whose TTLs a replay keeps in memory. The margin saves scans for unused ones.
-const maxTTLs = limit.Leases + limit.Leases/4
+const maxTTLs = limit.DefaultLeases + limit.DefaultLeases/4
 
 // readAheadBytes bounds the size of the segments that a replay holds in memory, unless a single one is larger.
 const readAheadBytes = 12 << 20

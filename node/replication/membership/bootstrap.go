@@ -16,7 +16,7 @@ import (
 
 // OpenToClients opens the cluster to clients, on every member. Errors as for runner.Runner.Propose.
 func (s *Service) OpenToClients(ctx context.Context) error {
-	_, err := s.Runner.Propose(ctx, kv.Command{Open: true}, 0)
+	_, err := s.Runner.Propose(ctx, kv.Command{Open: true})
 	return err
 }
 

@@ -14,11 +14,10 @@ import (
 
 // Proposal is one command of this member's clients from its registration to its outcome.
 type Proposal struct {
-	seq            uint64
-	encoded        raft.Proposal
-	done           chan Outcome
-	maxAnswerBytes int
-	abandoned      atomic.Bool
+	seq       uint64
+	encoded   raft.Proposal
+	done      chan Outcome
+	abandoned atomic.Bool
 	// Guarded by the lock of proposalTracker:
 	attempts     int    // attempts whose result is unknown
 	deadlineTick uint64 // tick at which it times out
@@ -38,10 +37,6 @@ const maxRefusalDoublings = 3
 
 // Done delivers the outcome, once.
 func (p *Proposal) Done() <-chan Outcome { return p.done }
-
-// LimitAnswer bounds the size of the command's answer, in bytes; 0 means no limit. It must be called after Register and
-// before the command is proposed. The command is applied even if its answer does not fit: see kv.Result.AnswerTooLarge.
-func (p *Proposal) LimitAnswer(bytes int) { p.maxAnswerBytes = bytes }
 
 // Abandon reports that the client no longer waits for the answer, so that none is created.
 func (p *Proposal) Abandon() { p.abandoned.Store(true) }
@@ -123,9 +118,6 @@ func (t *proposalTracker) answers(entries []kv.Entry) {
 		}
 
 		e.NoAnswer = p == nil || p.abandoned.Load()
-		if !e.NoAnswer {
-			e.MaxAnswerBytes = p.maxAnswerBytes
-		}
 	}
 }
 

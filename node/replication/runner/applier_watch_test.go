@@ -33,7 +33,7 @@ func TestStuckApplierIsReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	await("an election", (*Status).Leads)
-	go func() { _, _ = r.Propose(ctx, put("k"), 0) }()
+	go func() { _, _ = r.Propose(ctx, put("k")) }()
 
 	const long = 100 * time.Millisecond
 	await("a stall", func(s *Status) bool {

@@ -82,13 +82,13 @@ func TestAwaitPurged(t *testing.T) {
 		puts.Txn.Success = append(puts.Txn.Success, put(string('0'+rune(key))).Txn.Success...)
 	}
 	for range 100 {
-		if _, err := r.Propose(ctx, puts, 0); err != nil {
+		if _, err := r.Propose(ctx, puts); err != nil {
 			t.Fatal(err)
 		}
 	}
 	newest := r.disk.Store.Revision()
 	compact := kv.Command{Compact: &kv.Compaction{Revision: newest}}
-	if _, err := r.Propose(ctx, compact, 0); err != nil || r.disk.Store.Compacted() != newest {
+	if _, err := r.Propose(ctx, compact); err != nil || r.disk.Store.Compacted() != newest {
 		t.Fatalf("compacted up to revision %d, want %d: %v", r.disk.Store.Compacted(), newest, err)
 	}
 

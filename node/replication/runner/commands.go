@@ -4,16 +4,10 @@ import (
 	"context"
 
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
 )
 
 // Commands offers the replicated log to packages that propose commands without a client's request: lease and compactor.
 type Commands struct{ *Runner }
-
-// Propose replicates a command and returns its result once this member has applied it. Errors as for Runner.Propose.
-func (c Commands) Propose(ctx context.Context, command kv.Command) (kv.Result, error) {
-	return c.Runner.Propose(ctx, command, 0)
-}
 
 // ConfirmLeader is Barrier without the wait for this member's store.
 func (c Commands) ConfirmLeader(ctx context.Context) error {

@@ -11,25 +11,25 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Propose replicates a command and returns its result once this member has applied it. answerBytes bounds the memory of
-// the response, see kv.Result.AnswerTooLarge; 0 means no bound. Errors: ErrBusy, ErrNoSpace, ErrNoLeader, ErrUnknown or
-// ErrStopped of package outcome, one of kv.Command.Check, or the context's. After ErrUnknown, ErrStopped or
-// the context's error, the command may still be applied.
-func (r *Runner) Propose(ctx context.Context, c kv.Command, answerBytes int) (kv.Result, error) {
-	return r.ProposeThen(ctx, c, answerBytes, func() {})
+// Propose replicates a command and returns its result once this member has applied it. Errors: ErrBusy, ErrNoSpace,
+// ErrNoLeader, ErrUnknown or ErrStopped of package outcome, one of kv.Command.Check, or the context's. After
+// ErrUnknown, ErrStopped or the context's error, the command may still be applied. limit.ErrWork is usually in
+// the result, but is the error if a deletion exceeds it while its disk space is measured.
+func (r *Runner) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
+	return r.ProposeThen(ctx, c, func() {})
 }
 
 // ProposeThen is Propose, and calls ended once the command has its outcome. If ctx ends first, that is after it has
 // returned: the command keeps its place in memory and in the log also without a client.
-func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, answerBytes int, ended func()) (kv.Result, error) {
-	result, err := r.propose(ctx, c, answerBytes, ended)
+func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, ended func()) (kv.Result, error) {
+	result, err := r.propose(ctx, c, ended)
 	if err != nil {
 		r.counters.failedProposals.Add(1)
 	}
 	return result, err
 }
 
-func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int, ended func()) (kv.Result, error) {
+func (r *Runner) propose(ctx context.Context, c kv.Command, ended func()) (kv.Result, error) {
 	status := r.Status()
 	claimed, err := r.disk.Claim(ctx, &c, storage.Cluster{Members: len(status.Membership.Members), Space: status.Space})
 	if err != nil {
@@ -48,7 +48,6 @@ func (r *Runner) propose(ctx context.Context, c kv.Command, answerBytes int, end
 		return kv.Result{}, err
 	}
 
-	p.LimitAnswer(answerBytes)
 	defer p.Abandon()
 
 	r.inbox.put(func(a *arrivals) { a.proposals = append(a.proposals, p) })

@@ -40,7 +40,7 @@ func applyUpTo(t *testing.T, r *Runner, index raft.Index) {
 		t.Fatal(err)
 	}
 	for r.disk.Store.Applied().Index < uint64(index) {
-		if _, err := r.Propose(t.Context(), put("k"), 0); err != nil {
+		if _, err := r.Propose(t.Context(), put("k")); err != nil {
 			t.Fatal(err)
 		}
 	}

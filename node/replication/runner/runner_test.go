@@ -131,7 +131,7 @@ func TestRunner(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	res, err := r.Propose(ctx, put("k"), 0)
+	res, err := r.Propose(ctx, put("k"))
 	if err != nil || res.Revision != 2 {
 		t.Fatalf("a put: revision %d, %v", res.Revision, err)
 	}
@@ -150,7 +150,7 @@ func TestRunner(t *testing.T) {
 
 	r.Stop()
 	r.Wait()
-	_, err = r.Propose(ctx, put("late"), 0)
+	_, err = r.Propose(ctx, put("late"))
 	if !errors.Is(err, outcome.ErrStopped) {
 		t.Errorf("a put after Stop: %v", err)
 	}
@@ -188,7 +188,7 @@ func TestProposeThenOutlastsTheClient(t *testing.T) {
 	}
 
 	ended := make(chan struct{}, 2)
-	_, err := r.ProposeThen(client, put("k"), 0, func() { ended <- struct{}{} })
+	_, err := r.ProposeThen(client, put("k"), func() { ended <- struct{}{} })
 	if !errors.Is(err, context.Canceled) || len(ended) > 0 {
 		t.Fatalf("%v; the command has ended with its client: %v", err, len(ended) > 0)
 	}

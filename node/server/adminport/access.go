@@ -33,7 +33,7 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	}
 
 	change := &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}
-	res, err := m.Runner.Propose(ctx, kv.Command{Auth: change}, 0)
+	res, err := m.Runner.Propose(ctx, kv.Command{Auth: change})
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
 	}

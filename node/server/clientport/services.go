@@ -76,28 +76,15 @@ func (b Backend) work() etcdapi.Work {
 
 // Propose implements etcdapi.KV.
 func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	endTurn, err := b.Disk.Store.AwaitTurn(ctx, &c)
-	if err != nil {
-		return kv.Result{}, err
-	}
-
-	maxBytes, err := b.Disk.Store.ReserveAnswer(ctx, &c.Txn, reserve)
-	if err != nil {
-		endTurn()
-		return kv.Result{}, err
-	}
-
 	bytes := grpclimit.RequestBytes(ctx)
 	if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
-		endTurn()
 		return kv.Result{}, err
 	}
 
-	res, err := b.Runner.ProposeThen(ctx, c, maxBytes, func() {
+	res, err := b.Runner.ProposeThen(ctx, c, func() {
 		b.Writes.Leave(bytes)
-		endTurn()
 	})
-	if err == nil && res.AnswerTooLarge {
+	if err == nil && res.ResponseDamaged {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
 	}
 	return res, err
@@ -108,12 +95,12 @@ func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarr
 
 // Read implements etcdapi.KV.
 func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
-	return b.Disk.Store.ReadWithQuota(ctx, txn, reserve)
+	return b.Disk.Store.ReadWithin(ctx, txn, kv.Budget{Reserve: reserve})
 }
 
 // Measure implements etcdapi.KV.
 func (b Backend) Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error {
-	_, err := b.Disk.Store.ReserveAnswer(ctx, &txn, add)
+	_, err := b.Disk.Store.ReadWithin(ctx, txn, kv.Budget{Reserve: add})
 	return err
 }
 
@@ -149,7 +136,9 @@ func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) err
 }
 
 // HashKeys implements etcdapi.Maintenance.
-func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) { return b.Disk.Store.HashKeys(at) }
+func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) {
+	return b.Disk.Store.HashKeys(context.Background(), at, kv.Budget{})
+}
 
 // Status implements etcdapi.Maintenance.
 func (b Backend) Status() etcdapi.Status {

@@ -48,6 +48,7 @@ var translations = []translation{
 	withCode(limit.ErrKeyBytes, codes.InvalidArgument),
 	withCode(limit.ErrOperations, codes.InvalidArgument),
 	withCode(limit.ErrWork, codes.InvalidArgument),
+	withCode(limit.ErrResponseBytes, codes.InvalidArgument),
 	withCode(limit.ErrKeptBytes, codes.InvalidArgument),
 	withCode(limit.ErrNameBytes, codes.InvalidArgument),
 	withCode(limit.ErrLeases, codes.FailedPrecondition),
@@ -115,9 +116,13 @@ func toStatus(err error) error {
 	}
 
 	for _, t := range translations {
-		if errors.Is(err, t.internal) {
-			return t.etcd
+		if !errors.Is(err, t.internal) {
+			continue
 		}
+		if exceeded, ok := errors.AsType[limit.Error](err); ok { // it has the value of the setting
+			return withCode(exceeded, status.Code(t.etcd)).etcd
+		}
+		return t.etcd
 	}
 
 	// An error of the store or the disk, or *AppliedError: a write may have been applied. With another code than

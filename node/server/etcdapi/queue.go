@@ -264,7 +264,8 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 	defer memory.release()
 
 	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
-	err = v.Stream(ctx, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, reserve, func(c kv.Chunk) error {
+	budget := kv.Budget{Reserve: reserve}
+	err = v.Stream(ctx, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, budget, func(c kv.Chunk) error {
 		return f(&c.KVs[0], v.Revision())
 	})
 	return oldest.key, v.Revision(), err
@@ -277,7 +278,7 @@ func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, c
 	if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
 		return err
 	}
-	return v.EachKey(ctx, q.prefix, q.end, f)
+	return v.EachKey(ctx, q.prefix, q.end, kv.Budget{}, f)
 }
 
 // awaitDeletion waits until one of the keys may have been deleted after a revision.

@@ -45,7 +45,8 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	defer s.services.limitView(ctx)()
 	v := s.services.View()
 	defer v.Close()
-	return v.Stream(ctx, q, min(s.limits.RequestBytes, streamChunk), reserve, func(c kv.Chunk) error {
+	budget := kv.Budget{Reserve: reserve}
+	return v.Stream(ctx, q, min(s.limits.RequestBytes, streamChunk), budget, func(c kv.Chunk) error {
 		// The view may be newer than the first check.
 		if err := check(ctx, s.services.AuthState(), permits); err != nil {
 			return err

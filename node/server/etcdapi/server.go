@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // Limits bound the size of requests and responses.
@@ -25,16 +26,22 @@ type Limits struct {
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
 	TxnOps int
+	// TxnWork is kv.Limits.Work for the last attempt of a write, which also has FreePass. Default 1,000,000.
+	TxnWork int
+	// Leases is kv.Limits.Leases for all grants. Default 200,000.
+	Leases int
 }
 
 // MaxRequestBytes is the largest valid Limits.RequestBytes. A write becomes one log entry, and the remaining 1 MiB of
 // its payload is for what the command adds to the request.
 const MaxRequestBytes = raft.MaxPayload - 1<<20
 
-// Default sets RequestBytes and TxnOps to their defaults if they are 0.
+// Default sets the limits to their defaults if they are 0.
 func (l *Limits) Default() {
 	l.RequestBytes = cmp.Or(l.RequestBytes, 3<<19)
 	l.TxnOps = cmp.Or(l.TxnOps, 128)
+	l.TxnWork = cmp.Or(l.TxnWork, limit.DefaultWork)
+	l.Leases = cmp.Or(l.Leases, limit.DefaultLeases)
 }
 
 // frameOverhead is how many bytes a message may be larger than RequestBytes before gRPC itself rejects it, as in etcd.

@@ -15,16 +15,16 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: the keys
-// that it reads have become too large since the transaction was checked, or are damaged on this member.
+// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: a value
+// that it reads is damaged on this member.
 type AppliedError struct {
 	Revision kv.Revision // the store's revision after the transaction
 }
 
 // Error says that the transaction was applied, and what to do next.
 func (e *AppliedError) Error() string {
-	return fmt.Sprintf("the transaction was applied at revision %d, but its response is too large or unreadable: "+
-		"do not retry it; read the keys in smaller ranges", e.Revision)
+	return fmt.Sprintf("the transaction was applied at revision %d, but its response is unreadable: "+
+		"do not retry it; read the keys from another member", e.Revision)
 }
 
 // Header is the part of a response that describes the member that sent it.

@@ -129,7 +129,7 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
 		return Result{}, err
 	}
-	chosen, err := plan(b, t, work{max: limit.Work, writing: true})
+	chosen, err := plan(b, t, work{max: limit.DefaultWork, writing: true})
 	if err != nil {
 		return Result{}, err
 	}
@@ -141,17 +141,16 @@ func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
 	}
 
 	w := &txnExecution{
-		batch:          b,
-		nextRevision:   b.meta.revision + 1,
-		noAnswer:       e.NoAnswer,
-		maxAnswerBytes: e.MaxAnswerBytes,
-		deletesPuts:    deletesPuts,
+		batch:        b,
+		nextRevision: b.meta.revision + 1,
+		noAnswer:     e.NoAnswer,
+		deletesPuts:  deletesPuts,
 	}
 
 	res, err := w.run(&chosen)
 	if w.noAnswer {
 		res.Responses = nil
-		res.AnswerTooLarge = !e.NoAnswer
+		res.ResponseDamaged = !e.NoAnswer
 	}
 	return res, err
 }

@@ -228,7 +228,7 @@ func (v *View) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
 		return nil
 	}
 
-	keys := attachedIter{r: v.snap}
+	keys := attachedIter{r: v.snap, meter: v.meter}
 	defer keys.close()
 	return keys.eachDenied(id, r, access, deny)
 }
@@ -239,7 +239,7 @@ func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
 		return nil
 	}
 
-	keys := attachedIter{r: v.snap}
+	keys := attachedIter{r: v.snap, meter: v.meter}
 	defer keys.close()
 
 	var denied error

@@ -3,6 +3,7 @@ package kv
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"math/bits"
 
 	"raftsman.dev/node/raft/codec"
@@ -12,7 +13,7 @@ import (
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	commandVersion = 5
+	commandVersion = 6
 	maxNesting     = 256
 	maxListed      = 1 << 16
 	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
@@ -58,6 +59,9 @@ func (c *Command) Check() error {
 		c.Alarm != nil)
 	if kinds > 1 {
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
+	}
+	if min(c.Limits.Work, c.Limits.ResponseBytes, c.Limits.Leases) < 0 {
+		return fmt.Errorf("command with a negative limit: %w", ErrMalformed)
 	}
 
 	switch c.kind() {
@@ -201,6 +205,7 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, c.Floor)
 	dst = codec.AppendText(dst, c.Caller.Name)
 	dst = binary.AppendUvarint(dst, c.Caller.Number)
+	dst = c.Limits.append(dst)
 
 	kind := c.kind()
 	dst = append(dst, kind)
@@ -222,6 +227,27 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = append(c.Alarm.append(dst), flags(c.Alarm.Active))
 	}
 	return dst
+}
+
+func (l *Limits) append(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(l.Work))
+	b = append(b, flags(l.FreePass))
+	b = binary.AppendUvarint(b, uint64(l.ResponseBytes))
+	return binary.AppendUvarint(b, uint64(l.Leases))
+}
+
+func decodeLimits(d *codec.Decoder) Limits {
+	number := func() int {
+		n := d.Uvarint()
+		d.Require(n <= math.MaxInt)
+		return int(n)
+	}
+	return Limits{
+		Work:          number(),
+		FreePass:      d.Flags(1) != 0,
+		ResponseBytes: number(),
+		Leases:        number(),
+	}
 }
 
 func appendRevocation(b []byte, r *Revocation) []byte {
@@ -365,6 +391,7 @@ func LeasesRevokedBy(b []byte) []int64 {
 	d.Uvarint() // the floor
 	d.Bytes()   // the caller's name
 	d.Uvarint() // and number
+	decodeLimits(&d)
 	if d.Byte() != kindRevoke {
 		return nil
 	}
@@ -414,6 +441,7 @@ func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 		ID:     decodeID(&d),
 		Floor:  d.Uvarint(),
 		Caller: auth.Caller{Name: d.Text(), Number: d.Uvarint()},
+		Limits: decodeLimits(&d),
 	}
 	c.decodeBody(&d)
 

@@ -84,6 +84,9 @@ func (c *rangeCount) end() {
 func (c *rangeCount) count(lo, hi []byte) (int64, error) {
 	defer c.end()
 
+	if err := c.view.meter.add(seekWork); err != nil {
+		return 0, err
+	}
 	if c.past != nil {
 		return c.countPast(span{lo, hi})
 	}
@@ -123,7 +126,7 @@ func (c *rangeCount) countPiece(p rangecount.Piece, hi []byte) (n int64, err err
 		if c.it, err = newVersionIter(c.view.snap, p.Lo, hi, latest); err != nil {
 			return 0, err
 		}
-		c.it.ctx = c.view.ctx
+		c.it.meter = c.view.meter
 	}
 
 	// The memory may belong to the client.

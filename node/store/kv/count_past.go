@@ -97,10 +97,7 @@ func (s storedState) lostKeys(keys span, maxEvents int64) (n int64, ok bool, err
 			n--
 		}
 
-		if events%rowsPerCheck == 0 {
-			return checkScan(s.view.ctx)
-		}
-		return nil
+		return s.meter.add(keyWork(len(e.KV.Key)))
 	})
 	return n, err == nil, withoutStop(err)
 }

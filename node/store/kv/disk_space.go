@@ -2,6 +2,8 @@ package kv
 
 import (
 	"context"
+
+	"raftsman.dev/node/store/limit"
 )
 
 // Estimates of the disk space that commands need.
@@ -87,7 +89,7 @@ func (o *Op) diskBytes() int {
 
 // DeletionBytes estimates how many bytes a command adds to the store by deleting ranges, in any branch, or by revoking
 // leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
-// ErrCorrupt, an error of the disk, or the context's.
+// ErrCorrupt, an error of the disk, the context's, or ErrWork of package limit.
 func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (size int64, keys int, err error) {
 	count := func(key []byte) error {
 		size += int64(operationBytes + deletedKeyCopies*len(key))
@@ -98,13 +100,31 @@ func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (siz
 		return ctx.Err()
 	}
 
-	err = s.scanInTurn(ctx, func(v *View) error {
-		if c.kind() == kindRevoke {
-			return v.eachRevoked(c.Revoke, count)
-		}
-		return v.eachInDeletedRanges(&c.Txn, count)
-	})
+	v := s.View().Within(ctx, c.scanBudget())
+	defer v.Close()
+
+	if c.kind() == kindRevoke {
+		err = v.eachRevoked(c.Revoke, count)
+	} else {
+		err = v.eachInDeletedRanges(&c.Txn, count)
+	}
 	return size, keys, withoutStop(err)
+}
+
+// scanBudget keeps the measurement of a transaction within the work that the transaction itself may do.
+func (c *Command) scanBudget() Budget {
+	if c.Limits.Work == 0 || c.Limits.FreePass {
+		return Budget{}
+	}
+
+	left := c.Limits.Work
+	return Budget{Step: func() error {
+		left -= stepWork
+		if left < 0 {
+			return limit.ErrWork.At(c.Limits.Work)
+		}
+		return nil
+	}}
 }
 
 // eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"hash"
@@ -53,9 +54,10 @@ type KeysHash struct {
 }
 
 // HashKeys is etcd's HashKV. It returns the same sum on members with the same compacted revision and the same data up
-// to revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read.
-func (s *Store) HashKeys(at Revision) (KeysHash, error) {
-	v := s.View()
+// to revision at; 0 is the newest. It returns ErrCompacted or ErrFutureRevision if at cannot be read, and the
+// errors of ctx and b.
+func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, error) {
+	v := s.View().Within(ctx, b)
 	defer v.Close()
 
 	if at == 0 {

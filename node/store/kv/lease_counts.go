@@ -75,7 +75,7 @@ func (b *batch) leaseKeyCount(id int64) int { return b.s.leaseCounts.keys[id] + 
 // the leases that the others leave, so that no user can take them all.
 func (b *batch) checkGrant(caller auth.Caller) error {
 	all := b.s.leaseCounts.all + b.leaseCounts.all
-	if all >= limit.Leases {
+	if all >= limit.DefaultLeases {
 		return limit.ErrLeases
 	}
 
@@ -85,7 +85,7 @@ func (b *batch) checkGrant(caller auth.Caller) error {
 	}
 
 	own := b.s.leaseCounts.byOwner[caller.Name] + b.leaseCounts.byOwner[caller.Name]
-	free := limit.Leases - limit.RootLeases - all
+	free := limit.DefaultLeases - limit.RootLeases - all
 	if own >= free {
 		return limit.ErrLeaseShare
 	}

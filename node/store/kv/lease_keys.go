@@ -14,6 +14,7 @@ import (
 // iterator, which matters because leases expire by the thousand. It must be closed.
 type attachedIter struct {
 	r     engine.Reader
+	meter *meter
 	it    engine.Iterator // nil until the first use
 	lease []byte          // the common beginning of the lease's rows
 }
@@ -48,6 +49,9 @@ func (a *attachedIter) seek(from []byte) ([]byte, error) {
 func (a *attachedIter) next() ([]byte, error) { return a.key(a.it.Next()) }
 
 func (a *attachedIter) key(found bool) ([]byte, error) {
+	if err := a.meter.add(lookupWork); err != nil {
+		return nil, err
+	}
 	if !found {
 		return nil, readError("the keys of a lease", a.it.Error())
 	}
@@ -97,7 +101,7 @@ func (a *attachedIter) close() {
 
 // LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
 func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
-	keys := attachedIter{r: v.snap}
+	keys := attachedIter{r: v.snap, meter: v.meter}
 	defer keys.close()
 
 	return withoutStop(keys.each(id, nil, func(key []byte) error {

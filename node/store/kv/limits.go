@@ -64,7 +64,7 @@ func (c *Census) Check(leases int) error {
 	if c.longKeys > 0 {
 		all = append(all, fmt.Errorf("versions of keys that are too long: %d; %w", c.longKeys, c.firstLong))
 	}
-	if leases > limit.Leases {
+	if leases > limit.DefaultLeases {
 		all = append(all, fmt.Errorf("there are %d leases: %w", leases, limit.ErrLeases))
 	}
 	for _, id := range sortedKeys(nil, c.leaseKeys) {

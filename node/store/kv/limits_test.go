@@ -212,7 +212,7 @@ func TestLeaseShares(t *testing.T) {
 		return all
 	}
 
-	const shared = limit.Leases - limit.RootLeases
+	const shared = limit.DefaultLeases - limit.RootLeases
 	s.want(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
 	s.restart()
 	s.want(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))

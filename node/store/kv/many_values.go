@@ -2,47 +2,71 @@ package kv
 
 import (
 	"bytes"
-	"context"
+	"cmp"
+	"sync"
 	"sync/atomic"
 
 	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/turn"
 )
 
 // Separated values are stored in the order of their revisions. A range needs them in the order of their keys, so it
 // looks up several at once. A backup takes them as they are stored, in one sequential pass.
 
-const (
-	// valuesPerStep is the number of values in a step of turn.Spread.
-	valuesPerStep = 64
-	// maxFetchers is the number of goroutines that read the values of one range at most.
-	maxFetchers = 4
-)
+// fetchers is the number of goroutines that read the values of a large range.
+const fetchers = 4
 
+// fetchWork returns the work to read the value of a scanned version.
+func (kv *KeyValue) fetchWork() int {
+	return keyWork(kv.ValueBytes()) + lookupWork*countTrue(kv.separated())
+}
+
+// fetchAll reads the values in rounds. Only a read with a Budget.Step uses further goroutines: its caller bounds the
+// number of such reads, and no goroutine runs while Step waits.
 func (s storedState) fetchAll(kvs []KeyValue) error {
-	missing := 0
-	for i := range kvs {
-		missing += countTrue(kvs[i].separated())
+	const roundWork = 2 * fetchers * stepWork
+	for len(kvs) > 0 {
+		n, work := 0, 0
+		for ; n < len(kvs) && work < roundWork; n++ {
+			if kvs[n].separated() {
+				work += kvs[n].fetchWork()
+			}
+		}
+		if err := s.meter.add(work); err != nil || work == 0 {
+			return err
+		}
+
+		goroutines := 1
+		if s.meter != nil && s.meter.step != nil {
+			goroutines = min(n, fetchers, fetchers*work/roundWork)
+		}
+		if err := fetchTogether(s.r, kvs[:n], goroutines); err != nil {
+			return err
+		}
+		kvs = kvs[n:]
 	}
-	if missing == 0 {
+	return nil
+}
+
+// fetchTogether reads separated values on that many goroutines, the caller's included.
+func fetchTogether(r engine.Reader, kvs []KeyValue, goroutines int) error {
+	var taken atomic.Int64
+	fetch := func() error {
+		for n := taken.Add(1); n <= int64(len(kvs)); n = taken.Add(1) {
+			if err := kvs[n-1].fetch(r, nil); err != nil {
+				return err
+			}
+		}
 		return nil
 	}
 
-	ctx := context.Background()
-	if s.view != nil {
-		ctx = s.view.ctx
+	var errs [fetchers]error
+	var others sync.WaitGroup
+	for i := 1; i < goroutines; i++ {
+		others.Go(func() { errs[i] = fetch() })
 	}
-
-	var taken atomic.Int64
-	return turn.Spread(ctx, min(missing/valuesPerStep, maxFetchers), func() (more bool, err error) {
-		end := int(taken.Add(valuesPerStep))
-		for i := end - valuesPerStep; i < min(end, len(kvs)); i++ {
-			if err := kvs[i].fetch(s.r, nil); err != nil {
-				return false, err
-			}
-		}
-		return end < len(kvs), ctx.Err()
-	})
+	errs[0] = fetch()
+	others.Wait()
+	return cmp.Or(errs[:]...)
 }
 
 // maxPassBytes is how much a valuePass reads with one iterator at most, apart from its last version.

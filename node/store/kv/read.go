@@ -3,7 +3,6 @@ package kv
 import (
 	"context"
 	"errors"
-	"runtime"
 
 	"raftsman.dev/node/store/kv/engine"
 	"raftsman.dev/node/store/limit"
@@ -57,12 +56,13 @@ func getMeta(r engine.Reader) (m meta, ok bool, err error) {
 }
 
 // Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
-// ErrCorrupt, those of Txn.Check, limit.ErrWork, and that of ctx.
-func (s *Store) Read(ctx context.Context, t Txn) (Result, error) { return s.ReadWithQuota(ctx, t, nil) }
+// ErrCorrupt, and those of Txn.Check and ctx.
+func (s *Store) Read(ctx context.Context, t Txn) (Result, error) {
+	return s.ReadWithin(ctx, t, Budget{})
+}
 
-// ReadWithQuota is Read with a limit on memory: reserve receives the size in bytes of each part of the response before
-// it is copied. An error of reserve stops the read and is returned. The read also stops when ctx ends.
-func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int) error) (Result, error) {
+// ReadWithin is Read with a budget, whose errors it also returns.
+func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error) {
 	if err := ctx.Err(); err != nil {
 		return Result{}, err
 	}
@@ -72,27 +72,19 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 
 	onePointRead := len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead()
 	if onePointRead {
-		if res, ok, err := s.readOne(t.Success[0].Range, reserve); ok || err != nil {
+		if res, ok, err := s.readOne(t.Success[0].Range, b.Reserve); ok || err != nil {
 			return res, err
 		}
 	}
 
-	charge := func(bytes int) error {
-		if err := ctx.Err(); err != nil || reserve == nil {
-			return err
-		}
-		return reserve(bytes)
-	}
+	v := s.View().Within(ctx, b)
+	defer v.Close()
 
-	var res Result
-	err := s.readInTurn(ctx, &t, func(v *View) error {
-		b, err := plan(v, &t, work{max: limit.Work})
-		if err == nil {
-			res, err = readTxn(v, &b, charge)
-		}
-		return err
-	})
-	return res, err
+	chosen, err := plan(v, &t, work{max: limit.DefaultWork})
+	if err != nil {
+		return Result{}, err
+	}
+	return readTxn(v, &chosen, b.reserve)
 }
 
 // isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does
@@ -100,7 +92,7 @@ func (s *Store) ReadWithQuota(ctx context.Context, t Txn, reserve func(bytes int
 func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
 
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
-// meantime. ok is false if that happened at every attempt, or if the database has pieces.
+// meantime. ok is false if that happened at every attempt, during a commit, or if the database has pieces.
 func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
 	var reserved int
 	var refused error
@@ -116,8 +108,7 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 	for range attempts {
 		before, holds := s.published.seq.Load(), s.published.holds.Load()
 		if before%2 == 1 { // a batch is being committed
-			runtime.Gosched()
-			continue
+			break
 		}
 
 		p, err := s.published.pin()

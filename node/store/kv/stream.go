@@ -3,8 +3,6 @@ package kv
 import (
 	"context"
 	"slices"
-
-	"raftsman.dev/node/store/turn"
 )
 
 // Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
@@ -19,20 +17,14 @@ type Chunk struct {
 // Stream reads a range in chunks, which together are the result of Read. A chunk has at most the given number of bytes
 // of memory, or a single larger key.
 //
-// room reserves memory: it is called with the size of the largest chunk so far, before the first chunk and before each
+// b.Reserve is called with the size of the largest chunk so far, before the first chunk and before each
 // larger one. That much is needed until Stream returns. f owns the chunk that it receives. Both may wait for the
 // client: Stream holds no iterator and no row of the store during these calls. It stops at their first error and
 // returns it.
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
-// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and that of ctx. Each chunk is read in a turn.Run.
-func (v *View) Stream(
-	ctx context.Context,
-	r *RangeRequest,
-	bytes int,
-	room func(bytes int) error,
-	f func(Chunk) error,
-) error {
+// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and those of ctx and b.Step.
+func (v *View) Stream(ctx context.Context, r *RangeRequest, bytes int, b Budget, f func(Chunk) error) error {
 	if err := checkKeys(r.Key, r.End); err != nil {
 		return err
 	}
@@ -40,7 +32,7 @@ func (v *View) Stream(
 		return err
 	}
 
-	src, err := stateFor(v.withContext(ctx), r.Revision)
+	src, err := stateFor(v.Within(ctx, b), r.Revision)
 	if err != nil {
 		return err
 	}
@@ -51,20 +43,18 @@ func (v *View) Stream(
 	}
 
 	s := rangeStream{r: r, maxChunkBytes: bytes, largest: bytes, hi: hi}
-	if err := room(bytes); err != nil {
+	if err := b.reserve(bytes); err != nil {
 		return err
 	}
-	return s.run(ctx, src, lo, room, f)
+	return s.run(src, lo, b, f)
 }
 
 // EachKey calls f for the keys in [key, end) in order, with the revisions of their creation. It copies nothing, so f
-// must not keep the key. It runs in one turn.Run, so f must not wait. The errors are ErrCorrupt and that of ctx.
-func (v *View) EachKey(ctx context.Context, key, end []byte, f func(key []byte, created Revision)) error {
-	return turn.Run(ctx, func() error {
-		return v.withContext(ctx).scan(key, end, func(kv KeyValue) error {
-			f(kv.Key, kv.CreateRevision)
-			return ctx.Err()
-		})
+// must not keep the key, and must not wait. The errors are ErrCorrupt and those of ctx and b.
+func (v *View) EachKey(ctx context.Context, key, end []byte, b Budget, f func(key []byte, created Revision)) error {
+	return v.Within(ctx, b).scan(key, end, func(kv KeyValue) error {
+		f(kv.Key, kv.CreateRevision)
+		return nil
 	})
 }
 
@@ -86,17 +76,11 @@ type rangeStream struct {
 
 // run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open
 // iterators keep tables in memory.
-func (s *rangeStream) run(
-	ctx context.Context,
-	src state,
-	lo []byte,
-	room func(bytes int) error,
-	f func(Chunk) error,
-) error {
+func (s *rangeStream) run(src state, lo []byte, b Budget, f func(Chunk) error) error {
 	for {
 		s.next = nil
 		largest := s.largest
-		if err := turn.Run(ctx, func() error { return s.readChunk(src, lo) }); err != nil {
+		if err := s.readChunk(src, lo); err != nil {
 			return err
 		}
 		if s.next == nil {
@@ -111,7 +95,7 @@ func (s *rangeStream) run(
 			s.size = 0
 		}
 		if s.largest > largest {
-			if err := room(s.largest); err != nil {
+			if err := b.reserve(s.largest); err != nil {
 				return err
 			}
 		}

@@ -35,6 +35,7 @@ type Command struct {
 	Floor uint64
 	// Caller is the client that has sent the command. It is set only while authentication is enabled.
 	Caller auth.Caller
+	Limits Limits
 	// At most one of these is set; then Txn is ignored. Open marks the cluster as open to clients.
 	Open       bool
 	Compact    *Compaction
@@ -45,6 +46,23 @@ type Command struct {
 	Alarm      *AlarmChange
 
 	Txn Txn
+}
+
+// Limits bound what a command may cost. They are part of the command, so all members reject the same commands, whatever
+// their own settings are. A rejected command changes nothing, and may be proposed again with higher limits.
+type Limits struct {
+	// Work is how many keys the ranges of a transaction may visit; beyond it the error is limit.ErrWork. 0 stands for
+	// limit.DefaultWork with FreePass.
+	Work int
+	// FreePass exempts from Work the keys in deleted ranges, and the first two passes of compares and reads over any
+	// key. Set it in the last attempt, with the highest Work. Then a prefix of any size can be deleted, and a lock can
+	// be taken after any number of earlier locks. Such a command may take as long as three scans of the store.
+	FreePass bool
+	// ResponseBytes bounds the memory of the keys and values that a transaction returns; beyond it the error is
+	// limit.ErrResponseBytes. 0 is no limit.
+	ResponseBytes int
+	// Leases is the number of leases at which a grant fails with limit.ErrLeases. 0 stands for limit.DefaultLeases.
+	Leases int
 }
 
 // Compaction discards all history that reads at Revision or later do not need. It fails with ErrCompacted if the store
@@ -83,6 +101,27 @@ type Txn struct {
 // ReadOnly reports whether neither branch can write. Such a transaction needs no log entry.
 func (t Txn) ReadOnly() bool {
 	return t.all(func(op *Op) bool { return op.Put == nil && op.Delete == nil })
+}
+
+// IsSmall reports whether the transaction is valid and concerns only a few single keys. It is about as cheap as its
+// request and its response, and counts no work.
+func (t *Txn) IsSmall() bool {
+	const fewOperations = 4 // Kubernetes sends three, with the compare
+	s, err := t.shape()
+	return err == nil && s.unbounded == 0 && s.operations <= fewOperations
+}
+
+// ReturnsKeys reports whether the response may contain key-values.
+func (t *Txn) ReturnsKeys() bool {
+	return !t.all(func(op *Op) bool {
+		switch {
+		case op.Range != nil:
+			return op.Range.CountOnly
+		case op.Put != nil:
+			return !op.Put.PrevKV
+		}
+		return op.Delete == nil || !op.Delete.PrevKV
+	})
 }
 
 // all reports whether f returns true for the operations of both branches, including those of nested transactions. It
@@ -205,16 +244,16 @@ type DeleteRequest struct {
 
 // Result is the result of a command. Revision is the command's own revision if it wrote, otherwise the store's. Err is
 // a failure of the command itself (ErrKeyNotFound, ...); then it changed nothing. Duplicate is set if the command was
-// applied before, or is below its origin's floor, and did nothing now. AnswerTooLarge is set if the command was
-// applied, but its responses take more than Entry.MaxAnswerBytes, or have damaged data; then Responses is nil.
+// applied before, or is below its origin's floor, and did nothing now. ResponseDamaged is set if the command was
+// applied, but a value that it returns is damaged on this member; then Responses is nil.
 type Result struct {
-	ID             CommandID
-	Revision       Revision
-	Succeeded      bool
-	Responses      []OpResult
-	Duplicate      bool
-	AnswerTooLarge bool
-	Err            error
+	ID              CommandID
+	Revision        Revision
+	Succeeded       bool
+	Responses       []OpResult
+	Duplicate       bool
+	ResponseDamaged bool
+	Err             error
 }
 
 // OpResult is the result of one Op: the field of the same name is set.
@@ -241,11 +280,9 @@ type DeleteResult struct {
 type Entry struct {
 	Index, Term uint64
 	Command     []byte
-	// NoAnswer is set if no client of this member waits for the result: reads are skipped and Result.Responses is nil.
-	// Otherwise MaxAnswerBytes limits the size of the responses; 0 is no limit. Neither influences what the command
-	// writes, its error or its revision.
-	NoAnswer       bool
-	MaxAnswerBytes int
+	// NoAnswer is set if no client of this member waits for the result: Result.Responses is nil, and its values are not
+	// read. That influences neither what the command writes, nor its error or its revision.
+	NoAnswer bool
 }
 
 // Applied is the store's position in the log. ConfigIndex and Membership are the last ones that were passed to Apply or

@@ -3,13 +3,11 @@ package kv
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
 
 	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/turn"
 )
 
 // Every version of a key is a row k. The versions of a key are neighbours, the newest first, so one seek finds the
@@ -129,8 +127,7 @@ type versionIter struct {
 	at   Revision
 	row  []byte // scratch
 
-	ctx     context.Context // moves fail once it has ended; may be nil
-	visited int             // number of rows
+	meter *meter // moves fail with its error
 
 	kv  KeyValue // the current version, valid until the next move; without a separated value
 	err error    // why a move has failed; nil at the end of the range
@@ -158,11 +155,11 @@ func (it *versionIter) seek(key []byte) bool {
 // settle moves from a key's newest row to the first row that is not later than the iterator's revision.
 func (it *versionIter) settle(found bool) bool {
 	for found {
-		if it.err = it.checkContext(); it.err != nil {
+		row := it.rows.Key()
+		if it.err = it.meter.add(keyWork(len(row))); it.err != nil {
 			return false
 		}
 
-		row := it.rows.Key()
 		mod, err := revisionOf(row)
 		if err == nil && mod > it.at {
 			it.row = appendRevision(append(it.row[:0], row[:len(row)-revisionBytes]...), it.at)
@@ -181,42 +178,21 @@ func (it *versionIter) settle(found bool) bool {
 	return false
 }
 
-const (
-	// rowsPerCheck is the number of rows between two checks whether the request of a scan has ended.
-	rowsPerCheck = 256
-	// rowsPerStep is how many rows cost about as much as a step of package turn.
-	rowsPerStep = 32
-)
-
-// checkContext counts a visited row, and from time to time calls checkScan.
-func (it *versionIter) checkContext() error {
-	it.visited++
-	if it.ctx == nil || it.visited%rowsPerCheck != 1 {
-		return nil
-	}
-	return checkScan(it.ctx)
-}
-
-// checkScan precedes the next rowsPerCheck rows of a scan. It gives way to the applier, and returns the error of ctx.
-func checkScan(ctx context.Context) error {
-	turn.GiveWay(ctx, rowsPerCheck/rowsPerStep)
-	return ctx.Err()
-}
-
 // close releases the iterator. The error of Close is ignored, because the moves have already reported it.
 func (it *versionIter) close() { _ = it.rows.Close() }
 
 // storedState is the state of the database at a revision, which must not be older than the compacted one.
 type storedState struct {
-	r    engine.Reader
-	at   Revision
-	view *View // nil within a batch
+	r     engine.Reader
+	at    Revision
+	view  *View // nil within a batch
+	meter *meter
 }
 
 // stat returns a key's version without a separated value. The caller owns the result.
 func (s storedState) stat(key []byte) (KeyValue, bool, error) {
-	if s.view != nil && s.view.ctx.Err() != nil { // a lookup may pass many versions that GC has removed
-		return KeyValue{}, false, s.view.ctx.Err()
+	if err := s.meter.add(lookupWork); err != nil {
+		return KeyValue{}, false, err
 	}
 
 	finder, err := s.r.NewFinder()
@@ -259,7 +235,12 @@ func (s storedState) scan(lo, hi []byte, f func(KeyValue) error) error {
 	})
 }
 
-func (s storedState) complete(kv KeyValue) (KeyValue, error) { return kv.complete(s.r) }
+func (s storedState) complete(kv KeyValue) (KeyValue, error) {
+	if err := s.meter.add(kv.fetchWork()); err != nil {
+		return KeyValue{}, err
+	}
+	return kv.complete(s.r)
+}
 
 // scanDeleted calls f for the keys in [lo, hi) that were deleted at or after a revision and do not exist again.
 func (s storedState) scanDeleted(lo, hi []byte, since Revision, f func(key []byte) error) error {
@@ -273,15 +254,17 @@ func (s storedState) scanDeleted(lo, hi []byte, since Revision, f func(key []byt
 
 // scanVersions is scan with the deletions.
 func (s storedState) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
+	if err := s.meter.add(seekWork); err != nil {
+		return err
+	}
+
 	it, err := newVersionIter(s.r, lo, hi, s.at)
 	if err != nil {
 		return err
 	}
 	defer it.close()
 
-	if s.view != nil {
-		it.ctx = s.view.ctx
-	}
+	it.meter = s.meter
 	for ok := it.first(); ok; ok = it.next() {
 		if err := f(&it.kv); err != nil {
 			return err

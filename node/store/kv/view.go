@@ -1,7 +1,7 @@
 package kv
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,16 +17,16 @@ import (
 type View struct {
 	published // gen is nil if the store was closed
 
-	s    *Store
-	snap engine.Snapshot
-	ctx  context.Context // of the reading request; long scans stop when it ends
+	s     *Store
+	snap  engine.Snapshot
+	meter *meter // see Within
 }
 
 // View pins the newest state. It takes no lock that Apply holds, and reads the state's position in the log from the
 // state itself.
 func (s *Store) View() *View {
 	p, snap, err := s.published.snapshot()
-	v := &View{published: *p, s: s, snap: snap, ctx: context.Background()}
+	v := &View{published: *p, s: s, snap: snap}
 	if err != nil {
 		v.snap = unreadable{err}
 		return v
@@ -90,13 +90,6 @@ func (v *View) Close() error {
 	return errors.Join(err, v.gen.release())
 }
 
-// withContext returns the same state for the scans of a request. The result must not be closed.
-func (v *View) withContext(ctx context.Context) *View {
-	same := *v
-	same.ctx = ctx
-	return &same
-}
-
 // Applied returns the view's position in the log.
 func (v *View) Applied() Applied { return v.meta.Applied }
 
@@ -119,7 +112,9 @@ func (v *View) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
 
 func (v *View) atRevision(at Revision) (state, error) { return v.stateAt(at), nil }
 
-func (v *View) stateAt(at Revision) storedState { return storedState{r: v.snap, at: at, view: v} }
+func (v *View) stateAt(at Revision) storedState {
+	return storedState{r: v.snap, at: at, view: v, meter: v.meter}
+}
 
 // Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
 // keep the event. It returns ErrCompacted if some of these events may have been purged.
@@ -152,7 +147,7 @@ func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {
 func (v *View) events(from Revision, f func(Event) bool) error {
 	var value []byte
 	return withoutStop(eachEvent(v.snap, from, func(e Event) error {
-		if err := e.KV.fetch(v.snap, &value); err != nil {
+		if err := v.fetch(&e.KV, &value); err != nil {
 			return err
 		}
 		if !f(e) {
@@ -203,7 +198,14 @@ func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
 }
 
 // Leases calls f for every lease, ordered by ID as an unsigned number, until f returns false.
-func (v *View) Leases(f func(Lease) bool) error { return eachLease(v.snap, f) }
+func (v *View) Leases(f func(Lease) bool) error {
+	var stopped error
+	err := eachLease(v.snap, func(l Lease) bool {
+		stopped = v.meter.add(1)
+		return stopped == nil && f(l)
+	})
+	return cmp.Or(err, stopped)
+}
 
 func (v *View) stat(key []byte) (KeyValue, bool, error) { return v.stateAt(latest).stat(key) }
 
@@ -215,15 +217,23 @@ func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
 	return v.stateAt(latest).scan(lo, hi, f)
 }
 
-func (v *View) complete(kv KeyValue) (KeyValue, error) { return kv.complete(v.snap) }
+func (v *View) complete(kv KeyValue) (KeyValue, error) { return v.stateAt(latest).complete(kv) }
 
 func (v *View) fetchAll(kvs []KeyValue) error { return v.stateAt(latest).fetchAll(kvs) }
+
+// fetch is KeyValue.fetch, and counts the work.
+func (v *View) fetch(kv *KeyValue, buf *[]byte) error {
+	if err := v.meter.add(kv.fetchWork()); err != nil {
+		return err
+	}
+	return kv.fetch(v.snap, buf)
+}
 
 // withValues returns a function that reads the value of a version and passes both to f, which must not keep them.
 func (v *View) withValues(f func(KeyValue) error) func(KeyValue) error {
 	var value []byte
 	return func(kv KeyValue) error {
-		if err := kv.fetch(v.snap, &value); err != nil {
+		if err := v.fetch(&kv, &value); err != nil {
 			return err
 		}
 		return f(kv)

@@ -10,7 +10,7 @@ import (
 
 // A small transaction can take far more time than its size: it may scan the same keys many times. No other command is
 // applied meanwhile, and the member does the work again when it replays its log. So the work is counted before the
-// transaction writes anything, and limited (limit.Work).
+// transaction writes anything, and limited (limit.DefaultWork).
 //
 // All members must count the same. The count therefore uses only the transaction and the logical state before it: keys
 // and values, and the deletions since the compacted revision. It does not depend on what a member really
@@ -21,10 +21,6 @@ import (
 
 // The work of the parts of a transaction, in keys.
 const (
-	// bytesPerKey is how many bytes of keys and values count as one more key.
-	bytesPerKey = 256
-	// seekWork is the work to open an iterator.
-	seekWork = 100
 	// localWork stands for work that differs between members, and so can only be limited by how often it occurs: to
 	// pass rows that the engine has not removed yet, or to derive a past state from a batch.
 	localWork = 3000

@@ -15,7 +15,7 @@ import (
 
 // workOf returns the work that is counted for a transaction, and its error.
 func workOf(src source, t *Txn) (int, error) {
-	p := planner{work: work{src: src, max: limit.Work, writing: true}}
+	p := planner{work: work{src: src, max: limit.DefaultWork, writing: true}}
 	b, err := p.choose(t)
 	if err == nil {
 		err = p.check(&b)
@@ -204,13 +204,13 @@ func TestCensus(t *testing.T) {
 	for range limit.LeaseKeys {
 		c.AddAttached(7)
 	}
-	if err := c.Check(limit.Leases); err != nil {
+	if err := c.Check(limit.DefaultLeases); err != nil {
 		t.Fatal(err)
 	}
 
 	c.AddKey(make([]byte, limit.KeyBytes+1))
 	c.AddAttached(7)
-	err := c.Check(limit.Leases + 1)
+	err := c.Check(limit.DefaultLeases + 1)
 	for _, want := range []error{limit.ErrKeyBytes, limit.ErrLeases, limit.ErrLeaseKeys} {
 		if !errors.Is(err, want) {
 			t.Errorf("%v is missing in: %v", want, err)

@@ -1,9 +1,9 @@
-// Package limit has the fixed limits of the state machine, and their errors. They bound what every member must do and
+// Package limit has the limits of the state machine, and their errors. They bound what every member must do and
 // keep for a log entry. Packages kv and auth check them when the entry is applied, by counting, so all members reject
 // the same commands. A rejected command changes nothing.
 //
-// The limits are frozen like the format of commands: they decide what a log means. None is a setting, and none depends
-// on a member's memory.
+// The constants are frozen like the format of commands: they decide what a log means. The limits that are settings
+// travel in the command (kv.Limits).
 package limit
 
 import "fmt"
@@ -17,16 +17,16 @@ const (
 	BoundBytes = KeyBytes + 1
 	// Operations is the maximum number of compares and operations in a transaction, in both branches and at all depths.
 	Operations = 1 << 16
-	// Work is the maximum work of a transaction, in keys that it visits. Package kv defines what counts.
-	Work = 1_000_000
+	// DefaultWork is the default for the work of a write, in keys that it visits. Package kv defines what counts.
+	DefaultWork = 1_000_000
 	// KeptBytes is the maximum size of the values that a transaction keeps with IgnoreValue, besides the first one.
 	KeptBytes = 8 << 20
 )
 
 // Limits of leases.
 const (
-	// Leases is the maximum number of leases. A member holds all of them in memory, at about 250 bytes each.
-	Leases = 200_000
+	// DefaultLeases is the default for the number of leases. A member holds all of them in memory, at about 250 bytes each.
+	DefaultLeases = 200_000
 	// RootLeases is how many of the Leases only users with the role root may grant.
 	RootLeases = 10_000
 	// LeaseKeys is the maximum number of keys that are attached to one lease.
@@ -56,6 +56,15 @@ type Error struct {
 // Error returns the message.
 func (e Error) Error() string { return fmt.Sprintf(e.format, e.limit) }
 
+// At returns the error for another value of the limit. It matches e.
+func (e Error) At(limit int) Error { return Error{e.format, limit} }
+
+// Is reports whether target is the error for the same limit, at any value.
+func (e Error) Is(target error) bool {
+	other, ok := target.(Error)
+	return ok && other.format == e.format
+}
+
 // The errors for the limits of the same names. ErrKeyBytes is also that for BoundBytes.
 var (
 	ErrKeyBytes = Error{"a key or the end of a range is longer than the limit of %d bytes: " +
@@ -64,14 +73,16 @@ var (
 		"nested ones included: split it", Operations}
 	ErrWork = Error{"the transaction exceeds the limit on its work, that of visiting %d keys: " +
 		"use fewer ranges and compares of values, avoid ranges that overlap, " +
-		"and read past revisions in a request that does not write", Work}
+		"and read past revisions in a request that does not write", DefaultWork}
+	ErrResponseBytes = Error{"the response to the write would exceed the limit of %d bytes, so nothing was written: " +
+		"return fewer keys, or give the members more memory", 0}
 	ErrKeptBytes = Error{"the transaction exceeds the limit of %d MiB for values that it keeps with ignore_value: " +
 		"split it", KeptBytes >> 20}
 
 	ErrLeases = Error{"the limit of %d leases is reached: " +
-		"revoke leases, or attach several keys to one lease", Leases}
+		"revoke leases, or attach several keys to one lease", DefaultLeases}
 	ErrLeaseShare = Error{"the user has its share of the limit of %d leases, half of what other users leave: " +
-		"revoke leases, or attach several keys to one lease", Leases}
+		"revoke leases, or attach several keys to one lease", DefaultLeases}
 	ErrLeaseKeys = Error{"the limit of %d keys for one lease is exceeded: use several leases", LeaseKeys}
 
 	ErrAuthBytes = Error{"users and roles would take more than the limit of %d MiB: " +

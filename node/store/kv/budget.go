@@ -1,0 +1,66 @@
+package kv
+
+import "context"
+
+// Budget lets the caller of a read control its memory and its processor time. The zero value is no limit. An error of
+// either function stops the read and is returned.
+type Budget struct {
+	// Reserve receives the size of each part of a response before it is allocated. It must not wait, except in
+	// View.Stream.
+	Reserve func(bytes int) error
+	// Step is called on the caller's goroutine after every 0.1 to 1 ms of work, so never by a short read. It may wait:
+	// the read holds its view and an iterator meanwhile, but no lock.
+	Step func() error
+}
+
+func (b Budget) reserve(bytes int) error {
+	if b.Reserve == nil {
+		return nil
+	}
+	return b.Reserve(bytes)
+}
+
+// The unit of work is the time in which a scan passes one key, about 0.3 µs. All but stepWork are frozen, because they
+// decide which commands are rejected.
+const (
+	// bytesPerKey is how many bytes of keys and values count as one more key.
+	bytesPerKey = 256
+	// lookupWork is the work to find one key.
+	lookupWork = 10
+	// seekWork is the work to begin a scan.
+	seekWork = 100
+	// stepWork is the work between two calls of Budget.Step.
+	stepWork = 1024
+)
+
+// keyWork returns the work to visit a key, of which that many bytes are read.
+func keyWork(bytes int) int { return 1 + bytes/bytesPerKey }
+
+// meter counts the work of a client's read. A nil meter counts nothing.
+type meter struct {
+	ctx  context.Context
+	step func() error
+	work int // since the last step
+}
+
+// add counts work. It returns the error of the context or of Budget.Step.
+func (m *meter) add(work int) error {
+	if m == nil {
+		return nil
+	}
+
+	m.work += work
+	if err := m.ctx.Err(); err != nil || m.work < stepWork || m.step == nil {
+		return err
+	}
+	m.work = 0
+	return m.step()
+}
+
+// Within returns the same state for one goroutine of a request. Its passes over keys, events and leases call b.Step,
+// and stop when ctx ends. Close either v or the result, not both.
+func (v *View) Within(ctx context.Context, b Budget) *View {
+	same := *v
+	same.meter = &meter{ctx: ctx, step: b.Step}
+	return &same
+}
