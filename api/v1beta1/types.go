@@ -260,6 +260,15 @@ type RequestLimits struct {
 	// +kubebuilder:validation:Minimum=1
 	// +kubebuilder:validation:Maximum=65536
 	MaxTxnOperations int32 `json:"maxTxnOperations,omitempty"`
+	// MaxTxnWork is how many keys a transaction that writes may visit repeatedly. Empty means 1000000.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	MaxTxnWork int32 `json:"maxTxnWork,omitempty"`
+	// MaxLeases is the largest number of leases. A user without the role root gets about half. Empty means 200000.
+	// +optional
+	// +kubebuilder:validation:Minimum=1
+	// +kubebuilder:validation:Maximum=2000000
+	MaxLeases int32 `json:"maxLeases,omitempty"`
 }
 
 // AutoCompactionSpec limits the history of old revisions, by their age or by their number.

@@ -83,6 +83,7 @@ func refusals() []refusal {
 		{"history by time and count", "", "{autoCompaction: {retention: 5m, revisions: 9}}", "exclude each other"},
 		{"history without compaction", "", "{autoCompaction: {enabled: false, revisions: 9}}", "is not enabled"},
 		{"huge requests", "", "{requestLimits: {maxSize: 16Mi}}", "maxSize must be a size between 1Ki and 15Mi"},
+		{"too many leases", "", "{requestLimits: {maxLeases: 2000001}}", "less than or equal to 2000000"},
 		{"no deadline", "", "{progressDeadline: 1s}", "progressDeadline must be a duration between 30s and 24h"},
 		{"empty and restore", "", "{bootstrap: {empty: {}, restore: {backupName: a}}}", "exclude each other"},
 		{"a file from nowhere", "", "{bootstrap: {restore: {file: a.db}}}", "set restore.from"},

@@ -201,6 +201,12 @@ func args(c *api.RaftCluster) []string {
 	if count := c.Spec.RequestLimits.MaxTxnOperations; count > 0 {
 		all = append(all, fmt.Sprint("--max-txn-ops=", count))
 	}
+	if count := c.Spec.RequestLimits.MaxTxnWork; count > 0 {
+		all = append(all, fmt.Sprint("--max-txn-work=", count))
+	}
+	if count := c.Spec.RequestLimits.MaxLeases; count > 0 {
+		all = append(all, fmt.Sprint("--max-leases=", count))
+	}
 	if version := c.Spec.TLS.MinVersion; version != "" {
 		all = append(all, "--tls-min-version="+version)
 	}

@@ -54,7 +54,7 @@ spec:
             allowPrivilegeEscalation: false
   autoCompaction:
     revisions: 10000
-  requestLimits: {maxSize: 10Mi, maxTxnOperations: 1024}
+  requestLimits: {maxSize: 10Mi, maxTxnOperations: 1024, maxTxnWork: 5000000, maxLeases: 500000}
   tls: {minVersion: TLS1.2}
   watchProgressNotifyInterval: 5s
   logLevel: Debug

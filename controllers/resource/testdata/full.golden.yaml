@@ -215,6 +215,8 @@ spec:
         - --watch-progress-notify-interval=5s
         - --max-request-bytes=10485760
         - --max-txn-ops=1024
+        - --max-txn-work=5000000
+        - --max-leases=500000
         - --tls-min-version=TLS1.2
         - --log-level=debug
         - --tls-dir=/etc/raftsman/tls
