@@ -158,6 +158,10 @@ func (o *nodeOptions) registerClients(cmd *cobra.Command) {
 		"maximum size of a write request in bytes (default 1572864, as in etcd)")
 	f.IntVar(&o.cfg.Limits.TxnOps, "max-txn-ops", 0,
 		"maximum number of operations in a transaction (default 128, as in etcd)")
+	f.IntVar(&o.cfg.Limits.TxnWork, "max-txn-work", 0,
+		"maximum work of a transaction that writes, in keys that it visits repeatedly (default 1000000)")
+	f.IntVar(&o.cfg.Limits.Leases, "max-leases", 0,
+		"maximum number of leases, up to 2000000; a user without the role root gets about half (default 200000)")
 	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple",
 		"kind of tokens, the same on all members: simple, or "+
 			"jwt,sign-method=METHOD,priv-key=FILE with the options ,pub-key=FILE and ,ttl=5m")

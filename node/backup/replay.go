@@ -33,6 +33,8 @@ type replayer struct {
 	into       Loader
 	meter      *progress.Meter
 
+	// neededTTLs is the number of TTLs after the last scan. It exceeds maxTTLs only with a raised --max-leases.
+	neededTTLs int
 	// at is the position of the loaded state, and time the last one at which the cluster had no later state.
 	at   Position
 	time time.Time
@@ -142,10 +144,10 @@ func (p *replayer) replaySegment(s fetchedSegment) error {
 	return p.forgetUnusedLeases()
 }
 
-// forgetUnusedLeases drops the TTLs of the leases without keys, once there are more than a cluster can have. A later
+// forgetUnusedLeases drops the TTLs of the leases without keys, once there are more than a cluster usually has. A later
 // segment that attaches a key to one of them names its TTL again.
 func (p *replayer) forgetUnusedLeases() error {
-	if len(p.ttls) <= maxTTLs {
+	if len(p.ttls) <= max(maxTTLs, p.neededTTLs+p.neededTTLs/4) {
 		return nil
 	}
 	leases, err := p.attachedLeases()
@@ -158,6 +160,7 @@ func (p *replayer) forgetUnusedLeases() error {
 }
 
 func (p *replayer) setTTLs(leases []kv.Lease) {
+	p.neededTTLs = len(leases)
 	p.ttls = make(map[int64]int64, len(leases))
 	for _, l := range leases {
 		p.ttls[l.ID] = l.TTL

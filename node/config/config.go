@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/compactor"
+	"raftsman.dev/node/store/limit"
 )
 
 // Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start.
@@ -204,6 +205,11 @@ func (c *Config) validateClientLimits() error {
 			c.Limits.RequestBytes, etcdapi.MaxRequestBytes)
 	case c.Limits.TxnOps < 0:
 		return fmt.Errorf("--max-txn-ops is %d: it must be positive, or 0 for the default", c.Limits.TxnOps)
+	case c.Limits.TxnWork < 0:
+		return fmt.Errorf("--max-txn-work is %d: it must be positive, or 0 for the default", c.Limits.TxnWork)
+	case c.Limits.Leases < 0 || c.Limits.Leases > limit.MaxLeases:
+		return fmt.Errorf("--max-leases is %d: it must be between 1 and %d, or 0 for the default",
+			c.Limits.Leases, limit.MaxLeases)
 	case c.WatchProgressInterval < time.Second:
 		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
 	}

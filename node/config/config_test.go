@@ -29,6 +29,8 @@ func TestValidate(t *testing.T) {
 		},
 		"negative request size":    {func(c *Config) { c.Limits.RequestBytes = -5 }, "--max-request-bytes"},
 		"negative operation count": {func(c *Config) { c.Limits.TxnOps = -1 }, "--max-txn-ops"},
+		"negative work":            {func(c *Config) { c.Limits.TxnWork = -1 }, "--max-txn-work"},
+		"too many leases":          {func(c *Config) { c.Limits.Leases = 1 << 30 }, "--max-leases"},
 		"out of space before low": {func(c *Config) {
 			c.LowSpaceBytes = 1
 			c.OutOfSpaceBytes = 2

@@ -78,6 +78,7 @@ func recurringFaults() []recurringFault {
 		{"operator step", 100, 300, 3300, (*World).runOperator},
 		{"housekeeping", 70, 200, 2000, onRunningHost((*host).doHousekeeping)},
 		{"lease", 50, 1000, 10_000, (*World).holdLease},
+		{"writes at their limits", 50, 300, 3000, onRunningHost((*host).writeAtLimits)},
 	}
 }
 

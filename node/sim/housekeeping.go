@@ -68,7 +68,10 @@ func (h *host) housekeepingCommand() kv.Command {
 		back := kv.Revision(w.rng.IntN(60))
 		return kv.Command{Compact: &kv.Compaction{Revision: h.store.Revision() - back}}
 	case 1:
-		return kv.Command{Grant: &kv.Lease{ID: id, TTL: 1 + w.rng.Int64N(100)}}
+		return kv.Command{
+			Grant:  &kv.Lease{ID: id, TTL: 1 + w.rng.Int64N(100)},
+			Limits: kv.Limits{Leases: w.rng.IntN(maxLeases)},
+		}
 	case 2:
 		return kv.Command{Revoke: &kv.Revocation{Leases: []int64{id}}}
 	case 3:

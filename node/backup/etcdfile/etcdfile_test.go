@@ -275,7 +275,7 @@ func TestTooManyLeases(t *testing.T) {
 	f, _ := read(t, export(t, sample(t, 0, 1)))
 	must(t, f.CheckLimits())
 
-	f.Contents.Leases = make([]kv.Lease, limit.DefaultLeases+1)
+	f.Contents.Leases = make([]kv.Lease, limit.MaxLeases+1)
 	if err := f.CheckLimits(); !errors.Is(err, limit.ErrLeases) {
 		t.Errorf("got %v", err)
 	}

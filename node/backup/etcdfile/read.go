@@ -471,9 +471,6 @@ func (f *File) countKeys(tx buckets) error {
 		if v.Version > 0 {
 			f.Keys++
 		}
-		if !f.history { // otherwise the events may detach it
-			f.census.AddAttached(v.Lease)
-		}
 		if size := len(v.Key); size > limit.KeyBytes {
 			f.longKeys = append(f.longKeys, fmt.Sprintf("the key of %d bytes that begins with %.64q", size, v.Key))
 		}

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
 )
 
 // writtenBuckets are the buckets that Export writes, in that order.
@@ -87,8 +88,8 @@ type survey struct {
 
 const (
 	// maxKeptBytes bounds the memory of a survey, which reads a stream before its checksum is known. The most leases,
-	// users and roles that a cluster can have take about half of it.
-	maxKeptBytes = 64 << 20
+	// users and roles that a cluster can have take most of it.
+	maxKeptBytes = 200 * limit.MaxLeases
 	// keptOverhead is about how many bytes a survey needs for a record or a lease, besides its content.
 	keptOverhead = 64
 )
@@ -140,10 +141,6 @@ func (s *survey) finish() error {
 	for lease, keys := range s.keysOfLease {
 		if !s.leases[lease] {
 			s.Detached += keys
-			continue
-		}
-		for range keys {
-			s.census.AddAttached(lease)
 		}
 	}
 	return nil

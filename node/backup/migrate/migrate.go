@@ -218,7 +218,7 @@ func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 	if m.in.Revision() != file.Head {
 		return fmt.Errorf("it ends at revision %d, not at %d: %w", m.in.Revision(), file.Head, kv.ErrMalformed)
 	}
-	return m.in.CheckLeases(len(file.Contents.Leases))
+	return nil
 }
 
 // loadKeys loads the keys as they were at the file's compacted revision.

@@ -53,7 +53,6 @@ var translations = []translation{
 	withCode(limit.ErrNameBytes, codes.InvalidArgument),
 	withCode(limit.ErrLeases, codes.FailedPrecondition),
 	withCode(limit.ErrLeaseShare, codes.FailedPrecondition),
-	withCode(limit.ErrLeaseKeys, codes.FailedPrecondition),
 	withCode(limit.ErrAuthBytes, codes.FailedPrecondition),
 	withCode(limit.ErrUserRoles, codes.FailedPrecondition),
 	withCode(limit.ErrAlarms, codes.FailedPrecondition),

@@ -35,7 +35,7 @@ func TestNoSpaceOnTheLeader(t *testing.T) {
 func TestLimitsAreFinal(t *testing.T) {
 	for _, err := range []error{
 		limit.ErrKeyBytes, limit.ErrOperations, limit.ErrWork, limit.ErrKeptBytes,
-		limit.ErrLeases, limit.ErrLeaseShare, limit.ErrLeaseKeys,
+		limit.ErrLeases, limit.ErrLeaseShare, limit.ErrResponseBytes.At(7), limit.ErrLeases.At(7),
 		limit.ErrAuthBytes, limit.ErrNameBytes, limit.ErrUserRoles,
 	} {
 		got := status.Convert(toStatus(fmt.Errorf("apply: %w", err)))

@@ -2,14 +2,12 @@ package kv
 
 import (
 	"bytes"
-	"context"
 	"errors"
-	"fmt"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/store/limit"
 )
 
 // answerSize returns the total size of a result's keys and values.
@@ -33,115 +31,88 @@ func answerSize(r *Result) (n int) {
 	return n
 }
 
-// shifts reports whether a transaction may return old values that were not measured: keys beyond a limit, if it deletes
-// keys before them, or keys that a filter excluded, if it writes them. The reserve for growth covers these cases too.
-func (t *Txn) shifts() bool {
-	deletes := false
-	limits := false
-	keeps := false
-	filters := false
-	var look func(*Txn)
+// TestBranchNotTakenIsFree: a range in the other branch is neither scanned nor counted as a response.
+func TestBranchNotTakenIsFree(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil, commandOf(numberedPuts("p", 100, make([]byte, 10_000))...))
 
-	look = func(t *Txn) {
-		for _, ops := range [][]Op{t.Success, t.Failure} {
-			for _, op := range ops {
-				deletes = deletes || op.Delete != nil
-				limits = limits || (op.Range != nil && op.Range.Limit > 0)
-				keeps = keeps || (op.Put != nil && op.Put.IgnoreValue)
-				filters = filters || (op.Range != nil && op.Range.filtered())
-				if op.Txn != nil {
-					look(op.Txn)
-				}
-			}
-		}
-	}
+	c := limited(Limits{Work: 1, ResponseBytes: 1}, putOf([]byte("x")))
+	c.Txn.Failure = everything().Success
+	s.want(nil, c)
 
-	look(t)
-	return (deletes && limits) || (keeps && filters)
+	c.Limits.Work = 1000
+	c.Txn.Compares = []Compare{{Key: []byte("x")}}
+	s.want(limit.ErrResponseBytes, c)
 }
 
-// returnsSeveralKeys reports whether a response may contain more than one key.
-func (t *Txn) returnsSeveralKeys() bool {
-	keys := 0 // a range counts as two
-	_ = t.addLarger(&keys, func(op *Op) error {
-		if r := op.returnedRange(); r != nil {
-			keys += 1 + min(len(r.End), 1)
+// TestRangesHoldOnlyTheirResult: a range needs memory only for what it returns, in a read and in a write.
+func TestRangesHoldOnlyTheirResult(t *testing.T) {
+	const valueBytes, keyBytes = 10_000, 300
+	s := newLimitStore(t)
+	s.want(nil, commandOf(numberedPuts("p", 100, make([]byte, valueBytes))...), commandOf(putOf([]byte("pz"))))
+
+	for name, test := range map[string]struct {
+		RangeRequest
+		bytes int
+	}{
+		"the last key, which is small": {RangeRequest{Limit: 1, Order: SortDescend}, largeValueBytes + keyBytes},
+		"the first key":                {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
+		"a filter":                     {RangeRequest{Limit: 1, MinMod: 2}, valueBytes + keyBytes},
+		"the past":                     {RangeRequest{Limit: 1, Order: SortDescend, Revision: 2}, valueBytes + keyBytes},
+		"keys only":                    {RangeRequest{Limit: 2, MaxCreate: 2, KeysOnly: true}, 2 * keyBytes},
+		"a count":                      {RangeRequest{MinMod: 2, CountOnly: true}, 1},
+		"the oldest keys":              {RangeRequest{Limit: 3, Order: SortAscend, Target: SortByCreate}, 4 * valueBytes},
+		"the largest value":            {RangeRequest{Limit: 1, Order: SortDescend, Target: SortByValue}, 2 * valueBytes},
+	} {
+		test.Key, test.End = []byte("p"), []byte("q")
+		c := limited(Limits{ResponseBytes: test.bytes}, Op{Range: &test.RangeRequest})
+
+		reserved := 0
+		res, err := s.ReadWithin(t.Context(), c.Txn, Budget{Reserve: func(bytes int) error {
+			reserved += bytes
+			return nil
+		}})
+		if err := errors.Join(err, s.apply(c)[0]); err != nil || reserved > test.bytes || reserved < answerSize(&res) {
+			t.Errorf("%s: %d bytes are reserved for %d: %v", name, reserved, answerSize(&res), err)
 		}
-		return nil
-	})
-	return keys > 1
-}
-
-// TestReserveAnswer: the response to a random transaction is never larger than the size that was measured before.
-func TestReserveAnswer(t *testing.T) {
-	for _, seed := range seeds.Of(t, 6) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			s := mustOpen(t, "s", small(vfs.NewMem()))
-			g := newGenerator(seed)
-			measured := 0
-			defer mustClose(t, s)
-
-			for i := uint64(1); i <= 1500; i++ {
-				g.now, g.old = s.Revision(), s.Compacted()
-				c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: i}, Floor: i, Txn: g.txn(0, false)}
-				if i%3 != 0 {
-					c.Txn = Txn{Success: []Op{{Put: &PutRequest{Key: g.key(), Value: g.value()}}}}
-				}
-
-				reserved := 0
-				limit, err := s.ReserveAnswer(t.Context(), &c.Txn, func(n int) error { reserved += n; return nil })
-				if err != nil || (limit == 0 && c.Txn.returnsSeveralKeys()) || (limit != 0 && limit < reserved) {
-					t.Fatalf("entry %d: %d bytes reserved, %d billed: %v", i, limit, reserved, err)
-				}
-
-				e := Entry{Index: i, Term: 1, Command: c.AppendTo(nil)}
-				if c.Txn.returnsSeveralKeys() && !c.Txn.shifts() {
-					e.MaxAnswerBytes = max(1, reserved) // without the reserve for growth
-					measured++
-				}
-
-				r := mustApply(t, s, []Entry{e})[0]
-				if r.AnswerTooLarge || (e.MaxAnswerBytes > 0 && answerSize(&r) > e.MaxAnswerBytes) {
-					t.Fatalf("entry %d: %d bytes billed are too few for %+v", i, reserved, c.Txn)
-				}
-			}
-
-			if measured < 50 {
-				t.Fatalf("only %d answers were measured", measured)
-			}
-		})
 	}
 }
 
-// TestReserveAnswerStops: the measurement stops at the first error of reserve, and when the request is canceled.
-func TestReserveAnswerStops(t *testing.T) {
-	s := filled(t, small(vfs.NewMem()), 2000, 100)
-	defer mustClose(t, s)
-
-	txn := Txn{Success: []Op{putOf([]byte("a")), everything().Success[0]}}
-	refused, reserved := errors.New("refused"), 0
-
-	_, err := s.ReserveAnswer(t.Context(), &txn, func(n int) error {
-		reserved += n
-		if reserved > 1000 {
-			return refused
-		}
-		return nil
-	})
-	if !errors.Is(err, refused) || reserved > 2000 {
-		t.Errorf("refused with %v after %d bytes", err, reserved)
+// TestLongReadsTakeSteps: every long pass calls Budget.Step and stops at its error. A short read does not call it.
+func TestLongReadsTakeSteps(t *testing.T) {
+	s := newLimitStore(t)
+	leased := numberedPuts("p", 2*stepWork, nil)
+	for _, op := range leased {
+		op.Put.Lease = 1
 	}
+	s.want(nil, grantBy("", 1), commandOf(leased...), commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
+	s.want(nil, commandOf(numberedPuts("gone", 2*stepWork, nil)...), commandOf(deleteOn("gone")))
+	v := s.View()
+	defer v.Close()
 
-	ctx, cancel := context.WithCancel(t.Context())
-	keys := 0
+	ctx, refused := t.Context(), errors.New("refused")
+	b := Budget{Step: func() error { return refused }}
+	read := func(ops ...Op) error {
+		_, err := s.ReadWithin(ctx, Txn{Success: ops}, b)
+		return err
+	}
+	must(t, read(rangeOn("p99", 0)))
 
-	_, err = s.ReserveAnswer(ctx, &txn, func(int) error {
-		keys++
-		cancel()
-		return nil
-	})
-	if !errors.Is(err, context.Canceled) || keys > 1000 {
-		t.Errorf("the client is gone: %v after %d keys", err, keys)
+	_, hashErr := s.HashKeys(ctx, 0, b)
+	for name, err := range map[string]error{
+		"count":        read(rangeOn("p", 0)),
+		"past count":   read(rangeOn("p", 2)),
+		"deleted keys": read(rangeOn("gone", 0)),
+		"values":       read(rangeOn("large", 0)),
+		"compare":      read(Op{Txn: new(comparesOn("p", 1))}),
+		"hash":         hashErr,
+		"stream":       v.Stream(ctx, everything().Success[0].Range, 1<<20, b, func(Chunk) error { return nil }),
+		"keys":         v.EachKey(ctx, nil, nil, b, func([]byte, Revision) {}),
+		"lease":        v.Within(ctx, b).LeaseKeys(1, func([]byte) bool { return true }),
+	} {
+		if !errors.Is(err, refused) {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

@@ -2,11 +2,8 @@ package kv
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
-
-	"raftsman.dev/node/store/limit"
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
@@ -93,13 +90,13 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
 	switch c.kind() {
 	case kindTxn:
-		res, err = b.txn(&c.Txn, e)
+		res, err = b.txn(c, e)
 	case kindOpen:
 		b.meta.openToClients = true
 	case kindCompact:
 		err = b.compact(c.Compact)
 	case kindGrant:
-		err = b.grant(c.Grant, c.Caller)
+		err = b.grant(c.Grant, c.Caller, c.Limits)
 	case kindRevoke:
 		err = b.revoke(c.Revoke)
 	case kindCheckpoint:
@@ -124,131 +121,115 @@ func (b *batch) admit(c *Command) bool {
 	return admitted
 }
 
-// txn checks the whole transaction, then executes it at one new revision if it writes.
-func (b *batch) txn(t *Txn, e *Entry) (Result, error) {
-	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
-		return Result{}, err
-	}
-	chosen, err := plan(b, t, work{max: limit.DefaultWork, writing: true})
+// txn plans a transaction, then executes it at one new revision if it writes.
+func (b *batch) txn(c *Command, e *Entry) (Result, error) {
+	p := &b.planner
+	p.begin(b, c.Limits, e.NoAnswer)
+	defer p.end()
+
+	chosen, err := p.plan(&c.Txn)
 	if err != nil {
 		return Result{}, err
 	}
 
-	// The client API has checked this too, but the history cannot represent a key that is written twice.
-	deletesPuts, err := t.checkDuplicateWrites(context.Background())
-	if err != nil {
-		return Result{}, err
-	}
-
-	w := &txnExecution{
-		batch:        b,
-		nextRevision: b.meta.revision + 1,
-		noAnswer:     e.NoAnswer,
-		deletesPuts:  deletesPuts,
-	}
-
+	w := txnExecution{batch: b, nextRevision: b.meta.revision + 1}
 	res, err := w.run(&chosen)
-	if w.noAnswer {
+	if p.noAnswer {
 		res.Responses = nil
 		res.ResponseDamaged = !e.NoAnswer
+	} else {
+		b.answerBytes += p.responseBytes
 	}
 	return res, err
 }
 
-// txnExecution is a transaction in execution. It reads its own writes, and its first write advances the revision.
+// txnExecution writes one revision. Its first write advances the store's revision.
 type txnExecution struct {
 	*batch
-	nextRevision   Revision
-	noAnswer       bool // no responses: no client waits for them, or they became too large
-	maxAnswerBytes int  // maximum size of the responses in bytes; 0 is no limit
-	txnAnswerBytes int  // size of the responses so far, in bytes
+	nextRevision Revision
 
-	// deletesPuts is set if the transaction may delete a key that it has put. Such a put has an event but no version,
-	// so its value must not be separated: GC would never remove it.
+	// deletesPuts is set while the transaction puts keys that it may delete again. Such a put has an event but no
+	// version, so its value must not be separated: GC would never remove it.
 	deletesPuts bool
 }
 
+// run executes the writes of a planned branch, and completes its results. All errors are errors of the store.
 func (e *txnExecution) run(b *branch) (Result, error) {
-	res := Result{Succeeded: b.succeeded}
-	if len(b.ops) > 0 && !e.noAnswer {
-		res.Responses = make([]OpResult, len(b.ops))
-	}
-
 	for i := range b.ops {
-		var r OpResult
+		var deleted int64
+		var nested Result
 		var err error
 		op := &b.ops[i]
 		switch {
 		case op.Put != nil:
-			r.Put, err = e.put(op.Put)
-		case op.Range != nil:
-			r.Range, err = e.read(op.Range)
+			err = e.put(op.Put)
 		case op.Delete != nil:
-			r.Delete, err = e.delete(op.Delete)
+			deleted, err = e.delete(op.Delete, b.deleted[i])
 		case op.Txn != nil:
-			var n Result
-			n, err = e.run(&b.nested[i])
-			r.Txn = &n
+			nested, err = e.run(&b.nested[i])
 		}
 
-		if err != nil {
+		switch {
+		case err != nil:
 			return Result{}, err
-		}
-		if e.noAnswer {
-			res.Responses = nil // also the responses from before the limit was exceeded
-		} else {
-			res.Responses[i] = r
+		case b.results == nil:
+		case op.Range != nil:
+			b.results[i].Range.Revision = e.meta.revision
+		case op.Delete != nil:
+			b.results[i].Delete.Deleted = deleted
+		case op.Txn != nil:
+			b.results[i].Txn = new(nested)
 		}
 	}
-
-	res.Revision = e.meta.revision
-	return res, nil
+	return Result{Revision: e.meta.revision, Succeeded: b.succeeded, Responses: b.results}, nil
 }
 
-func (e *txnExecution) put(p *PutRequest) (*PutResult, error) {
-	res := &PutResult{}
-	kv := KeyValue{
-		Key:            p.Key,
-		Value:          p.Value,
-		Lease:          p.Lease,
-		ModRevision:    e.nextRevision,
-		CreateRevision: e.nextRevision,
-		Version:        1,
-	}
-
-	hash := e.hash(p.Key)
-	previous, err := e.newestMeta(p.Key, hash)
+func (e *txnExecution) put(p *PutRequest) error {
+	next, err := e.versionOf(p, e.nextRevision)
 	if err != nil {
-		return nil, err
-	}
-
-	if previous.version > 0 {
-		kv.CreateRevision, kv.Version = previous.create, previous.version+1
-		if p.IgnoreLease {
-			kv.Lease = previous.lease
-		}
+		return err
 	}
 
 	compressed := p.compressed
-	returnsPrev := p.PrevKV && !e.noAnswer
-	if previous.version > 0 && (returnsPrev || p.IgnoreValue) {
-		old, _, err := e.get(p.Key, nil)
-		if !p.IgnoreValue {
-			err = e.answerError(err)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if p.IgnoreValue {
-			kv.Value, compressed = old.Value, nil
-		}
-		if returnsPrev && e.charge(answerBytes(&old)) == nil {
-			res.Prev = &old
-		}
+	if p.IgnoreValue {
+		compressed = nil
+	}
+	e.deletesPuts = e.planner.deletesAgain(p.Key)
+	e.write(next.kv, compressed, next.hash, next.before)
+	return nil
+}
+
+// versionOf returns the version that a put writes at a revision.
+func (b *batch) versionOf(p *PutRequest, at Revision) (next pending, err error) {
+	next.hash = b.hash(p.Key)
+	next.kv = KeyValue{
+		Key:            p.Key,
+		Value:          p.Value,
+		Lease:          p.Lease,
+		ModRevision:    at,
+		CreateRevision: at,
+		Version:        1,
 	}
 
-	e.write(kv, compressed, hash, previous)
-	return res, nil
+	next.before, err = b.newestMeta(p.Key, next.hash)
+	if err != nil || next.before.version == 0 {
+		return next, err
+	}
+
+	next.kv.CreateRevision, next.kv.Version = next.before.create, next.before.version+1
+	if p.IgnoreLease {
+		next.kv.Lease = next.before.lease
+	}
+	if !p.IgnoreValue {
+		return next, nil
+	}
+
+	old, err := b.versionAt(p.Key, latest)
+	if err == nil {
+		old, err = b.stored().complete(old)
+	}
+	next.kv.Value = old.Value
+	return next, err
 }
 
 // write adds a write of the transaction to the batch. compressed is that of batch.separate.

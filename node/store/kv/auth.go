@@ -142,8 +142,14 @@ func (c *Command) authorize(r auth.Rights, state leaseState) error {
 	return nil
 }
 
-// isForeign reports whether a lease with that owner belongs to another user than the caller.
-func isForeign(r auth.Rights, owner string) bool { return owner != "" && owner != r.User.Name }
+// isForeign reports whether a lease is protected from the caller: its owner has a role that the caller lacks. So the
+// users of one application share their leases, and only their keys protect a deleted user's leases, as in etcd.
+func isForeign(r auth.Rights, owner string) bool {
+	if owner == "" || owner == r.User.Name {
+		return false
+	}
+	return slices.ContainsFunc(r.Of(owner).User.Roles, func(role string) bool { return !r.User.HasRole(role) })
+}
 
 // authorizeRevoke denies the revocation of another user's lease.
 func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {

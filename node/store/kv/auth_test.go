@@ -142,13 +142,13 @@ func TestStateHashCoversUsers(t *testing.T) {
 	}
 }
 
-func TestCommandVersion5IsFrozen(t *testing.T) {
+func TestCommandVersion6IsFrozen(t *testing.T) {
 	for want, c := range map[string]Command{
-		"05 01 02 03 00 0175 07 03 0a 0c": {
+		"06 01 02 03 00 0175 07 00000000 03 0a 0c": {
 			Caller: auth.Caller{Name: "u", Number: 7},
 			Grant:  &Lease{ID: 5, TTL: 6},
 		},
-		"05 01 02 03 00 00 00 06 08 00 0172 00 00 000000 00 00 00 00": {
+		"06 01 02 03 00 00 00 00000000 06 08 00 0172 00 00 000000 00 00 00 00": {
 			Auth: &auth.Change{Op: auth.AddRole, Role: "r"},
 		},
 	} {

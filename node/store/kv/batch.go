@@ -26,10 +26,10 @@ type batch struct {
 	stateHashes []StateHash
 	answerBytes int // bytes of the responses to its entries
 	lookup      *lookup
-	row, buf    []byte // scratch
+	planner     planner // of the current transaction
+	row, buf    []byte  // scratch
 
-	pieceBytes     int      // memory of the deletions that count towards the next piece; see makeRoom
-	storedRevision Revision // of the newest event in the database, pieces included
+	pieceBytes int // memory of the deletions that count towards the next piece; see makeRoom
 }
 
 // begin resets the batch to the store's current state.
@@ -38,7 +38,6 @@ func (b *batch) begin() {
 	b.leaseCounts = leaseCounts{}
 	b.end()
 	b.history.events = 0
-	b.storedRevision = b.meta.revision
 	b.lookup.open(b.s.gen.db)
 }
 
@@ -73,8 +72,6 @@ func (b *batch) dropWrites() {
 	}
 }
 
-func (b *batch) position() *meta { return &b.meta }
-
 func (b *batch) hash(key []byte) uint64 { return b.s.opts.Hash(key) }
 
 // maxBatchBytes is about how many bytes the writes and responses of a batch may take before it ends after the current
@@ -93,9 +90,6 @@ func (b *batch) bytes() int {
 // writeOverhead is about how many bytes a write takes in a batch besides its key and value, with its event
 // and its rows. A full batch has fewer than maxReused writes.
 const writeOverhead = 640
-
-// beginCount returns nil: counts are only kept for published states.
-func (b *batch) beginCount() *rangeCount { return nil }
 
 // write adds a key's new version, which replaces previous; version 0 is a deletion.
 func (b *batch) write(kv KeyValue, hash uint64, previous keyMeta) {
@@ -122,7 +116,6 @@ func (b *batch) writeWithoutHistory(kv KeyValue, hash uint64, previous keyMeta) 
 	if kv.Lease != 0 && kv.Lease != previous.lease {
 		b.leases.attach(kv.Lease, kv.Key)
 	}
-	b.leaseCounts.moveKey(previous.lease, kv.Lease)
 
 	from := len(b.rows)
 	b.rows = appendStored(b.rows, &kv)
@@ -168,120 +161,19 @@ func (b *batch) knownMeta(key []byte, hash uint64) (keyMeta, bool) {
 	return b.s.cache.get(key, hash)
 }
 
-// atRevision returns the state at an earlier revision, which must not be compacted: a past state of the database, or
-// one of the batch's own revisions.
-func (b *batch) atRevision(at Revision) (state, error) {
-	if at < b.storedRevision {
-		return storedState{r: b.s.gen.db, at: at}, nil
-	}
-
-	past := &batch{s: b.s, lookup: b.lookup}
-	for _, block := range b.history.plain.list {
-		err := EachEvent(block.events, func(e Event) bool {
-			if e.KV.ModRevision <= at {
-				past.writes.put(pending{kv: e.KV, hash: b.hash(e.KV.Key)})
-			}
-			return e.KV.ModRevision <= at
-		})
-		if err != nil {
-			return nil, err
+// versionAt is findVersion with the batch's own writes.
+func (b *batch) versionAt(key []byte, at Revision) (KeyValue, error) {
+	for p := b.writes.find(key, b.hash(key)); p != nil; p = b.writes.replacedBy(p) {
+		if p.kv.ModRevision <= at {
+			return p.kv, nil
 		}
 	}
-
-	return past, nil
+	return b.lookup.find(key, at)
 }
 
-func (b *batch) stat(key []byte) (KeyValue, bool, error) {
-	p, err := b.newestMeta(key, b.hash(key))
-	if err != nil || p.version == 0 {
-		return KeyValue{}, false, err
-	}
-	return KeyValue{
-		Key:            key,
-		CreateRevision: p.create,
-		ModRevision:    p.mod,
-		Version:        p.version,
-		Lease:          p.lease,
-	}, true, nil
-}
-
-func (b *batch) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	// The cache answers repeated reads of a missing key. In the database each would pass all versions that GC has
-	// removed and the engine still holds, and no limit counts that.
-	hash := b.hash(key)
-	if newest, err := b.newestMeta(key, hash); err != nil || newest.version == 0 {
-		return KeyValue{}, false, err
-	}
-
-	p := b.writes.find(key, hash)
-	if p == nil {
-		return b.stored().get(key, charge)
-	}
-
-	if charge != nil {
-		if err := charge(answerBytes(&p.kv)); err != nil {
-			return KeyValue{}, false, err
-		}
-	}
-	kv, err := b.complete(p.kv)
-	return kv, err == nil, err
-}
-
-func (b *batch) complete(kv KeyValue) (KeyValue, error) { return b.stored().complete(kv) }
-
-func (b *batch) fetchAll(kvs []KeyValue) error { return b.stored().fetchAll(kvs) }
-
-// scan merges the batch's writes with the database.
-func (b *batch) scan(lo, hi []byte, f func(KeyValue) error) error {
-	own := b.writes.within(lo, hi)
-	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
-		for len(own) > 0 && (before == nil || bytes.Compare(b.writes.key(own[0]), before) < 0) {
-			kv := b.writes.list[own[0]].kv
-			own = own[1:]
-			if kv.Version == 0 {
-				continue
-			}
-			if err := f(kv); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
-
-	err := b.stored().scan(lo, hi, func(kv KeyValue) error {
-		if err := visitOwn(kv.Key); err != nil {
-			return err
-		}
-		replaced := len(own) > 0 && bytes.Equal(b.writes.key(own[0]), kv.Key)
-		if replaced {
-			return nil
-		}
-		return f(kv)
-	})
-	if err != nil {
-		return err
-	}
-
-	return visitOwn(nil)
-}
-
-func (b *batch) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
-	for _, i := range b.writes.within(lo, hi) {
-		kv := &b.writes.list[i].kv
-		if kv.Version > 0 || kv.ModRevision < b.meta.compacted {
-			continue
-		}
-		if err := f(kv.Key); err != nil {
-			return err
-		}
-	}
-
-	return b.stored().scanDeleted(lo, hi, b.meta.compacted, func(key []byte) error {
-		if b.writes.find(key, b.hash(key)) != nil {
-			return nil
-		}
-		return f(key)
-	})
+// scanVersions is storedState.scanVersions with the batch's own writes.
+func (b *batch) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
+	return b.writes.scanOver(b.stored().scanVersions, lo, hi, f)
 }
 
 // rowWriter adds rows to a batch of the engine. It keeps the first error, which commit returns.
@@ -526,6 +418,7 @@ type pending struct {
 	from, to int
 	before   keyMeta // the key's version in the database
 	next     int32   // index in writeSet.list of another key with this hash, plus 1; 0 is none
+	replaced int32   // index in writeSet.older of the previous version, plus 1; 0 is none
 }
 
 // writeSet contains the keys that a batch has written, in order of their first write.
@@ -553,8 +446,10 @@ func (w *writeSet) find(key []byte, hash uint64) *pending {
 
 func (w *writeSet) put(p pending) {
 	if old := w.find(p.kv.Key, p.hash); old != nil {
+		p.replaced = old.replaced
 		if old.kv.ModRevision < p.kv.ModRevision {
 			w.older = append(w.older, *old)
+			p.replaced = int32(len(w.older))
 		}
 		p.before, p.next = old.before, old.next // the database does not change within the batch
 		*old = p
@@ -623,4 +518,47 @@ func (w *writeSet) within(lo, hi []byte) []int32 {
 	}
 	from, _ := w.search(lo)
 	return own[min(from, len(own)):]
+}
+
+// replacedBy returns the version before p, or nil if the set does not have it.
+func (w *writeSet) replacedBy(p *pending) *pending {
+	if p.replaced == 0 {
+		return nil
+	}
+	return &w.older[p.replaced-1]
+}
+
+// versionScan calls f with the newest version of each key in [lo, hi), which may be a deletion, like state.scan.
+type versionScan func(lo, hi []byte, f func(*KeyValue) error) error
+
+// scanOver is the versionScan of a state with the set's writes on top.
+func (w *writeSet) scanOver(base versionScan, lo, hi []byte, f func(*KeyValue) error) error {
+	own := w.within(lo, hi)
+	if len(own) == 0 {
+		return base(lo, hi, f)
+	}
+
+	visitOwn := func(before []byte) error { // the set's keys before a key, or all remaining ones if it is nil
+		for ; len(own) > 0 && (before == nil || bytes.Compare(w.key(own[0]), before) < 0); own = own[1:] {
+			if err := f(&w.list[own[0]].kv); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	err := base(lo, hi, func(kv *KeyValue) error {
+		if err := visitOwn(kv.Key); err != nil {
+			return err
+		}
+		replaced := len(own) > 0 && bytes.Equal(w.key(own[0]), kv.Key)
+		if replaced {
+			return nil
+		}
+		return f(kv)
+	})
+	if err != nil {
+		return err
+	}
+	return visitOwn(nil)
 }

@@ -69,6 +69,7 @@ func TestGoldenForms(t *testing.T) {
 	}
 
 	open := Command{ID: CommandID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Open: true}
+	open.Limits = Limits{Work: 5, FreePass: true, ResponseBytes: 6, Leases: 7}
 	all := sample()
 
 	m := meta{
@@ -110,11 +111,11 @@ func TestGoldenForms(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		"put command":  {put.AppendTo(nil), "058080808080808080800101010100000000010200036b65790576616c75650000"},
-		"open command": {open.AppendTo(nil), "0501020304000001"},
+		"put command":  {put.AppendTo(nil), "06808080808080808080010101010000000000000000010200036b65790576616c75650000"},
+		"open command": {open.AppendTo(nil), "060102030400000501060701"},
 		"full command": {
 			all.AppendTo(nil),
-			"05ac020209070000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+			"06ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
 		"applied row":   {m.append(nil), "ac0202054d0a0808010602c60101040302011817161514131211616263"},
@@ -126,10 +127,10 @@ func TestGoldenForms(t *testing.T) {
 			Lease:          -1,
 			Value:          []byte("v"),
 		}), "02ac02040176"},
-		"compact command": {rest[0].AppendTo(nil), "0501020304000002d804"},
-		"grant command":   {rest[1].AppendTo(nil), "05010203040000030378"},
-		"revoke command":  {rest[2].AppendTo(nil), "05010203040000040708020a0b"},
-		"left command":    {rest[3].AppendTo(nil), "05010203040000050708010a3c"},
+		"compact command": {rest[0].AppendTo(nil), "060102030400000000000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "0601020304000000000000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "0601020304000000000000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "0601020304000000000000050708010a3c"},
 		"history's key":   {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
 		"history block": {
 			AppendEvent(AppendEvent(nil, 0, &small), 300, &deletion),
@@ -138,7 +139,7 @@ func TestGoldenForms(t *testing.T) {
 		"bare key row":     {appendStored(nil, &large.KV), "0002ac020401d804c8010807060504030201"},
 		"value's key":      {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
 		"bare block":       {AppendEvent(nil, 0, &large), "ac02016b0206120002ac020401d804c8010807060504030201"},
-		"compressed put":   {compressed.AppendTo(nil), "050000000000000000010208016b030100760000"},
+		"compressed put":   {compressed.AppendTo(nil), "06000000000000000000000000010208016b030100760000"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {(&Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}).append(nil), "780eac02"},
 		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},

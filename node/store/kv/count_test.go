@@ -364,7 +364,7 @@ func TestAbortedCount(t *testing.T) {
 		for after := range 2 {
 			v := s.View()
 			disk.Set(memory.Rule{Ops: memory.OpRead, After: after, Err: bad})
-			_, err := readRange(v, r, anyRoom)
+			_, err := v.readRange(r, Budget{})
 			disk.Set()
 			checkStretches(t, s, 0, 30)
 			if (err != nil) != (after == 0 || r.Limit > 0) || (err != nil && !errors.Is(err, bad)) {
@@ -374,7 +374,8 @@ func TestAbortedCount(t *testing.T) {
 		}
 	}
 
-	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &limited}}}, func(int) error { return bad })
+	_, err := s.ReadWithin(t.Context(), Txn{Success: []Op{{Range: &limited}}},
+		Budget{Reserve: func(int) error { return bad }})
 	checkStretches(t, s, 0, 30)
 	if !errors.Is(err, bad) {
 		t.Fatal(err)
@@ -383,7 +384,7 @@ func TestAbortedCount(t *testing.T) {
 	v := s.View()
 	defer mustClose(t, v)
 
-	err = v.Stream(t.Context(), &limited, 1, anyRoom, func(Chunk) error {
+	err = v.Stream(t.Context(), &limited, 1, Budget{}, func(Chunk) error {
 		checkStretches(t, s, 20, 30) // no scan is active while the stream waits for its client
 		return bad
 	})
@@ -511,7 +512,7 @@ func TestRepeatedCountIsCheap(t *testing.T) {
 	defer mustClose(t, v)
 
 	rows.Store(0)
-	must(t, v.Stream(t.Context(), &page, 100, anyRoom, func(c Chunk) error {
+	must(t, v.Stream(t.Context(), &page, 100, Budget{}, func(c Chunk) error {
 		if c.Last && (c.Count != n-1234 || !c.More) {
 			t.Errorf("a stream: count %d, more %v", c.Count, c.More)
 		}
@@ -644,7 +645,7 @@ func countConcurrently(t *testing.T, s *Store, seed uint64, done *atomic.Bool) {
 
 		want := int64(0)
 		err := v.scan(r.Key, r.End, func(KeyValue) error { want++; return nil })
-		got, readErr := readRange(v, &r, anyRoom)
+		got, readErr := v.readRange(&r, Budget{})
 		if err := errors.Join(err, readErr, v.Close()); err != nil {
 			t.Errorf("reader %d, read %d: %v", seed, reads, err)
 			return
@@ -707,7 +708,7 @@ func TestCountChanges(t *testing.T) {
 		putOf([]byte("a")), deleteOf([]byte("b")), deleteOf([]byte("c")), putOf([]byte("c")), putOf([]byte("e")),
 		putOf([]byte("d")), deleteOf([]byte("d")), putOf([]byte("f")), deleteOf([]byte("f")), putOf([]byte("f")),
 	} {
-		if _, err := b.txn(&Txn{Success: []Op{op}}, &Entry{}); err != nil {
+		if _, err := b.txn(new(commandOf(op)), &Entry{}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -44,13 +44,3 @@ func (s *Store) Check(pace func(bytes int) error) error {
 	}
 	return nil
 }
-
-// answerError returns the error of a read that only the response needs, unless it is damage. Then the command is
-// applied without a response, as on the members whose clients have not sent it.
-func (e *txnExecution) answerError(err error) error {
-	if !e.s.gen.noteDamage(err) {
-		return err
-	}
-	e.noAnswer = true
-	return nil
-}

@@ -129,14 +129,20 @@ func (c *Command) scanBudget() Budget {
 
 // eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.
 func (v *View) eachInDeletedRanges(t *Txn, f func(key []byte) error) (err error) {
+	var deleted coverage
 	t.all(func(op *Op) bool {
 		if op.Delete == nil {
 			return true
 		}
 
 		lo, hi, one := bounds(op.Delete.Key, op.Delete.End)
-		if !one && (span{lo, hi}).endsAfter(lo) {
-			err = v.scan(lo, hi, func(kv KeyValue) error { return f(kv.Key) })
+		if one {
+			return true
+		}
+		for _, s := range deleted.add(span{lo, hi}) {
+			if err = v.scan(s.lo, s.hi, func(kv KeyValue) error { return f(kv.Key) }); err != nil {
+				break
+			}
 		}
 		return err == nil
 	})

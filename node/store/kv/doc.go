@@ -140,25 +140,24 @@
 //
 // # Results
 //
-// Only the member whose client waits needs the responses of a command. Apply skips them for entries with NoAnswer:
-// commands of other members, and entries that are replayed at start. ReserveAnswer measures a response before its
-// command is proposed, so that a request for too much data is rejected before it changes anything (answer.go). A batch
-// ends early once the writes and responses of its entries take about 4 MiB, because an entry can write far more than
-// its own size.
+// Only the member whose client waits needs the responses of a command. For entries with NoAnswer, which are commands of
+// other members and entries that are replayed at start, Apply only counts their size. A batch ends early once the
+// writes and responses of its entries take about 4 MiB, because an entry can write far more than its own size.
 //
 // # Limits
 //
-// Package limit has the fixed limits. A transaction is planned before it writes: its compares choose the branches, and
-// the chosen operations are checked. The plan counts the work (work.go) and the keys of leases (lease_counts.go) from
-// the logical state, so all members reject the same commands. Read-only transactions are planned in the same way.
-// Scans and large writes take turns on the member that receives them (turns.go). Census checks data before an import.
+// A command carries its Limits, and package limit has the fixed ones. A transaction does all its reads before its first
+// write (plan.go), and counts their work and their size as it goes (work.go). The counts follow from the logical state,
+// so all members reject the same commands. Census checks data before an import.
 //
-// # Commands (version 5, frozen)
+// A read that is not in the log has no limit of its own. Its caller passes a Budget, and can pause or stop it.
+//
+// # Commands (version 6, frozen)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
 //
-//	command       version (1), origin, boot, sequence, floor, the caller's name and number, kind (1), then
+//	command       version (1), origin, boot, sequence, floor, the caller's name and number, limits, kind (1), then
 //	0 txn         a transaction
 //	1 open        nothing
 //	2 compact     revision (s)
@@ -168,6 +167,7 @@
 //	6 auth        a change of users or roles, in the format of package auth
 //	7 alarm       member, type (1): 1 NOSPACE, 2 CORRUPT; flags (1): 1 activate
 //
+//	limits     work, flags (1): 1 free pass; bytes of the response, leases; see Limits
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
 //	compare    target (1): 0 version, 1 create revision, 2 modification revision, 3 value, 4 lease;
 //	           result (1): 0 equal, 1 greater, 2 less, 3 not equal; key, end, number (s), value

@@ -124,11 +124,11 @@ func (b *batch) setLease(l Lease, deleted bool) {
 }
 
 // grant creates a lease that belongs to the caller.
-func (b *batch) grant(l *Lease, caller auth.Caller) error {
+func (b *batch) grant(l *Lease, caller auth.Caller, limits Limits) error {
 	if _, exists := b.lease(l.ID); exists {
 		return fmt.Errorf("lease %016x: %w", uint64(l.ID), ErrLeaseExists)
 	}
-	if err := b.checkGrant(caller); err != nil {
+	if err := b.checkGrant(caller, limits); err != nil {
 		return err
 	}
 

@@ -31,7 +31,6 @@ func checkStoredKey(key []byte) error {
 type Census struct {
 	longKeys  int
 	firstLong error
-	leaseKeys counts[int64]
 }
 
 // AddKey counts a key that the import would write, also one of its history.
@@ -50,13 +49,6 @@ func (c *Census) AddKey(key []byte) {
 // ForgetLongKeys undoes AddKey, for an import that leaves out the keys that are too long.
 func (c *Census) ForgetLongKeys() { c.longKeys = 0 }
 
-// AddAttached counts a key of the final state that is attached to a lease; 0 is none.
-func (c *Census) AddAttached(lease int64) {
-	if lease != 0 {
-		c.leaseKeys.add(lease, 1)
-	}
-}
-
 // Check returns nil if the data, with that many leases, is within the limits. Otherwise the error has a line for each
 // limit that is exceeded, and matches its error.
 func (c *Census) Check(leases int) error {
@@ -64,13 +56,8 @@ func (c *Census) Check(leases int) error {
 	if c.longKeys > 0 {
 		all = append(all, fmt.Errorf("versions of keys that are too long: %d; %w", c.longKeys, c.firstLong))
 	}
-	if leases > limit.DefaultLeases {
-		all = append(all, fmt.Errorf("there are %d leases: %w", leases, limit.ErrLeases))
-	}
-	for _, id := range sortedKeys(nil, c.leaseKeys) {
-		if keys := c.leaseKeys[id]; keys > limit.LeaseKeys {
-			all = append(all, fmt.Errorf("lease %016x has %d keys: %w", uint64(id), keys, limit.ErrLeaseKeys))
-		}
+	if leases > limit.MaxLeases {
+		all = append(all, fmt.Errorf("there are %d leases: %w", leases, limit.ErrLeases.At(limit.MaxLeases)))
 	}
 	return errors.Join(all...)
 }

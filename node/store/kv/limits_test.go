@@ -109,7 +109,7 @@ func TestLimitsAtApply(t *testing.T) {
 	}
 	largeValue := Compare{Key: []byte("large0"), Target: CompareValue, Result: CompareNotEqual}
 	halfOfAll := times(limit.Operations/2, get("x").Success[0])
-	ownPuts := Txn{Success: slices.Concat(numberedPuts("own", 5000, nil), times(30, rangeOn("own", 0)).Success)}
+	ownPuts := Txn{Success: slices.Concat(numberedPuts("own", 5000, nil), times(32, rangeOn("own", 0)).Success)}
 
 	for _, test := range []struct {
 		name string
@@ -124,31 +124,32 @@ func TestLimitsAtApply(t *testing.T) {
 		{"a long compared key", Txn{Compares: []Compare{{Key: key(1 << 14)}}}, limit.ErrKeyBytes},
 		{"nested operations", times(2, Op{Txn: &halfOfAll}), limit.ErrOperations},
 
-		{"30 compares of a small range", comparesOn("large", 30), nil},
+		{"32 compares of a small range", comparesOn("large", 32), nil},
 		{"many compares of an empty range", comparesOn("empty", 40), limit.ErrWork},
-		{"compares of many keys", comparesOn("many", 30), limit.ErrWork},
-		{"compares of deleted keys", comparesOn("gone", 30), limit.ErrWork},
+		{"compares of many keys", comparesOn("many", 32), limit.ErrWork},
+		{"compares of deleted keys", comparesOn("gone", 32), limit.ErrWork},
 		{"compares of one value", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
-		{"ranges of many keys", times(30, rangeOn("many", 0)), limit.ErrWork},
-		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrWork},
+		{"ranges of many keys", times(32, rangeOn("many", 0)), limit.ErrWork},
+		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrResponseBytes},
 		{"ranges of its own puts", ownPuts, limit.ErrWork},
-		{"deletes of the same keys", times(30, deleteOn("many")), limit.ErrWork},
-		{"ranges of keys that were deleted since", times(30, rangeOn("gone", 3)), limit.ErrWork},
+		{"ranges of keys that were deleted since", times(32, rangeOn("gone", 3)), limit.ErrWork},
 		{"one range of them", times(1, rangeOn("gone", 3)), nil},
-		{"ranges of keys that were created since", times(30, rangeOn("many", 3)), limit.ErrWork},
+		{"ranges of keys that were created since", times(32, rangeOn("many", 3)), limit.ErrWork},
 		{"one range before their creation", times(1, rangeOn("many", 3)), nil},
 		{"ten kept values", keep(10), limit.ErrKeptBytes},
 		{"nine kept values", keep(9), nil},
+		{"deletes of the same keys", times(128, deleteOn("many")), nil},
 	} {
 		before := s.Applied().StateHash
 		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
+		nested.Limits.ResponseBytes = 10 << 20
 		err := s.apply(nested)[0]
 		if changed := s.Applied().StateHash != before; !errors.Is(err, test.want) || changed != (err == nil) {
 			t.Errorf("%s: got %v, want %v; the state has changed: %v", test.name, err, test.want, changed)
 		}
 	}
 
-	if _, err := s.Read(t.Context(), comparesOn("many", 200)); !errors.Is(err, limit.ErrWork) {
+	if _, err := s.Read(t.Context(), comparesOn("many", 200)); err != nil {
 		t.Errorf("a transaction that only reads: %v", err)
 	}
 }
@@ -156,7 +157,7 @@ func TestLimitsAtApply(t *testing.T) {
 // TestWorkSeesTheCommandBefore: compares are counted with the keys that the same batch has just written.
 func TestWorkSeesTheCommandBefore(t *testing.T) {
 	s := newLimitStore(t)
-	compares := Command{Txn: comparesOn("p", 30)}
+	compares := Command{Txn: comparesOn("p", 32)}
 	s.want(limit.ErrWork, compares, commandOf(numberedPuts("p", 5000, nil)...), compares)
 }
 
@@ -168,7 +169,7 @@ func TestLongKeysAreNotRead(t *testing.T) {
 
 	read := get(strings.Repeat("k", limit.BoundBytes+1))
 	_, readErr := s.Read(t.Context(), read)
-	streamErr := v.Stream(t.Context(), read.Success[0].Range, 1, anyRoom, func(Chunk) error { return nil })
+	streamErr := v.Stream(t.Context(), read.Success[0].Range, 1, Budget{}, func(Chunk) error { return nil })
 	if !errors.Is(readErr, limit.ErrKeyBytes) || !errors.Is(streamErr, limit.ErrKeyBytes) {
 		t.Errorf("read: %v; stream: %v", readErr, streamErr)
 	}
@@ -198,7 +199,8 @@ func attachBy(user, key string, id int64) Command {
 	return c
 }
 
-// TestLeaseShares: one user gets half of the leases, the next one half of the rest, and root all that remain.
+// TestLeaseShares: one user gets half of the leases, the next one half of the rest, and root all that remain. A
+// higher limit in the command gives a user more.
 func TestLeaseShares(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, withUsers())
@@ -212,12 +214,17 @@ func TestLeaseShares(t *testing.T) {
 		return all
 	}
 
-	const shared = limit.DefaultLeases - limit.RootLeases
+	const forRoot = limit.DefaultLeases / limit.RootLeasePart
+	const shared = limit.DefaultLeases - forRoot
 	s.want(limit.ErrLeaseShare, grants("ua", shared/2+1)...)
 	s.restart()
 	s.want(limit.ErrLeaseShare, revokeBy("ua", 1), grantBy("ua", -1), grantBy("ua", -2))
 	s.want(limit.ErrLeaseShare, grants("ub", shared/4+1)...)
-	s.want(limit.ErrLeases, grants(auth.Root, shared/4+limit.RootLeases+1)...)
+	s.want(limit.ErrLeases, grants(auth.Root, shared/4+forRoot+1)...)
+
+	raised := grants("ua", 1)[0]
+	raised.Limits.Leases = 2 * limit.DefaultLeases
+	s.want(nil, raised)
 }
 
 // TestLeaseOwners: a user can neither end another user's lease nor make it unusable for its owner.
@@ -263,5 +270,32 @@ func TestLeaseOwners(t *testing.T) {
 		if step := steps[i]; !errors.Is(got[i], step.want) || !errors.Is(inOneBatch, step.want) {
 			t.Errorf("%s: got %v, and %v in one batch, want %v", step.name, got[i], inOneBatch, step.want)
 		}
+	}
+}
+
+// TestLeasesPassToUsersOfTheSameRole: an application keeps its leases when it changes to another user.
+func TestLeasesPassToUsersOfTheSameRole(t *testing.T) {
+	change := func(c auth.Change) Command { return Command{Caller: auth.Caller{Name: auth.Root}, Auth: &c} }
+	add := func(user string) Command { return change(auth.Change{Op: auth.AddUser, User: user}) }
+	join := func(user string) Command { return change(auth.Change{Op: auth.GrantRole, User: user, Role: "app"}) }
+	deleteOwner := change(auth.Change{Op: auth.DeleteUser, User: "old"})
+
+	for name, changes := range map[string][]Command{
+		"the owner exists":     {add("other")},
+		"it is deleted":        {deleteOwner},
+		"it is added again":    {deleteOwner, add("old")},
+		"it has lost its role": {change(auth.Change{Op: auth.RevokeRole, User: "old", Role: "app"})},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLimitStore(t)
+			s.want(nil, withUsers(), change(auth.Change{Op: auth.AddRole, Role: "app"}),
+				change(auth.Change{Op: auth.GrantPermission, Role: "app", Permission: auth.OnPrefix(auth.Write, "a")}))
+			s.want(nil, add("old"), join("old"), add("new"), join("new"), grantBy("old", 1), attachBy("old", "a1", 1))
+			s.want(nil, changes...)
+
+			s.want(auth.ErrDenied, revokeBy("ub", 1))
+			s.want(auth.ErrDenied, attachBy("ub", "ub", 1))
+			s.want(nil, attachBy("new", "a2", 1), revokeBy("new", 1))
+		})
 	}
 }

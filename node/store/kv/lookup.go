@@ -23,17 +23,22 @@ func (l *lookup) open(db engine.DB) {
 
 // newestMeta returns a key's newest version, or the revision of its deletion.
 func (l *lookup) newestMeta(key []byte) (keyMeta, error) {
+	kv, err := l.find(key, latest)
+	return kv.keyMeta(), err
+}
+
+// find is findVersion on the database.
+func (l *lookup) find(key []byte, at Revision) (KeyValue, error) {
 	l.count++
 	if l.finder == nil {
 		finder, err := l.db.NewFinder()
 		if err != nil {
-			return keyMeta{}, readError(fmt.Sprintf("key %q", key), err)
+			return KeyValue{}, readError(fmt.Sprintf("key %q", key), err)
 		}
 		l.finder = finder
 	}
 
-	kv, err := findVersion(l.finder, &l.row, key, latest)
-	return kv.keyMeta(), err
+	return findVersion(l.finder, &l.row, key, at)
 }
 
 // close releases the state. Errors of Close are ignored, because the lookups have already reported them.

@@ -3,8 +3,6 @@ package kv
 import (
 	"fmt"
 	"testing"
-
-	"raftsman.dev/node/store/turn"
 )
 
 // TestManyValues: a range on several goroutines, and a pass in one or many parts, give each key its newest value. The
@@ -14,7 +12,7 @@ func TestManyValues(t *testing.T) {
 		w, s := &entryBuilder{}, mustOpen(t, "s", g.options("s"))
 		defer mustClose(t, s)
 
-		const keys = 2 * maxFetchers * valuesPerStep
+		const keys = 2000
 		tails := []string{"", value("x"), string(noise(700))}
 		want := map[string]string{}
 		for n := range keys * 3 / 2 {
@@ -23,7 +21,7 @@ func TestManyValues(t *testing.T) {
 			mustApply(t, s, []Entry{w.put(key, want[key])})
 		}
 
-		res, err := s.Read(turn.NewContext(t.Context(), turn.NewShare()), everything())
+		res, err := s.ReadWithin(t.Context(), everything(), Budget{Step: func() error { return nil }})
 		must(t, err)
 		_, inOnePart := contentsOf(t, s, 64<<20)
 		_, inManyParts := contentsOf(t, s, 16<<10)

@@ -84,7 +84,6 @@ func (b *batch) writePiece() error {
 	s.pieces.Add(1)
 
 	b.dropWrites()
-	b.storedRevision = b.history.last.revision
 	return nil
 }
 

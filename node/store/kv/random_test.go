@@ -389,11 +389,8 @@ func (p *modelTest) catchUp(s *Store) {
 
 		n := min(uint64(1+p.gen.rng.IntN(size)), uint64(len(p.log))-at)
 		entries := slices.Clone(p.log[at : at+n])
-		for i := range entries { // which responses are created, and their maximum size, differ between members
+		for i := range entries { // which responses are created differs between members
 			entries[i].NoAnswer = p.gen.one(4)
-			if p.gen.one(4) {
-				entries[i].MaxAnswerBytes = 1 + p.gen.rng.IntN(1000)
-			}
 		}
 
 		got, err := s.Apply(entries, 0, nil)
@@ -403,7 +400,7 @@ func (p *modelTest) catchUp(s *Store) {
 
 		for i := range got {
 			have, want := show(&got[i]), p.want[at+uint64(i)]
-			if entries[i].NoAnswer || got[i].AnswerTooLarge {
+			if entries[i].NoAnswer {
 				want, _, _ = strings.Cut(want, " [")
 				want += " [ ]"
 			}
@@ -466,7 +463,7 @@ func (p *modelTest) streamed(s *Store, r *RangeRequest) (Result, error) {
 	v := s.View()
 	defer mustClose(p.t, v)
 	complete := RangeResult{Revision: v.Revision()}
-	err := v.Stream(p.t.Context(), r, p.gen.rng.IntN(40), anyRoom, func(c Chunk) error {
+	err := v.Stream(p.t.Context(), r, p.gen.rng.IntN(40), Budget{}, func(c Chunk) error {
 		complete.KVs = append(complete.KVs, c.KVs...)
 		complete.Count, complete.More = c.Count, c.More
 		return nil

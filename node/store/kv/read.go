@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/limit"
 )
 
 // errStop ends an iteration early. The function that iterates returns it.
@@ -71,7 +70,7 @@ func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error)
 	}
 
 	onePointRead := len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead()
-	if onePointRead {
+	if onePointRead && !t.Success[0].Range.KeysOnly && !t.Success[0].Range.CountOnly {
 		if res, ok, err := s.readOne(t.Success[0].Range, b.Reserve); ok || err != nil {
 			return res, err
 		}
@@ -80,11 +79,11 @@ func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error)
 	v := s.View().Within(ctx, b)
 	defer v.Close()
 
-	chosen, err := plan(v, &t, work{max: limit.DefaultWork})
+	chosen, err := choose(v.stateAt(latest), &t)
 	if err != nil {
 		return Result{}, err
 	}
-	return readTxn(v, &chosen, b.reserve)
+	return v.readTxn(&chosen, b)
 }
 
 // isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does
@@ -132,12 +131,10 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 			return Result{}, false, err
 		}
 
-		res := &RangeResult{Revision: p.meta.revision}
-		if ok {
-			res.visit(r, kv)
+		res := &RangeResult{Revision: p.meta.revision, Count: int64(countTrue(ok))}
+		if ok && r.matches(&kv) {
+			res.KVs = []KeyValue{kv}
 		}
-
-		res.finish(r)
 		return Result{Revision: res.Revision, Succeeded: true, Responses: []OpResult{{Range: res}}}, true, nil
 	}
 

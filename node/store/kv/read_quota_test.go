@@ -35,8 +35,8 @@ func TestRejectedReadsDoNotAllocate(t *testing.T) {
 			runtime.ReadMemStats(&before)
 			for range reads {
 				charged := 0
-				_, err := s.ReadWithQuota(t.Context(), Txn{Success: ops},
-					func(bytes int) error { charged += bytes; return full })
+				_, err := s.ReadWithin(t.Context(), Txn{Success: ops},
+					Budget{Reserve: func(bytes int) error { charged += bytes; return full }})
 				if !errors.Is(err, full) || charged < size {
 					t.Fatalf("%s: %d bytes were charged: %v", name, charged, err)
 				}
@@ -62,12 +62,12 @@ func TestReadRejectedDuringWrites(t *testing.T) {
 	index := uint64(1)
 	mustApply(t, s, puts(index, index, key, "v"))
 
-	_, err := s.ReadWithQuota(t.Context(), Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("key")}}}},
-		func(int) error {
+	_, err := s.ReadWithin(t.Context(), Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("key")}}}},
+		Budget{Reserve: func(int) error {
 			index++
 			mustApply(t, s, puts(index, index, key, "v"))
 			return full
-		})
+		}})
 	if !errors.Is(err, full) {
 		t.Errorf("the read returned %v, want %v", err, full)
 	}
@@ -100,11 +100,11 @@ func TestWaitingStreamHoldsNoIterators(t *testing.T) {
 			}
 		}
 
-		must(t, v.Stream(t.Context(), r, 100, func(bytes int) error {
+		must(t, v.Stream(t.Context(), r, 100, Budget{Reserve: func(bytes int) error {
 			idle()
 			room = bytes
 			return nil
-		}, func(c Chunk) error {
+		}}, func(c Chunk) error {
 			idle()
 			size := 0
 			for _, kv := range c.KVs {

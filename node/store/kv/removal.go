@@ -67,56 +67,32 @@ func (e *txnExecution) remove(key []byte, previous keyMeta) {
 	e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, nil, e.hash(key), previous)
 }
 
-func (e *txnExecution) delete(d *DeleteRequest) (*DeleteResult, error) {
-	lo, hi, one := bounds(d.Key, d.End)
-	if one {
-		return e.deleteKey(lo, d.PrevKV)
-	}
-	return e.deleteRange(lo, hi, d.PrevKV)
-}
-
-// deleteKey deletes a key if it exists. It returns the key's version if prevKV is set and the response has room. The
-// cache suffices, except for the value.
-func (e *txnExecution) deleteKey(key []byte, prevKV bool) (*DeleteResult, error) {
-	previous, err := e.newestMeta(key, e.hash(key))
-	if err != nil || previous.version <= 0 {
-		return &DeleteResult{}, err
-	}
-
-	res := &DeleteResult{Deleted: 1}
-	if prevKV && !e.noAnswer {
-		kv, _, err := e.get(key, nil)
-		if err := e.answerError(err); err != nil {
-			return nil, err
+// delete deletes a single key, or the spans that the plan has found for a range. It returns the number of keys.
+func (e *txnExecution) delete(d *DeleteRequest, spans []span) (deleted int64, err error) {
+	if key, _, one := bounds(d.Key, d.End); one {
+		previous, err := e.newestMeta(key, e.hash(key))
+		if err != nil || previous.version <= 0 {
+			return 0, err
 		}
-		if e.charge(answerBytes(&kv)) == nil {
-			res.Prev = []KeyValue{kv}
-		}
+		e.remove(key, previous)
+		return 1, nil
 	}
 
-	e.remove(key, previous)
-	return res, nil
-}
-
-// deleteRange is deleteKey for the keys in [lo, hi).
-func (e *txnExecution) deleteRange(lo, hi []byte, prevKV bool) (res *DeleteResult, err error) {
-	res = &DeleteResult{}
-	res.Deleted, err = e.removeAll(lo, func(from []byte, p *portion) error {
-		return e.scan(from, hi, func(kv KeyValue) error {
-			if err := p.add(kv.Key, kv.keyMeta()); err != nil {
-				return err
-			}
-			if !prevKV || e.noAnswer || e.charge(answerBytes(&kv)) != nil {
-				res.Prev = nil
-				return nil
-			}
-
-			prev, err := e.complete(kv)
-			res.Prev = append(res.Prev, prev)
-			return e.answerError(err)
+	for _, s := range spans {
+		n, err := e.removeAll(s.lo, func(from []byte, p *portion) error {
+			return e.scanVersions(from, s.hi, func(kv *KeyValue) error {
+				if kv.Version == 0 {
+					return nil
+				}
+				return p.add(kv.Key, kv.keyMeta())
+			})
 		})
-	})
-	return res, err
+		if err != nil {
+			return 0, err
+		}
+		deleted += n
+	}
+	return deleted, nil
 }
 
 // deleteAttached deletes the keys that are attached to a lease.

@@ -73,7 +73,7 @@ func (p *modelTest) comparePast(s *Store) {
 	defer mustClose(p.t, v)
 
 	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool {
-		kv, err := v.complete(e.KV)
+		kv, err := e.KV.complete(v.snap)
 		got = append(got, kv)
 		return err == nil
 	}))

@@ -334,12 +334,6 @@ func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	return ids, err
 }
 
-// CheckLeases is Census.Check for the committed keys and that many leases.
-func (l *Loader) CheckLeases(leases int) error {
-	census := Census{leaseKeys: l.b.s.leaseCounts.keys}
-	return census.Check(leases)
-}
-
 // Completion is what a store needs besides its keys.
 type Completion struct {
 	Auth *auth.State
@@ -354,14 +348,14 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors are those of Commit and CheckLeases, and ErrMalformed if a
+// Finish completes the store and makes it durable. Errors are those of Commit and Census.Check, and ErrMalformed if a
 // key is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
 		return err
 	}
-	if err := l.CheckLeases(len(c.Leases)); err != nil {
+	if err := new(Census).Check(len(c.Leases)); err != nil {
 		return err
 	}
 

@@ -83,7 +83,7 @@ func (o *Options) setDefaults() {
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
 	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
 	o.StretchKeys = cmp.Or(o.StretchKeys, 512)
-	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, 512)
+	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, largeValueBytes)
 	o.PieceBytes = cmp.Or(o.PieceBytes, 4<<20)
 	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
 	if o.Hash == nil {
@@ -211,11 +211,6 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	leaseCounts, err := readLeaseCounts(gen.db)
-	if err != nil {
-		return err
-	}
-
 	users, err := readAuth(gen.db)
 	if err != nil {
 		return err
@@ -223,7 +218,7 @@ func (s *Store) adopt(gen *generation) error {
 
 	s.published.auth.Store(users)
 	s.gen = gen
-	s.leaseCounts = leaseCounts
+	s.leaseCounts = countLeases(leases)
 	s.meta = m
 	s.windows = windows
 	s.leases = leases

@@ -523,6 +523,3 @@ func TestPebbleFormatIsPinned(t *testing.T) {
 		t.Fatalf("the database is in Pebble format %d, not %d", got, lsm.Format)
 	}
 }
-
-// anyRoom accepts any chunk size, for tests that do not check the memory of streams.
-func anyRoom(int) error { return nil }

@@ -32,11 +32,7 @@ func (v *View) Stream(ctx context.Context, r *RangeRequest, bytes int, b Budget,
 		return err
 	}
 
-	src, err := stateFor(v.Within(ctx, b), r.Revision)
-	if err != nil {
-		return err
-	}
-
+	src := v.Within(ctx, b).stateFor(r)
 	lo, hi, one := bounds(r.Key, r.End)
 	if one {
 		hi = append(slices.Clone(lo), 0)

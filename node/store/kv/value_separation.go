@@ -20,6 +20,9 @@ import (
 // written once instead of twice, in order of revisions, so compactions need not sort it, and the rows that the
 // database sorts by key are small.
 
+// largeValueBytes is the default of Options.ValueSeparationThreshold. Frozen: responses are measured with it.
+const largeValueBytes = 512
+
 // valueRef describes a separated value. It is zero if the value is not separated.
 type valueRef struct {
 	bytes  uint32 // of the value

@@ -189,8 +189,8 @@ type storedState struct {
 	meter *meter
 }
 
-// stat returns a key's version without a separated value. The caller owns the result.
-func (s storedState) stat(key []byte) (KeyValue, bool, error) {
+// find returns a key's version without a separated value. The caller owns the result.
+func (s storedState) find(key []byte, _ bool) (KeyValue, bool, error) {
 	if err := s.meter.add(lookupWork); err != nil {
 		return KeyValue{}, false, err
 	}
@@ -215,8 +215,9 @@ func (s storedState) stat(key []byte) (KeyValue, bool, error) {
 	return kv, true, nil
 }
 
+// get is find with the value. charge, unless it is nil, receives the size first and may return an error.
 func (s storedState) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	kv, ok, err := s.stat(key)
+	kv, ok, err := s.find(key, true)
 	if ok && charge != nil {
 		err = charge(answerBytes(&kv))
 	}
@@ -240,16 +241,6 @@ func (s storedState) complete(kv KeyValue) (KeyValue, error) {
 		return KeyValue{}, err
 	}
 	return kv.complete(s.r)
-}
-
-// scanDeleted calls f for the keys in [lo, hi) that were deleted at or after a revision and do not exist again.
-func (s storedState) scanDeleted(lo, hi []byte, since Revision, f func(key []byte) error) error {
-	return s.scanVersions(lo, hi, func(kv *KeyValue) error {
-		if kv.Version > 0 || kv.ModRevision < since {
-			return nil
-		}
-		return f(kv.Key)
-	})
 }
 
 // scanVersions is scan with the deletions.

@@ -139,10 +139,9 @@ func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
 		"a missing key":         {Key: []byte("missing")},
 		"a range of later keys": {Key: []byte{0}, End: []byte{0}, Revision: 1},
 	} {
-		err := s.withView(ended, func(v *View) error {
-			_, err := readRange(v, r, func(int) error { return nil })
-			return err
-		})
+		v := s.View().Within(ended, Budget{})
+		_, err := v.readRange(r, Budget{})
+		mustClose(t, v)
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -229,16 +228,16 @@ func (c *endingContext) Err() error {
 
 // TestCountContinues: a count ends with its request, and the next one does not begin anew.
 func TestCountContinues(t *testing.T) {
-	const keys = 20 * rowsPerCheck
+	const keys = 5000
 	w, s := &entryBuilder{}, openCounted(t)
 	mustApply(t, s, w.keys(0, keys))
 
 	count := Txn{Success: []Op{{Range: &RangeRequest{Key: numbered(0), End: []byte{0}, CountOnly: true}}}}
-	if _, err := s.Read(&endingContext{t.Context(), 16}, count); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := s.Read(&endingContext{t.Context(), 4000}, count); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("the first count ends with %v", err)
 	}
 
-	res, err := s.Read(&endingContext{t.Context(), 16}, count)
+	res, err := s.Read(&endingContext{t.Context(), 4000}, count)
 	if err != nil || res.Responses[0].Range.Count != keys {
 		t.Errorf("the second count returns %v, %v; want %d keys", res, err, keys)
 	}

@@ -99,18 +99,13 @@ func (v *View) Revision() Revision { return v.meta.revision }
 // Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
 func (v *View) Compacted() Revision { return v.meta.compacted }
 
-func (v *View) position() *meta { return &v.meta }
-
-// lease and leaseKeyCount assume that every lease exists and is empty. Leases are checked when a command is applied.
-func (v *View) lease(int64) (Lease, bool) { return Lease{}, true }
-
-func (v *View) leaseKeyCount(int64) int { return 0 }
-
-func (v *View) scanDeleted(lo, hi []byte, f func(key []byte) error) error {
-	return v.stateAt(latest).scanDeleted(lo, hi, v.meta.compacted, f)
+// stateFor returns the state that a range reads.
+func (v *View) stateFor(r *RangeRequest) storedState {
+	if r.Revision > 0 {
+		return v.stateAt(r.Revision)
+	}
+	return v.stateAt(latest)
 }
-
-func (v *View) atRevision(at Revision) (state, error) { return v.stateAt(at), nil }
 
 func (v *View) stateAt(at Revision) storedState {
 	return storedState{r: v.snap, at: at, view: v, meter: v.meter}
@@ -207,19 +202,9 @@ func (v *View) Leases(f func(Lease) bool) error {
 	return cmp.Or(err, stopped)
 }
 
-func (v *View) stat(key []byte) (KeyValue, bool, error) { return v.stateAt(latest).stat(key) }
-
-func (v *View) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	return v.stateAt(latest).get(key, charge)
-}
-
 func (v *View) scan(lo, hi []byte, f func(KeyValue) error) error {
 	return v.stateAt(latest).scan(lo, hi, f)
 }
-
-func (v *View) complete(kv KeyValue) (KeyValue, error) { return v.stateAt(latest).complete(kv) }
-
-func (v *View) fetchAll(kvs []KeyValue) error { return v.stateAt(latest).fetchAll(kvs) }
 
 // fetch is KeyValue.fetch, and counts the work.
 func (v *View) fetch(kv *KeyValue, buf *[]byte) error {

@@ -3,223 +3,183 @@ package kv
 import (
 	"bytes"
 	"slices"
-	"sort"
 
 	"raftsman.dev/node/store/limit"
 )
 
-// A small transaction can take far more time than its size: it may scan the same keys many times. No other command is
-// applied meanwhile, and the member does the work again when it replays its log. So the work is counted before the
-// transaction writes anything, and limited (limit.DefaultWork).
+// A small transaction can scan many keys. No other command is applied meanwhile, and the member does the work again
+// when it replays its log. So the plan counts the keys as it passes them, and stops at Limits.Work.
 //
-// All members must count the same. The count therefore uses only the transaction and the logical state before it: keys
-// and values, and the deletions since the compacted revision. It does not depend on what a member really
-// reads, which differs with its batches, its purged history, and whether it creates the response.
+// Invariant: all members count the same. A scan therefore counts only the keys whose rows every member has:
 //
-// The first pass over a key is free, once for the compares, once for the ranges and once for the deletes. So a store of
-// any size allows one scan, a key that is deleted does not count, and most transactions are counted without any read.
-
-// The work of the parts of a transaction, in keys.
+//	compacted at 5    a: put@2   b: put@3 delete@4   c: put@3 delete@7
+//	a scan counts     a and c. GC may have removed b on one member and not on another
+//
+// Keys like b take time as well, even after GC, until the engine has dropped them. Only the number of passes over them
+// can be bounded. Ranges that do not overlap make up one pass, and each pass after the plainPasses counts as passWork.
 const (
-	// localWork stands for work that differs between members, and so can only be limited by how often it occurs: to
-	// pass rows that the engine has not removed yet, or to derive a past state from a batch.
-	localWork = 3000
-	// overlapWork replaces localWork for a scan that overlaps an earlier one in a writing transaction. Nothing bounds
-	// the rows of keys that were deleted before the compacted revision, so a write may pass them only about 30 times.
-	overlapWork = 30_000
+	plainPasses = 2 // a compare and a read of the same range
+	passWork    = 30_000
 )
 
-// work counts the work of one transaction. Its methods return limit.ErrWork or limit.ErrKeptBytes, or an error of the
-// source.
-type work struct {
-	src source
-	max int // in keys
-	// writing is set for a transaction that goes through the log. Any other delays no write, and ends with its request.
-	writing bool
-	// estimating counts the first pass over a key as well; see AwaitTurn.
-	estimating bool
-
-	total                   int // in keys
-	compared, read, deleted coverage
-	puts                    int // number of puts so far
-	putsSorted              int // number of puts before the last scan
-	keptValues, keptBytes   int
-}
-
-func (w *work) add(keys int) error {
-	w.total += keys
-	if w.total > w.max {
-		return limit.ErrWork
+func (p *planner) addWork(work int) error {
+	p.work += work
+	if p.work > p.limits.Work {
+		return limit.ErrWork.At(p.limits.Work)
 	}
 	return nil
 }
 
-// addBytes counts a visit of a key with that many bytes.
-func (w *work) addBytes(bytes int) error { return w.add(1 + bytes/bytesPerKey) }
-
-// addCompared counts a value in the range of a compare. In a write even the first pass counts: every member must read
-// the value, and unlike that of a range no response bounds it.
-func (w *work) addCompared(bytes int) error {
-	if !w.writing {
-		return nil
+// addToPass adds a span to the first pass that has none of its keys, and reports whether that is a plain one.
+func (p *planner) addToPass(s span) (plain bool, err error) {
+	i := slices.IndexFunc(p.passes, func(pass coverage) bool { return !pass.overlaps(s) })
+	if i < 0 {
+		i = len(p.passes)
+		p.passes = append(p.passes, nil)
+		err = p.addWork(passWork * countTrue(i >= plainPasses))
 	}
-	return w.add(bytes / bytesPerKey)
+	p.passes[i].add(s)
+	return i < plainPasses, err
 }
 
-// addScan counts a scan of some keys at a revision, 0 for the newest, and adds it to the earlier scans of its kind.
-func (w *work) addScan(earlier *coverage, at Revision, keys span, values bool) error {
-	repeated := earlier.add(keys)
-	cost := seekWork
-	switch {
-	case len(repeated) > 0 && w.writing:
-		cost = overlapWork
-	case len(repeated) > 0:
-		cost = localWork
+func (p *planner) addResponse(bytes int) error {
+	p.responseBytes += bytes
+	if most := p.limits.ResponseBytes; most > 0 && p.responseBytes > most {
+		return limit.ErrResponseBytes.At(most)
 	}
-	if len(repeated) > 0 || w.puts > w.putsSorted { // the scan passes the transaction's own puts, or sorts them
-		cost += w.puts
-		w.putsSorted = w.puts
-	}
-	if err := w.add(cost); err != nil {
-		return err
-	}
-
-	if w.estimating {
-		repeated = []span{keys}
-	}
-	if len(repeated) == 0 {
-		return nil
-	}
-	return w.addPass(repeated, at, values)
+	return nil
 }
 
-// addPass counts the keys that a scan of some spans at a revision passes, whether they exist at that revision or not.
-func (w *work) addPass(spans []span, at Revision, values bool) error {
-	scanned, err := stateFor(w.src, at)
+// addKept counts a value that a put keeps. The first one fits into memory: a request has contained it.
+func (p *planner) addKept(bytes int) error {
+	p.keptValues++
+	if p.keptValues > 1 {
+		p.keptBytes += bytes
+	}
+	if p.keptBytes > limit.KeptBytes {
+		return limit.ErrKeptBytes
+	}
+	return p.addWork(keyWork(bytes))
+}
+
+// plannedState is the state that a write reads, and counts the work. Single keys of the newest state count as none: the
+// size of the request bounds their number.
+type plannedState struct {
+	*planner
+	// at is the revision. 0 and less are the newest state, with the writes that the plan has noted.
+	at Revision
+	// deleting is set for the scan of a range that has just been noted as deleted. It still finds those keys.
+	deleting bool
+}
+
+func (s *plannedState) find(key []byte, withValue bool) (KeyValue, bool, error) {
+	if s.at > 0 {
+		return s.findPast(key)
+	}
+	if err := s.indexWrites(); err != nil || s.deleted.contains(key) { // no put may follow the deletion of its key
+		return KeyValue{}, false, err
+	}
+
+	hash := s.b.hash(key)
+	if own := s.written.find(key, hash); own != nil {
+		return own.kv, own.kv.Version > 0, nil
+	}
+
+	// The cache answers repeated reads of a missing key. In the database each would pass all its removed versions.
+	newest, err := s.b.newestMeta(key, hash)
+	if err != nil || newest.version == 0 {
+		return KeyValue{}, false, err
+	}
+	if withValue {
+		kv, err := s.b.versionAt(key, latest)
+		return kv, err == nil, err
+	}
+	return KeyValue{
+		Key:            key,
+		CreateRevision: newest.create,
+		ModRevision:    newest.mod,
+		Version:        newest.version,
+		Lease:          newest.lease,
+	}, true, nil
+}
+
+func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
+	if err := s.addWork(seekWork); err != nil {
+		return KeyValue{}, false, err
+	}
+
+	kv, err := s.b.versionAt(key, s.at)
+	if err == nil && kv.Version == 0 { // the lookup may have passed all removed versions
+		_, err = s.addToPass(span{key, append(bytes.Clone(key), 0)})
+	}
+	return kv, kv.Version > 0, err
+}
+
+func (s *plannedState) scan(lo, hi []byte, f func(KeyValue) error) error {
+	free, err := s.beginScan(span{lo, hi})
 	if err != nil {
 		return err
 	}
 
-	addDeleted := func(key []byte) error { return w.addBytes(len(key)) } // the engine may still have their rows
-	for _, s := range spans {
-		if err := w.addLaterKeys(s, at); err != nil {
-			return err
-		}
-		if err := w.addKeys(scanned, s, values); err != nil {
-			return err
-		}
-		if err := w.src.scanDeleted(s.lo, s.hi, addDeleted); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addLaterKeys counts the present keys of a span that were created after a revision.
-func (w *work) addLaterKeys(s span, at Revision) error {
-	if !isPast(w.src, at) {
-		return nil
-	}
-	return w.src.scan(s.lo, s.hi, func(kv KeyValue) error {
-		if kv.CreateRevision <= at {
+	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.overlaps(span{lo, hi})
+	visit := func(newest *KeyValue) (err error) {
+		mayBePurged := newest.Version == 0 && newest.ModRevision <= s.b.meta.compacted
+		if mayBePurged {
 			return nil
 		}
-		return w.addBytes(len(kv.Key))
-	})
-}
 
-// addKeys counts the keys of a span.
-func (w *work) addKeys(scanned state, s span, values bool) error {
-	return scanned.scan(s.lo, s.hi, func(kv KeyValue) error {
-		if !values {
-			kv = kv.withoutValue()
+		kv, work := *newest, keyWork(len(newest.Key))
+		if s.at > 0 && kv.ModRevision > s.at {
+			kv, err = s.b.versionAt(kv.Key, s.at)
+			work += lookupWork
 		}
-		return w.addBytes(len(kv.Key) + kv.ValueBytes())
-	})
-}
+		if err == nil && !free {
+			err = s.addWork(work)
+		}
 
-// addRange counts a range, whose revision must be readable. The limit of a range saves nothing, because its count
-// includes the remaining keys. A read of one present key is free: it is bounded by the size of its response.
-func (w *work) addRange(r *RangeRequest) error {
-	if r.isPointRead() {
-		return nil
-	}
-
-	lo, hi, one := bounds(r.Key, r.End)
-	if one {
-		hi = append(bytes.Clone(lo), 0)
-	}
-	if r.Revision > 0 && w.writing {
-		if err := w.add(localWork); err != nil {
+		exists := kv.Version > 0 && (!hidesDeleted || !s.deleted.contains(kv.Key))
+		if err != nil || !exists {
 			return err
 		}
-	}
-	return w.addScan(&w.read, r.Revision, span{lo, hi}, one || r.readsValues())
-}
-
-// addDelete counts a delete.
-func (w *work) addDelete(d *DeleteRequest) error {
-	lo, hi, one := bounds(d.Key, d.End)
-	if one {
-		return nil
-	}
-	return w.addScan(&w.deleted, 0, span{lo, hi}, false)
-}
-
-// addPut counts a put. The first value that is kept is free: a request has contained it.
-func (w *work) addPut(p *PutRequest) error {
-	w.puts++
-	if !p.IgnoreValue {
-		return nil
+		return f(kv)
 	}
 
-	w.keptValues++
-	if w.keptValues == 1 {
-		return nil
+	if s.at > 0 {
+		return s.b.scanVersions(lo, hi, visit)
 	}
-
-	kept, _, err := w.src.get(p.Key, nil)
-	w.keptBytes += len(kept.Value)
-	switch {
-	case err != nil:
+	if err := s.indexWrites(); err != nil {
 		return err
-	case w.keptBytes > limit.KeptBytes:
-		return limit.ErrKeptBytes
 	}
-	return w.addBytes(len(kept.Value))
+	return s.written.scanOver(s.b.scanVersions, lo, hi, visit)
 }
 
-// span is the keys [lo, hi); a nil hi is no upper bound.
-type span struct{ lo, hi []byte }
+// beginScan counts the beginning of a scan, and reports whether Limits.FreePass exempts its keys.
+func (s *plannedState) beginScan(keys span) (free bool, err error) {
+	if err := s.addWork(seekWork); err != nil || s.deleting { // the deleted spans do not overlap
+		return s.limits.FreePass, err
+	}
+	plain, err := s.addToPass(keys)
+	return plain && s.limits.FreePass, err
+}
 
-// endsAfter reports whether a key is below the span's upper bound.
-func (s span) endsAfter(key []byte) bool { return s.hi == nil || bytes.Compare(key, s.hi) < 0 }
+// complete reads a value that is compared or sorted by. No response bounds these, so they always count.
+func (s *plannedState) complete(kv KeyValue) (KeyValue, error) {
+	if err := s.addWork(kv.ValueBytes() / bytesPerKey); err != nil {
+		return KeyValue{}, err
+	}
+	return s.b.stored().complete(kv)
+}
 
-func (s span) contains(key []byte) bool { return bytes.Compare(s.lo, key) <= 0 && s.endsAfter(key) }
-
-// coverage is a set of keys, as sorted spans that are not empty and do not overlap.
-type coverage []span
-
-// add adds a span to the set, and returns the parts of it that the set already had, in order.
-func (c *coverage) add(s span) (repeated []span) {
-	if !s.endsAfter(s.lo) {
+// fetchAll reads values that only the response needs. If one is damaged, the command is applied without a response, as
+// on the other members.
+func (s *plannedState) fetchAll(kvs []KeyValue) error {
+	err := s.b.stored().fetchAll(kvs)
+	if err != nil && s.b.s.gen.noteDamage(err) {
+		s.noAnswer = true
 		return nil
 	}
-
-	all := *c
-	from := sort.Search(len(all), func(i int) bool { return all[i].endsAfter(s.lo) })
-	to, union := from, s
-	for ; to < len(all) && s.endsAfter(all[to].lo); to++ {
-		part := all[to]
-		if bytes.Compare(part.lo, s.lo) < 0 {
-			union.lo, part.lo = part.lo, s.lo
-		}
-		if s.hi != nil && part.endsAfter(s.hi) {
-			union.hi, part.hi = part.hi, s.hi
-		}
-		repeated = append(repeated, part)
-	}
-
-	*c = slices.Replace(all, from, to, union)
-	return repeated
+	return err
 }
+
+// beginCount returns nil: counts are only kept for published states.
+func (s *plannedState) beginCount() *rangeCount { return nil }

@@ -13,18 +13,23 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// workOf returns the work that is counted for a transaction, and its error.
-func workOf(src source, t *Txn) (int, error) {
-	p := planner{work: work{src: src, max: limit.DefaultWork, writing: true}}
-	b, err := p.choose(t)
-	if err == nil {
-		err = p.check(&b)
-	}
-	return p.total, err
+// cost is what the plan of a transaction counts.
+type cost struct{ work, responseBytes int }
+
+// costOf plans a transaction on an open batch.
+func costOf(b *batch, t *Txn, limits Limits, noAnswer bool) (cost, error) {
+	var p planner
+	p.begin(b, limits, noAnswer)
+	_, err := p.plan(t)
+	return cost{p.work, p.responseBytes}, err
+}
+
+func limited(limits Limits, ops ...Op) Command {
+	return Command{Limits: limits, Txn: Txn{Success: ops}}
 }
 
 // TestWorkIsEqualOnAllMembers counts random transactions on two members. One commits every entry, purges at once and
-// separates values. The other has long batches, purges nothing and separates no value.
+// separates values. The other has long batches, purges nothing, separates no value and creates no responses.
 func TestWorkIsEqualOnAllMembers(t *testing.T) {
 	for _, seed := range seeds.Of(t, 4) {
 		eager := mustOpen(t, "a", onDisk(memory.New()))
@@ -47,15 +52,17 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 			}
 
 			txn := g.txn(0, false)
-			txn.Compares = slices.Repeat(txn.Compares, 2)
-			txn.Success = slices.Repeat(txn.Success, 2)
+			limits := Limits{Work: 1 << g.rng.IntN(20), FreePass: g.one(8), ResponseBytes: g.rng.IntN(5000)}
+			if g.one(4) {
+				c.Limits = limits
+			}
 			eager.batch.begin()
-			want, wantErr := workOf(&eager.batch, &txn)
-			got, err := workOf(&lazy.batch, &txn)
+			want, wantErr := costOf(&eager.batch, &txn, limits, false)
+			got, err := costOf(&lazy.batch, &txn, limits, true)
 			if got != want || sentinel(err) != sentinel(wantErr) {
 				t.Fatalf("seed %d, entry %d: %d, %v in a batch; %d, %v without", seed, index, got, err, want, wantErr)
 			}
-			counted += countTrue(want%seekWork != 0)
+			counted += countTrue(want.work%seekWork != 0)
 
 			applyToBoth(t, eager, lazy, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}, g.one(30))
 		}
@@ -73,7 +80,10 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 // applyToBoth commits an entry on eager and purges its history. It adds the entry to the open batch of lazy.
 func applyToBoth(t *testing.T, eager, lazy *Store, e Entry, commitLazy bool) {
 	t.Helper()
-	mustApply(t, eager, []Entry{e})
+	before := eager.Applied().StateHash
+	if res := mustApply(t, eager, []Entry{e})[0]; res.Err != nil && eager.Applied().StateHash != before {
+		t.Fatalf("entry %d has changed the state, although it has failed: %v", e.Index, res.Err)
+	}
 	_, gcErr := eager.GC(1 << 20)
 
 	lazy.batch.meta.Index, lazy.batch.meta.Term = e.Index, e.Term
@@ -91,43 +101,71 @@ func applyToBoth(t *testing.T, eager, lazy *Store, e Entry, commitLazy bool) {
 // wantLeaseCounts compares the counts that a store has kept with those that it would read at a start.
 func wantLeaseCounts(t *testing.T, s *Store) {
 	t.Helper()
-	want, err := readLeaseCounts(s.gen.db)
+	leases, err := readLeases(s.gen.db)
+	want := countLeases(leases)
 	got := s.leaseCounts
-	if err != nil || got.all != want.all || !maps.Equal(got.byOwner, want.byOwner) || !maps.Equal(got.keys, want.keys) {
+	if err != nil || got.all != want.all || !maps.Equal(got.byOwner, want.byOwner) {
 		t.Fatalf("counts of leases: %+v, want %+v; %v", got, want, err)
 	}
 }
 
-// TestFirstPassIsFree: comparing, reading and deleting a range once each counts no key, so the range may have any size.
-func TestFirstPassIsFree(t *testing.T) {
+// TestFreePass: a small limit stops the first pass over present or deleted keys at once. With FreePass the same
+// transactions succeed.
+func TestFreePass(t *testing.T) {
 	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...))
-	v := s.View()
-	defer v.Close()
+	s.want(nil, commandOf(numberedPuts("gone", 1000, nil)...), commandOf(deleteOn("gone")))
+	s.want(nil, commandOf(numberedPuts("present", 1000, nil)...))
 
-	txn := comparesOn("p", 1)
-	txn.Success = []Op{rangeOn("p", 0), deleteOn("p")}
-	if got, err := workOf(v, &txn); err != nil || got != 3*seekWork {
-		t.Errorf("one pass of each kind: %d, %v", got, err)
+	const work = 3 * seekWork
+	for _, prefix := range []string{"gone", "present"} {
+		ops := []Op{{Txn: new(comparesOn(prefix, 1))}, rangeOn(prefix, 0), deleteOn(prefix)}
+		for i, op := range ops {
+			s.batch.begin()
+			got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
+			if !errors.Is(err, limit.ErrWork) || got.work != work+1 {
+				t.Errorf("operation %d on %q: %v after the work %d", i, prefix, err, got.work)
+			}
+		}
+		s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
+	}
+}
+
+// TestOverlappingPrefixes: seg/1 overlaps seg/10 to seg/19, and so on. That costs nothing.
+func TestOverlappingPrefixes(t *testing.T) {
+	var reads, deletes []Op
+	for i := 1; i <= 99; i++ {
+		reads = append(reads, rangeOn(fmt.Sprint("seg/", i), 0))
+		deletes = append(deletes, deleteOn(fmt.Sprint("seg/", i)))
 	}
 
-	txn = Txn{Success: []Op{deleteOn("p99"), deleteOn("p")}}
-	if got, err := workOf(v, &txn); err != nil || got != seekWork+overlapWork+11 {
-		t.Errorf("a second pass over 11 of the keys: %d, %v", got, err)
-	}
+	limits := Limits{Work: 99 * seekWork}
+	newLimitStore(t).want(nil, commandOf(deletes...), limited(limits, deletes...), limited(limits, reads...))
 }
 
 // TestComparedValuesCount: values are compressed, so a small volume holds more than a write may compare.
 func TestComparedValuesCount(t *testing.T) {
 	s := newLimitStore(t)
 	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*bytesPerKey))...))
-	v := s.View()
-	defer v.Close()
 
-	txn := comparesOn("p", 1)
-	txn.Compares[0].Target = CompareValue
-	if got, err := workOf(v, &txn); err != nil || got != seekWork+10*100 {
-		t.Errorf("one pass over the values: %d, %v", got, err)
+	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: seekWork + 10*100, FreePass: true}}
+	c.Txn.Compares[0].Target = CompareValue
+	s.want(nil, c)
+	c.Limits.Work--
+	s.want(limit.ErrWork, c)
+}
+
+// TestDeletionIsMeasuredOnce: overlapping deletes need disk space once, and their measurement has the command's limit.
+func TestDeletionIsMeasuredOnce(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil, commandOf(numberedPuts("p", 5000, nil)...))
+
+	c := commandOf(deleteOn("p1"), deleteOn("p"))
+	if _, keys, err := s.DeletionBytes(t.Context(), &c, 1<<30); keys != 5000 || err != nil {
+		t.Errorf("%d keys: %v", keys, err)
+	}
+	c.Limits.Work = 2000
+	if _, keys, err := s.DeletionBytes(t.Context(), &c, 1<<30); keys > 3000 || !errors.Is(err, limit.ErrWork) {
+		t.Errorf("%d keys with a small limit: %v", keys, err)
 	}
 }
 
@@ -159,7 +197,7 @@ func (d finderCounter) NewFinder() (engine.Finder, error) {
 	return d.DB.NewFinder()
 }
 
-// TestCoverage compares the repeated parts of random spans with a set of single keys.
+// TestCoverage compares the added parts of random spans with a set of single keys.
 func TestCoverage(t *testing.T) {
 	const keys = 12
 	rng := newGenerator(1).rng
@@ -172,12 +210,12 @@ func TestCoverage(t *testing.T) {
 				s.hi = []byte{byte(hi)}
 			}
 
-			repeated := c.add(s)
+			added := c.add(s)
 			for i := range covered {
 				key := []byte{byte(i)}
-				got := slices.ContainsFunc(repeated, func(part span) bool { return part.contains(key) })
-				if got != (covered[i] && s.contains(key)) {
-					t.Fatalf("key %d of %v: repeated are %v, covered were %v", i, s, repeated, covered)
+				got := slices.ContainsFunc(added, func(part span) bool { return part.contains(key) })
+				if got != (!covered[i] && s.contains(key)) {
+					t.Fatalf("key %d of %v: added are %v, covered were %v", i, s, added, covered)
 				}
 				covered[i] = covered[i] || s.contains(key)
 			}
@@ -185,33 +223,17 @@ func TestCoverage(t *testing.T) {
 	}
 }
 
-// TestKeysOfOneLease fills the last places of a lease. Its count is preset, because a million puts take too long.
-func TestKeysOfOneLease(t *testing.T) {
-	s := newLimitStore(t)
-	s.want(nil, grantBy("", 1))
-	s.leaseCounts.keys.add(1, limit.LeaseKeys-2)
-
-	attach := func(key string) Op { return attachBy("", key, 1).Txn.Success[0] }
-	s.want(limit.ErrLeaseKeys, commandOf(attach("a")), commandOf(attach("b"), attach("c")))
-	s.want(limit.ErrLeaseKeys, commandOf(attach("b")), commandOf(attach("a")), commandOf(attach("c")))
-	s.want(nil, commandOf(deleteOn("a")), commandOf(attach("c")))
-}
-
 // TestCensus: the error names every limit that the data exceeds, and none that it only reaches.
 func TestCensus(t *testing.T) {
 	var c Census
 	c.AddKey(make([]byte, limit.KeyBytes))
-	for range limit.LeaseKeys {
-		c.AddAttached(7)
-	}
-	if err := c.Check(limit.DefaultLeases); err != nil {
+	if err := c.Check(limit.MaxLeases); err != nil {
 		t.Fatal(err)
 	}
 
 	c.AddKey(make([]byte, limit.KeyBytes+1))
-	c.AddAttached(7)
-	err := c.Check(limit.DefaultLeases + 1)
-	for _, want := range []error{limit.ErrKeyBytes, limit.ErrLeases, limit.ErrLeaseKeys} {
+	err := c.Check(limit.MaxLeases + 1)
+	for _, want := range []error{limit.ErrKeyBytes, limit.ErrLeases} {
 		if !errors.Is(err, want) {
 			t.Errorf("%v is missing in: %v", want, err)
 		}

@@ -27,10 +27,10 @@ const (
 const (
 	// DefaultLeases is the default for the number of leases. A member holds all of them in memory, at about 250 bytes each.
 	DefaultLeases = 200_000
-	// RootLeases is how many of the Leases only users with the role root may grant.
-	RootLeases = 10_000
-	// LeaseKeys is the maximum number of keys that are attached to one lease.
-	LeaseKeys = 1_000_000
+	// MaxLeases is the highest setting for the number of leases. It bounds the memory to read a backup.
+	MaxLeases = 2_000_000
+	// RootLeasePart says that only users with the role root may grant the last twentieth of the leases.
+	RootLeasePart = 20
 )
 
 // Limits of users and roles.
@@ -72,18 +72,16 @@ var (
 	ErrOperations = Error{"the transaction exceeds the limit of %d compares and operations, " +
 		"nested ones included: split it", Operations}
 	ErrWork = Error{"the transaction exceeds the limit on its work, that of visiting %d keys: " +
-		"use fewer ranges and compares of values, avoid ranges that overlap, " +
-		"and read past revisions in a request that does not write", DefaultWork}
+		"split it, read in a request that does not write, or raise --max-txn-work", DefaultWork}
 	ErrResponseBytes = Error{"the response to the write would exceed the limit of %d bytes, so nothing was written: " +
 		"return fewer keys, or give the members more memory", 0}
 	ErrKeptBytes = Error{"the transaction exceeds the limit of %d MiB for values that it keeps with ignore_value: " +
 		"split it", KeptBytes >> 20}
 
 	ErrLeases = Error{"the limit of %d leases is reached: " +
-		"revoke leases, or attach several keys to one lease", DefaultLeases}
+		"revoke leases, attach several keys to one lease, or raise --max-leases", DefaultLeases}
 	ErrLeaseShare = Error{"the user has its share of the limit of %d leases, half of what other users leave: " +
-		"revoke leases, or attach several keys to one lease", DefaultLeases}
-	ErrLeaseKeys = Error{"the limit of %d keys for one lease is exceeded: use several leases", LeaseKeys}
+		"revoke leases, attach several keys to one lease, or raise --max-leases", DefaultLeases}
 
 	ErrAuthBytes = Error{"users and roles would take more than the limit of %d MiB: " +
 		"delete those that are not needed", AuthBytes >> 20}

@@ -1,0 +1,73 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
+)
+
+// writeAtLimits proposes some transactions with limits so small that single keys decide whether they are rejected. If
+// members count differently, the state checker finds different states. Each transaction first puts a marker, which must
+// not exist after a rejection.
+func (h *host) writeAtLimits() {
+	w := h.w
+	for range 1 + w.rng.IntN(6) {
+		marker := fmt.Appendf(nil, "limited-%016x", w.rng.Uint64())
+		p, err := h.propose(h.limitedCommand(marker))
+		if err != nil {
+			return
+		}
+
+		await(w, p.Done(), func(o replica.Outcome) {
+			switch {
+			case errors.Is(o.Result.Err, limit.ErrWork):
+				w.countFault("write rejected: work")
+			case errors.Is(o.Result.Err, limit.ErrResponseBytes):
+				w.countFault("write rejected: response")
+			default:
+				return
+			}
+			h.checkNotWritten(marker)
+		})
+	}
+}
+
+// limitedCommand returns a transaction that puts a marker, and then reads or deletes the markers before it.
+func (h *host) limitedCommand(marker []byte) kv.Command {
+	const scanWork = 100 // of a range without keys
+	rng, first := h.w.rng, []byte("limited-")
+
+	put := kv.Op{Put: &kv.PutRequest{Key: marker, Value: make([]byte, rng.IntN(700))}}
+	scan := kv.Op{Range: &kv.RangeRequest{
+		Key:   first,
+		End:   marker,
+		Limit: rng.Int64N(3),
+		Order: kv.SortOrder(rng.IntN(3)),
+	}}
+	switch rng.IntN(3) {
+	case 0:
+		scan = kv.Op{Delete: &kv.DeleteRequest{Key: first, End: marker, PrevKV: rng.IntN(2) == 0}}
+	case 1:
+		scan.Range.Revision = h.store.Revision()
+	}
+
+	return kv.Command{
+		Limits: kv.Limits{Work: scanWork + rng.IntN(16), FreePass: rng.IntN(4) == 0, ResponseBytes: rng.IntN(3000)},
+		Txn:    kv.Txn{Success: []kv.Op{put, scan}},
+	}
+}
+
+// checkNotWritten fails the run if the host's store is readable and has a key.
+func (h *host) checkNotWritten(key []byte) {
+	if h.store == nil {
+		return
+	}
+	res, err := h.store.Read(context.Background(), kv.Txn{Success: []kv.Op{{Range: &kv.RangeRequest{Key: key}}}})
+	if err == nil && res.Responses[0].Range.Count > 0 {
+		h.w.fail("member %d has the key %s of a rejected transaction", h.id, key)
+	}
+}

@@ -1,0 +1,223 @@
+package kv
+
+import (
+	"context"
+	"fmt"
+
+	"raftsman.dev/node/store/limit"
+)
+
+// A rejected transaction must change nothing, but it may reach a limit in its last operation. So it runs in two phases.
+// The plan does everything that can fail: the compares, the checks and the reads. It only notes the writes, so that
+// later reads see them. The execution then writes, and cannot be rejected.
+//
+//	operation     plan                                              execution
+//	put b         notes b                                           writes b
+//	delete [c,e)  counts its keys, notes [c,e)                      deletes [c,e)
+//	delete [d,f)  counts the keys of [e,f), notes [c,f)             deletes [e,f)
+//	get [a,z)     reads the store with b, and without [c,f)         nothing
+//
+// Every member plans, also one that needs no response. It leaves out only the separated values of the response.
+
+// planner plans one transaction. Its methods return the errors of the command, of its limits, and of the store.
+type planner struct {
+	b        *batch
+	limits   Limits
+	noAnswer bool // no client waits for the response, or a value in it is damaged
+	newest   plannedState
+
+	// The writes so far.
+	unindexed   []*Op    // puts and deletes of single keys that no read has needed yet
+	written     writeSet // the other ones
+	deleted     coverage // ranges
+	deletesPuts bool
+
+	// The costs so far; see work.go.
+	work                  int
+	passes                []coverage
+	responseBytes         int
+	keptValues, keptBytes int
+}
+
+func (p *planner) begin(b *batch, limits Limits, noAnswer bool) {
+	if limits.Work == 0 {
+		limits.Work = limit.DefaultWork
+		limits.FreePass = true
+	}
+	p.b = b
+	p.limits = limits
+	p.noAnswer = noAnswer
+	p.newest.planner = p
+}
+
+// end drops all references to the transaction.
+func (p *planner) end() {
+	clear(p.unindexed)
+	*p = planner{unindexed: p.unindexed[:0]}
+}
+
+// plan returns the branch that a transaction executes, with the results of its reads.
+func (p *planner) plan(t *Txn) (branch, error) {
+	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
+		return branch{}, err
+	}
+	chosen, err := choose(&p.newest, t)
+	if err != nil {
+		return branch{}, err
+	}
+	if err := p.check(&chosen); err != nil {
+		return branch{}, err
+	}
+
+	// The client API has checked this too, but the history cannot represent a key that is written twice.
+	if p.deletesPuts, err = t.checkDuplicateWrites(context.Background()); err != nil {
+		return branch{}, err
+	}
+
+	err = p.readAll(&chosen)
+	if err == nil && p.deletesPuts {
+		err = p.indexWrites()
+	}
+	return chosen, err
+}
+
+// check returns the error of the first operation that cannot be executed, as in etcd.
+func (p *planner) check(b *branch) (err error) {
+	for i := 0; i < len(b.ops) && err == nil; i++ {
+		op := &b.ops[i]
+		switch {
+		case op.Range != nil:
+			err = checkRevision(&p.b.meta, op.Range.Revision)
+		case op.Put != nil:
+			err = p.checkPut(op.Put)
+		case op.Txn != nil:
+			err = p.check(&b.nested[i])
+		}
+	}
+	return err
+}
+
+func (p *planner) checkPut(put *PutRequest) error {
+	if put.Lease != 0 {
+		if _, ok := p.b.lease(put.Lease); !ok {
+			return fmt.Errorf("lease %016x: %w", uint64(put.Lease), ErrLeaseNotFound)
+		}
+	}
+	if !put.IgnoreValue && !put.IgnoreLease {
+		return nil
+	}
+
+	kept, exists, err := p.newest.find(put.Key, put.IgnoreValue)
+	switch {
+	case err != nil:
+		return err
+	case !exists:
+		return ErrKeyNotFound
+	case put.IgnoreValue:
+		return p.addKept(kept.ValueBytes())
+	}
+	return nil
+}
+
+// readAll reads what the operations of a branch return, and notes their writes.
+func (p *planner) readAll(b *branch) (err error) {
+	if len(b.ops) > 0 && !p.noAnswer {
+		b.results = make([]OpResult, len(b.ops))
+	}
+
+	for i := 0; i < len(b.ops) && err == nil; i++ {
+		var r OpResult
+		op := &b.ops[i]
+		switch {
+		case op.Range != nil:
+			r.Range, err = p.newRead(op.Range, plannedState{planner: p, at: op.Range.Revision}).read()
+		case op.Txn != nil:
+			err = p.readAll(&b.nested[i])
+		case op.Put != nil:
+			var prev []KeyValue
+			prev, err = p.noteKey(op, op.Put.Key, op.Put.PrevKV)
+			r.Put = &PutResult{}
+			if len(prev) > 0 {
+				r.Put.Prev = &prev[0]
+			}
+		default:
+			r.Delete = &DeleteResult{}
+			r.Delete.Prev, err = p.noteDelete(b, i)
+		}
+
+		if b.results != nil {
+			b.results[i] = r
+		}
+	}
+	return err
+}
+
+func (p *planner) newRead(r *RangeRequest, src plannedState) *rangeRead {
+	return &rangeRead{RangeRequest: r, src: &src, reserve: p.addResponse, discard: p.noAnswer}
+}
+
+// noteKey notes the write of a single key. If prevKV is set, it returns the version before it, if there is one.
+func (p *planner) noteKey(op *Op, key []byte, prevKV bool) (prev []KeyValue, err error) {
+	if prevKV {
+		res, err := p.newRead(&RangeRequest{Key: key}, p.newest).read()
+		if err != nil {
+			return nil, err
+		}
+		prev = res.KVs
+	}
+	p.unindexed = append(p.unindexed, op)
+	return prev, nil
+}
+
+// noteDelete is noteKey for the delete at an index of a branch.
+func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
+	d := b.ops[i].Delete
+	lo, hi, one := bounds(d.Key, d.End)
+	if one {
+		return p.noteKey(&b.ops[i], lo, d.PrevKV)
+	}
+
+	if b.deleted == nil {
+		b.deleted = map[int][]span{}
+	}
+	b.deleted[i] = p.deleted.add(span{lo, hi})
+	if p.limits.FreePass && !d.PrevKV { // no key can reach a limit
+		return nil, p.addWork(seekWork * len(b.deleted[i]))
+	}
+
+	read := p.newRead(&RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
+	for _, s := range b.deleted[i] {
+		if err := read.scan(s.lo, s.hi); err != nil {
+			return nil, err
+		}
+	}
+	res, err := read.finish()
+	if err != nil {
+		return nil, err
+	}
+	return res.KVs, nil
+}
+
+// indexWrites makes the noted writes readable. Most transactions read nothing after a write, and never need it.
+func (p *planner) indexWrites() (err error) {
+	at := p.b.meta.revision + 1
+	for _, op := range p.unindexed {
+		var next pending
+		if op.Delete != nil {
+			next.kv = KeyValue{Key: op.Delete.Key, ModRevision: at}
+			next.hash = p.b.hash(op.Delete.Key)
+		} else if next, err = p.b.versionOf(op.Put, at); err != nil {
+			return err
+		}
+		p.written.put(next)
+	}
+
+	clear(p.unindexed)
+	p.unindexed = p.unindexed[:0]
+	return nil
+}
+
+// deletesAgain reports whether the planned transaction deletes a key that it puts.
+func (p *planner) deletesAgain(key []byte) bool {
+	return p.deletesPuts && (p.deleted.contains(key) || p.written.find(key, p.b.hash(key)).kv.Version == 0)
+}

@@ -1,0 +1,236 @@
+package kv
+
+import (
+	"bytes"
+	"cmp"
+	"container/heap"
+	"errors"
+	"slices"
+)
+
+// answerBytes returns about how many bytes a key takes in a response.
+func answerBytes(kv *KeyValue) int {
+	const overhead = 256 // its KeyValue in a slice that grows, and the same again as a protocol buffer
+	return len(kv.Key) + kv.ValueBytes() + overhead
+}
+
+// rangeRead reads one range. It holds no more keys than the limit of the range, and reads only the separated values
+// that it returns or sorts by.
+type rangeRead struct {
+	*RangeRequest
+	src state
+	// reserve is Budget.Reserve. What it receives depends only on the logical state.
+	reserve func(bytes int) error
+	// discard is set if only the size of the result is needed.
+	discard bool
+
+	res      RangeResult // its KVs are a heap once matched exceeds the limit
+	matched  int64       // keys that have passed the filters
+	held     int         // bytes of the result so far
+	reserved int         // the maximum of held
+}
+
+// read returns the result without its revision. The caller owns it.
+func (r *rangeRead) read() (*RangeResult, error) {
+	var err error
+	lo, hi, one := bounds(r.Key, r.End)
+	if one {
+		err = r.readKey(lo)
+	} else {
+		err = r.scan(lo, hi)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r.finish()
+}
+
+func (r *rangeRead) readKey(key []byte) error {
+	kv, exists, err := r.src.find(key, !r.CountOnly && !r.dropsValue())
+	if err != nil || !exists {
+		return err
+	}
+	return r.visit(kv)
+}
+
+// scan visits the keys of a span until the result is complete, and counts the rest.
+func (r *rangeRead) scan(lo, hi []byte) error {
+	var rest *rangeCount
+	if r.CountOnly || r.endsAtLimit() {
+		rest = r.src.beginCount()
+		defer rest.end()
+	}
+
+	if rest == nil || !r.CountOnly {
+		err := r.src.scan(lo, hi, func(kv KeyValue) error {
+			if err := r.visit(kv); err != nil || rest == nil || !r.res.More {
+				return err
+			}
+			lo = append(bytes.Clone(kv.Key), 0)
+			return errStop
+		})
+		if !errors.Is(err, errStop) {
+			return err
+		}
+	}
+
+	n, err := rest.count(lo, hi)
+	r.res.Count += n
+	return err
+}
+
+// visit counts the next key, and adds it to the result if it belongs there.
+func (r *rangeRead) visit(kv KeyValue) (err error) {
+	r.res.Count++
+	complete := r.res.More && r.endsAtLimit()
+	if r.CountOnly || complete || !r.matches(&kv) {
+		return nil
+	}
+
+	r.matched++
+	r.res.More = r.Limit > 0 && r.matched > r.Limit
+	switch {
+	case r.dropsValue():
+		kv = kv.withoutValue()
+	case r.Target == SortByValue:
+		if kv, err = r.src.complete(kv); err != nil {
+			return err
+		}
+	}
+
+	if r.res.More {
+		return r.replaceLast(&kv)
+	}
+	if err := r.hold(r.heldBytes(&kv)); err != nil {
+		return err
+	}
+	if !r.discard || r.selects() {
+		r.res.KVs = append(r.res.KVs, kv.clone())
+	}
+	return nil
+}
+
+// replaceLast puts a key in the place of the one that is sorted last in a full result, if it is sorted before that.
+func (r *rangeRead) replaceLast(kv *KeyValue) error {
+	if !r.selects() {
+		return nil
+	}
+	if r.matched == r.Limit+1 {
+		heap.Init(lastOnTop{r})
+	}
+
+	last := &r.res.KVs[0]
+	if r.order(kv, last) > 0 {
+		return nil
+	}
+	if err := r.hold(r.heldBytes(kv) - r.heldBytes(last)); err != nil {
+		return err
+	}
+	*last = kv.clone()
+	heap.Fix(lastOnTop{r}, 0)
+	return nil
+}
+
+// heldBytes returns the memory of a key during the scan. A large value counts only once it is certain to be read.
+func (r *rangeRead) heldBytes(kv *KeyValue) int {
+	if r.selects() && r.Target != SortByValue {
+		return answerBytes(kv) - max(kv.ValueBytes()-largeValueBytes, 0)
+	}
+	return answerBytes(kv)
+}
+
+// hold changes the size of the result, and reserves what exceeds its largest size so far.
+func (r *rangeRead) hold(bytes int) error {
+	r.held += bytes
+	more := r.held - r.reserved
+	if more <= 0 {
+		return nil
+	}
+	r.reserved = r.held
+	return r.reserve(more)
+}
+
+// finish reads the missing values, and sorts the result.
+func (r *rangeRead) finish() (*RangeResult, error) {
+	kvs := r.res.KVs
+	missing := 0
+	for i := range kvs {
+		missing += answerBytes(&kvs[i]) - r.heldBytes(&kvs[i])
+	}
+	if err := r.hold(missing); err != nil || r.discard {
+		return &RangeResult{}, err
+	}
+
+	if err := r.src.fetchAll(kvs); err != nil {
+		return nil, err
+	}
+	if !r.inKeyOrder() {
+		slices.SortFunc(kvs, func(a, b KeyValue) int { return r.order(&a, &b) })
+	}
+	if r.KeysOnly {
+		for i := range kvs {
+			kvs[i].Value = nil
+		}
+	}
+	return &r.res, nil
+}
+
+// lastOnTop is a full result as a heap, whose size does not change.
+type lastOnTop struct{ *rangeRead }
+
+func (h lastOnTop) Len() int           { return len(h.res.KVs) }
+func (h lastOnTop) Less(i, j int) bool { return h.order(&h.res.KVs[i], &h.res.KVs[j]) > 0 }
+func (h lastOnTop) Swap(i, j int)      { h.res.KVs[i], h.res.KVs[j] = h.res.KVs[j], h.res.KVs[i] }
+func (lastOnTop) Push(any)             {}
+func (lastOnTop) Pop() any             { return nil }
+
+func (r *RangeRequest) inKeyOrder() bool { return r.Target == SortByKey && r.Order != SortDescend }
+
+// selects reports whether a later key may take the place of an earlier one.
+func (r *RangeRequest) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
+
+// endsAtLimit reports whether the first match beyond the limit completes the result. With neither a sort order nor a
+// filter, etcd sorts only the keys up to that one.
+func (r *RangeRequest) endsAtLimit() bool {
+	return r.Limit > 0 && (r.inKeyOrder() || (r.Order == SortNone && !r.filtered()))
+}
+
+// dropsValue reports whether values are neither returned nor used for sorting.
+func (r *RangeRequest) dropsValue() bool { return r.KeysOnly && r.Target != SortByValue }
+
+func (r *RangeRequest) filtered() bool {
+	return r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
+}
+
+// matches reports whether a version passes the filters on revisions.
+func (r *RangeRequest) matches(kv *KeyValue) bool {
+	return between(kv.ModRevision, r.MinMod, r.MaxMod) && between(kv.CreateRevision, r.MinCreate, r.MaxCreate)
+}
+
+// between reports whether lowest <= r <= highest. A bound of 0 is no bound.
+func between(r, lowest, highest Revision) bool {
+	return (lowest == 0 || r >= lowest) && (highest == 0 || r <= highest)
+}
+
+// order compares as etcd sorts: a sort target without an order means ascending. Equal elements stay in key order.
+func (r *RangeRequest) order(a, b *KeyValue) int {
+	n := r.compare(a, b)
+	if r.Order == SortDescend {
+		n = -n
+	}
+	return cmp.Or(n, bytes.Compare(a.Key, b.Key))
+}
+
+func (r *RangeRequest) compare(a, b *KeyValue) int {
+	switch r.Target {
+	case SortByVersion:
+		return cmp.Compare(a.Version, b.Version)
+	case SortByCreate:
+		return cmp.Compare(a.CreateRevision, b.CreateRevision)
+	case SortByMod:
+		return cmp.Compare(a.ModRevision, b.ModRevision)
+	case SortByValue:
+		return bytes.Compare(a.Value, b.Value)
+	}
+	return bytes.Compare(a.Key, b.Key)
+}
