@@ -86,3 +86,19 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 		t.Errorf("the pause is for %v, and the damage is %v", err, s.Damage())
 	}
 }
+
+// TestDamagedResponse: a write is applied although a value that only its response needs is lost.
+func TestDamagedResponse(t *testing.T) {
+	w, s := &entryBuilder{}, newLimitStore(t).Store
+	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", largeValueBytes))})
+
+	rows := rowWriter{Batch: s.gen.db.NewBatch(0)}
+	defer rows.Close()
+	rows.delete(rowValue(nil, 2, []byte("k")))
+	must(t, rows.commit())
+
+	res := mustApply(t, s, []Entry{w.entry(get("k").Success[0], Op{Txn: new(get("k"))}, deleteOn("k"))})[0]
+	if res.Err != nil || !res.ResponseDamaged || res.Responses != nil || res.Revision != 3 || s.Damage() == nil {
+		t.Errorf("the result is %+v, and the damage %v", res, s.Damage())
+	}
+}

@@ -67,9 +67,9 @@ func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcom
 	return Served, fmt.Sprintf("%q", answer[:n])
 }
 
-// hello returns a hello of version 5.
+// hello returns a hello of version 6.
 func (f Forgery) hello(kind byte) []byte {
-	b := append([]byte(magic), kind, 5, 5)
+	b := append([]byte(magic), kind, 6, 6)
 	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
