@@ -50,7 +50,7 @@ func (r *rangeRead) readKey(key []byte) error {
 	if err != nil || !exists {
 		return err
 	}
-	return r.visit(kv)
+	return r.visit(&kv)
 }
 
 // scan visits the keys of a span until the result is complete, and counts the rest.
@@ -63,7 +63,7 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 
 	if rest == nil || !r.CountOnly {
 		err := r.src.scan(lo, hi, func(kv KeyValue) error {
-			if err := r.visit(kv); err != nil || rest == nil || !r.res.More {
+			if err := r.visit(&kv); err != nil || rest == nil || !r.res.More {
 				return err
 			}
 			lo = append(bytes.Clone(kv.Key), 0)
@@ -79,11 +79,11 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 	return err
 }
 
-// visit counts the next key, and adds it to the result if it belongs there.
-func (r *rangeRead) visit(kv KeyValue) (err error) {
+// visit counts the next key, and adds it to the result if it belongs there. It may change kv.
+func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	r.res.Count++
 	complete := r.res.More && r.endsAtLimit()
-	if r.CountOnly || complete || !r.matches(&kv) {
+	if r.CountOnly || complete || !r.matches(kv) {
 		return nil
 	}
 
@@ -91,17 +91,17 @@ func (r *rangeRead) visit(kv KeyValue) (err error) {
 	r.res.More = r.Limit > 0 && r.matched > r.Limit
 	switch {
 	case r.dropsValue():
-		kv = kv.withoutValue()
+		*kv = kv.withoutValue()
 	case r.Target == SortByValue:
-		if kv, err = r.src.complete(kv); err != nil {
+		if *kv, err = r.src.complete(*kv); err != nil {
 			return err
 		}
 	}
 
 	if r.res.More {
-		return r.replaceLast(&kv)
+		return r.replaceLast(kv)
 	}
-	if err := r.hold(r.heldBytes(&kv)); err != nil {
+	if err := r.hold(r.heldBytes(kv)); err != nil {
 		return err
 	}
 	if !r.discard || r.selects() {
