@@ -225,7 +225,6 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
 	keepPrivate()
-	raiseTimerSlack()
 
 	cfg, err := o.parse(cmd)
 	if err != nil {
