@@ -336,6 +336,7 @@ func (m *Member) newWatchHub() *watch.Hub {
 		History:          func() watch.History { return store.View() },
 		Revision:         store.Revision(),
 		Compacted:        store.Compacted(),
+		LowOnSpace:       func() bool { return m.disk.Space.State().Low },
 		RingBytes:        m.cfg.Sizes.RecentBytes,
 		QueueBytes:       m.servers.quota.MaxEventBytes(),
 		MessageBytes:     m.servers.quota.MaxResponseBytes(),

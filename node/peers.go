@@ -91,6 +91,9 @@ func (env environment) SendSnapshot(ctx context.Context, to raft.MemberID, proto
 	return err
 }
 
+// KeepsHistory implements runner.Env.
+func (env environment) KeepsHistory() bool { return env.watch.KeepsHistory() }
+
 // MembershipChanged connects the transport to the members. A member without a cluster has no peers: the leader connects
 // to it.
 func (env environment) MembershipChanged(now raft.Membership) {

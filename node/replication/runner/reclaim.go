@@ -51,6 +51,10 @@ func (r *Runner) runReclaimer() {
 			continue
 		}
 
+		if r.env.KeepsHistory() {
+			continue // a rewrite would free nothing now, and would not be repeated
+		}
+
 		r.reclaiming.Store(true)
 		err := store.Reclaim(r.running)
 		r.reclaiming.Store(false)

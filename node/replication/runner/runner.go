@@ -56,6 +56,9 @@ type Env interface {
 	// DiscardStore stops the member, which must then open its disk with storage.Config.DiscardStore. It may be
 	// called on any goroutine.
 	DiscardStore()
+	// KeepsHistory reports whether watchers keep purged history on the disk. On a disk that is low on space, that
+	// must end within seconds.
+	KeepsHistory() bool
 }
 
 // Runner runs one replica. Its methods are safe for concurrent use.

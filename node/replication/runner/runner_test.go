@@ -24,7 +24,9 @@ import (
 // alone is the environment of a member without peers.
 type alone struct{ t *testing.T }
 
-func (alone) Send([]raft.Message)               {}
+func (alone) Send([]raft.Message) {}
+func (alone) KeepsHistory() bool  { return false }
+
 func (alone) MembershipChanged(raft.Membership) {}
 func (alone) Removed()                          {}
 func (alone) Events([]raft.Event)               {}

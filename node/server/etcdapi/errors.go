@@ -60,6 +60,7 @@ var translations = []translation{
 	{kv.ErrCorruptAlarm, rpctypes.ErrGRPCCorrupt},
 	{kv.ErrClosed, rpctypes.ErrGRPCStopped},
 	{watch.ErrClosed, rpctypes.ErrGRPCStopped},
+	{watch.ErrUnread, unavailable(watch.ErrUnread.Error())},
 	{watch.ErrDuplicate, status.Error(codes.InvalidArgument, "mvcc: duplicate watch ID provided on the WatchStream")},
 	{watch.ErrEmptyRange, status.Error(codes.InvalidArgument, "mvcc: watcher range is empty")},
 	{watch.ErrTooLarge, status.Error(codes.ResourceExhausted, watch.ErrTooLarge.Error())},

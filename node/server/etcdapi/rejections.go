@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/watch"
 )
 
 // reason is a value of the label "reason", with a test for the errors that it counts.
@@ -41,7 +42,7 @@ func rejectionReasons() []reason {
 		{"no_space", anyOf(outcome.ErrNoSpace)},
 		{"too_many_proposals", anyOf(outcome.ErrBusy)},
 		{"no_memory", lacksMemory},
-		{"slow_client", anyOf(admission.ErrSlowClient)},
+		{"slow_client", anyOf(admission.ErrSlowClient, watch.ErrUnread)},
 		{"too_large", anyOf(rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps, kv.ErrMalformed)},
 		{"too_costly", tooCostly},
 		{"unhealthy", anyOf(outcome.ErrUseOtherMember, outcome.ErrWriteElsewhere)},

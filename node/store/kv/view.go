@@ -126,6 +126,17 @@ func (v *View) RetainedAfter() (Revision, error) {
 	return max(v.meta.purged, origin.Revision), err
 }
 
+// Uncompact makes this view read as if the last compaction had been at an earlier revision, as far as GC has left the
+// history. Compacted returns the result. It must not be called during another use of the view.
+func (v *View) Uncompact(to Revision) {
+	if to >= v.meta.compacted {
+		return
+	}
+	if retained, err := v.RetainedAfter(); err == nil { // otherwise the history stays compacted
+		v.meta.compacted = min(v.meta.compacted, max(to, retained+1))
+	}
+}
+
 // RetainedEvents is Events for the events after a revision, including compacted ones that are not purged yet. It
 // returns ErrCompacted if the revision is before RetainedAfter.
 func (v *View) RetainedEvents(after Revision, f func(Event) bool) error {

@@ -1,10 +1,6 @@
 package watch
 
-import (
-	"slices"
-
-	"raftsman.dev/node/store/auth"
-)
+import "raftsman.dev/node/store/auth"
 
 // keys returns the range that a request watches. As in etcd, the empty key stands for the lowest one.
 func (r *Request) keys() auth.Range {
@@ -34,10 +30,7 @@ func (s *Stream) cancelIfDeniedLocked(w *watcher) bool {
 
 // cancelDenied checks all watchers after a change of users or roles, so that those without events are canceled, too.
 func (p *pump) cancelDenied() {
-	p.hub.mu.Lock()
-	streams := slices.Clone(p.hub.mu.streams.items)
-	p.hub.mu.Unlock()
-	for _, s := range streams {
+	for _, s := range p.hub.streams() {
 		s.mu.Lock()
 		for _, w := range s.mu.watchers {
 			if !w.ended {

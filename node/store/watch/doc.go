@@ -34,28 +34,26 @@
 // size: Watch, Cancel and Reject wait while too many are queued.
 //
 // Each queue holds at most Options.StreamBytes; an empty queue accepts a response of any size. All queues together,
-// including the responses that are being sent, hold at most Options.QueueBytes. Beyond that limit a response is
-// rejected even if its stream's queue is empty: otherwise many clients that do not read could each hold one response.
-// Two things may exceed QueueBytes:
+// including the responses that are being sent, hold at most Options.QueueBytes. Two things may exceed QueueBytes:
 //
-//   - One revision. The limit is checked before the revision is queued. So even the largest revision passes, at the
-//     latest when nothing else is queued. It takes at most 4 MiB and one event for each watcher, and at most
-//     Options.StreamBytes of previous versions.
-//   - 16 KiB in each stream's queue, and 16 KiB being sent. A client that reads therefore receives small events without
-//     delay although other clients do not read and have filled the queues. Its larger events wait until the other
-//     clients read or are disconnected. This package disconnects no client.
+//   - One revision. The limit is checked before the revision is queued. It takes at most 4 MiB and one event for each
+//     watcher, and at most Options.StreamBytes of previous versions.
+//   - 16 KiB in each stream's queue, and 16 KiB being sent.
 //
-// Watchers that were rejected because all queues together are full resume in the order of their rejection, one revision
-// at a time (pump.resumeRejected). The pump is woken for them when the queues fall to QueueBytes, but not while they
-// stay below it.
+// # Streams that are not read
+//
+// A watcher never waits for the client of another stream. While the queues are full, small events pass through the
+// stream's own 16 KiB, and larger ones are queued as a Large (see below). That is slower. So when it happens to a
+// stream that is read, the hub ends streams that have taken no response for 3 s, with ErrUnread. Otherwise a stream may
+// stay unread for any time.
 //
 // # Large revisions
 //
 // One request can delete any number of keys. The store does not publish the events of such a batch, so the pump reads
 // them from history, once for each group. When it has copied 4 MiB of a revision, or looked up 512 previous versions,
 // it only counts the further events of each watcher that has some already. Such a watcher gets a Large instead of its
-// events, and the sender reads them from the store (Stream.ReadLarge). If the revision is compacted before that, the
-// watcher is canceled as if it were behind.
+// events, and the sender reads them from the store (Stream.ReadLarge). The hub keeps compacted history for such reads
+// for up to 10 s (compaction.go). A watcher that needs it later is canceled as compacted.
 //
 // The previous versions of a few events may also take more memory than the member has.
 // The hub keeps at most Options.StreamBytes of them for one revision. Of the others the pump records only the

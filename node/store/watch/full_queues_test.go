@@ -2,7 +2,10 @@ package watch
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"testing"
+	"time"
 
 	"raftsman.dev/node/store/kv"
 )
@@ -57,6 +60,11 @@ func (f *fullHub) events(s *Stream) (all []kv.Revision) {
 		if !ok {
 			return all
 		}
+		if r.Large != nil {
+			if err := (&client{stream: s}).readLarge(&r); err != nil {
+				f.Fatal(err)
+			}
+		}
 		for _, e := range r.Events {
 			all = append(all, e.KV.ModRevision)
 		}
@@ -72,10 +80,10 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 	f := newFullHub(t)
 	for range 3 {
 		for _, s := range f.unread {
-			if queued := f.hub.Stats().QueuedBytes; queued > fullBytes+largeValue+2*eventOverhead {
+			if queued := f.hub.Stats().QueuedBytes; queued > fullBytes+largeValue+3*unreadCount*eventOverhead {
 				t.Fatalf("%d bytes are queued, want at most %d and one event", queued, fullBytes)
 			}
-			if len(s.mu.items) > 0 && s.mu.sending == nil {
+			if len(s.mu.items) > 0 && s.mu.sending.Revision == 0 {
 				_, _, _ = s.take() // it is being sent, and the client does not read it
 			}
 		}
@@ -83,8 +91,8 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 		f.runUntilIdle()
 	}
 
-	if f.hub.pump.rejected.Len() == 0 {
-		t.Error("no watcher waits for room")
+	if f.hub.hasRoom() {
+		t.Error("the queues are not full")
 	}
 
 	for _, s := range f.unread {
@@ -92,8 +100,8 @@ func TestUnreadStreamsAreBounded(t *testing.T) {
 	}
 
 	f.runUntilIdle()
-	if s := f.hub.Stats(); s.QueuedBytes != 0 || s.Watchers != 0 || s.Behind != 0 || f.hub.pump.rejected.Len() != 0 {
-		t.Errorf("after the end: %+v, %d wait for room", s, f.hub.pump.rejected.Len())
+	if s := f.hub.Stats(); s.QueuedBytes != 0 || s.Watchers != 0 || s.Behind != 0 {
+		t.Errorf("after the end: %+v", s)
 	}
 }
 
@@ -118,68 +126,54 @@ func TestSmallEventsPassFullQueues(t *testing.T) {
 	}
 }
 
-// Large events wait for room. Watchers that wait for the same event receive it together, and all receive everything, in
-// order.
-func TestLargeEventsWaitForRoom(t *testing.T) {
+// Large events do not wait for the clients of other streams either.
+func TestLargeEventsPassFullQueues(t *testing.T) {
 	f := newFullHub(t)
-	var readers []*Stream
-	for range 20 {
-		readers = append(readers, f.open(Request{Key: key(2)}))
-	}
-
+	reader := f.open(Request{Key: key(2)})
 	for range 3 {
 		f.write(put(2, string(make([]byte, largeValue))))
 	}
 
-	for _, s := range readers {
-		if got := f.events(s); len(got) != 0 {
-			t.Fatalf("received revisions %v although the queues are full", got)
-		}
-	}
-
-	for _, s := range f.unread {
-		s.Close()
-	}
-
-	f.runUntilIdle()
-	if queued := f.hub.Stats().QueuedBytes; queued != 3*(largeValue+eventOverhead+int64(len(key(2)))) {
-		t.Errorf("%d bytes are queued, want those of three events", queued)
-	}
-
-	for _, s := range readers {
-		if got := f.events(s); len(got) != 3 || got[0] != 3 || got[1] != 4 || got[2] != 5 {
-			t.Errorf("received revisions %v, want 3, 4 and 5", got)
-		}
+	if got := f.events(reader); !slices.Equal(got, []kv.Revision{3, 4, 5}) {
+		t.Errorf("received revisions %v, want 3, 4 and 5", got)
 	}
 }
 
-// The pump sleeps while watchers wait for room, and is woken when there is room.
-func TestPumpWakesWhenRoomIsFree(t *testing.T) {
+// tick lets seconds pass.
+func (b *fixture) tick(seconds int) {
+	for range seconds {
+		b.hub.Tick(time.Unix(1+b.hub.ticks.Load(), 0))
+		b.runUntilIdle()
+	}
+}
+
+// Unread streams stay until a stream that is read needs their room. Then only as many end as necessary.
+func TestUnreadStreamsEndOnlyForOthers(t *testing.T) {
 	f := newFullHub(t)
-	wasNotified := func() bool {
-		select {
-		case <-f.hub.notify:
-			return true
-		default:
-			return false
+	reader := f.open(Request{Key: key(2)})
+	countEnded := func() (n int) {
+		for _, s := range f.unread {
+			if errors.Is(s.mu.err, ErrUnread) {
+				n++
+			}
 		}
+		return n
 	}
 
-	wasNotified()
-	if f.hub.pump.turn() || wasNotified() {
-		t.Fatal("the pump has something to do although the queues are full")
+	f.tick(100)
+	f.write(put(1, string(make([]byte, largeValue))), put(2, "small"))
+	f.events(reader)
+	f.tick(100)
+	if n := countEnded(); n != 0 {
+		t.Fatalf("%d streams have ended although no reader lacks room", n)
 	}
 
-	reader := f.unread[0] // the first stream: it has a response
-	if _, ok, err := reader.take(); !ok || err != nil || wasNotified() {
-		t.Fatalf("%v, %v, or woken by an answer that is only being sent", ok, err)
+	f.write(put(2, string(make([]byte, largeValue))))
+	f.tick(1)
+	if n := countEnded(); n != 6 || !f.hub.hasRoom() {
+		t.Errorf("%d streams have ended, want 6; %+v", n, f.hub.Stats())
 	}
-	if _, ok, err := reader.take(); ok || err != nil || !wasNotified() {
-		t.Fatalf("%v, %v, or not woken though an answer was sent", ok, err)
-	}
-
-	f.runUntilIdle()
-	if waiting := f.hub.pump.rejected.Len(); waiting != 0 {
-		t.Errorf("%d still wait, want none: all wait for the same revision", waiting)
+	if got := f.events(reader); len(got) != 1 {
+		t.Errorf("the reader received revisions %v, want one", got)
 	}
 }

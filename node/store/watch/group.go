@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"container/heap"
 	"errors"
 	"slices"
 
@@ -28,6 +29,8 @@ type limits struct {
 	revisionBytes int
 	// revisionLookups is the same for the lookups of previous versions.
 	revisionLookups int
+	// overlap is for how many watchers with a Large one event is counted.
+	overlap int
 }
 
 // With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
@@ -44,6 +47,7 @@ func defaultLimits() limits {
 		reservedBytes:   16 << 10,
 		revisionBytes:   4 << 20,
 		revisionLookups: 512,
+		overlap:         32,
 	}
 }
 
@@ -51,19 +55,67 @@ func defaultLimits() limits {
 type watcherGroup struct {
 	revision kv.Revision // all members have received everything up to this revision
 	members  set[*watcher]
-	index    index
+
+	// An event is only matched with watchers that receive it. Others would cost time without ever filling their queues.
+	// So each member is in the index for its filters, or in later until the group reaches its next revision.
+	all, onlyPuts, onlyDeletions, nothing index
+	later                                 laterWatchers
 }
 
 func (g *watcherGroup) add(w *watcher) {
 	w.group = g
 	g.members.add(w)
-	g.index.add(w)
+	if w.next > g.revision+1 {
+		g.postpone(w)
+	} else {
+		g.indexOf(w).add(w)
+	}
 }
 
 func (g *watcherGroup) remove(w *watcher) {
 	w.group = nil
 	g.members.remove(w)
-	g.index.remove(w)
+	if w.bucket == nil {
+		heap.Remove(&g.later, w.slot)
+	} else {
+		g.indexOf(w).remove(w)
+	}
+}
+
+// postpone keeps a member out of the index until its next revision.
+func (g *watcherGroup) postpone(w *watcher) {
+	w.bucket = nil
+	heap.Push(&g.later, w)
+}
+
+// begin adds the postponed members to the index that need a revision.
+func (g *watcherGroup) begin(revision kv.Revision) {
+	for len(g.later) > 0 && g.later[0].next <= revision {
+		w := heap.Pop(&g.later).(*watcher)
+		g.indexOf(w).add(w)
+	}
+}
+
+func (g *watcherGroup) indexOf(w *watcher) *index {
+	switch {
+	case w.NoPut && w.NoDelete:
+		return &g.nothing
+	case w.NoPut:
+		return &g.onlyDeletions
+	case w.NoDelete:
+		return &g.onlyPuts
+	}
+	return &g.all
+}
+
+// match calls f for each member that receives an event. f must not change the group.
+func (g *watcherGroup) match(e *kv.Event, f func(*watcher)) {
+	g.all.match(e.KV.Key, f)
+	if e.Deletion() {
+		g.onlyDeletions.match(e.KV.Key, f)
+	} else {
+		g.onlyPuts.match(e.KV.Key, f)
+	}
 }
 
 func (g *watcherGroup) empty() bool { return len(g.members.items) == 0 }
@@ -126,6 +178,7 @@ type groupRead struct {
 
 	revision        kv.Revision // being read
 	touched         []*watcher  // watchers with events in this revision
+	counted         []*watcher  // watchers with a Large that receive the current event
 	copied          []*Event    // events of this revision that a watcher needs
 	prevBytes       int         // bytes of previous versions kept for this revision
 	heldBytes       int         // bytes of copied, without previous versions, and of the watchers' lists
@@ -158,20 +211,24 @@ func (r *groupRead) full() bool {
 	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes || r.lookups >= l.lookups
 }
 
-// spans reads from the ring. The caller has limited their bytes to one turn, so only lookups of previous versions can
-// end it early.
+// spans reads from the ring. The caller has limited their bytes to one turn, so only matches and lookups of previous
+// versions can end it early.
 func (r *groupRead) spans(spans []span) error {
-	for i, s := range spans {
-		if i > 0 && r.lookups >= r.hub.limits.lookups {
-			return nil
-		}
+	l := &r.hub.limits
+	for _, s := range spans {
 		for _, b := range s.blocks {
+			full := false
 			err := kv.EachEvent(b, func(e kv.Event) bool {
-				return r.process(&e)
+				full = e.KV.ModRevision > r.revision && (r.matches > l.matches || r.lookups >= l.lookups)
+				return !full && r.process(&e)
 			})
 			if err = errors.Join(err, r.err); err != nil {
 				r.discard()
 				return err
+			}
+			if full {
+				r.advanceTo(r.revision)
+				return nil
 			}
 		}
 		r.advanceTo(s.last)
@@ -181,7 +238,10 @@ func (r *groupRead) spans(spans []span) error {
 
 // history reads from the store up to the newest published revision. Later revisions arrive through the ring.
 func (r *groupRead) history(published kv.Revision) error {
-	view, g := r.open(), r.group
+	g := r.group
+	view := r.hub.history(g.revision + 1)
+	r.view = view
+
 	end := min(published, view.Revision())
 	if compacted := view.Compacted(); g.revision+1 < compacted {
 		r.pump.cancelCompacted(g, compacted)
@@ -216,7 +276,7 @@ func (r *groupRead) history(published kv.Revision) error {
 func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
 	for _, w := range slices.Clone(g.members.items) {
 		if g.next(w) < compacted {
-			p.cancel(w, Response{CompactRevision: compacted})
+			p.cancel(w, Response{CompactRevision: max(compacted, p.compacted)})
 		}
 	}
 }
@@ -233,18 +293,16 @@ func (r *groupRead) process(e *kv.Event) bool {
 		r.flush()
 		r.revision = revision
 		r.number = 0
+		r.group.begin(revision)
 	}
 
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
 	var shared *Event
 
-	r.group.index.match(e.KV.Key, func(w *watcher) {
+	r.group.match(e, func(w *watcher) {
 		r.matches++
-		if revision < w.next || !w.passesFilters(e) || r.err != nil {
-			return
-		}
-		if r.countLarge(w) {
+		if r.err != nil || r.countLarge(w) {
 			return
 		}
 		if shared == nil {
@@ -273,6 +331,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 		r.copied = append(r.copied, shared)
 	}
 
+	r.limitOverlap()
 	r.number++
 	return r.err == nil && !r.group.empty()
 }
@@ -281,19 +340,31 @@ func (r *groupRead) process(e *kv.Event) bool {
 const pointerBytes = 8
 
 // countLarge counts an event for a watcher instead of keeping it, if the revision is too large. It reports whether it
-// did. A watcher's first event is always kept, so the watcher of one key never has to read the store.
+// did. A watcher's first event is always kept, so the watcher of one key need not read the store.
 func (r *groupRead) countLarge(w *watcher) bool {
 	tooManyLookups := w.PrevKV && r.revisionLookups >= r.hub.limits.revisionLookups
 	if len(w.batch) > 0 && (r.heldBytes > r.hub.limits.revisionBytes || tooManyLookups) {
-		w.large = &Large{watcher: w, first: w.first, events: len(w.batch)}
-		w.batch = nil
+		w.leaveToSender()
 	}
 	if w.large == nil {
 		return false
 	}
 
 	w.large.events++
+	r.counted = append(r.counted, w)
 	return true
+}
+
+// limitOverlap follows each event. Counting lets the sender of a small range stop long before the end of a revision.
+// But for 20,000 watchers of the same 20,000 events it would take 400 million steps. So all but a few of them leave the
+// index until the next revision, and the work grows with the sum of watchers and events, not with their product.
+func (r *groupRead) limitOverlap() {
+	for _, w := range r.counted[min(len(r.counted), r.hub.limits.overlap):] {
+		w.large.events = uncounted
+		r.group.indexOf(w).remove(w)
+		r.group.postpone(w)
+	}
+	r.counted = r.counted[:0]
 }
 
 // flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later

@@ -3,6 +3,7 @@ package watch
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,12 +21,17 @@ var (
 	// ErrTooLarge: the next revision does not fit in one message, and the watcher does not accept fragments.
 	ErrTooLarge = errors.New(
 		"the events of the next revision are too large for one message: watch with fragment enabled")
+	// ErrUnread: the stream was ended to make room for the events of other streams.
+	ErrUnread = errors.New(
+		"the watch stream was not read while others needed its memory: watch again after the last received revision")
 )
 
-// History is a snapshot of the store. It is used by one goroutine, which closes it.
+// History is a snapshot of the store. Several goroutines may read it at the same time.
 type History interface {
 	Revision() kv.Revision
 	Compacted() kv.Revision
+	// Uncompact lowers Compacted to a revision, as far as the history is not purged. It precedes all reads.
+	Uncompact(to kv.Revision)
 	// Events calls f with the events from a revision on, in order, until f returns false or the snapshot has no more
 	// events. An event is valid only during the call. Events returns kv.ErrCompacted if from < Compacted().
 	Events(from kv.Revision, f func(kv.Event) bool) error
@@ -39,8 +45,7 @@ type History interface {
 	Close() error
 }
 
-// Quota is memory that the queued events share with others. Its methods must not block. The hub notices new room at the
-// next Publish or Tick.
+// Quota is memory that the queued events share with others. Its methods must not block.
 type Quota interface {
 	// ChargeEvents adds to the bytes of queued events, or subtracts from them.
 	ChargeEvents(bytes int64)
@@ -54,6 +59,8 @@ type Options struct {
 	History func() History
 	// Revision and Compacted are the store's current and compact revisions at the start.
 	Revision, Compacted kv.Revision
+	// LowOnSpace, if not nil, reports whether the disk is nearly full. The hub then keeps no compacted history.
+	LowOnSpace func() bool
 	// RingBytes bounds the encoded recent events that are kept in memory while there are watchers; default 64 MiB.
 	// Older events are read from History.
 	RingBytes int
@@ -102,6 +109,7 @@ type Hub struct {
 		ring      ring
 		revision  kv.Revision
 		compacted kv.Revision
+		kept      []*keptView   // the oldest is first
 		commands  []func(*pump) // run by the pump, in this order
 		streams   set[*Stream]
 		tick      time.Time // the newest one that the pump has not processed
@@ -114,6 +122,8 @@ type Hub struct {
 	watchers atomic.Int64
 	behind   atomic.Int64
 	queued   atomic.Int64
+	large    atomic.Int64 // responses with Large that are queued or being sent
+	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
 
 	limits limits
@@ -144,8 +154,12 @@ func newHub(o Options) *Hub {
 }
 
 // Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the
-// batch and before the batch's proposers receive their results. Publish never waits for a watcher or a read.
+// batch, before the batch's proposers receive their results, and before GC. Publish never waits for a watcher.
 func (h *Hub) Publish(c kv.Changes) {
+	if h.watchers.Load() > 0 {
+		h.keepHistory(c)
+	}
+
 	h.mu.Lock()
 	h.mu.compacted = c.Compacted
 	lacksEvents := len(c.Blocks) == 0 && c.Revision > h.mu.revision
@@ -169,8 +183,9 @@ func (h *Hub) Publish(c kv.Changes) {
 	}
 }
 
-// Tick sets the time for progress intervals. The owner calls it about once a second.
+// Tick sets the time for progress intervals and timeouts. The owner calls it about once a second.
 func (h *Hub) Tick(now time.Time) {
+	h.ticks.Add(1)
 	h.mu.Lock()
 	h.mu.tick = now
 	h.mu.Unlock()
@@ -188,7 +203,7 @@ func (h *Hub) Close() {
 	streams := h.mu.streams.take()
 	h.mu.Unlock()
 	for _, s := range streams {
-		s.fail(ErrClosed)
+		s.Close()
 	}
 
 	if !closed {
@@ -196,6 +211,7 @@ func (h *Hub) Close() {
 	}
 
 	<-h.stopped
+	h.closeKept(0)
 }
 
 // Stats are the hub's counters. Each value is exact, but the values are not taken at the same instant.
@@ -229,6 +245,13 @@ func (h *Hub) revision() kv.Revision {
 	return h.mu.revision
 }
 
+// streams returns the open streams.
+func (h *Hub) streams() []*Stream {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.Clone(h.mu.streams.items)
+}
+
 // admit sets the first revision of a new watcher and passes the watcher to the pump. It returns false if the hub is
 // closed.
 func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
@@ -244,8 +267,9 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 		w.next = h.mu.revision + 1
 	}
 
+	compacted := h.mu.compacted
 	h.watchers.Add(1)
-	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w) })
+	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w, compacted) })
 	wake(h.notify)
 	return h.mu.revision, true
 }

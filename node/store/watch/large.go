@@ -11,12 +11,21 @@ import (
 // ErrCanceled is returned by Stream.ReadLarge if it has canceled the watcher.
 var ErrCanceled = errors.New("the watcher was canceled")
 
-// Large stands for the events of one watcher in a revision that is too large to be queued. Stream.ReadLarge reads them
-// from the store.
+// Large stands for the events of one watcher in a revision that is too large for the queues, or for their free room.
+// Stream.ReadLarge reads them from the store.
 type Large struct {
 	watcher *watcher
 	first   uint32 // number of the watcher's first event within the revision
-	events  int    // how many events the watcher receives
+	events  int    // how many events the watcher receives, or uncounted
+}
+
+// uncounted as Large.events makes the sender read to the end of the revision.
+const uncounted = -1
+
+// leaveToSender replaces the watcher's events of the current revision by a Large.
+func (w *watcher) leaveToSender() {
+	w.large = &Large{watcher: w, first: w.first, events: len(w.batch)}
+	w.batch = nil
 }
 
 // wireOverhead is about how many bytes an event takes in a message besides its keys and values.
@@ -26,14 +35,14 @@ const wireOverhead = 16
 // Stream.Previous returns it. f must not keep its arguments. It may wait for the client, and its error is returned.
 // ReadLarge may be called again until the next call of Next.
 //
-// It cancels the watcher and returns ErrCanceled in two cases: the revision was compacted while it was queued, which it
+// It cancels the watcher and returns ErrCanceled in two cases: the revision was compacted and is no longer kept, which it
 // finds before the first call of f; or the watcher accepts no fragments and the events take more than
 // Options.MessageBytes. It then replaces r by the response that says so. The caller must send that instead of the
 // events. Any other error means that the store cannot be read.
 func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) error) error {
-	view := s.hub.opts.History()
-	compacted := view.Compacted()
-	if r.Revision < compacted {
+	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
+	if r.Revision < view.Compacted() {
+		compacted := max(view.Compacted(), s.hub.compacted())
 		return errors.Join(s.abandon(r, Response{CompactRevision: compacted}), view.Close())
 	}
 
@@ -50,7 +59,7 @@ var errComplete = errors.New("all events are read")
 // read is ReadLarge on a snapshot. It returns ErrTooLarge if the events must fit in maxBytes and do not.
 func (l *Large) read(view History, at kv.Revision, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
 	w := l.watcher
-	left := l.events
+	count := 0
 	bytes := int64(0)
 
 	err := view.RevisionEvents(at, l.first, func(e kv.Event) error {
@@ -66,15 +75,15 @@ func (l *Large) read(view History, at kv.Revision, maxBytes int64, f func(*kv.Ev
 		}
 
 		bytes += int64(wireOverhead + len(e.KV.Key) + len(e.KV.Value) + event.prevBytes())
-		if !w.Fragment && bytes > maxBytes {
+		if !w.Fragment && count > 0 && bytes > maxBytes {
 			return ErrTooLarge
 		}
 		if err := f(&event.Event, event.Prev); err != nil {
 			return err
 		}
 
-		left--
-		if left == 0 {
+		count++
+		if count == l.events {
 			return errComplete
 		}
 		return nil
@@ -83,8 +92,8 @@ func (l *Large) read(view History, at kv.Revision, maxBytes int64, f func(*kv.Ev
 	switch {
 	case errors.Is(err, errComplete):
 		return nil
-	case err == nil:
-		return fmt.Errorf("the history lacks %d events of revision %d: %w", left, at, kv.ErrCorrupt)
+	case err == nil && count < l.events:
+		return fmt.Errorf("the history lacks %d events of revision %d: %w", l.events-count, at, kv.ErrCorrupt)
 	}
 	return err
 }

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -68,7 +69,7 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 		}
 	})
 
-	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))))
+	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))+len(streams)*pointerBytes))
 	if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
 		t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
 	}
@@ -179,7 +180,7 @@ func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 // The events of a large revision are not queued. The watcher of one key receives its event as usual.
 func TestLargeRevisionIsNotQueued(t *testing.T) {
 	b := deleteMany(t, Request{Key: key(10), End: key(90)}, Request{Key: key(95)})
-	if queued := b.hub.Stats().QueuedBytes; queued > 2*eventOverhead {
+	if queued := b.hub.Stats().QueuedBytes; queued > 3*eventOverhead {
 		t.Errorf("%d bytes are queued", queued)
 	}
 
@@ -201,12 +202,17 @@ func TestLargeRevisionIsNotQueued(t *testing.T) {
 	}
 }
 
-// If a large revision is compacted while it is queued, the watcher is canceled and receives nothing after the gap.
+// If a large revision stays queued long after its compaction, the watcher is canceled and receives nothing after the
+// gap. Its client cannot keep a snapshot open.
 func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	b := deleteMany(t, Request{Key: key(0), End: []byte{0}, Fragment: true})
 	b.write(put(1, "later"))
 	b.runUntilIdle()
 	b.hub.Publish(b.store.compact(4))
+	b.tick(keptTicks + 1)
+	if n := b.store.opened(); n != 0 {
+		t.Errorf("%d views are open", n)
+	}
 
 	r := b.next()
 	err := b.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
@@ -217,5 +223,94 @@ func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	b.wantResponses()
 	if stats := b.hub.Stats(); stats.Watchers != 0 || stats.QueuedBytes != 0 || b.store.opened() != 0 {
 		t.Errorf("%+v, and %d open views", stats, b.store.opened())
+	}
+}
+
+// A watcher that has kept up receives a large revision, however soon that is compacted.
+func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
+	const keys = 600
+	var puts, deletions []kv.KeyValue
+	for i := range keys {
+		puts = append(puts, put(i, "v"))
+		deletions = append(deletions, del(i))
+	}
+
+	for _, when := range []string{"queued", "in the ring", "only in the store", "compaction not published"} {
+		t.Run(when, func(t *testing.T) {
+			b := newFixture(t, Options{})
+			b.write(puts...)
+			c := newClient(b.hub, b.store)
+			c.watch(t, 2, 0, Request{Key: key(0), End: []byte{0}, PrevKV: true})
+			b.runUntilIdle()
+
+			changes := b.store.write(never, deletions)
+			if when == "only in the store" {
+				changes.Blocks = nil
+			}
+			b.hub.Publish(changes)
+			if when == "queued" {
+				b.runUntilIdle()
+			}
+			b.write(put(1, "later"))
+			compaction := b.store.compact(4)
+			if when != "compaction not published" {
+				b.hub.Publish(compaction)
+			}
+
+			b.runUntilIdle()
+			c.read(t, 10)
+			b.runUntilIdle()
+			if c.got != keys+1 || b.store.opened() != 0 {
+				t.Errorf("received %d events, want %d; %d views are open", c.got, keys+1, b.store.opened())
+			}
+		})
+	}
+}
+
+// All watchers wait for a turn of the pump, so its work must not be the product of watchers and events.
+func TestWorkOfTurnIsBounded(t *testing.T) {
+	const n = 3000
+	var puts []kv.KeyValue
+	for i := range n {
+		puts = append(puts, put(i, "v"))
+	}
+
+	for name, test := range map[string]struct {
+		request     Request
+		perRevision int
+	}{
+		"one revision":   {Request{}, n},
+		"many revisions": {Request{}, 1},
+		"filtered":       {Request{NoPut: true}, n},
+		"future start":   {Request{Start: 1e9}, n},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newFixture(t, Options{})
+			for i := range n {
+				b.stream = b.hub.Stream()
+				test.request.End = append([]byte("z"), key(i)...)
+				b.watch(test.request)
+			}
+			b.runUntilIdle()
+			b.hub.Publish(b.store.write(never, slices.Collect(slices.Chunk(puts, test.perRevision))...))
+
+			r := groupRead{hub: b.hub, pump: &b.hub.pump, group: b.hub.pump.synced}
+			if err := r.spans(b.hub.mu.ring.spans); err != nil || !r.moved || r.matches > n*n/10 {
+				t.Errorf("%d matches for %d watchers and events; moved: %v; error: %v", r.matches, n, r.moved, err)
+			}
+		})
+	}
+}
+
+func TestNoHistoryIsKeptOnFullDisk(t *testing.T) {
+	for _, low := range []bool{false, true} {
+		b := deleteMany(t, Request{Key: key(0), End: []byte{0}})
+		b.hub.opts.LowOnSpace = func() bool { return low }
+		b.hub.Publish(b.store.compact(3))
+		b.runUntilIdle()
+
+		if keeps := b.hub.KeepsHistory(); keeps == low {
+			t.Errorf("low on space: %v; keeps history: %v", low, keeps)
+		}
 	}
 }

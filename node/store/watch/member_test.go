@@ -215,3 +215,69 @@ func TestWatchManyDeletions(t *testing.T) {
 		t.Errorf("canceled is %v, with the reason %q and %d events", r.Canceled, r.CancelReason, len(r.Events))
 	}
 }
+
+// TestCompactionAfterLargeDeletion: the watchers of a stream receive a deletion with its previous versions, although
+// the store has purged it before their client reads.
+func TestCompactionAfterLargeDeletion(t *testing.T) {
+	t.Parallel()
+	const keys, perTxn, watchers = 600, 100, 40
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	kv := cluster.KV("a")
+	value := strings.Repeat("v", 1000)
+	for first := 0; first < keys; first += perTxn {
+		put := func(i int) *pb.RequestOp { return nodetest.OpPut(fmt.Sprint("k", first+i), value) }
+		ok(kv.Txn(ctx, &pb.TxnRequest{Success: nodetest.Ops(perTxn, put)}))
+	}
+
+	w := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+	for range watchers {
+		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+	}
+
+	ok(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	last, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("other")})
+	nodetest.NoError(t, err)
+	ok(kv.Compact(ctx, &pb.CompactionRequest{Revision: last.Header.Revision, Physical: true}))
+
+	for range watchers {
+		r := w.Next()
+		if len(r.Events) != keys || string(r.Events[keys-1].PrevKv.GetValue()) != value {
+			t.Fatalf("%d events, want %d with previous versions; compacted: %d", len(r.Events), keys, r.CompactRevision)
+		}
+	}
+}
+
+// TestUnreadWatchersDoNotDelayOthers: 20,000 watchers that are not read receive a revision of 20,000 events.
+func TestUnreadWatchersDoNotDelayOthers(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	const batches, perBatch = 200, 100
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	ok := nodetest.Expect(t, nil)
+	kv := cluster.KV("a")
+	for batch := range batches {
+		put := func(i int) *pb.RequestOp { return nodetest.OpPut(fmt.Sprint("k", batch*perBatch+i), "v") }
+		ok(kv.Txn(ctx, &pb.TxnRequest{Success: nodetest.Ops(perBatch, put)}))
+	}
+
+	unread := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+	for i := range batches * perBatch {
+		unread.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: fmt.Append(nil, "l", i)})
+	}
+	reader := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+	reader.Create(&pb.WatchCreateRequest{Key: []byte("other")})
+
+	ok(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	began := time.Now()
+	nodetest.Put(t, kv, "other", "v")
+	reader.Events(1)
+
+	took := time.Since(began)
+	t.Logf("the event took %v", took)
+	if took > 3*time.Second {
+		t.Error("want at most 3 s")
+	}
+}

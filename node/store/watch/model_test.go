@@ -147,6 +147,8 @@ func (s *store) view() History {
 func (v *view) Revision() kv.Revision  { return v.revision }
 func (v *view) Compacted() kv.Revision { return v.compacted }
 
+func (v *view) Uncompact(to kv.Revision) { v.compacted = min(v.compacted, to) }
+
 func (v *view) Close() error {
 	v.store.mu.Lock()
 	defer v.store.mu.Unlock()
@@ -462,6 +464,10 @@ func (c *client) read(t *testing.T, n int) int {
 	for i := range n {
 		r, ok, err := c.stream.take()
 		if err != nil && c.reason != nil {
+			return i
+		}
+		if errors.Is(err, ErrUnread) {
+			*c = *newClient(c.stream.hub, c.store)
 			return i
 		}
 		if err != nil {

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"cmp"
-	"container/list"
 	"slices"
 	"time"
 
@@ -20,7 +19,7 @@ type pump struct {
 	assignNeeded     bool          // assignGroups has to run: waiting has changed, or a catch-up group has ended
 	progressRequests set[*Stream]  // streams with an open progress request
 	progressWatchers set[*watcher] // watchers with Request.Progress
-	rejected         list.List     // of *watcher: had no room in all queues together; the longest wait is first
+	needsRoom        bool          // since the last tick, the full queues have slowed a stream that is read
 }
 
 func (p *pump) run() {
@@ -59,23 +58,24 @@ func (p *pump) turn() bool {
 	}
 
 	moved := p.advance(synced) || len(commands) > 0
-	moved = p.resumeRejected() || moved
 	p.assignGroups()
 	moved = p.advanceCatchUpGroup() || moved
 	p.answerProgress()
 	if !now.IsZero() {
 		p.notifyIdle(now)
+		p.endUnread()
 	}
+	p.releaseHistory()
 
 	return moved
 }
 
-// startWatcher adds a new watcher. It cancels a watcher whose start revision is compacted, even if the ring still has
-// the events.
-func (p *pump) startWatcher(w *watcher) {
+// startWatcher adds a new watcher. It cancels a watcher whose start revision was compacted when it was created, even if
+// the hub still has the events.
+func (p *pump) startWatcher(w *watcher, compacted kv.Revision) {
 	switch {
-	case w.Start > 0 && w.Start < p.compacted:
-		p.cancel(w, Response{CompactRevision: p.compacted})
+	case w.Start > 0 && w.Start < compacted:
+		p.cancel(w, Response{CompactRevision: compacted})
 		return
 	case w.next > p.synced.revision:
 		p.synced.add(w)
@@ -96,33 +96,28 @@ func (p *pump) addWaiting(w *watcher) {
 	}
 }
 
-// resumeRejected resumes watchers that wait for room in all queues together, if there is room now. It takes the watcher
-// that has waited longest and all others that need the same revision: the revision is then read once and counted once.
-// The other watchers wait for the next turn, because this revision may fill the queues again. It reports whether it
-// resumed any.
-func (p *pump) resumeRejected() bool {
-	rejected := &p.rejected
-	if rejected.Len() == 0 || !p.hub.hasRoom() {
-		return false
+// endUnread ends streams that are not read, if others need their room. It begins with the longest queue, and stops when
+// half of the room is free.
+func (p *pump) endUnread() {
+	if !p.needsRoom {
+		return
 	}
+	p.needsRoom = false
 
-	next := rejected.Front().Value.(*watcher).next
-	for e := rejected.Front(); e != nil; {
-		w := e.Value.(*watcher)
-		e = e.Next()
-		if w.next == next {
-			p.removeRejected(w)
-			p.addWaiting(w)
+	h := p.hub
+	streams := h.streams()
+	unread := map[*Stream]int{}
+	for _, s := range streams {
+		unread[s] = s.unreadBytes()
+	}
+	slices.SortStableFunc(streams, func(a, b *Stream) int { return cmp.Compare(unread[b], unread[a]) })
+
+	for _, s := range streams {
+		enough := h.hasRoom() && h.queued.Load() <= h.opts.QueueBytes/2
+		if enough || unread[s] <= h.limits.reservedBytes {
+			return
 		}
-	}
-
-	return true
-}
-
-func (p *pump) removeRejected(w *watcher) {
-	if w.rejected != nil {
-		p.rejected.Remove(w.rejected)
-		w.rejected = nil
+		s.fail(ErrUnread)
 	}
 }
 
@@ -139,7 +134,6 @@ func (p *pump) remove(w *watcher) {
 	}
 
 	p.progressWatchers.remove(w)
-	p.removeRejected(w)
 	p.markCaughtUp(w)
 	w.stream.minProgress = 0 // an open progress request may have waited for this watcher
 	p.hub.watchers.Add(-1)
@@ -196,11 +190,11 @@ func (p *pump) assignGroups() {
 
 // joinCatchUpGroup adds a watcher to a catch-up group that reaches its next revision soon, or to a new one that starts
 // there. It returns false if there are enough of them already. A watcher whose next events are compacted is canceled,
-// unless the ring still has them.
+// unless the hub still has them.
 func (p *pump) joinCatchUpGroup(w *watcher) bool {
 	ringStart := p.hub.ringStart()
 	inRing := w.next-1 >= ringStart
-	if w.next < p.compacted && !inRing {
+	if w.next < p.compacted && !inRing && w.next < p.hub.oldestReadable() {
 		p.cancel(w, Response{CompactRevision: p.compacted})
 		return true
 	}

@@ -6,8 +6,8 @@ import "raftsman.dev/node/store/kv"
 
 // offer queues a watcher's events of a revision. It appends them to the watcher's last response if that is still
 // queued and small. room is whether all queues together have room for the revision. If the events do not fit, offer
-// returns false, and the watcher has to resume at this revision: the stream resumes it (Stream.requestResumeLocked) or
-// the hub does (pump.resumeRejected). Events of a canceled watcher are dropped.
+// returns false, and the watcher has to resume at this revision (Stream.requestResumeLocked). An empty queue accepts
+// every revision, so a watcher only ever waits for its own client. Events of a canceled watcher are dropped.
 func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	events := w.batch
 	bytes := 0
@@ -25,19 +25,25 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		return true
 	}
 
-	reserve := s.hub.limits.reservedBytes
-	streamIsFull := s.mu.bytes > 0 && s.mu.bytes+bytes > s.hub.opts.StreamBytes
-	reserveIsFull := bytes <= reserve && s.mu.bytes+bytes > reserve
-	switch {
-	case streamIsFull, !room && reserveIsFull:
-		s.mu.blocked.add(w) // the queue is not empty: when it drains, the stream resumes the watcher
-		return false
-	case !room && bytes > reserve:
-		w.rejected = s.hub.pump.rejected.PushBack(w)
+	maxBytes := s.hub.opts.StreamBytes
+	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
+		maxBytes = min(maxBytes, reserve)
+		if !s.isUnreadLocked() {
+			s.hub.pump.needsRoom = true
+		}
+		if bytes > reserve && w.large == nil {
+			w.leaveToSender()
+			bytes = eventOverhead
+		}
+	}
+	if s.mu.bytes > 0 && s.mu.bytes+bytes > maxBytes {
+		s.mu.blocked.add(w)
 		return false
 	}
 
 	if w.large != nil {
+		s.hub.large.Add(1)
+		s.hub.addQueued(eventOverhead)
 		s.pushLocked(item{
 			Response: Response{ID: w.ID, Revision: revision, Large: w.large, Request: &w.Request},
 			bytes:    bytes,
@@ -64,6 +70,23 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	})
 	w.lastResponse = s.mu.first + uint64(len(s.mu.items)) - 1
 	return true
+}
+
+// unreadTicks is how long a response may be the first of its queue before the stream counts as unread.
+const unreadTicks = 3
+
+func (s *Stream) isUnreadLocked() bool {
+	return len(s.mu.items) > 0 && s.hub.ticks.Load()-s.mu.movedAt > unreadTicks
+}
+
+// unreadBytes returns the size of the queue if the stream is unread, and otherwise 0.
+func (s *Stream) unreadBytes() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.isUnreadLocked() {
+		return 0
+	}
+	return s.mu.bytes
 }
 
 // queueProgress queues a progress notification for one watcher if the client has taken all events and the watcher's
@@ -146,32 +169,48 @@ func (s *Stream) takeWatchers() []*watcher {
 	return ws
 }
 
-// retain and release count the bytes of queued events. An event in several queues counts once.
+// retain and release count the bytes of queued events. An event in several queues counts once, and a pointer for each.
 func (h *Hub) retain(events []*Event) {
+	bytes := pointerBytes * len(events)
 	for _, e := range events {
 		if e.refs.Add(1) == 1 {
-			h.addQueued(int64(e.bytes()))
+			bytes += e.bytes()
 		}
 	}
+	h.addQueued(bytes)
 }
 
 func (h *Hub) release(events []*Event) {
+	bytes := pointerBytes * len(events)
 	for _, e := range events {
-		if e.refs.Add(-1) != 0 {
-			continue
+		if e.refs.Add(-1) == 0 {
+			bytes += e.bytes()
 		}
-		bytes := int64(e.bytes())
-		if now := h.addQueued(-bytes); now <= h.opts.QueueBytes && now+bytes > h.opts.QueueBytes {
-			wake(h.notify) // there is room again: rejected watchers can resume
-		}
+	}
+	h.addQueued(-bytes)
+}
+
+// releaseResponse releases what Stream.offer has counted for a response.
+func (h *Hub) releaseResponse(r Response) {
+	if r.Large == nil {
+		h.release(r.Events)
+		return
+	}
+
+	h.addQueued(-eventOverhead)
+	if h.large.Add(-1) == 0 {
+		wake(h.notify) // for pump.releaseHistory
 	}
 }
 
-func (h *Hub) addQueued(bytes int64) (now int64) {
-	if h.opts.Quota != nil {
-		h.opts.Quota.ChargeEvents(bytes)
+func (h *Hub) addQueued(bytes int) {
+	if bytes == 0 {
+		return
 	}
-	return h.queued.Add(bytes)
+	if h.opts.Quota != nil {
+		h.opts.Quota.ChargeEvents(int64(bytes))
+	}
+	h.queued.Add(int64(bytes))
 }
 
 // hasRoom reports whether all queues together have room for another revision.

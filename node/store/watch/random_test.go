@@ -66,6 +66,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		reservedBytes:   rng.IntN(600),
 		revisionBytes:   rng.IntN(3000),
 		revisionLookups: 1 + rng.IntN(20),
+		overlap:         rng.IntN(3),
 	}
 
 	for range 1 + rng.IntN(5) {
@@ -175,6 +176,16 @@ func (w *world) reopen() {
 	w.clients[i] = newClient(w.hub, w.store)
 }
 
+// replaceEnded replaces the clients whose streams the hub has ended.
+func (w *world) replaceEnded() {
+	for _, c := range w.clients {
+		if c.stream.mu.err != nil {
+			c.read(w.t, 1)
+			w.total["unread streams"]++
+		}
+	}
+}
+
 // step performs one random action.
 func (w *world) step() {
 	n := w.rng.IntN(100)
@@ -190,6 +201,7 @@ func (w *world) step() {
 		w.publish()
 	case n < 65:
 		w.hub.pump.turn()
+		w.replaceEnded()
 	case n < 80:
 		w.client().read(w.t, 1+w.rng.IntN(8))
 	case n < 88:
@@ -210,15 +222,17 @@ func (w *world) step() {
 	}
 }
 
-// checkQueuedBytes checks the size of all queues together, and counts how often watchers wait because of it.
+// checkQueuedBytes checks the size of all queues together, and counts how often they are full.
 func (w *world) checkQueuedBytes() {
 	// The largest revision of write, with previous versions.
 	const revision = int64(5 * (eventOverhead + 2*len("k000value")))
-	maxBytes := w.hub.opts.QueueBytes + revision + int64(2*w.hub.limits.reservedBytes*len(w.clients))
+	references := w.total["watches"] * eventOverhead // to that revision
+	reserve := max(w.hub.limits.reservedBytes, eventOverhead) * (eventOverhead + pointerBytes) / eventOverhead
+	maxBytes := w.hub.opts.QueueBytes + revision + int64(references+2*reserve*len(w.clients))
 	if queued := w.hub.Stats().QueuedBytes; queued > maxBytes {
 		w.t.Fatalf("%d bytes are queued, want at most %d", queued, maxBytes)
 	}
-	if w.hub.pump.rejected.Len() > 0 {
+	if !w.hub.hasRoom() {
 		w.total["steps with full queues"]++
 	}
 }
@@ -295,8 +309,8 @@ func (w *world) checkEnd() {
 	p := &w.hub.pump
 	n := w.hub.Stats()
 	if n.Watchers != 0 || n.Streams != 0 || len(p.synced.members.items)+len(p.catchUpGroups)+
-		len(p.progressWatchers.items)+len(p.progressRequests.items)+p.rejected.Len() != 0 ||
-		len(p.synced.index.keys) != 0 || p.synced.index.ranges != nil {
+		len(p.progressWatchers.items)+len(p.progressRequests.items)+len(p.synced.later) != 0 ||
+		len(p.synced.all.keys) != 0 || p.synced.all.ranges != nil {
 		w.t.Errorf("closed streams left something behind: %+v, %+v", n, p)
 	}
 }

@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -20,15 +19,14 @@ type watcher struct {
 
 	next    kv.Revision   // lower revisions have been queued or are not requested
 	group   *watcherGroup // nil: the watcher waits for a group or for room in its stream
-	bucket  *bucket       // its entry in the group's index
-	slot    int           // its position in spot
+	bucket  *bucket       // its entry in the group's index; nil while it is in the group's later
+	slot    int           // its position in the bucket or in later
 	batch   []*Event      // its events of the revision that is being read
 	first   uint32        // the number of the first of them within the revision
 	large   *Large        // replaces batch if the revision is too large
 	behind  bool          // counted in Stats.Behind
 	removed bool          // removed; lists that still hold it skip it
-	// rejected is the watcher's element in pump.rejected while it waits for room in all queues together, otherwise nil.
-	rejected    *list.Element
+
 	progressDue int64 // when the next progress notification is due, in Unix nanoseconds of Tick; 0 is not set yet
 
 	ended bool // under the stream's lock: canceled or closed; no more responses are queued for it
@@ -69,7 +67,8 @@ type Stream struct {
 		items             []item
 		first             uint64   // number of items[0]; numbers start at 1
 		bytes             int      // of the events in items
-		sending           []*Event // of the response taken last; they count as queued until the next one is taken
+		sending           Response // taken last; it counts as queued until the next one is taken
+		movedAt           int64    // Hub.ticks when items[0] became the first
 		controls          int
 		blocked           set[*watcher] // had no room in the queue; they resume when there is room
 		resumeRequested   bool          // the pump has been notified of the room
@@ -281,15 +280,14 @@ func (s *Stream) take() (Response, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.hub.release(s.mu.sending)
-	s.mu.sending = nil
+	s.releaseSendingLocked()
 	if s.mu.err != nil {
 		wake(s.notify) // for other waiting callers
 		return Response{}, false, s.mu.err
 	}
 
 	for len(s.mu.items) > 0 && s.mu.items[0].dropped {
-		s.hub.release(s.popLocked().Events)
+		s.hub.releaseResponse(s.popLocked().Response)
 		s.requestResumeLocked()
 	}
 	if len(s.mu.items) == 0 {
@@ -297,7 +295,7 @@ func (s *Stream) take() (Response, bool, error) {
 	}
 
 	it := s.popLocked()
-	s.mu.sending = it.Events
+	s.mu.sending = it.Response
 	s.hub.events.Add(uint64(len(it.Events)))
 	s.requestResumeLocked()
 	if len(s.mu.items) > 0 {
@@ -307,11 +305,17 @@ func (s *Stream) take() (Response, bool, error) {
 	return it.Response, true, nil
 }
 
+func (s *Stream) releaseSendingLocked() {
+	s.hub.releaseResponse(s.mu.sending)
+	s.mu.sending = Response{}
+}
+
 func (s *Stream) popLocked() item {
 	it := s.mu.items[0]
 	s.mu.items[0] = item{}
 	s.mu.items = s.mu.items[1:]
 	s.mu.first++
+	s.mu.movedAt = s.hub.ticks.Load()
 	if len(s.mu.items) == 0 {
 		s.mu.items = nil
 	}
@@ -378,15 +382,24 @@ func (s *Stream) pushLocked(it item) {
 	if it.control {
 		s.mu.controls++
 	}
+	if len(s.mu.items) == 0 {
+		s.mu.movedAt = s.hub.ticks.Load()
+	}
 	s.mu.bytes += it.bytes
 	s.mu.items = append(s.mu.items, it)
 	wake(s.notify)
 }
 
 // Close ends the stream and all its watchers. It does not wait.
-func (s *Stream) Close() { s.fail(ErrClosed) }
+func (s *Stream) Close() {
+	s.fail(ErrClosed)
 
-// fail ends the stream with the given error, unless it has ended already.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.releaseSendingLocked()
+}
+
+// fail ends the stream with the given error, unless it has ended already. The response that is being sent still counts.
 func (s *Stream) fail(reason error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -397,13 +410,11 @@ func (s *Stream) fail(reason error) {
 
 	s.mu.err = reason
 	for _, it := range s.mu.items {
-		s.hub.release(it.Events)
+		s.hub.releaseResponse(it.Response)
 	}
 
-	s.hub.release(s.mu.sending)
 	s.mu.items = nil
 	s.mu.bytes = 0
-	s.mu.sending = nil
 	s.mu.blocked.take()
 	for _, w := range s.mu.watchers {
 		w.endLocked()
