@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/backup"
@@ -23,25 +24,29 @@ const (
 // throttle returns the pace of a snapshot: a function that counts bytes, pauses to keep the rate in the request's
 // metadata, if any, and returns the error of ctx.
 func throttle(ctx context.Context) func(bytes int) error {
-	var rate int64
+	var perSecond int64
 	for _, text := range metadata.ValueFromIncomingContext(ctx, backup.MetadataBytesPerSecond) {
-		rate, _ = strconv.ParseInt(text, 10, 64) // 0 if it is invalid
+		perSecond, _ = strconv.ParseInt(text, 10, 64) // 0 if it is invalid
 	}
 
-	if rate <= 0 {
+	if perSecond <= 0 {
 		return func(int) error { return ctx.Err() }
 	}
 
-	due := time.Now()
+	limit := float64(max(perSecond, minBytesPerSecond))
+	burst := int(limit * maxBurst.Seconds())
+	limiter := rate.NewLimiter(rate.Limit(limit), burst)
+
 	return func(bytes int) error {
-		due = due.Add(time.Duration(bytes) * time.Second / time.Duration(max(rate, minBytesPerSecond)))
-		ahead := time.Until(due)
-		switch {
-		case ahead < -maxBurst:
-			due = time.Now().Add(-maxBurst)
-		case ahead >= minPause:
-			return wait.Sleep(ctx, ahead)
+		now := time.Now()
+		var ahead time.Duration
+		for ; bytes > 0; bytes -= burst { // the limiter rejects larger reservations
+			ahead = limiter.ReserveN(now, min(bytes, burst)).DelayFrom(now)
 		}
-		return ctx.Err()
+
+		if ahead < minPause {
+			return ctx.Err()
+		}
+		return wait.Sleep(ctx, ahead)
 	}
 }

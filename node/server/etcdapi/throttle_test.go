@@ -29,7 +29,7 @@ func TestThrottle(t *testing.T) {
 				}
 			}
 
-			if took := time.Since(began); (took - want).Abs() > minPause {
+			if took := time.Since(began); (took - want).Abs() > minPause+maxBurst {
 				t.Errorf("8 MiB at the rate %s take %v, want %v", rate, took, want)
 			}
 		})
