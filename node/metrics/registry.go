@@ -62,6 +62,12 @@ func (r *Registry) Register(m Metric, collect func(Series)) {
 	r.prometheus.MustRegister(collector{m, prometheus.NewDesc(m.Name, m.Help, m.Labels, nil), collect})
 }
 
+// RegisterCollector adds the collector of a library. declared describes its metrics for Declared.
+func (r *Registry) RegisterCollector(c prometheus.Collector, declared ...Metric) {
+	r.declared = append(r.declared, declared...)
+	r.prometheus.MustRegister(c)
+}
+
 // Counter adds a counter without labels.
 func (r *Registry) Counter(name, help string, read func() uint64) {
 	r.Register(Metric{Name: name, Type: TypeCounter, Help: help}, func(s Series) { s.Value(float64(read())) })
