@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"crypto/rand"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/store/auth"
@@ -48,8 +50,7 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	return header(s.services, res.Revision), err
 }
 
-// hashIf hashes a password before it enters the log. The field hashedPassword of requests is internal to etcd and
-// ignored.
+// hashIf hashes a password before it enters the log.
 func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (string, error) {
 	if !needed {
 		return "", nil
@@ -116,12 +117,29 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 	return &pb.AuthUserAddResponse{Header: h}, err
 }
 
-// UserChangePassword sets a password. As in etcd, the user cannot log in if it is empty.
+// changedHash returns the hash of a request's password, or without a password its hashedPassword: a bcrypt hash in
+// base64.
+func (s *authServer) changedHash(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (string, error) {
+	if r.GetPassword() != "" || r.GetHashedPassword() == "" {
+		return s.hashIf(ctx, r.GetPassword() != "", r.GetPassword())
+	}
+
+	hash, err := base64.StdEncoding.DecodeString(r.GetHashedPassword())
+	if err == nil {
+		_, err = bcrypt.Cost(hash)
+	}
+	if err != nil {
+		return "", rpctypes.ErrGRPCInvalidAuthMgmt
+	}
+	return string(hash), nil
+}
+
+// UserChangePassword sets a password or its hash. As in etcd, the user cannot log in if both are empty.
 func (s *authServer) UserChangePassword(
 	ctx context.Context,
 	r *pb.AuthUserChangePasswordRequest,
 ) (*pb.AuthUserChangePasswordResponse, error) {
-	hash, err := s.hashIf(ctx, r.GetPassword() != "", r.GetPassword())
+	hash, err := s.changedHash(ctx, r)
 	if err != nil {
 		return nil, err
 	}

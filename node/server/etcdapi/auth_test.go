@@ -2,6 +2,7 @@ package etcdapi_test
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/go-logr/logr/funcr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -292,4 +294,19 @@ func TestAuditOfClientCalls(t *testing.T) {
 			t.Errorf("the log contains %s: %t\n%s", text, !want, log)
 		}
 	}
+}
+
+func TestChangePasswordByHash(t *testing.T) {
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	change := func(hash []byte) (any, error) {
+		r := &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: base64.StdEncoding.EncodeToString(hash)}
+		return cluster.Auth.UserChangePassword(cluster.Root, r)
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte("new"), bcrypt.MinCost)
+	nodetest.NoError(t, err)
+
+	ok := nodetest.Expect(t, nil)
+	ok(change(hash))
+	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthMgmt)(change([]byte("no hash")))
+	ok(cluster.Auth.Authenticate(nodetest.Context(t), &pb.AuthenticateRequest{Name: "u", Password: "new"}))
 }
