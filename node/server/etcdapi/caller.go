@@ -33,15 +33,11 @@ func (s *Services) identify(ctx context.Context) (auth.Caller, error) {
 		return forwardedCaller(ctx), nil
 	}
 
-	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
-	if len(tokens) == 0 {
-		tokens = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
-	}
-	if len(tokens) == 0 {
+	token, ok := tokenOf(ctx)
+	if !ok {
 		return auth.Caller{Name: certificateUser(ctx)}, nil
 	}
 
-	token := strings.TrimPrefix(tokens[0], "Bearer ")
 	caller, err := s.Logins.Verify(s.AuthState(), token)
 	if errors.Is(err, login.ErrNewer) {
 		if err := s.CatchUp(ctx); err != nil {
@@ -51,6 +47,26 @@ func (s *Services) identify(ctx context.Context) (auth.Caller, error) {
 	}
 
 	return caller, nil
+}
+
+// tokenOf returns the token of a request, if it has one.
+func tokenOf(ctx context.Context) (string, bool) {
+	tokens := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
+	if len(tokens) == 0 {
+		tokens = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
+	}
+	if len(tokens) == 0 {
+		return "", false
+	}
+	return strings.TrimPrefix(tokens[0], "Bearer "), true
+}
+
+// extendToken counts a step of a running call as a use of its token. etcd checks the token at each renewal, each new
+// watcher and each step of a lock or an election, and each check extends a simple token.
+func (s *Services) extendToken(ctx context.Context) {
+	if token, ok := tokenOf(ctx); ok {
+		s.Logins.Extend(token)
+	}
 }
 
 // certificateUser returns the user that the connection's verified certificate names, or "". For a call of the JSON

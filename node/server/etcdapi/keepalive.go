@@ -111,6 +111,8 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 // keepAlive renews a batch of leases and responds. The header is created before the renewal: a lease that is gone at
 // some revision never appears as renewed at a later one.
 func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *leaderStream, ids []int64) error {
+	s.services.extendToken(stream.Context())
+
 	before := header(s.services, s.services.Header().Revision)
 	ttls, failure := s.renewOrForward(stream.Context(), toLeader, ids)
 

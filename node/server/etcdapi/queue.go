@@ -308,6 +308,7 @@ func (q *queue) follow(ctx context.Context, requests []watch.Request, f func(*kv
 
 	for {
 		r, err := w.Next(ctx)
+		q.services.extendToken(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)

@@ -124,6 +124,8 @@ func (s *watchServer) receive(ctx context.Context, w watchers, stream pb.Watch_W
 
 // create adds a watcher, or sends the client the reason why it cannot.
 func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
+	w.services.extendToken(ctx)
+
 	q := fromWatchCreate(r)
 	q.Authorize = w.authorize
 

@@ -65,6 +65,19 @@ func (s *Service) Verify(state *auth.State, token string) (auth.Caller, error) {
 	return c.caller, nil
 }
 
+// Extend extends a simple token that Verify has accepted, unless it has expired.
+func (s *Service) Extend(token string) {
+	if !s.signer.simple {
+		return
+	}
+
+	key, now := sha256.Sum256([]byte(token)), s.now()
+	if c, ok := s.tokens.get(key); ok && now.Before(c.expires) {
+		c.expires = now.Add(s.signer.ttl)
+		s.tokens.put(key, c)
+	}
+}
+
 func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	var p payload
 	key := func(*jwt.Token) (any, error) { return s.keyFor(state, &p) }
