@@ -35,7 +35,7 @@ const wireOverhead = 16
 // Stream.Previous returns it. f must not keep its arguments. It may wait for the client, and its error is returned.
 // ReadLarge may be called again until the next call of Next.
 //
-// It cancels the watcher and returns ErrCanceled in two cases: the revision was compacted and is no longer kept, which it
+// It cancels the watcher and returns ErrCanceled in two cases: the revision is compacted and no longer kept, which it
 // finds before the first call of f; or the watcher accepts no fragments and the events take more than
 // Options.MessageBytes. It then replaces r by the response that says so. The caller must send that instead of the
 // events. Any other error means that the store cannot be read.

@@ -220,7 +220,8 @@ func TestWatchManyDeletions(t *testing.T) {
 // the store has purged it before their client reads.
 func TestCompactionAfterLargeDeletion(t *testing.T) {
 	t.Parallel()
-	const keys, perTxn, watchers = 600, 100, 40
+	const keys, perTxn = 600, 100
+	const watchers = 40
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
 	ok := nodetest.Expect(t, nil)
