@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -116,6 +117,7 @@ func (a *authState) learn(request, response proto.Message) {
 		}
 	case *pb.AuthUserDeleteRequest:
 		delete(a.users, q.GetName())
+		maps.DeleteFunc(a.owners, func(_ int64, owner string) bool { return owner == q.GetName() })
 	case *pb.AuthUserChangePasswordRequest:
 		u := a.user(q.GetName())
 		u.password, u.loggedIn = q.GetPassword(), false

@@ -26,6 +26,18 @@
 //	# @alice sends the token of this user's last Authenticate, or an invalid token if there was none
 //	m0@alice Range key:"a"
 //
+// The Raftsman members have 128 MiB. Every fifth sequence has thousands of keys and deleted keys, and streams that are
+// not read for a while. Cases that need much more data or time are in heavy.script, which runs first unless
+// --heavy=false is given. Both use lines that are not single requests:
+//
+//	m0 Fill*600+9 key:"k"           puts k0 to k599, with values of 9 bytes
+//	m0 DeletePrefixes*43 key:"k"    deletes the prefixes k1 to k43 in one transaction
+//	m0 GrantMany*9 ID:1 TTL:3600    grants the leases 1 to 9
+//	m0 RenewFor*12 ID:1             renews a lease on one stream for 12 s
+//	m0 PauseWatch/1                 does not read the stream until a request waits for it
+//	m0 CompactNewest                unlike Compact, does not wait for pending events
+//	m0 Wait*35                      waits for 35 s
+//
 // A sequence waits for each response before its next request, so two sequences run in parallel. At the end, diff prints
 // a matrix of requests and outcomes. It fails if a reachable outcome occurred too rarely.
 package main

@@ -18,10 +18,15 @@ type generator struct {
 	oracle *side
 	// opened is the number of streams opened so far. Their numbers are not reused.
 	opened int
+	// bulk adds the bulkChoices.
+	bulk bool
 }
 
+// bulkEvery is which of the sequences have many keys and slow readers. They take several times as long.
+const bulkEvery = 5
+
 func newGenerator(seed uint64, oracle *side) *generator {
-	return &generator{Rand: rand.New(rand.NewPCG(seed, 0)), oracle: oracle}
+	return &generator{Rand: rand.New(rand.NewPCG(seed, 0)), oracle: oracle, bulk: seed%bulkEvery == 0}
 }
 
 // choice is a kind of request with its weight.
@@ -60,6 +65,10 @@ func (g *generator) next() op {
 	}
 
 	all = slices.Concat(all, g.authChoices(), g.queueChoices())
+	if g.bulk {
+		all = append(all, g.bulkChoices()...)
+	}
+
 	sum := 0
 	for _, c := range all {
 		sum += c.weight

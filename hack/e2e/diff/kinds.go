@@ -86,6 +86,7 @@ func kinds() map[string]kind {
 
 	maps.Copy(all, authKinds())
 	maps.Copy(all, queueKinds())
+	maps.Copy(all, bulkKinds())
 	return all
 }
 
@@ -211,7 +212,9 @@ func plain(q, m proto.Message) {
 	case *pb.RangeResponse:
 		plainRange(q.(*pb.RangeRequest), r)
 	case *pb.TxnResponse:
-		plainTxn(q.(*pb.TxnRequest), r)
+		if t, ok := q.(*pb.TxnRequest); ok { // the transactions of bulkKinds read nothing
+			plainTxn(t, r)
+		}
 	case *pb.LeaseGrantResponse:
 		if q.(*pb.LeaseGrantRequest).GetTTL() < shortTTL && r.GetTTL() > 0 {
 			r.TTL = 1 // the minimum TTL depends on the election timeout, which differs

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	_ "embed"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,7 +22,7 @@ type config struct {
 	ops, each      int
 	dir, script    string
 	out            string
-	survey         bool
+	survey, heavy  bool
 	abreast        int
 }
 
@@ -38,6 +39,7 @@ func main() {
 	flag.BoolVar(&c.survey, "survey", false,
 		"print the first difference of each sequence without shrinking it, and continue with the next sequence")
 	flag.IntVar(&c.abreast, "abreast", 2, "number of sequences that run in parallel")
+	flag.BoolVar(&c.heavy, "heavy", true, "play heavy.script before the random sequences")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -56,6 +58,11 @@ func run(ctx context.Context, out io.Writer, c config) (err error) {
 	if c.script != "" {
 		p.want = 1
 		return runScript(out, p, c.script)
+	}
+	if c.heavy {
+		if err := runHeavy(ctx, out, c); err != nil {
+			return fmt.Errorf("heavy.script: %w", err)
+		}
 	}
 	if c.seed == 0 {
 		c.seed = rand.Uint64() >> 32
@@ -112,12 +119,40 @@ func report(out io.Writer, p *pairs, c config, f finding) error {
 	return errors.New("etcd and raftsman differ")
 }
 
+//go:embed heavy.script
+var heavyScript string
+
+// runHeavy plays heavy.script on stores whose tokens expire soon.
+func runHeavy(ctx context.Context, out io.Writer, c config) error {
+	script, err := parseScript("heavy.script", heavyScript)
+	if err != nil {
+		return err
+	}
+
+	p := &pairs{
+		ctx:      ctx,
+		etcd:     etcdProgram(c.etcd),
+		raftsman: raftsmanProgram(c.raftsman),
+		root:     c.dir,
+		want:     1,
+	}
+	const shortTokens = "--auth-token-ttl=5"
+	p.etcd.Flags = append(p.etcd.Flags, shortTokens)
+	p.raftsman.Flags = append(p.raftsman.Flags, shortTokens)
+
+	fmt.Fprintln(out, "playing heavy.script")
+	return playScript(out, p, script)
+}
+
 func runScript(out io.Writer, p *pairs, name string) error {
 	script, err := loadScript(name)
 	if err != nil {
 		return err
 	}
+	return playScript(out, p, script)
+}
 
+func playScript(out io.Writer, p *pairs, script []op) error {
 	done, diff, err := p.replay(script)
 	if err != nil {
 		return err

@@ -21,8 +21,10 @@ type op struct {
 	User string
 	// Kind is the name of the request in kinds.
 	Kind string
-	// Stream is the number of the watch stream, for Watch and CloseWatch.
+	// Stream is the number of the watch stream, for Watch, PauseWatch and CloseWatch.
 	Stream int
+	// Count is the number of keys, leases or seconds for the bulkKinds.
+	Count int
 	// Pad is the length in bytes to which the first value is padded when the request is sent.
 	Pad int
 	Req proto.Message
@@ -33,6 +35,9 @@ func (o op) String() string {
 	name := o.Kind
 	if o.Stream != 0 {
 		name += fmt.Sprintf("/%d", o.Stream)
+	}
+	if o.Count != 0 {
+		name += fmt.Sprintf("*%d", o.Count)
 	}
 	if o.Pad != 0 {
 		name += fmt.Sprintf("+%d", o.Pad)
@@ -60,7 +65,7 @@ func oneLine(m proto.Message) string {
 }
 
 // line matches a line of a script.
-var line = regexp.MustCompile(`^m(\d)(?:@(\w+))? ([A-Za-z]+)(?:/(\d+))?(?:\+(\d+))?(?: (.*))?$`)
+var line = regexp.MustCompile(`^m(\d)(?:@(\w+))? ([A-Za-z]+)(?:/(\d+))?(?:\*(\d+))?(?:\+(\d+))?(?: (.*))?$`)
 
 func parseOp(text string) (op, error) {
 	m := line.FindStringSubmatch(text)
@@ -76,8 +81,9 @@ func parseOp(text string) (op, error) {
 	o := op{User: m[2], Kind: m[3], Req: k.request.ProtoReflect().New().Interface()}
 	o.Member, _ = strconv.Atoi(m[1])
 	o.Stream, _ = strconv.Atoi(m[4])
-	o.Pad, _ = strconv.Atoi(m[5])
-	return o, prototext.Unmarshal([]byte(m[6]), o.Req)
+	o.Count, _ = strconv.Atoi(m[5])
+	o.Pad, _ = strconv.Atoi(m[6])
+	return o, prototext.Unmarshal([]byte(m[7]), o.Req)
 }
 
 // freshMark is the line of a script that needs fresh stores, because it depends on revisions or compactions.
@@ -90,8 +96,12 @@ func loadScript(name string) ([]op, error) {
 		return nil, err
 	}
 
+	return parseScript(name, string(text))
+}
+
+func parseScript(name, text string) ([]op, error) {
 	var all []op
-	for i, line := range strings.Split(string(text), "\n") {
+	for i, line := range strings.Split(text, "\n") {
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue

@@ -173,7 +173,7 @@ func TestLinesReadBack(t *testing.T) {
 			t.Fatalf("seed %d: %s: %v", seed, o, err)
 		}
 		if back.Member != o.Member || back.User != o.User || back.Kind != o.Kind || back.Stream != o.Stream ||
-			back.Pad != o.Pad || !proto.Equal(back.Req, o.Req) {
+			back.Count != o.Count || back.Pad != o.Pad || !proto.Equal(back.Req, o.Req) {
 			t.Fatalf("seed %d: %s\nreads back as %s", seed, o, back)
 		}
 	}

@@ -77,7 +77,11 @@ func failure(err error) outcome {
 
 // run sends a request and waits for its outcome.
 func (s *side) run(o op) outcome {
-	ctx, cancel := context.WithTimeout(s.ctx, opPatience)
+	timeout := opPatience
+	if o.Count > 0 {
+		timeout = bulkPatience
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()
 
 	k := s.kinds[o.Kind]

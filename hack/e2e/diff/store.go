@@ -13,6 +13,12 @@ import (
 // maxAnswer is the maximum size of one response, in bytes.
 const maxAnswer = 256 << 20
 
+// streamWindow is fixed, so that a server soon notices a stream that is not read.
+const streamWindow, connectionWindow = 64 << 10, 4 << 20
+
+// smallMemory gives each Raftsman member the sizes of a limit of 128 MiB. The kernel does not enforce it.
+const smallMemory = "GOMEMLIMIT=128MiB"
+
 // Both systems hash passwords at the lowest cost, and their tokens outlast a sequence.
 const cheapPasswords, lastingTokens = "--bcrypt-cost=4", "--auth-token-ttl=3600"
 
@@ -24,7 +30,7 @@ func etcdProgram(binary string) members.System {
 
 // raftsmanProgram returns a group of three members. Their data is small, so they may run with little free disk space.
 func raftsmanProgram(binary string) members.System {
-	return members.Raftsman([]string{binary}, "--log-level=error", "--low-space-bytes=1048576",
+	return members.Raftsman([]string{"env", smallMemory, binary}, "--log-level=error", "--low-space-bytes=1048576",
 		"--out-of-space-bytes=1048576", cheapPasswords, lastingTokens)
 }
 
@@ -43,6 +49,7 @@ func startStore(ctx context.Context, system members.System, root string) (*store
 	s := &store{Group: g}
 	for _, m := range g.Members {
 		conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithStaticStreamWindowSize(streamWindow), grpc.WithStaticConnWindowSize(connectionWindow),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxAnswer), grpc.MaxCallSendMsgSize(maxAnswer)))
 		if err != nil {
 			return nil, errors.Join(err, s.stop())

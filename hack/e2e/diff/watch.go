@@ -28,6 +28,12 @@ type stream struct {
 	live map[int64]int64
 	// closed is set once closeWatch has closed the stream.
 	closed bool
+	// overtaken is set if a compaction has not waited for the pending events. Whether these have their previous
+	// versions then depends on timing, also in etcd.
+	overtaken bool
+	// paused is set while the stream is not read. reading then holds an element.
+	paused  bool
+	reading chan struct{}
 
 	mu      sync.Mutex
 	got     []*pb.WatchResponse
@@ -60,6 +66,7 @@ func (s *side) open(n, member int, user string) (*stream, error) {
 		user:    user,
 		live:    map[int64]int64{},
 		changed: make(chan struct{}, 1),
+		reading: make(chan struct{}, 1),
 		last:    map[int64]int64{},
 		more:    map[int64]bool{},
 	}
@@ -69,8 +76,26 @@ func (s *side) open(n, member int, user string) (*stream, error) {
 	return w, nil
 }
 
+// setPaused stops reading the stream after the next response, or continues.
+func (s *stream) setPaused(paused bool) {
+	switch {
+	case paused == s.paused:
+	case paused:
+		s.reading <- struct{}{}
+	default:
+		<-s.reading
+	}
+	s.paused = paused
+}
+
 func (s *stream) recordReceived() {
 	for {
+		select {
+		case s.reading <- struct{}{}:
+			<-s.reading
+		case <-s.rpc.Context().Done():
+		}
+
 		r, err := s.rpc.Recv()
 		s.mu.Lock()
 		if err != nil {
@@ -129,8 +154,9 @@ func (s *stream) mark() int {
 	return len(s.got)
 }
 
-// await returns the first response from that position on that wanted accepts.
+// await returns the first response from that position on that wanted accepts. It ends a pause.
 func (s *stream) await(ctx context.Context, from int, wanted func(*pb.WatchResponse) bool) (*pb.WatchResponse, error) {
+	s.setPaused(false)
 	for {
 		s.mu.Lock()
 		for ; from < len(s.got); from++ {
@@ -374,6 +400,9 @@ func (s *stream) received() (got map[string][]proto.Message, wrong []string) {
 	got = map[string][]proto.Message{}
 	for _, r := range s.got {
 		for _, e := range r.GetEvents() {
+			if s.overtaken {
+				e.PrevKv = nil
+			}
 			watcher := fmt.Sprintf("events of watcher %d", r.GetWatchId())
 			got[watcher] = append(got[watcher], e)
 		}
@@ -391,5 +420,6 @@ func (s *stream) received() (got map[string][]proto.Message, wrong []string) {
 
 	wrong = append(wrong, s.wrong...)
 	s.got, s.wrong = nil, nil
+	s.overtaken = false
 	return got, wrong
 }
