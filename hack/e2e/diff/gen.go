@@ -22,7 +22,7 @@ type generator struct {
 	bulk bool
 }
 
-// bulkEvery is which of the sequences have many keys and slow readers. They take several times as long.
+// bulkEvery is which of the sequences have many keys and slow readers.
 const bulkEvery = 5
 
 func newGenerator(seed uint64, oracle *side) *generator {

@@ -138,7 +138,7 @@ func runHeavy(ctx context.Context, out io.Writer, c config) error {
 	}
 	const shortTokens = "--auth-token-ttl=5"
 	p.etcd.Flags = append(p.etcd.Flags, shortTokens)
-	p.raftsman.Flags = append(p.raftsman.Flags, shortTokens)
+	p.raftsman.Flags = append(p.raftsman.Flags, shortTokens, "--max-leases=250000")
 
 	fmt.Fprintln(out, "playing heavy.script")
 	return playScript(out, p, script)
