@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -138,7 +139,9 @@ func TestConcurrentWatchers(t *testing.T) {
 		Rand:             rand.New(rand.NewPCG(1, 1)),
 	})
 
-	c.hub.limits.reservedBytes = 100 // less than any event: all wait for room in all queues
+	c.hub.limits.reservedBytes = 100 // less than any event: with full queues, all are left to the senders
+	// The ticks of this test are much faster than its clients.
+	c.hub.limits.unreadTicks = math.MaxInt64
 	go c.hub.pump.run()
 	var all sync.WaitGroup
 	for seed := range uint64(8) {

@@ -31,6 +31,8 @@ type limits struct {
 	revisionLookups int
 	// overlap is for how many watchers with a Large one event is counted.
 	overlap int
+	// unreadTicks is how long a response may be the first of its queue before the stream counts as unread.
+	unreadTicks int64
 }
 
 // With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
@@ -48,6 +50,7 @@ func defaultLimits() limits {
 		revisionBytes:   4 << 20,
 		revisionLookups: 512,
 		overlap:         32,
+		unreadTicks:     3,
 	}
 }
 

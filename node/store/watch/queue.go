@@ -72,11 +72,8 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	return true
 }
 
-// unreadTicks is how long a response may be the first of its queue before the stream counts as unread.
-const unreadTicks = 3
-
 func (s *Stream) isUnreadLocked() bool {
-	return len(s.mu.items) > 0 && s.hub.ticks.Load()-s.mu.movedAt > unreadTicks
+	return len(s.mu.items) > 0 && s.hub.ticks.Load()-s.mu.movedAt > s.hub.limits.unreadTicks
 }
 
 // unreadBytes returns the size of the queue if the stream is unread, and otherwise 0.

@@ -66,6 +66,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		reservedBytes:   rng.IntN(600),
 		revisionBytes:   rng.IntN(3000),
 		revisionLookups: 1 + rng.IntN(20),
+		unreadTicks:     3,
 		overlap:         rng.IntN(3),
 	}
 
