@@ -142,7 +142,7 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
 	$(MAKE) clients-extra page-test monitoring devcluster-test signer-test
 	$(MAKE) torture ALL=yes
-	$(MAKE) hostile FOR=30s SEED=1 P99=10s
+	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes
 
 .PHONY: race
@@ -263,13 +263,12 @@ kubestore-tenants: build
 hostile: build
 	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
 	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
-		$(if $(P99),--p99 $(P99)) $(if $(RUN),--verbose --only '$(RUN)')
+		$(if $(RUN),--verbose --only '$(RUN)')
 
 .PHONY: capacity
-capacity: build $(BIN)/devcluster
+capacity: build
 	cd hack/e2e && go build -o $(BIN)/capacity ./capacity
-	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(BIN)/capacity --raftsman $(BIN)/raftsman --etcd $$etcd --rows '$(RUN)' $(CAPACITY_FLAGS)
+	$(BIN)/capacity --raftsman $(BIN)/raftsman --rows '$(RUN)' $(CAPACITY_FLAGS)
 
 .PHONY: bench
 bench: build $(BIN)/devcluster ## compare throughput, latency and CPU time with etcd

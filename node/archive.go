@@ -8,6 +8,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/etcdapi"
 )
 
@@ -29,10 +30,10 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 	})
 }
 
-// reserveForBackup charges a backup that the member takes itself to the clients' quota, like any other snapshot.
+// reserveForBackup charges a backup that the member takes itself to the request memory, like any other snapshot.
 func (m *Member) reserveForBackup(ctx context.Context) (sortBytes int, release func(), err error) {
-	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.quota)
-	account, err := m.servers.quota.Open(admission.Identity{Rank: admission.RankRoot}, nil)
+	reserved, sortBytes := etcdapi.SnapshotMemory(m.servers.admission)
+	account, err := m.servers.admission.Open(fair.User{Name: "backup archive", Class: fair.System}, nil)
 	if err != nil {
 		return 0, nil, err
 	}

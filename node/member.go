@@ -155,8 +155,12 @@ func (m *Member) openPorts() (err error) {
 		return err
 	}
 	clients := m.servers.descriptors.Clients(admission.MaxConnections(m.cfg.Sizes.ClientBytes))
-	m.servers.quota = admission.New(m.cfg.Sizes.ClientBytes, clients)
-	m.servers.quota.FollowHeap(m.running)
+	m.servers.admission = admission.New(admission.Config{
+		MemoryBytes: m.cfg.Sizes.ClientBytes,
+		WriteBytes:  int64(m.cfg.Sizes.PendingBytes / 3), // three members together stay below their leader's bound
+		Connections: clients,
+		Log:         m.cfg.Log,
+	})
 
 	addresses := listen.Addresses{
 		Client:  m.cfg.ListenAddresses(certs.Client),
@@ -295,7 +299,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	election := m.cfg.Ticks(m.cfg.ElectionTimeout)
 	sizes := m.cfg.Sizes
 	return runner.Config{
-		OnLag: m.servers.quota.SetApplierLagging,
+		OnApply: m.servers.admission.SetApplying,
 		Core: raft.Config{
 			ID:                  m.identity.Member,
 			Boot:                m.identity.Boot,
@@ -338,9 +342,9 @@ func (m *Member) newWatchHub() *watch.Hub {
 		Compacted:        store.Compacted(),
 		LowOnSpace:       func() bool { return m.disk.Space.State().Low },
 		RingBytes:        m.cfg.Sizes.RecentBytes,
-		QueueBytes:       m.servers.quota.MaxEventBytes(),
-		MessageBytes:     m.servers.quota.MaxResponseBytes(),
-		Quota:            m.servers.quota,
+		QueueBytes:       m.servers.admission.MaxEventBytes(),
+		MessageBytes:     m.servers.admission.MaxResponseBytes(),
+		Quota:            m.servers.admission,
 		ProgressInterval: m.cfg.WatchProgressInterval,
 		Rand:             newRand(),
 	})
@@ -406,7 +410,10 @@ func (m *Member) applied(c kv.Changes) {
 
 // run starts the goroutines and servers.
 func (m *Member) run() error {
-	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() bool { return m.runner.Status().Leader != 0 })
+	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() (bool, <-chan struct{}) {
+		status := m.runner.Status()
+		return status.Leader != 0, status.LeaderContext.Done()
+	})
 	m.servers.redirector = etcdapi.NewRedirector(m.cfg.Name, guard)
 	m.runner.Start()
 	m.startBackgroundWork(guard)

@@ -17,7 +17,7 @@ func (m *Member) registerMetrics() {
 	m.transport.RegisterMetrics(m.metrics)
 	m.watch.RegisterMetrics(m.metrics)
 	m.readiness.RegisterMetrics(m.metrics)
-	m.servers.quota.RegisterMetrics(m.metrics)
+	m.servers.admission.RegisterMetrics(m.metrics)
 	m.servers.certs.RegisterMetrics(m.metrics)
 	health.RegisterArchiveMetrics(m.metrics, m.archiver.Status)
 }

@@ -22,7 +22,7 @@ import (
 // servers holds the servers of the client, admin and metrics ports, and the limits that they share.
 type servers struct {
 	descriptors listen.Descriptors
-	quota       *admission.Quota // memory of clients
+	admission   *admission.Controller
 	certs       *certs.Keeper
 	logins      *login.Service
 	redirector  *etcdapi.Redirector
@@ -32,7 +32,7 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client:  clientport.Handshake(s.certs, s.quota),
+		Client:  clientport.Handshake(s.certs, s.admission),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),
@@ -78,11 +78,9 @@ func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clie
 			Readiness:  m.readiness,
 			Certs:      m.servers.certs,
 			Logins:     m.servers.logins,
-			// The small or the large writes of three members together stay below the bound of their leader.
-			Writes: admission.NewGate(int64(m.cfg.Sizes.PendingBytes / 3)),
 		},
 		Limits:         m.cfg.Limits,
-		Quota:          m.servers.quota,
+		Admission:      m.servers.admission,
 		AdvertisedURLs: m.cfg.AdvertiseClient,
 		OnFailure:      m.storageFailed,
 		Log:            m.cfg.Log,

@@ -15,14 +15,14 @@
 //
 //  1. GOMEMLIMIT. Go's runtime already enforces it, and the sizes are derived from it.
 //  2. The memory limit of the process's control group (v1 or v2), which Kubernetes sets from resources.limits.memory.
-//     Go's memory limit becomes 90 % of it. The rest is for memory that Go does not count: the kernel's socket buffers
-//     and page tables, and the pages of the executable.
+//     Go's memory limit becomes 82 % of it. The rest is for memory that Go does not count (the kernel's socket
+//     buffers, the pages of the executable), and for garbage: Go exceeds its limit while it is short of CPU time.
 //  3. The machine's memory. Other programs, and other members, run there as well, so the sizes are derived from a
 //     quarter of it. Go's memory limit becomes 90 % of the whole.
 //
 // # Sizes
 //
-// Each size is a share of what the program itself leaves of that memory. Clients get half, and the caches a twelfth.
+// Clients get two fifths of that memory, and the caches a twelfth of what the program itself leaves.
 // The buffers of the log and the store have a maximum beyond which they do not get faster. With less than MinMemory the
 // sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
 //

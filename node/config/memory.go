@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"runtime/debug"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -52,30 +51,25 @@ func MeasureMemory() (ProcessMemory, error) {
 	return selectLimit(cgroup, machine), nil
 }
 
-// Apply sets Go's memory limit. Unless GOGC is set, it also sets the GC percentage, now and after each collection.
-func (p ProcessMemory) Apply() {
-	debug.SetMemoryLimit(p.GoLimit)
-	if os.Getenv("GOGC") == "" {
-		adaptGCPercent(0)
-	}
-}
+// Apply sets Go's memory limit.
+func (p ProcessMemory) Apply() { debug.SetMemoryLimit(p.GoLimit) }
 
 // selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's
 // memory.
 func selectLimit(cgroup, machine uint64) ProcessMemory {
 	if cgroup > 0 && cgroup < machine {
-		return ProcessMemory{
-			Memory:  int64(cgroup),
-			GoLimit: int64(cgroup / 10 * 9),
-			Limited: true,
-			Source:  "control group",
-		}
+		return InControlGroup(int64(cgroup))
 	}
 	return ProcessMemory{
 		Memory:  int64(machine / 4),
 		GoLimit: int64(machine / 10 * 9),
 		Source:  "a quarter of the machine",
 	}
+}
+
+// InControlGroup returns the memory of a process whose control group has a limit of the given bytes.
+func InControlGroup(limit int64) ProcessMemory {
+	return ProcessMemory{Memory: limit, GoLimit: limit / 100 * 82, Limited: true, Source: "control group"}
 }
 
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
@@ -124,13 +118,13 @@ const programBytes = 24 << 20
 
 // SizesFor derives the sizes from the memory that the process may use.
 func SizesFor(memory int64) Sizes {
-	memory = max(memory, MinMemory) - programBytes
-	share := func(part, maximum int64) int64 { return min(memory/part, maximum) }
+	memory = max(memory, MinMemory)
+	share := func(part, maximum int64) int64 { return min((memory-programBytes)/part, maximum) }
 
 	return Sizes{
-		ClientBytes:     memory / 5 * 3,
+		ClientBytes:     memory * 2 / 5,
 		MemTableBytes:   uint64(share(80, 12<<20)),
-		BlockCacheBytes: memory / 18,
+		BlockCacheBytes: (memory - programBytes) / 18,
 		CachedKeys:      int(share(36, 192<<20) / cachedKeyBytes),
 		RecentBytes:     int(share(80, 8<<20)),
 		PendingBytes:    int(share(96, 64<<20)),

@@ -14,7 +14,7 @@ func TestSelectLimit(t *testing.T) {
 	}{
 		"control group": {
 			group: 200 << 20,
-			want:  ProcessMemory{Memory: 200 << 20, GoLimit: 180 << 20, Limited: true, Source: "control group"},
+			want:  ProcessMemory{Memory: 200 << 20, GoLimit: 164 << 20, Limited: true, Source: "control group"},
 		},
 		"neither": {want: ProcessMemory{Memory: 2000 << 20, GoLimit: 7200 << 20, Source: "a quarter of the machine"}},
 		"group above the machine": {
@@ -64,7 +64,7 @@ func TestSizesFitTogether(t *testing.T) {
 	}
 }
 
-// TestSizesGrowWithMemory: the quota of clients and the caches grow without a maximum. Below MinMemory the sizes are
+// TestSizesGrowWithMemory: the request memory and the caches grow without a maximum. Below MinMemory the sizes are
 // constant.
 func TestSizesGrowWithMemory(t *testing.T) {
 	if SizesFor(0) != SizesFor(MinMemory) {

@@ -65,7 +65,7 @@ func runMember(dir string) error {
 		ListenAdmin:    "127.0.0.1:0",
 		Log:            funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
 	}
-	config.ProcessMemory{Memory: ProcessMemory, GoLimit: ProcessMemory / 10 * 9}.Apply()
+	config.InControlGroup(ProcessMemory).Apply()
 	cfg.Sizes = config.SizesFor(ProcessMemory)
 	m, err := node.Start(cfg)
 	if err != nil {
@@ -157,10 +157,10 @@ func (p *Process) PeakMemory() int {
 	return kib << 10
 }
 
-// CheckPeakMemory checks that the process has exceeded ProcessMemory, which is a soft limit, by at most an eighth.
+// CheckPeakMemory checks that the process has never exceeded ProcessMemory.
 func (p *Process) CheckPeakMemory() {
 	p.t.Helper()
-	if peak := p.PeakMemory(); peak > ProcessMemory+ProcessMemory/8 {
+	if peak := p.PeakMemory(); peak > ProcessMemory {
 		p.t.Errorf("the member took %d MiB, its limit is %d", peak>>20, ProcessMemory>>20)
 	}
 }

@@ -2,7 +2,7 @@
 //
 //	listen      the four ports, and how many connections each may have
 //	certs       TLS on all ports, and the reloading of certificates
-//	admission   the memory that each client may use for requests and responses
+//	admission   overload control: the shares of memory, processors and writes
 //	clientport  the servers of the client port, which connect etcdapi to the member's components
 //	etcdapi     etcd's gRPC services, their permissions and their errors
 //	gateway     the same services in JSON over HTTP

@@ -33,7 +33,6 @@
 //	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)
 //	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
-//	store/turn                  none: it only orders the requests of clients
 //	store/watch                 none: it has random tests of its own
 //	store/prefixes              none: it only reads
 //
@@ -68,7 +67,7 @@
 //	server/health               none: it serves ports
 //	server/admission            none: it serves ports
 //	server/admission/grpclimit  none: it serves ports
-//	server/admission/grpcmeter  none: it serves ports
+//	server/admission/fair       none: it serves ports
 //
 //	config                      none: the fault plan holds the settings
 //	nodetest                    none: it starts real members for other tests

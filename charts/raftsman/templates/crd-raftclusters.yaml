@@ -7811,6 +7811,13 @@ spec:
               requestLimits:
                 description: RequestLimits bound the requests of clients.
                 properties:
+                  maxLeases:
+                    description: MaxLeases is the largest number of leases. A user
+                      without the role root gets about half. Empty means 200000.
+                    format: int32
+                    maximum: 2000000
+                    minimum: 1
+                    type: integer
                   maxSize:
                     anyOf:
                     - type: integer
@@ -7829,6 +7836,12 @@ spec:
                       in a transaction. Empty means 128.
                     format: int32
                     maximum: 65536
+                    minimum: 1
+                    type: integer
+                  maxTxnWork:
+                    description: MaxTxnWork is how many keys a transaction that writes
+                      may visit repeatedly. Empty means 1000000.
+                    format: int32
                     minimum: 1
                     type: integer
                 type: object

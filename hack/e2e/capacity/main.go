@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"regexp"
@@ -14,12 +13,14 @@ import (
 	"syscall"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"raftsman.dev/hack/e2e/internal/members"
 )
 
 // config holds the flags.
 type config struct {
-	etcd     string
 	raftsman string
 	rows     *regexp.Regexp
 	memories []int // MiB
@@ -28,7 +29,6 @@ type config struct {
 
 func main() {
 	c := config{rows: regexp.MustCompile(""), memories: []int{256, 1024}}
-	flag.StringVar(&c.etcd, "etcd", "etcd", "the etcd program")
 	flag.StringVar(&c.raftsman, "raftsman", "bin/raftsman", "the raftsman program")
 	flag.IntVar(&c.members, "members", 1, "number of members, 1 to 3")
 	memory := flag.Int("memory", 0, "memory limit of a member in MiB (default: 256 and 1024)")
@@ -61,145 +61,68 @@ func run(ctx context.Context, c config) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 
-	var lines []line
+	var failures []error
 	for _, memory := range c.memories {
-		for _, s := range suites() {
-			s.rows = slices.DeleteFunc(s.rows, func(r row) bool { return !c.rows.MatchString(r.name) })
-			compared, err := compare(ctx, c, dir, memory, s)
-			if err != nil {
-				return err
+		s := &store{
+			system: members.Raftsman([]string{c.raftsman}).WithSize(c.members),
+			dir:    dir,
+			limits: members.Limits{Memory: int64(memory) << 20},
+		}
+		for _, each := range suites() {
+			each.rows = slices.DeleteFunc(each.rows, func(r row) bool { return !c.rows.MatchString(r.name) })
+			if len(each.rows) > 0 {
+				failures = append(failures, s.check(ctx, each, each.promised*memory/256))
 			}
-			lines = append(lines, compared...)
 		}
 	}
 
-	return judge(os.Stdout, lines)
+	if len(failures) == 0 {
+		return errors.New("--rows matches no row")
+	}
+	return errors.Join(failures...)
 }
 
-// result is what one system has served of a row.
-type result struct {
-	largest int   // size; 0 for none
-	failure error // at the next size; nil if no larger one was tried
-}
+// check runs the rows of a suite in their promised size, and in one that is half as large again.
+func (s *store) check(ctx context.Context, of suite, promised int) (failures error) {
+	defer func() { failures = errors.Join(failures, s.close()) }()
 
-// line is a line of the table.
-type line struct {
-	row      string
-	memory   int // MiB
-	etcd     result
-	raftsman result
-}
-
-// compare runs the rows of a suite on etcd, and then on Raftsman.
-func compare(ctx context.Context, c config, dir string, memory int, s suite) (lines []line, err error) {
-	sizes := s.sizesFor(memory)
-	limits := members.Limits{Memory: int64(memory) << 20}
-
-	etcd := &store{
-		system:   members.Etcd(c.members, []string{c.etcd}, "--snapshot-count=100", "--snapshot-catchup-entries=100"),
-		restarts: true,
-		dir:      dir,
-		limits:   limits,
-	}
-	theirs, err := etcd.climb(ctx, s, sizes, func(string) int { return slices.Max(sizes) })
-	if err != nil {
-		return nil, err
-	}
-
-	raftsman := &store{system: members.Raftsman([]string{c.raftsman}).WithSize(c.members), dir: dir, limits: limits}
-	ours, err := raftsman.climb(ctx, s, sizes, func(row string) int { return max(theirs[row].largest, sizes[0]) })
-	if err != nil {
-		return nil, err
-	}
-
-	for _, r := range s.rows {
-		lines = append(lines, line{r.name, memory, theirs[r.name], ours[r.name]})
-	}
-	return lines, nil
-}
-
-// climb runs each row in growing sizes, until it fails or has reached its goal. It returns the results by row. An error
-// is not the store's failure to serve, but one of this program.
-func (s *store) climb(
-	ctx context.Context, of suite, sizes []int, goal func(row string) int,
-) (results map[string]result, err error) {
-	defer func() { err = errors.Join(err, s.close()) }()
-
-	results = map[string]result{}
-	for _, size := range sizes {
-		rows := slices.DeleteFunc(slices.Clone(of.rows), func(r row) bool {
-			return results[r.name].failure != nil || size > goal(r.name)
-		})
-		if len(rows) == 0 {
-			break
-		}
-
+	for _, size := range []int{promised, promised / 2 * 3} {
 		if err := s.open(ctx); err != nil {
-			return nil, err
+			return errors.Join(failures, err)
 		}
-		filled := s.fill(ctx, of.data, size)
+		if err := s.fill(ctx, of.data, size); err != nil {
+			return errors.Join(failures, err)
+		}
 
-		for _, r := range rows {
+		for _, r := range of.rows {
+			name := fmt.Sprintf("%4d MiB, %s, %d", s.limits.Memory>>20, r.name, size)
 			began := time.Now()
-			failure := filled
-			if failure == nil {
-				failure = s.try(ctx, r, size)
-			}
-			if ctx.Err() != nil {
-				return nil, ctx.Err()
+			err := s.try(ctx, r, size)
+			if err == nil {
+				fmt.Printf("%s: served in %v\n", name, time.Since(began).Round(time.Millisecond))
+				continue
 			}
 
-			outcome := fmt.Sprint("served in ", time.Since(began).Round(time.Millisecond))
-			if failure == nil {
-				results[r.name] = result{largest: size}
-			} else {
-				results[r.name] = result{results[r.name].largest, failure}
-				outcome = brief(failure)
+			fmt.Printf("%s: %s\n", name, brief(err))
+			if size == promised || !namesLimit(err) {
+				failures = errors.Join(failures, fmt.Errorf("%s: %w", name, err))
 			}
-			fmt.Printf("%s %4d MiB, %s: %s, %d: %s\n",
-				time.Now().Format(time.TimeOnly), s.limits.Memory>>20, s.system.Name, r.name, size, outcome)
 		}
 
-		if rows[len(rows)-1].removes {
-			if err := s.close(); err != nil {
-				return nil, err
-			}
+		if of.rows[len(of.rows)-1].removes {
+			failures = errors.Join(failures, s.close())
 		}
 	}
-	return results, nil
+	return failures
+}
+
+// namesLimit reports whether an error is a refusal that says which limit a response exceeds.
+func namesLimit(err error) bool {
+	return status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "memory")
 }
 
 // brief returns the beginning of an error's text, on one line.
 func brief(err error) string {
 	text := strings.ReplaceAll(err.Error(), "\n", "; ")
 	return text[:min(len(text), 200)]
-}
-
-// judge prints the table, and fails if Raftsman has served less than etcd.
-func judge(out io.Writer, lines []line) (err error) {
-	const format = "%-40s %9v %12v %12v  %s\n"
-	fmt.Fprintf(out, "\nThe largest sizes that were served; + means that no larger one was tried.\n\n")
-	fmt.Fprintf(out, format, "", "memory", "etcd", "Raftsman", "")
-
-	for _, l := range lines {
-		verdict := "ok"
-		if l.raftsman.largest < l.etcd.largest {
-			verdict = "LESS THAN ETCD"
-			err = errors.Join(err, fmt.Errorf("%s, %d MiB: etcd serves %d, Raftsman %d: %s",
-				l.row, l.memory, l.etcd.largest, l.raftsman.largest, brief(l.raftsman.failure)))
-		}
-		fmt.Fprintf(out, format, l.row, fmt.Sprint(l.memory, " MiB"), l.etcd, l.raftsman, verdict)
-	}
-
-	if !slices.ContainsFunc(lines, func(l line) bool { return l.etcd.largest > 0 }) {
-		return errors.New("nothing was compared: --rows matches no row, or etcd has served no request")
-	}
-	return err
-}
-
-func (r result) String() string {
-	if r.failure == nil {
-		return fmt.Sprint(r.largest, "+")
-	}
-	return fmt.Sprint(r.largest, " ")
 }

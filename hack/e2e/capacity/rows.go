@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
@@ -22,29 +21,21 @@ type row struct {
 // suite is a set of rows that use the same keys.
 type suite struct {
 	data data
-	// smallest is tried with every memory limit. The other sizes are for 256 MiB, and grow with the limit.
-	smallest int
-	sizes    []int
+	// promised is the size that a member with 256 MiB must serve. It grows with the memory.
+	promised int
 	rows     []row
 }
 
-func (s suite) sizesFor(memory int) []int {
-	all := []int{s.smallest}
-	for _, size := range s.sizes {
-		all = append(all, size*memory/256)
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
-}
+// thirdOfPods is the number of Pods whose values take a third of 256 MiB.
+const thirdOfPods = 256 << 20 / 3 / 10_000
 
-// suites returns all rows. Their sizes end near the limits of etcd. Keys that are removed must be stored again for each
-// size, so those suites have few.
+// suites returns all rows. A small key counts about 300 bytes in a response.
 func suites() []suite {
 	pods := data{valueBytes: 10_000}
 	small := data{valueBytes: 16}
 
 	return []suite{
-		{pods, 2500, []int{2500, 5000, 7500, 10_000, 12_500}, []row{
+		{pods, thirdOfPods, []row{
 			{name: "page of Pods at an earlier revision", request: page},
 			{name: "list of Pods", request: list},
 			{name: "list of Pods in a transaction", request: listInTxn},
@@ -52,27 +43,27 @@ func suites() []suite {
 			{name: "list of Pods as a stream", request: listAsStream},
 			{name: "watch of the history of Pods", request: watchHistory},
 		}},
-		{pods, 1250, []int{5000, 10_000, 12_500}, []row{
+		{pods, thirdOfPods, []row{
 			{"delete Pods with prev_kv", deleteWithValues, true},
 		}},
-		{pods, 1250, []int{5000, 10_000, 12_500}, []row{
+		{pods, thirdOfPods, []row{
 			{"delete Pods that are watched", deleteWatched, true},
 		}},
-		{small, 100_000, []int{100_000, 200_000, 400_000}, []row{
+		{small, 290_000, []row{
 			{name: "list of small keys", request: list},
 			{"delete small keys", deleteAll, true},
 		}},
-		{data{small.valueBytes, true}, 50_000, []int{100_000, 200_000, 400_000}, []row{
+		{data{small.valueBytes, true}, 160_000, []row{
 			{name: "list of a lease's keys", request: listLease},
 			{"revoke a lease", revoke, true},
 		}},
-		{data{}, 25_000, []int{100_000, 200_000}, []row{
+		{data{}, 100_000, []row{
 			{name: "watchers on 10 streams", request: watchersOnFewStreams},
 		}},
-		{data{}, 2000, []int{2000, 3000, 4000}, []row{
+		{data{}, 2000, []row{
 			{name: "watchers with a stream each", request: watchersOnStreams},
 		}},
-		{data{}, 500, []int{1000, 1500, 2000, 3000}, []row{
+		{data{}, 900, []row{
 			{name: "watchers with a connection each", request: watchersOnConnections},
 		}},
 	}

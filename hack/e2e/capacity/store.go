@@ -37,7 +37,6 @@ type data struct {
 // store is a system under a memory limit.
 type store struct {
 	system   members.System
-	restarts bool // before each request
 	dir      string
 	limits   members.Limits
 
@@ -85,9 +84,9 @@ func (s *store) dial() (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 }
 
-// refresh restarts the members if the store asks for that, or if one has exited.
+// refresh restarts the members if one has exited.
 func (s *store) refresh(ctx context.Context) error {
-	if !s.restarts && s.group.Ended() == nil {
+	if s.group.Ended() == nil {
 		return nil
 	}
 
@@ -169,7 +168,7 @@ func (s *store) write(ctx context.Context, d data, size int) error {
 		}
 	}
 
-	// Transactions save time. They are small, because etcd keeps some hundreds of them in memory.
+	// Transactions save time.
 	each := min(128, 50_000/d.valueBytes)
 	writers, writing := errgroup.WithContext(ctx)
 	writers.SetLimit(16)

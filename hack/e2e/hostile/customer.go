@@ -28,7 +28,7 @@ const (
 	workEvery = 25 * time.Millisecond
 	// keylessFor is how long its lease has no key.
 	keylessFor = 200 * time.Millisecond
-	lockTTL    = 60 // seconds
+	lockTTL    = 15 // seconds
 )
 
 // target is where the well-behaved user finds the cluster.

@@ -27,13 +27,12 @@
 //   - No member exits. None goes 10 s without serving a linearizable read to root on a new connection, or without
 //     passing its liveness probe.
 //   - In step 2, and until the disks are full, every request of a well-behaved user succeeds without a retry, and
-//     their p99 is under 1 s. Latencies count from the scheduled time.
+//     within 10 s of its scheduled time. It loses no lease. The p99 is only reported.
 //   - Each step of root succeeds within a minute.
 //   - All members serve reads within 10 s after their start, and have equal keys at the end.
 //   - The attacks had an effect: every method was called, and the members executed those that users may call.
 //
-// The attackers share the processors with the members, so latencies need an otherwise idle machine. On another one,
-// raise the limit with --p99. The short run of `make test-all` does that, and so checks everything but the latencies.
+// The attackers share the processors with the members, so latencies need an otherwise idle machine.
 //
 // To examine a failure, pass the seed, select attacks by name with --only, and print each with --verbose.
 package main

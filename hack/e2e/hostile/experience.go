@@ -66,7 +66,7 @@ func (r *run) noteMeasurement(m measurement) {
 	if m.Error != "" && failures <= shownFailures {
 		r.say("good user: %s on m%d failed after %v: %s%s", m.Request, m.Member, took, m.Error, r.current())
 	}
-	if r.verbose && m.Took >= r.p99Limit {
+	if r.verbose && m.Took >= time.Second {
 		r.say("good user: %s on m%d took %v", m.Request, m.Member, took)
 	}
 }
@@ -117,7 +117,7 @@ func (e *experience) String() string {
 }
 
 // judge prints the customer's figures, and returns an error if they miss the goal. The customer must have stopped.
-func (e *experience) judge(out io.Writer, p99Limit time.Duration) error {
+func (e *experience) judge(out io.Writer) error {
 	e.outcomes.print(out, "the well-behaved user, while there was disk space")
 	fmt.Fprintf(out, "\n  %-20s %10s %10s %10s\n", "latency", "p50", "p99", "longest")
 	for _, name := range slices.Sorted(maps.Keys(e.latencies)) {
@@ -131,9 +131,9 @@ func (e *experience) judge(out io.Writer, p99Limit time.Duration) error {
 		e, percentile(e.delays, 99))
 
 	all, failures := e.figures()
-	if failures > 0 || len(all) < leastRequests || percentile(all, 99) >= p99Limit {
-		return fmt.Errorf("the well-behaved user had %v; want at least %d, none failed, and a p99 under %v",
-			e, leastRequests, p99Limit)
+	if failures > 0 || len(all) < leastRequests || percentile(all, 100) > stallLimit {
+		return fmt.Errorf("the well-behaved user had %v; want at least %d, none failed, and none longer than %v",
+			e, leastRequests, stallLimit)
 	}
 	return nil
 }

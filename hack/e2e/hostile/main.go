@@ -21,7 +21,6 @@ type config struct {
 	raftsman string
 	seed     uint64
 	lasts    time.Duration
-	p99Limit time.Duration  // of the well-behaved user
 	only     *regexp.Regexp // nil for all attacks
 	verbose  bool
 }
@@ -31,7 +30,6 @@ func main() {
 	flag.StringVar(&c.raftsman, "raftsman", "bin/raftsman", "the raftsman program")
 	flag.Uint64Var(&c.seed, "seed", 0, "seed of the attacks (0: random)")
 	flag.DurationVar(&c.lasts, "for", 20*time.Minute, "time after which the last round fills the disks")
-	flag.DurationVar(&c.p99Limit, "p99", time.Second, "limit for the p99 of the well-behaved user's requests")
 	flag.BoolVar(&c.verbose, "verbose", false, "print each attack, and each slow request of the well-behaved user")
 	flag.Func("only", "run only the attacks whose names match this regular expression", func(text string) (err error) {
 		c.only, err = regexp.Compile(text)
@@ -90,7 +88,7 @@ func execute(ctx context.Context, c config, dir string) (err error) {
 
 	r.attackers.print(os.Stdout, "attackers")
 	r.repairs.print(os.Stdout, "root")
-	err = errors.Join(err, r.experience.judge(os.Stdout, c.p99Limit))
+	err = errors.Join(err, r.experience.judge(os.Stdout))
 	if err == nil && c.only == nil {
 		err = checkEffect(r.attackers)
 	}

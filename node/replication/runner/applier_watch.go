@@ -27,10 +27,6 @@ type applierWatch struct {
 	seenEdges   uint64
 	seenApplied uint64
 	seenWork    uint64
-	// awaited was the commit index at awaitedSince. Both move on once it is applied.
-	awaited      raft.Index
-	awaitedSince time.Time
-	lagging      bool
 }
 
 // watchApplier updates the ApplierStatus. The main loop calls it at every tick.
@@ -53,33 +49,16 @@ func (r *Runner) watchApplier() {
 	w.seenEdges = edges
 	w.seenApplied = applied
 	w.seenWork = work
-	r.watchLag(raft.Index(applied), time.Now())
-}
-
-// maxLag is how long a committed entry may wait for the applier before the applier counts as lagging. Every write and
-// every linearizable read on this member waits as long.
-const maxLag = 100 * time.Millisecond
-
-// watchLag calls Config.OnLag when the applier begins or ceases to lag.
-func (r *Runner) watchLag(applied raft.Index, now time.Time) {
-	w := &r.applierWatch
-	waited := now.Sub(w.awaitedSince)
-	done := applied >= w.awaited
-	if done {
-		w.awaited, w.awaitedSince = r.state.Commit, now
-	}
-
-	// The lag ends only with an entry that was applied in time.
-	lagging := applied < w.awaited && (waited > maxLag || (w.lagging && !done))
-	if lagging != w.lagging && r.cfg.OnLag != nil {
-		r.cfg.OnLag(lagging)
-	}
-	w.lagging = lagging
 }
 
 // watched runs one turn of the applier.
-func watched[T any](w *applierWatch, turn func() (T, error)) (T, error) {
-	w.edges.Add(1)
-	defer w.edges.Add(1)
+func watched[T any](r *Runner, turn func() (T, error)) (T, error) {
+	if r.cfg.OnApply != nil {
+		r.cfg.OnApply(true)
+		defer r.cfg.OnApply(false)
+	}
+
+	r.applierWatch.edges.Add(1)
+	defer r.applierWatch.edges.Add(1)
 	return turn()
 }

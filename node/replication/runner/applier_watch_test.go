@@ -48,35 +48,3 @@ func TestStuckApplierIsReported(t *testing.T) {
 	release()
 	await("the end of the turn", func(s *Status) bool { return s.Applier == ApplierStatus{} })
 }
-
-// The applier lags while committed entries wait longer than maxLag. An applier that is always busy but keeps up does
-// not, and neither does an idle one.
-func TestLagIsReported(t *testing.T) {
-	var lagging bool
-	r := &Runner{cfg: Config{OnLag: func(is bool) { lagging = is }}}
-	now := time.Now()
-
-	for i, tick := range []struct {
-		commit, applied raft.Index
-		want            bool
-	}{
-		{10, 10, false},
-		{20, 15, false},
-		{30, 25, false},
-		{40, 26, false},
-		{50, 27, true},
-		{60, 30, true}, // late
-		{70, 60, false},
-		{80, 61, false},
-		{80, 62, true},
-		{80, 80, false},
-		{80, 80, false},
-	} {
-		now = now.Add(maxLag)
-		r.state.Commit = tick.commit
-		r.watchLag(tick.applied, now)
-		if lagging != tick.want {
-			t.Errorf("tick %d, %+v: lagging is %t", i, tick, lagging)
-		}
-	}
-}

@@ -149,7 +149,7 @@ func (r *Runner) runApplier() {
 			continue
 		}
 
-		more, err := watched(&r.applierWatch, r.replica.Applier().GC)
+		more, err := watched(r, r.replica.Applier().GC)
 		if err != nil {
 			r.env.StorageFailed(err)
 			return
@@ -165,7 +165,7 @@ func (r *Runner) runApplier() {
 func (r *Runner) applyAll() error {
 	for {
 		began := time.Now()
-		turn, err := watched(&r.applierWatch, r.replica.Applier().Run)
+		turn, err := watched(r, r.replica.Applier().Run)
 		if err != nil || turn.Index == 0 {
 			return err
 		}

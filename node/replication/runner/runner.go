@@ -28,10 +28,9 @@ type Config struct {
 	Cluster func() raft.ClusterID
 	// SnapshotBytesPerSecond bounds the total rate at which this member sends snapshots. 0 is no limit.
 	SnapshotBytesPerSecond int
-	// OnLag, if not nil, is called when the applier falls behind the commit index, and when it has caught up. It must
-	// not block.
-	OnLag  func(lagging bool)
-	Logger logr.Logger
+	// OnApply, if not nil, is called when the applier begins and ends to work. It must not block.
+	OnApply func(working bool)
+	Logger  logr.Logger
 }
 
 // Env is the environment of a Runner: the other components of the member. The main loop calls most methods, which

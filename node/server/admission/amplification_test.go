@@ -97,7 +97,7 @@ func TestRangesAreBounded(t *testing.T) {
 
 	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	for range 3 {
-		const want = "needs at least 1.9 MiB of memory, and this member allows 1.8 MiB for one: read fewer keys"
+		const want = "needs more than the 1.8 MiB of memory that this member allows for one: read fewer keys"
 		_, err := kv.Range(ctx, all)
 		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), want) {
 			t.Errorf("a range of 2 MB: %v", err)

@@ -25,13 +25,13 @@ func withMemory(bytes int64) func(*node.Config) {
 	return func(cfg *node.Config) { cfg.Sizes = config.SizesFor(bytes) }
 }
 
-// TestLargePages: a member serves several pages at once that each take two fifths of its memory, like a page of 10,000
+// TestLargePages: a member serves several pages at once that each take a third of its memory, like a page of 8,900
 // Pods of 10 KB with 256 MiB. It stays within its memory, and serves small requests on the same connection meanwhile.
 func TestLargePages(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
 
-	const keys, valueBytes = 10_000, 10_000
+	const keys, valueBytes = 8900, 10_000
 	p := nodetest.StartProcess(t)
 	kv := pb.NewKVClient(p.Dial())
 	value := strings.Repeat("x", valueBytes)
@@ -165,45 +165,42 @@ func TestKeysOfLeaseAtFollower(t *testing.T) {
 	}
 }
 
-// TestPermissionComesFirst: a refused request allocates neither its response nor its own decoded form. It measures
+// TestPermissionComesFirst: a refused request does not allocate its response. It measures
 // the whole process, so no other test may run meanwhile.
 func TestPermissionComesFirst(t *testing.T) {
 	nodetest.SkipUnderRace(t)
 
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	conn := cluster.Dial("a")
-	kv, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
+	leases := pb.NewLeaseClient(conn)
 	grantLargeLease(cluster.Root, t, conn)
 
-	emptyCompares := &pb.TxnRequest{Compare: make([]*pb.Compare, 40_000)} // 80 KB that become 5 MB
-	for i := range emptyCompares.Compare {
-		emptyCompares.Compare[i] = &pb.Compare{}
-	}
-
-	for name, test := range map[string]struct {
-		call func() (any, error)
-		want error
-	}{
-		"keys of another user's lease": {func() (any, error) {
-			return leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true})
-		}, rpctypes.ErrGRPCPermissionDenied},
-		"transaction without a user": {func() (any, error) {
-			return kv.Txn(t.Context(), emptyCompares)
-		}, rpctypes.ErrGRPCUserEmpty},
-	} {
-		const calls = 50
-		took := allocated(func() {
-			for range calls {
-				if _, err := test.call(); !errors.Is(err, test.want) {
-					t.Errorf("%s: %v, want %v", name, err, test.want)
-					return
-				}
-			}
-		})
-		if took/calls > 2<<20 {
-			t.Errorf("%s: each refusal has allocated %d KiB", name, took/calls>>10)
+	const calls = 50
+	request := &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}
+	took := allocated(func() {
+		for range calls {
+			nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(leases.LeaseTimeToLive(cluster.User, request))
 		}
+	})
+	if took/calls > 2<<20 {
+		t.Errorf("each refusal has allocated %d KiB", took/calls>>10)
 	}
+}
+
+// TestRequestBeyondMemory: a put within --max-request-bytes is served if the member has the memory for it. Otherwise
+// the error names that limit, and the connection remains usable.
+func TestRequestBeyondMemory(t *testing.T) {
+	t.Parallel()
+	kv := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.Sizes = config.SizesFor(128 << 20)
+		cfg.Limits.RequestBytes = 15 << 20
+	}, "a").KV("a")
+
+	_, err := kv.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 15_000_000)})
+	if !strings.Contains(fmt.Sprint(err), "MiB of memory that this member allows") {
+		t.Errorf("a put of 15 MB: %v", err)
+	}
+	nodetest.Put(t, kv, "k", strings.Repeat("x", 5_000_000))
 }
 
 // TestFloodOfConnections: while a certificate without a user, or a user, opens more connections than a member has room

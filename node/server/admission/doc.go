@@ -1,58 +1,54 @@
-// Package admission decides which client may use how much of a member's memory. One Quota covers connections, requests
-// from their first byte on, responses until their last byte is written, watchers, and the events that wait for them.
+// Package admission controls overload. No client can make a member exit, starve another user or lock out root. It may
+// slow others down while it attacks.
 //
-//	admission  the quota, the account of each connection, and the charges of HTTP requests
-//	grpcmeter  charges gRPC requests as they arrive, and disconnects clients that make no progress
-//	grpclimit  charges the decoding of gRPC requests, and their responses
+// # Users
 //
-// # Order
+// Each connection has an Account. It belongs to the user of its last request, at first to the user of its certificate.
+// While a resource has room, nothing waits, and one user may take nearly all of it. When it is short, users get equal
+// shares, however many connections and requests they have. Root gets eight shares. Background work (password checks,
+// hashes, usage scans) gets an eighth of a share, and so do all unauthenticated clients together.
 //
-// Permission first, then reservation, then allocation. Only the bytes that a client sends are charged before its
-// permissions are known.
+// # Three queues
 //
-// # Shares
+// All three are a fair.Queue: the user with the least recent use is next, and each user's requests keep their order.
 //
-// A connection belongs to an Identity: the user of its last request, at first that of its certificate. Two rules divide
-// the quota between identities.
+//	queue       capacity                     a request holds                              it is refused after
+//	memory      two fifths of the member's   its bytes and its response, until sent       30 s
+//	processors  one Slot for each            a slot while it scans, decodes or hashes     30 s
+//	writes      about 1/300 of the memory    its bytes or its work, until it is applied   5 s
 //
-// A reservation must leave a fraction of what its identity holds free (as in the packet buffers of switches: Choudhury
-// and Hahne, Dynamic Queue Length Thresholds, 1998). So one identity can use most of the quota, but not all. The
-// fraction is largest for memory that is kept for long, and smallest for a connection that holds little. Large
-// responses therefore cannot block the small requests of their own identity.
+// A request holds no slot while it waits for anything else, and long work queues again every 2 ms. TLS handshakes, HTTP
+// requests, messages above 16 KiB and floods of small ones need a slot too, but do not wait behind their user's scans.
+// The applier takes a slot without waiting. A slow disk or link returns the room for writes later, and so slows the
+// writers down. A refused request gets "too many requests", has changed nothing, and is logged with its user and the
+// limit.
 //
-// If there is no room, the identity that holds the most loses connections, as long as it holds more than the one that
-// asks. Root may hold eight times as much as a user, and a user eight times as much as all callers without a user
-// together. The number of connections is divided in the same way. Root and callers without a user also displace their
-// own connections, so that an administrator can always connect and log in. The operator and the kubelet's probes use
-// other ports, which the quota does not cover.
+// A small request for single keys takes no slot, and the memory for a small response comes with its request. So a get
+// of a small value and a lease renewal wait in no queue, and a small put only in the queue for writes.
 //
-// # Waiting
+// # Costs are counted, not predicted
 //
-// Arriving bytes cannot wait, because they would block their connection. A response can. It grows in a Reservation; if
-// that finds no room, the request releases it, measures the whole response, and waits for all of it. No request
-// waits with a part of its response, and the waiting requests of an identity hold at most a quarter of the quota, so
-// they cannot block each other. A request that waits displaces others only after a delay that grows with its size:
-// their responses are probably being sent. Only a response above MaxResponseBytes is refused (TooLargeError).
+// A read adds each key to its Reservation. If that finds no room, the read releases everything, waits for up to twice
+// as much, and begins again. A write carries limits for its response and its work, at first small ones. If it exceeds
+// them, all members reject it, and it queues again with larger ones. A response above a third of the member's memory
+// is refused without a wait, with an error that names the limit.
 //
-// Writes also wait at a Gate for their turn in the log.
+// # When memory is short
 //
-// # The heap
+// Connections and arriving requests cannot wait: they fit or are refused. So responses leave some room for them, and
+// watchers, which wait only 1 s, leave some for responses. For a request that finds no room, the member reclaims memory
+// (reclaim.go):
 //
-// Charges are estimates, and log and store take more memory at times than is planned for them. So the quota also
-// follows the memory of the process (FollowHeap). This affects only identities that hold much:
+//  1. It ends streams whose clients have not read or sent for 3 s, the largest first. It closes such a connection only
+//     if that frees nothing. While there is room, a gRPC client may leave a stream unread for any time.
+//  2. If another user holds more than the one that asks would hold, that user loses its largest connections. A request
+//     that can wait does so first, from 0.2 s for a small one to 9 s for the largest.
 //
-//   - The live memory that each garbage collection finds beyond the plan counts as used. So does what is reserved and
-//     not allocated yet. A reservation that is large by itself waits for a recent measurement.
-//   - While the process exceeds Go's memory limit, their responses and their reading wait for the collector.
-//   - They lose connections if the live memory is close to the limit, or if the collector starves the applier.
+// The number of connections is divided by the second rule, too. Root and unauthenticated clients also replace their own
+// connections, so that an administrator can always log in. The operator and probes use other ports.
 //
-// # Processors
+// Watchers share their events, so these belong to no user. Without room for them, watchers fall behind and read the
+// events from the store later.
 //
-// Each identity also has a turn.Share, in which its scans and its large writes take turns, and which paces its reads,
-// writes, frames and messages.
-//
-// # Events
-//
-// Watchers share their events, so these belong to no identity. The watch hub queues more only while the quota has room
-// (RoomForEvents). Otherwise its watchers fall behind, and read the events from the store later.
+// Package grpclimit connects a gRPC server to all this, and http.go the HTTP server.
 package admission

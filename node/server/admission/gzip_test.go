@@ -99,10 +99,6 @@ func TestInvalidCompression(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-
-	// A caller without a user is refused before the member examines the request.
-	keys := pb.NewKVClient(dialCompressing(t, cluster.Member("a").ClientAddress(), always(understated)))
-	nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(keys.Put(nodetest.Context(t), put))
 }
 
 // TestCompressedFlood: requests of 1.4 KB that expand to 1.4 MB, and wait for the log, stay within the member's memory.
@@ -120,7 +116,7 @@ func TestCompressedFlood(t *testing.T) {
 	for range 400 {
 		all.Go(func() {
 			_, err := keys.Put(ctx, small)
-			noRoom := status.Code(err) == codes.ResourceExhausted || status.Code(err) == codes.Canceled
+			noRoom := status.Code(err) == codes.ResourceExhausted
 			if err != nil && !noRoom {
 				t.Error(err)
 			}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -29,7 +30,7 @@ const (
 
 // httpOverhead is the memory of an HTTP request without its headers and body: its goroutines and buffers, and a page of
 // metrics.
-const httpOverhead = 32 << 10
+const httpOverhead = 56 << 10
 
 // accountKey and relayKey are the context's keys for an *Account and a *Relay.
 type (
@@ -37,37 +38,34 @@ type (
 	relayKey   struct{}
 )
 
-// Relay is an HTTP request that passes responses on to its client in another format. A response stays charged until the
-// request ends or the next response is taken; the previous one has been written by then.
+// Relay is an HTTP request that passes responses on to its client in another format.
 type Relay struct {
 	Account  *Account      // of the request's connection
 	received chan struct{} // see NoteReceived
 	refused  atomic.Bool
-	// Under the quota's lock:
-	responseBytes int64 // bytes of the response taken last
-	bodyBytes     int64 // bytes charged for the request's body
-	bufferBytes   int64 // see ChargeMessages
-	ended         bool
+	slot     *Slot // only the handler's goroutine uses it
+
+	mu          sync.Mutex
+	unsent      []int64 // the charges of the responses that are not written yet
+	bodyBytes   int64   // bytes charged for the request's body
+	bufferBytes int64   // see ChargeMessages
+	ended       bool
 }
 
-// ConnContext adds the connection's account to the context of its requests, which ends if the quota closes the
+// ConnContext adds the connection's account to the context of its requests, which ends if the controller closes the
 // connection. Use it as ConnContext of an http.Server without a BaseContext, which would keep every such context.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	account := AccountOf(c.RemoteAddr())
 	ctx, cancel := context.WithCancel(ctx)
-	account.CancelOnDisconnect(cancel)
+	account.SetStreams(Streams{Cancel: cancel})
 	return context.WithValue(ctx, accountKey{}, account)
 }
 
-// httpSteps is the work of an HTTP request, in the steps of turn.Share.Pace.
-const httpSteps = 8
-
 // Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs
-// ConnContext and a listener of Quota.Listener.
+// ConnContext and a listener of Controller.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account), received: make(chan struct{}, 1)}
-		relay.Account.Turns().Pace(httpSteps)
 
 		cost := requestCost(r)
 		if relay.Account.Reserve(cost) != nil {
@@ -76,6 +74,11 @@ func Handler(h http.Handler) http.Handler {
 		}
 		defer relay.Account.Release(cost)
 		defer relay.release()
+
+		relay.slot = relay.Account.MessageSlot(r.Context())
+		defer relay.slot.Release()
+		relay.Account.passProcessors() // a page of metrics takes milliseconds
+
 		r = r.WithContext(context.WithValue(r.Context(), relayKey{}, relay))
 		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), relay: relay}
 		h.ServeHTTP(w, r)
@@ -92,7 +95,7 @@ func requestCost(r *http.Request) int64 {
 	return int64(cost)
 }
 
-// rejectRequest responds as the JSON gateway does when the quota is used up. The response is not charged, so its
+// rejectRequest responds as the JSON gateway does when the memory is used up. The response is not charged, so its
 // deadline is short.
 func rejectRequest(w http.ResponseWriter) {
 	// It fails only on a closed connection.
@@ -109,19 +112,47 @@ func RelayOf(ctx context.Context) *Relay {
 	return relay
 }
 
-// TakeOver takes over the charge of a response that the relay has received.
-func (r *Relay) TakeOver(bytes int64) {
-	r.Account.quota.mu.Lock()
-	defer r.Account.quota.mu.Unlock()
+// AddUnsent takes over the charge of a response, until NoteWritten or the end of the request.
+func (r *Relay) AddUnsent(bytes int64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.ended {
-		r.Account.addLocked(-bytes)
+		r.Account.Release(bytes)
 		return
 	}
-	r.Account.addLocked(-r.responseBytes)
-	r.responseBytes = bytes
+	r.unsent = append(r.unsent, bytes)
 }
 
-// Refused reports whether the quota had no room for a part of the request. It is false for a nil relay.
+// BeginEncoding waits for a slot in which a large response is converted. EndEncoding must precede the next write. Both
+// do nothing for a nil relay.
+func (r *Relay) BeginEncoding(bytes int) {
+	if r != nil && bytes > LargeMessageBytes {
+		_ = r.slot.Step() // the request was executed, so its response is sent in any case
+	}
+}
+
+// EndEncoding releases the slot of BeginEncoding.
+func (r *Relay) EndEncoding() {
+	if r != nil {
+		r.slot.Release()
+	}
+}
+
+// NoteWritten records that a response of a stream was written to the client. It does nothing for a nil relay.
+func (r *Relay) NoteWritten() {
+	if r == nil {
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.unsent) > 0 {
+		r.Account.Release(r.unsent[0])
+		r.unsent = r.unsent[1:]
+	}
+}
+
+// Refused reports whether there was no room for a part of the request. It is false for a nil relay.
 func (r *Relay) Refused() bool { return r != nil && r.refused.Load() }
 
 // charge charges more bytes, and adds them to one of the relay's counts. It waits for room.
@@ -130,10 +161,10 @@ func (r *Relay) charge(ctx context.Context, part *int64, bytes int64) error {
 		r.refused.Store(errors.Is(err, ErrFull))
 		return err
 	}
-	r.Account.quota.mu.Lock()
-	defer r.Account.quota.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.ended {
-		r.Account.addLocked(-bytes)
+		r.Account.Release(bytes)
 		return http.ErrBodyReadAfterClose
 	}
 	*part += bytes
@@ -141,9 +172,14 @@ func (r *Relay) charge(ctx context.Context, part *int64, bytes int64) error {
 }
 
 func (r *Relay) release() {
-	r.Account.quota.mu.Lock()
-	defer r.Account.quota.mu.Unlock()
-	r.Account.addLocked(-r.responseBytes - r.bodyBytes - r.bufferBytes)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.Account.Release(r.bodyBytes + r.bufferBytes)
+	for _, bytes := range r.unsent {
+		r.Account.Release(bytes)
+	}
+	r.unsent = nil
 	r.ended = true
 }
 

@@ -11,13 +11,15 @@ import (
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
+
+	"raftsman.dev/node/server/admission/fair"
 )
 
 // TestHTTPRequestsAreCharged checks that requests without a body take room, too, as HTTP/2 carries many on one
 // connection.
 func TestHTTPRequestsAreCharged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, served := New(ConnectionBytes+5*httpOverhead, 1), 0
+		q, served := newController(ConnectionBytes+5*httpOverhead, 1), 0
 		r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 			http.MethodGet, "/", nil)
 		r.Header.Set("Large", strings.Repeat("a", httpOverhead))
@@ -49,7 +51,7 @@ func TestDecodedJSONIsCharged(t *testing.T) {
 			`{"compare":[{"key":"` + strings.Repeat("a", 500_000): nil,
 			strings.Repeat(`{"ID":1}`, 20_000):                    nil,
 		} {
-			q := New(4<<20, 1)
+			q := newController(4<<20, 1)
 			r := httptest.NewRequestWithContext(context.WithValue(t.Context(), accountKey{}, open(t, q, alice)),
 				http.MethodPost, "/", strings.NewReader(body))
 			var err error
@@ -70,7 +72,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		for handlerKeepsUp, want := range map[bool]error{true: io.EOF, false: ErrFull} {
-			q := New(4<<20, 1)
+			q := newController(4<<20, 1)
 			ctx := context.WithValue(t.Context(), accountKey{}, open(t, q, alice))
 			body := iotest.OneByteReader(strings.NewReader(strings.Repeat(message, messages)))
 
@@ -100,14 +102,14 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 // TestDisplacementCancelsRequests: the requests of a displaced connection end although it is not being read.
 func TestDisplacementCancelsRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := New(limit, 1)
-		account, err := q.Open(Identity{Rank: RankAnonymous}, func() {})
+		q := newController(limit, 1)
+		account, err := q.Open(fair.User{Class: fair.Background}, func() {})
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		pipe, _ := net.Pipe()
-		c := Conn(pipe).(*conn)
+		c := newConn(pipe)
 		c.account.Store(account)
 		ctx := ConnContext(t.Context(), c)
 

@@ -93,11 +93,11 @@ func (r *Relay) NoteReceived() {
 
 // releasePart undoes charge for at most that many bytes.
 func (r *Relay) releasePart(part *int64, bytes int64) {
-	r.Account.quota.mu.Lock()
-	defer r.Account.quota.mu.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if !r.ended {
 		bytes = min(bytes, *part)
-		r.Account.addLocked(-bytes)
+		r.Account.Release(bytes)
 		*part -= bytes
 	}
 }

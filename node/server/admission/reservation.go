@@ -5,28 +5,52 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"raftsman.dev/node/server/admission/fair"
 )
 
 // IncludedResponseBytes of a response are part of the charge for its request, so a small response never waits.
 const IncludedResponseBytes = 2 << 10
 
-// TooLargeError says that a response can never fit in the quota. The request was not executed.
+// TooLargeError says that a request or its response can never fit in the request memory. It was not executed.
 type TooLargeError struct {
-	Bytes int64 // the memory that the response needs at least
-	Limit int64
+	Request bool  // otherwise the response
+	Limit   int64 // in bytes
 }
 
-// Error names both sizes, and the remedies.
+// Error names the limit and the remedies.
 func (e *TooLargeError) Error() string {
-	const mib = 1 << 20
-	return fmt.Sprintf("the response needs at least %.1f MiB of memory, and this member allows %.1f MiB for one: "+
-		"read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv), "+
-		"or raise the member's memory limit",
-		float64(e.Bytes)/mib, float64(e.Limit)/mib)
+	what := "response"
+	remedy := "read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv)"
+	if e.Request {
+		what = "request"
+		remedy = "send less at a time"
+	}
+	return fmt.Sprintf("the %s needs more than the %.1f MiB of memory that this member allows for one: "+
+		"%s, or raise the member's memory limit", what, float64(e.Limit)/(1<<20), remedy)
 }
 
-// Reservation is the memory that one request has reserved for its response while the response is built. It is used by
-// one goroutine.
+// CheckResponse returns a *TooLargeError if a response may not take that much memory.
+func (a *Account) CheckResponse(bytes int64) error {
+	if limit := a.controller.MaxResponseBytes(); bytes > limit {
+		return a.Refuse(&TooLargeError{Limit: limit})
+	}
+	return nil
+}
+
+// CheckRequest returns a *TooLargeError if a request may not have that many bytes. It is charged once, but the log and
+// the store make several copies of a write.
+func (a *Account) CheckRequest(bytes int64) error {
+	if limit := a.controller.Limit() / 4; bytes > limit {
+		return a.Refuse(&TooLargeError{Request: true, Limit: limit})
+	}
+	return nil
+}
+
+// errNoRoom stops an attempt of Reservation.Build.
+var errNoRoom = errors.New("no room for the next part of the response")
+
+// Reservation is the memory for the response to one request, while the response is built. It is used by one goroutine.
 type Reservation struct {
 	Account *Account
 	// Copies is how many times each byte of the response is charged.
@@ -36,82 +60,89 @@ type Reservation struct {
 	// Bytes are reserved. The owner must release them.
 	Bytes int64
 
-	needed int64 // more than Bytes after an Add that failed
+	waited time.Duration
 }
 
-// Add reserves more bytes for the response. It does not wait. The error is ErrFull.
-func (r *Reservation) Add(bytes int) error {
-	r.needed += r.Copies * int64(bytes)
-	missing := r.needed - IncludedResponseBytes - r.Bytes
+// Build builds a response whose size is not known. build calls reserve before it allocates each part, and returns the
+// error of reserve without having changed anything. It is then called again with more room. The error is that of build
+// or of Await.
+func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes int) error) error) error {
+	for {
+		needed := 0
+		err := build(func(bytes int) error {
+			needed += bytes
+			if !r.Try(needed) {
+				return errNoRoom
+			}
+			return nil
+		})
+		if !errors.Is(err, errNoRoom) {
+			return err
+		}
+
+		if err := r.Await(ctx, r.NextSize(needed)); err != nil {
+			return err
+		}
+	}
+}
+
+// MaxSize returns the size of the largest response, in bytes.
+func (r *Reservation) MaxSize() int { return int(r.Account.controller.MaxResponseBytes() / r.Copies) }
+
+// NextSize returns the size to wait for after a response has needed at least some bytes. Doubling bounds the work of
+// all attempts. Large sizes grow more slowly, because twice the room may never become free.
+func (r *Reservation) NextSize(needed int) int {
+	return max(needed, min(2*needed, needed+r.MaxSize()/8, r.MaxSize()))
+}
+
+// Try grows the reservation for a response of the given size, if there is room now. A large response does not pass
+// those of its user that wait.
+func (r *Reservation) Try(size int) bool {
+	missing := r.Copies*int64(size) - IncludedResponseBytes - r.Bytes
 	if missing <= 0 {
-		return nil
+		return true
 	}
 
-	if r.needed > r.Account.quota.MaxResponseBytes() || !r.Account.tryTake(missing, spareResponse, false) {
-		return ErrFull
+	passes := size > r.MaxSize()/spareResponse && r.waited == 0 && r.Account.user.Load().waiting.Load() > 0
+	if size > r.MaxSize() || passes || !r.Account.memory.TryGrow(fair.Request{Cost: missing, Spare: spareResponse}) {
+		return false
 	}
 	r.Bytes += missing
-	return nil
+	return true
 }
 
-// Await follows an Add that failed. It releases everything, and waits until it can reserve the whole response, which
-// can then be built again. measure passes the bytes of the response to add without allocating them, and returns the
-// error of add. The requests of an identity take turns. The error is ErrFull, *TooLargeError, or that of measure or of
-// the context.
-func (r *Reservation) Await(ctx context.Context, measure func(add func(bytes int) error) error) error {
-	wanted := r.needed
+// Await is Try, but waits for room, for ResponseTimeout in all calls together. The error matches ErrFull, or is a
+// *TooLargeError or the context's.
+func (r *Reservation) Await(ctx context.Context, size int) error {
+	if r.Try(size) {
+		return nil
+	}
+
+	a, bytes := r.Account, r.Copies*int64(size)
+	if err := a.CheckResponse(bytes); err != nil {
+		return err
+	}
+
+	// Waiting requests must not fill the room that they wait for: neither with parts of their responses, nor with
+	// their own bytes.
+	r.Release()
+	waiting := &a.user.Load().waiting
+	defer waiting.Add(-r.RequestBytes)
+	if waiting.Add(r.RequestBytes) > a.controller.Limit()/4 {
+		return a.Refuse(a.controller.memory.Reject())
+	}
+
+	began := time.Now()
+	err := a.await(ctx, fair.Request{Cost: bytes, Spare: spareResponse, Timeout: ResponseTimeout - r.waited})
+	r.waited += max(time.Since(began), 1)
+	if err == nil {
+		r.Bytes = bytes
+	}
+	return err
+}
+
+// Release releases all reserved bytes.
+func (r *Reservation) Release() {
 	r.Account.Release(r.Bytes)
 	r.Bytes = 0
-	r.needed = 0
-
-	deadline := time.Now().Add(ResponseTimeout)
-	endTurn, err := r.awaitTurn(ctx)
-	if err != nil {
-		return err
-	}
-	defer endTurn()
-
-	var measured int64
-	err = measure(func(bytes int) error {
-		measured += r.Copies * int64(bytes)
-		if measured > 4*r.Account.quota.limit { // a request can ask for the whole store a hundred times
-			return ErrFull
-		}
-		return nil
-	})
-	if err != nil && !errors.Is(err, ErrFull) {
-		return err
-	}
-
-	wanted = max(wanted, measured)
-	if err := r.Account.Await(ctx, wanted, time.Until(deadline)); err != nil {
-		return err
-	}
-	r.Bytes = wanted
-	return nil
-}
-
-// awaitTurn waits for the identity's earlier requests, each of which has an earlier deadline. It returns ErrFull at
-// once if the waiting requests would hold more than a quarter of the quota: they might fill the room that they wait
-// for.
-func (r *Reservation) awaitTurn(ctx context.Context) (end func(), err error) {
-	q, s := r.Account.quota, r.Account.share.Load()
-	addWaiting := func(bytes int64) int64 {
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		s.waiting += bytes
-		return s.waiting
-	}
-
-	defer addWaiting(-r.RequestBytes)
-	if addWaiting(r.RequestBytes) > q.limit/4 {
-		return nil, ErrFull
-	}
-
-	select {
-	case s.turn <- struct{}{}:
-		return func() { <-s.turn }, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
 }

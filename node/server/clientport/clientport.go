@@ -23,8 +23,8 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/admission/grpclimit"
-	"raftsman.dev/node/server/admission/grpcmeter"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/gateway"
 )
@@ -69,7 +69,7 @@ type Config struct {
 	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
-	Quota       *admission.Quota
+	Admission   *admission.Controller
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
 	// Log receives the audit log, and the lines about slow requests.
@@ -85,8 +85,8 @@ type Config struct {
 // Port is the running client port.
 type Port struct {
 	cfg         Config
-	grpc        *grpc.Server
-	members     *grpc.Server // serves forwarded requests
+	grpc        *grpclimit.Server
+	members     *grpclimit.Server // serves forwarded requests
 	http        *http.Server
 	observer    *etcdapi.Observer
 	closeLeader func()             // closes the connection for requests that are forwarded to the leader
@@ -103,13 +103,13 @@ func Serve(cfg Config) (*Port, error) {
 		return nil, err
 	}
 
-	identify := func(c net.Conn) admission.Identity { return etcdapi.IdentityOf(cfg.Backend.AuthState(), c) }
-	port := gateway.Split(cfg.Quota.Listener(cfg.Listener, identify), handshakeTimeout)
+	identify := func(c net.Conn) fair.User { return etcdapi.IdentityOf(cfg.Backend.AuthState(), c) }
+	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, identify), handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(cfg.Redirector.Listener(port.GRPC()))) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
 
-	forwarded := cfg.Quota.Listener(cfg.Backend.Membership.Transport.Requests(), etcdapi.MemberIdentity)
+	forwarded := cfg.Admission.Listener(cfg.Backend.Membership.Transport.Requests(), etcdapi.MemberIdentity)
 	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
 
 	var open context.Context
@@ -119,7 +119,7 @@ func Serve(cfg Config) (*Port, error) {
 }
 
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// passes the meter, the observer, the redirector, the guard, the authorizer and the limiter, in this order.
+// is decoded, and then passes the observer, the redirector, the guard and the authorizer, in this order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
@@ -140,17 +140,24 @@ func (p *Port) createGRPCServers() {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
 	options = append(options, authorizer.Options()...)
-	options = append(options, grpclimit.Options(cfg.Quota, cfg.Limits.MaxMessageBytes(), traffic)...)
 
-	meter := grpcmeter.Options(acceptedTLS{insecure.NewCredentials()}, cfg.Guard.Finish)
+	limits := grpclimit.Config{
+		Controller:      cfg.Admission,
+		Credentials:     acceptedTLS{insecure.NewCredentials()},
+		MaxMessageBytes: cfg.Limits.MaxMessageBytes(),
+		Traffic:         traffic,
+		Status:          cfg.Guard.Finish,
+	}
 	// Forwarded requests are neither observed nor redirected: the member that forwards them does that.
 	forClients := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(p.observer.Unary, cfg.Redirector.Unary),
 		grpc.ChainStreamInterceptor(p.observer.Stream, cfg.Redirector.Stream),
 	}
-	p.grpc = grpc.NewServer(slices.Concat(meter, forClients, options)...)
+	p.grpc = grpclimit.NewServer(limits, slices.Concat(forClients, options)...)
+
+	limits.Credentials = etcdapi.MemberCredentials()
 	// Idle workers take memory, and renewals arrive on streams that stay open.
-	p.members = etcdapi.NewMemberServer(append(options, grpc.NumStreamWorkers(0))...)
+	p.members = grpclimit.NewServer(limits, append(options, grpc.NumStreamWorkers(0))...)
 
 	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
 	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits)

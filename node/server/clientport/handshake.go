@@ -12,11 +12,12 @@ import (
 )
 
 // Handshake returns the handshake of the client port, which also prepares a connection for its account.
-func Handshake(k *certs.Keeper, quota *admission.Quota) listen.Handshake {
+func Handshake(k *certs.Keeper, controller *admission.Controller) listen.Handshake {
 	handshake := k.Handshake(certs.Client)
 	return func(raw net.Conn) (net.Conn, bool, error) {
-		quota.PaceHandshake(raw.RemoteAddr())
-		return handshake(admission.Conn(raw))
+		c, done := controller.BeginHandshake(raw)
+		defer done()
+		return handshake(c)
 	}
 }
 

@@ -57,7 +57,7 @@ func connect(t *testing.T, config *tls.Config) net.Conn {
 // TestHandshakeKeepsTLSConn: the servers receive the *tls.Conn itself.
 func TestHandshakeKeepsTLSConn(t *testing.T) {
 	keeper, client := newKeeper(t)
-	conn, trusted, err := Handshake(keeper, admission.New(1<<20, 1))(connect(t, client))
+	conn, trusted, err := Handshake(keeper, admission.New(admission.Config{}))(connect(t, client))
 	if _, secure := conn.(*tls.Conn); err != nil || !trusted || !secure {
 		t.Fatalf("the handshake returns a %T, trusted %v: %v", conn, trusted, err)
 	}

@@ -1,17 +1,18 @@
 package clientport_test
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
+	"strings"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
-	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/server/admission"
-	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/limit"
 )
 
 // largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
@@ -22,11 +23,6 @@ func largeResponseTxn(reads int) kv.Txn {
 		t.Success = append(t.Success, kv.Op{Range: &kv.RangeRequest{Key: []byte{0}, End: []byte{0}}})
 	}
 	return t
-}
-
-// backendOf returns a backend that proposes through a member.
-func backendOf(m *nodetest.Member) clientport.Backend {
-	return clientport.Backend{Disk: m.Disk, Runner: m.Runner, Writes: admission.NewGate(1 << 20)}
 }
 
 // allocated returns how many bytes are allocated while f runs, on all goroutines.
@@ -49,7 +45,7 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	putBytes(t, follower, data)
 
 	took := allocated(func() {
-		res, err := backendOf(follower).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
+		res, err := follower.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)})
 		if err != nil || len(res.Responses) != reads+1 {
 			t.Fatalf("%d responses, %v", len(res.Responses), err)
 		}
@@ -71,7 +67,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, data)
-	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)}, nil)
+	_, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)})
 	nodetest.NoError(t, err)
 
 	revision := m.Disk.Store.Revision()
@@ -102,7 +98,7 @@ func putBytes(t *testing.T, m *nodetest.Member, bytes int) {
 	t.Helper()
 	for i := range 64 {
 		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
-		_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}}, nil)
+		_, err := m.Runner.Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}})
 		nodetest.NoError(t, err)
 	}
 }
@@ -120,44 +116,35 @@ func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
 	})
 }
 
-// TestLargeResponsesAreRejectedFirst: a transaction is rejected before it changes anything if there is no memory for
-// its response. If the response grows beyond the reserved memory afterwards, the result says that the transaction was
-// applied.
-func TestLargeResponsesAreRejectedFirst(t *testing.T) {
-	cluster := nodetest.StartCluster(t, nil, "a")
+// TestLimitsOfWritesGrow: a write is executed once, however many attempts its response and its work need. Beyond the
+// largest response it is refused, and changes nothing. The branch that is not taken does not count.
+func TestLimitsOfWritesGrow(t *testing.T) {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Sizes = config.SizesFor(128 << 20) }, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, 8<<20)
-	before := m.Disk.Store.Revision()
-	reserved := 0
 
-	_, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: largeResponseTxn(10)}, func(n int) error {
-		reserved += n
-		if reserved > 16<<20 {
-			return outcome.ErrBusy
+	everything := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	putAndRead := func(reads int) []*pb.RequestOp {
+		return append(nodetest.Ops(reads, func(int) *pb.RequestOp {
+			return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything}}
+		}), nodetest.OpPut("k", "v"))
+	}
+
+	for name, test := range map[string]struct {
+		txn    *pb.TxnRequest
+		writes kv.Revision
+	}{
+		"40 MiB":                     {&pb.TxnRequest{Success: putAndRead(5)}, 1},
+		"80 MiB":                     {&pb.TxnRequest{Success: putAndRead(10)}, 0},
+		"80 MiB in the other branch": {&pb.TxnRequest{Success: putAndRead(0), Failure: putAndRead(10)}, 1},
+	} {
+		before := m.Disk.Store.Revision()
+		_, err := cluster.KV("a").Txn(nodetest.Context(t), test.txn, grpc.MaxCallRecvMsgSize(1<<30))
+		writes := m.Disk.Store.Revision() - before
+
+		namesLimit := strings.Contains(fmt.Sprint(err), "44.8 MiB of memory")
+		if writes != test.writes || (writes == 0 && !namesLimit) || (writes > 0 && err != nil) {
+			t.Errorf("%s: %d writes, %v", name, writes, err)
 		}
-		return nil
-	})
-	if !errors.Is(err, outcome.ErrBusy) || m.Disk.Store.Revision() != before {
-		t.Errorf("a transaction with a large response: %v, at revision %d after %d",
-			err, m.Disk.Store.Revision(), before)
-	}
-
-	res, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(10)}, 16<<20)
-	if err != nil || !res.AnswerTooLarge || res.Revision != before+1 || m.Disk.Store.Revision() != before+1 {
-		t.Errorf("a response that has grown: %v, %v, at revision %d", res.AnswerTooLarge, err, m.Disk.Store.Revision())
-	}
-}
-
-// TestTooMuchWorkStaysOutOfTheLog: the member that receives a transaction beyond the limit of work does not propose it.
-func TestTooMuchWorkStaysOutOfTheLog(t *testing.T) {
-	m := nodetest.StartCluster(t, nil, "a").Member("a")
-	txn := largeResponseTxn(0)
-	for range 1000 {
-		txn.Compares = append(txn.Compares, kv.Compare{Key: []byte("a"), End: []byte("b")})
-	}
-
-	res, err := backendOf(m).Propose(t.Context(), kv.Command{Txn: txn}, nil)
-	if !errors.Is(err, limit.ErrWork) {
-		t.Errorf("got %v; the result of the entry is %v", err, res.Err)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
-	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
@@ -51,7 +50,6 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
-	Writes     *admission.Gate
 }
 
 // services returns the component that implements each of etcd's services.
@@ -75,15 +73,13 @@ func (b Backend) work() etcdapi.Work {
 }
 
 // Propose implements etcdapi.KV.
-func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
-	bytes := grpclimit.RequestBytes(ctx)
-	if err := b.Writes.Enter(ctx, grpclimit.Account(ctx), bytes); err != nil {
+func (b Backend) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
+	ticket, err := grpclimit.Account(ctx).AdmitWrite(ctx, grpclimit.RequestBytes(ctx), c.Limits.Work)
+	if err != nil {
 		return kv.Result{}, err
 	}
 
-	res, err := b.Runner.ProposeThen(ctx, c, func() {
-		b.Writes.Leave(bytes)
-	})
+	res, err := b.Runner.ProposeThen(ctx, c, ticket.Done)
 	if err == nil && res.ResponseDamaged {
 		err = &etcdapi.AppliedError{Revision: res.Revision}
 	}
@@ -94,14 +90,22 @@ func (b Backend) Propose(ctx context.Context, c kv.Command, reserve func(bytes i
 func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarrier(ctx) }
 
 // Read implements etcdapi.KV.
-func (b Backend) Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error) {
-	return b.Disk.Store.ReadWithin(ctx, txn, kv.Budget{Reserve: reserve})
-}
+func (b Backend) Read(ctx context.Context, t kv.Txn) (res kv.Result, err error) {
+	err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(bytes int) error) (err error) {
+		budget := kv.Budget{Reserve: reserve}
+		if !t.IsSmall() {
+			slot := grpclimit.Account(ctx).Slot(ctx)
+			defer slot.Release()
+			if err := slot.Step(); err != nil {
+				return err
+			}
+			budget.Step = slot.Step
+		}
 
-// Measure implements etcdapi.KV.
-func (b Backend) Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error {
-	_, err := b.Disk.Store.ReadWithin(ctx, txn, kv.Budget{Reserve: add})
-	return err
+		res, err = b.Disk.Store.ReadWithin(ctx, t, budget)
+		return err
+	})
+	return res, err
 }
 
 // View implements etcdapi.KV.
@@ -136,8 +140,8 @@ func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) err
 }
 
 // HashKeys implements etcdapi.Maintenance.
-func (b Backend) HashKeys(at kv.Revision) (kv.KeysHash, error) {
-	return b.Disk.Store.HashKeys(context.Background(), at, kv.Budget{})
+func (b Backend) HashKeys(ctx context.Context, at kv.Revision, budget kv.Budget) (kv.KeysHash, error) {
+	return b.Disk.Store.HashKeys(ctx, at, budget)
 }
 
 // Status implements etcdapi.Maintenance.

@@ -74,7 +74,7 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 	if change.Active != slices.Contains(s.services.Status().Alarms, change.Alarm) {
 		err := s.services.Serving()
 		if err == nil {
-			res, err = s.services.propose(ctx, kv.Command{Alarm: change}, nil)
+			res, err = s.services.propose(ctx, kv.Command{Alarm: change})
 		}
 		if err != nil {
 			return nil, err

@@ -8,6 +8,7 @@ import (
 	"github.com/go-logr/logr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
@@ -18,8 +19,8 @@ type Audit struct {
 	denials *reasonCounter
 	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit
 	// of their own: a misconfigured application must not hide them.
-	deniedAdminLogs *logLimit
-	deniedDataLogs  *logLimit
+	deniedAdminLogs *logging.Limit
+	deniedDataLogs  *logging.Limit
 }
 
 // NewAudit returns an Audit that writes to log.
@@ -27,8 +28,8 @@ func NewAudit(log logr.Logger) *Audit {
 	return &Audit{
 		log:             log,
 		denials:         newReasonCounter(denialReasons()),
-		deniedAdminLogs: newLogLimit(),
-		deniedDataLogs:  newLogLimit(),
+		deniedAdminLogs: logging.NewLimit(),
+		deniedDataLogs:  logging.NewLimit(),
 	}
 }
 
@@ -50,7 +51,7 @@ func (a *Audit) record(ctx context.Context, method string, r rule, request any, 
 	if r.audited {
 		limit = a.deniedAdminLogs
 	}
-	if omitted, allowed := limit.allow(); allowed {
+	if omitted, allowed := limit.Allow(); allowed {
 		a.log.Info("audit", append(auditLine(ctx, method, request, err), "omitted", omitted)...)
 	}
 }

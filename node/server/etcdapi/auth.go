@@ -14,6 +14,7 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -46,7 +47,7 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.services.propose(ctx, kv.Command{Auth: &c}, nil)
+	res, err := s.services.propose(ctx, kv.Command{Auth: &c})
 	return header(s.services, res.Revision), err
 }
 
@@ -55,7 +56,13 @@ func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (
 	if !needed {
 		return "", nil
 	}
-	return s.services.Logins.Hash(ctx, password)
+
+	slot := backgroundSlotOf(ctx)
+	defer slot.Release()
+	if err := slot.Step(); err != nil {
+		return "", err
+	}
+	return s.services.Logins.Hash(password)
 }
 
 // Authenticate returns a token. Clients with a configured user call it first, and continue without a token if
@@ -74,7 +81,13 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, err
 	}
 
-	token, err := s.services.Logins.Login(ctx, s.services.AuthState(), originOf(ctx), r.GetName(), r.GetPassword())
+	slot := grpclimit.Account(ctx).BackgroundSlot(ctx, loginSource(ctx))
+	defer slot.Release()
+	if err := slot.Step(); err != nil {
+		return nil, err
+	}
+
+	token, err := s.services.Logins.Login(s.services.AuthState(), r.GetName(), r.GetPassword())
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 

@@ -15,7 +15,7 @@ type Authorizer struct {
 	Services Services
 }
 
-// Options returns the interceptors. They must precede those of grpclimit, so that a refused request is not decoded.
+// Options returns the interceptors.
 func (a *Authorizer) Options() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.ChainUnaryInterceptor(a.unary), grpc.ChainStreamInterceptor(a.stream)}
 }
@@ -57,7 +57,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	case noCaller:
 		return ctx, auth.ErrDenied
 	case probes:
-		return a.Services.chargeToCaller(ctx, auth.Caller{}), nil
+		return ctx, nil
 	}
 
 	caller, err := a.Services.identify(ctx)
@@ -67,7 +67,7 @@ func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Contex
 	if err != nil {
 		return ctx, err
 	}
-	ctx = a.Services.chargeToCaller(ctx, caller)
+	a.Services.chargeToCaller(ctx, caller)
 
 	switch allowed {
 	case anyCaller:
@@ -112,12 +112,11 @@ func (s *Services) confirmRefusal(ctx context.Context, try func() error) error {
 }
 
 // propose replicates a client's command and returns its result or its error. The store checks the permissions when it
-// applies the command. The check here keeps refused commands out of the log, and precedes the size checks, which read
-// the keys.
+// applies the command. The check here keeps refused commands out of the log.
 //
 // While authentication is disabled, a command has no caller, which keeps the log smaller. If authentication is enabled
 // before the command is applied, it does nothing, and is proposed again with its caller.
-func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+func (s *Services) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
 	for {
 		err := s.authorize(ctx, func(r auth.Rights) error {
 			c.Caller = callerOf(ctx)
@@ -127,7 +126,7 @@ func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes
 			return kv.Result{}, err
 		}
 
-		res, err := s.Propose(ctx, c, reserve)
+		res, err := s.Propose(ctx, c)
 		endStage(ctx, stageReplication)
 		if err != nil {
 			return res, err
@@ -140,14 +139,14 @@ func (s *Services) propose(ctx context.Context, c kv.Command, reserve func(bytes
 
 // read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again: see
 // kv.Store.Auth.
-func (s *Services) read(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error) {
+func (s *Services) read(ctx context.Context, c kv.Command) (kv.Result, error) {
 	before := s.AuthState()
 	permits := func(r auth.Rights) error { return s.Authorize(r, c) }
 	if err := s.authorize(ctx, permits); err != nil {
 		return kv.Result{}, err
 	}
 
-	res, err := s.Read(ctx, c.Txn, reserve)
+	res, err := s.Read(ctx, c.Txn)
 	endStage(ctx, stageRead)
 	if after := s.AuthState(); after != before {
 		if err := check(ctx, after, permits); err != nil {

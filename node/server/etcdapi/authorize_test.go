@@ -32,12 +32,12 @@ func (m *laggingMember) CatchUp(context.Context) error           { m.state = m.c
 func (m *laggingMember) Barrier(ctx context.Context) error       { return m.CatchUp(ctx) }
 func (m *laggingMember) Authorize(auth.Rights, kv.Command) error { return nil }
 
-func (m *laggingMember) Read(context.Context, kv.Txn, func(int) error) (kv.Result, error) {
+func (m *laggingMember) Read(context.Context, kv.Txn) (kv.Result, error) {
 	m.state, m.accesses = m.committed, append(m.accesses, "read")
 	return kv.Result{}, nil
 }
 
-func (m *laggingMember) Propose(_ context.Context, c kv.Command, _ func(int) error) (kv.Result, error) {
+func (m *laggingMember) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
 	m.state, m.accesses = m.committed, append(m.accesses, c.Caller.Name)
 	_, err := m.state.RightsOf(c.Caller)
 	return kv.Result{Err: err}, nil
@@ -62,17 +62,17 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	without := enabled()
 	with := enabled(auth.Role{Name: "u"})
 	read, write := (*Services).read, (*Services).propose
-	compact := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
+	compact := func(b *Services, ctx context.Context, _ kv.Command) (kv.Result, error) {
 		_, err := (&kvServer{services: *b}).Compact(ctx, &pb.CompactionRequest{})
 		return kv.Result{}, err
 	}
-	members := func(b *Services, ctx context.Context, _ kv.Command, _ func(int) error) (kv.Result, error) {
+	members := func(b *Services, ctx context.Context, _ kv.Command) (kv.Result, error) {
 		_, err := (&clusterServer{services: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		return kv.Result{}, err
 	}
 
 	for name, c := range map[string]struct {
-		request          func(*Services, context.Context, kv.Command, func(int) error) (kv.Result, error)
+		request          func(*Services, context.Context, kv.Command) (kv.Result, error)
 		state, committed *auth.State
 		accesses         []string
 		err              error
@@ -92,7 +92,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}
 		_, err := c.request(m.services(), context.WithValue(t.Context(), callerKey{}, auth.Caller{Name: "u"}),
-			kv.Command{}, nil)
+			kv.Command{})
 		if !errors.Is(err, c.err) || !slices.Equal(m.accesses, c.accesses) {
 			t.Errorf("%s: %v after %q, want %v after %q", name, err, m.accesses, c.err, c.accesses)
 		}

@@ -80,15 +80,6 @@ func certificateUser(ctx context.Context) string {
 	return ""
 }
 
-// originOf returns where a login comes from.
-func originOf(ctx context.Context) login.Origin {
-	origin := login.Origin{Certificate: certificateUser(ctx)}
-	if p, ok := peer.FromContext(ctx); ok && p.Addr != nil {
-		origin.Address = p.Addr.String()
-	}
-	return origin
-}
-
 // forwardedCallerKey is the metadata key for the caller of a forwarded request: its number (8 bytes, big-endian), then
 // its name. It is ignored on the client port.
 const forwardedCallerKey = "raftsman-caller-bin"

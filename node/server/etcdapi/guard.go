@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
-	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/server/admission/grpclimit"
 )
 
 // Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
@@ -25,7 +25,7 @@ import (
 // are rejected, and their open streams end when the leader has been missing for a while.
 type Guard struct {
 	caughtUp   func(context.Context) error
-	hasLeader  func() bool
+	leader     func() (known bool, changed <-chan struct{})
 	rejections *reasonCounter
 
 	mu         sync.Mutex
@@ -38,9 +38,9 @@ type Guard struct {
 const missedLimit = 3
 
 // NewGuard creates a guard. caughtUp returns once this member has applied everything that was committed before it
-// started, or the reason why it has not. hasLeader reports whether this member currently knows a leader.
-func NewGuard(caughtUp func(context.Context) error, hasLeader func() bool) *Guard {
-	g := &Guard{caughtUp: caughtUp, hasLeader: hasLeader, rejections: newReasonCounter(rejectionReasons())}
+// started, or the reason why it has not. leader reports whether this member knows a leader, and when that changes.
+func NewGuard(caughtUp func(context.Context) error, leader func() (known bool, changed <-chan struct{})) *Guard {
+	g := &Guard{caughtUp: caughtUp, leader: leader, rejections: newReasonCounter(rejectionReasons())}
 	g.leaderLost, g.endStreams = context.WithCancel(context.Background())
 	return g
 }
@@ -61,7 +61,7 @@ func (g *Guard) Finish(err error) error {
 func (g *Guard) CheckLeader() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.hasLeader() {
+	if known, _ := g.leader(); known {
 		g.missed = 0
 		return
 	}
@@ -78,27 +78,32 @@ func requiresLeader(ctx context.Context) bool {
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
 
-const (
-	// electionGrace is how long a request that requires a leader waits for the end of an election.
-	electionGrace = 500 * time.Millisecond
-	// leaderPoll is the interval at which it checks that.
-	leaderPoll = 10 * time.Millisecond
-)
+// electionGrace is how long a request that requires a leader waits for the end of an election.
+const electionGrace = 500 * time.Millisecond
 
 // awaitLeader reports whether a leader is known, or becomes known within electionGrace. When the leader's process ends,
 // its clients reconnect to the followers at the moment at which these elect the next one. An error would end their
 // watches. Once the leader has been missing for an election timeout, requests no longer wait.
 func (g *Guard) awaitLeader(ctx context.Context) bool {
-	for waited := time.Duration(0); !g.hasLeader(); waited += leaderPoll {
-		g.mu.Lock()
-		recent := g.missed <= 1
-		g.mu.Unlock()
-
-		if !recent || waited >= electionGrace || wait.Sleep(ctx, leaderPoll) != nil {
-			return false
-		}
+	known, changed := g.leader()
+	if known {
+		return true
 	}
-	return true
+
+	g.mu.Lock()
+	recent := g.missed <= 1
+	g.mu.Unlock()
+
+	ctx, cancel := context.WithTimeout(ctx, electionGrace)
+	defer cancel()
+	for recent && !known && ctx.Err() == nil {
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+		known, changed = g.leader()
+	}
+	return known
 }
 
 // admit returns an error if a request must not reach its service.
@@ -120,6 +125,9 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		return nil, g.Finish(err)
 	}
 	response, err := handle(ctx, req)
+	if account := grpclimit.Account(ctx); err != nil && account != nil && exceedsLimit(err) {
+		err = account.Refuse(err)
+	}
 	return response, g.Finish(err)
 }
 

@@ -11,13 +11,15 @@ import (
 // period if there is no leader by then, and at once if the leader has been missing for long.
 func TestRequestWaitsForElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		elected := time.Now().Add(electionGrace / 5)
-		g := NewGuard(func(context.Context) error { return nil }, func() bool { return time.Now().After(elected) })
+		election, cancel := context.WithTimeout(t.Context(), electionGrace/5)
+		defer cancel()
+
+		g := NewGuard(nil, func() (bool, <-chan struct{}) { return election.Err() != nil, election.Done() })
 		if !g.awaitLeader(t.Context()) {
 			t.Error("a request failed during a short election")
 		}
 
-		elected = elected.Add(time.Hour)
+		election = t.Context()
 		for _, want := range []time.Duration{electionGrace, electionGrace, 0} {
 			began := time.Now()
 			if g.awaitLeader(t.Context()) || time.Since(began) != want {

@@ -3,18 +3,19 @@ package etcdapi
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"net"
+	"net/netip"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/turn"
 )
 
-// IdentityOf returns whose share of the quota a new connection uses: that of its certificate's user. While
+// IdentityOf returns whose share a new connection uses: the share of its certificate's user. While
 // authentication is disabled there are no users, so the name in the certificate counts, or else the client's address.
-func IdentityOf(state *auth.State, c net.Conn) admission.Identity {
+func IdentityOf(state *auth.State, c net.Conn) fair.User {
 	var name string
 	if secure, ok := c.(*tls.Conn); ok {
 		if chains := secure.ConnectionState().VerifiedChains; len(chains) > 0 {
@@ -28,36 +29,43 @@ func IdentityOf(state *auth.State, c net.Conn) admission.Identity {
 	if name == "" {
 		name, _, _ = net.SplitHostPort(c.RemoteAddr().String()) // a TCP address has a port
 	}
-	return admission.Identity{Name: name, Rank: admission.RankUser}
+	return fair.User{Name: name, Class: fair.Normal}
 }
 
-// MemberIdentity returns the identity of the connections over which members forward requests. No user has its name.
-func MemberIdentity(net.Conn) admission.Identity { return admission.Identity{Rank: admission.RankUser} }
+// MemberIdentity returns the identity of the connections over which members forward requests.
+func MemberIdentity(net.Conn) fair.User { return fair.User{Name: "other members", Class: fair.System} }
 
 // userIdentity returns the identity of a caller while authentication is enabled.
-func userIdentity(state *auth.State, caller auth.Caller) admission.Identity {
+func userIdentity(state *auth.State, caller auth.Caller) fair.User {
 	rights, err := state.RightsOf(caller)
 	switch {
 	case err != nil:
-		return admission.Identity{Rank: admission.RankAnonymous}
+		return fair.User{Name: "unauthenticated clients", Class: fair.Background}
 	case rights.Unrestricted():
-		return admission.Identity{Name: caller.Name, Rank: admission.RankRoot}
+		return fair.User{Name: caller.Name, Class: fair.System}
 	}
-	return admission.Identity{Name: caller.Name, Rank: admission.RankUser}
+	return fair.User{Name: caller.Name, Class: fair.Normal}
 }
 
-// chargeToCaller moves the connection of a request to the share of its caller, if that is a user. It returns a context
-// in which the request takes its turns in that share.
-func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) context.Context {
-	account := grpclimit.Account(ctx)
-	if account == nil {
-		return ctx
+// chargeToCaller moves the connection of a request to the share of its caller, if that is a user.
+func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) {
+	state := s.AuthState()
+	if !state.Enabled() || FromMember(ctx) {
+		return
 	}
 
-	if state := s.AuthState(); state.Enabled() && !FromMember(ctx) {
-		if id := userIdentity(state, caller); id.Rank != admission.RankAnonymous {
-			account.Identify(id)
-		}
+	account := grpclimit.Account(ctx)
+	if user := userIdentity(state, caller); account != nil && user.Class != fair.Background {
+		account.Identify(user)
 	}
-	return turn.NewContext(ctx, account.Turns())
+}
+
+// loginSource names what a client cannot change at will: its certificate, and its IPv4 address or IPv6 network. The
+// logins from one source have one share of the processors, so a client that guesses passwords delays itself, and the
+// user whose name it guesses can log in from elsewhere.
+func loginSource(ctx context.Context) string {
+	address, _ := netip.ParseAddrPort(remoteOf(ctx)) // all invalid addresses are one source
+	ip := address.Addr().Unmap()
+	network, _ := ip.Prefix(min(ip.BitLen(), 64))
+	return fmt.Sprintf("logins from %v %q", network, certificateUser(ctx))
 }

@@ -14,7 +14,6 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/turn"
 )
 
 // maxTTL is etcd's maximum TTL of a lease, in seconds.
@@ -23,6 +22,7 @@ const maxTTL = 9_000_000_000
 type leaseServer struct {
 	pb.UnimplementedLeaseServer
 	services Services
+	limits   Limits
 	leader   *leaderConn
 	// readAhead counts the keep-alives of all streams that wait for their next round.
 	readAhead atomic.Int64
@@ -56,7 +56,7 @@ func (s *leaseServer) grant(ctx context.Context, l *kv.Lease) (kv.Result, error)
 		if choose {
 			l.ID = newLeaseID()
 		}
-		res, err := s.services.propose(ctx, kv.Command{Grant: l}, nil)
+		res, err := s.services.propose(ctx, s.limits.grant(l))
 		if !choose || !errors.Is(err, kv.ErrLeaseExists) {
 			return res, err
 		}
@@ -68,7 +68,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.services.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}}, nil)
+	res, err := s.services.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}})
 	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 
@@ -84,18 +84,19 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		return nil, err
 	}
 
-	v := s.services.View()
+	slot := slotOf(ctx)
+	v := s.services.View().Within(ctx, kv.Budget{Step: slot.Step})
 	defer v.Close()
 
 	err := s.services.authorize(ctx, func(r auth.Rights) error {
-		return turn.Run(ctx, func() error { return v.AuthorizeLeases(r, auth.Read) })
+		return slot.Run(func() error { return v.AuthorizeLeases(r, auth.Read) })
 	})
 	if err != nil {
 		return nil, err
 	}
 
 	eachLease := func(f func(id int64)) error {
-		return turn.Run(ctx, func() error {
+		return slot.Run(func() error {
 			return v.Leases(func(l kv.Lease) bool {
 				f(l.ID)
 				return true
@@ -107,7 +108,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	if err := eachLease(func(int64) { leases++ }); err != nil {
 		return nil, err
 	}
-	if err := grpclimit.Reserve(ctx, leases*listedLeaseBytes); err != nil {
+	if err := grpclimit.Reservation(ctx).Await(ctx, leases*listedLeaseBytes); err != nil {
 		return nil, err
 	}
 
@@ -158,16 +159,19 @@ func (s *leaseServer) LeaseTimeToLive(
 
 // attachedKeys returns the keys of a lease, if the caller may read all of them.
 func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, error) {
-	v := s.services.View()
+	slot := slotOf(ctx)
+	v := s.services.View().Within(ctx, kv.Budget{Step: slot.Step})
 	defer v.Close()
 
-	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error { return v.AuthorizeLease(r, auth.Read, id) })
+	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error {
+		return slot.Run(func() error { return v.AuthorizeLease(r, auth.Read, id) })
+	})
 	if err != nil {
 		return nil, err
 	}
 
 	eachKey := func(f func(key []byte)) error {
-		return turn.Run(ctx, func() error {
+		return slot.Run(func() error {
 			return v.LeaseKeys(id, func(key []byte) bool {
 				f(key)
 				return true
@@ -185,7 +189,7 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 	}
 
 	// Only messages are removed from a response while it is encoded, so these keys exist twice.
-	if err := grpclimit.Reserve(ctx, 2*size+count*listedKeyBytes); err != nil {
+	if err := grpclimit.Reservation(ctx).Await(ctx, 2*size+count*listedKeyBytes); err != nil {
 		return nil, err
 	}
 

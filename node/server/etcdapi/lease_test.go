@@ -21,7 +21,7 @@ func (g *fakeLeases) Serving() error { return nil }
 func (g *fakeLeases) MinTTL() int64  { return 2 }
 func (g *fakeLeases) Header() Header { return Header{} }
 
-func (g *fakeLeases) Propose(_ context.Context, c kv.Command, _ func(int) error) (kv.Result, error) {
+func (g *fakeLeases) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
 	l := c.Grant
 	g.calls++
 	if g.taken[l.ID] || g.calls <= g.collisions {

@@ -59,7 +59,7 @@ func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 // etcd, a negative revision has no versions.
 func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	at := kv.Revision(r.GetRevision())
-	h, err := s.services.HashKeys(max(at, 0))
+	h, err := s.hashKeys(ctx, max(at, 0))
 	if err != nil {
 		return nil, err
 	}
@@ -78,11 +78,20 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 // Hash returns the checksum of HashKV at the newest revision. etcd's is of its whole database file, which has no
 // counterpart here.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
-	h, err := s.services.HashKeys(0)
+	h, err := s.hashKeys(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.HashResponse{Header: header(s.services, h.Revision), Hash: h.Sum}, nil
+}
+
+func (s *maintenanceServer) hashKeys(ctx context.Context, at kv.Revision) (h kv.KeysHash, err error) {
+	slot := backgroundSlotOf(ctx)
+	err = slot.Run(func() (err error) {
+		h, err = s.services.HashKeys(ctx, at, kv.Budget{Step: slot.Step})
+		return err
+	})
+	return h, err
 }
 
 // Defragment does nothing: the store reclaims space automatically.

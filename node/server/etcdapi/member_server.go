@@ -22,10 +22,10 @@ var forwardedMethods = []string{
 	pb.Cluster_MemberRemove_FullMethodName,
 }
 
-// NewMemberServer returns the server for requests that other members forward. It must serve only connections of
-// members: FromMember is true for all its requests. Credentials among the options are ignored.
-func NewMemberServer(options ...grpc.ServerOption) *grpc.Server {
-	return grpc.NewServer(append(slices.Clip(options), grpc.Creds(memberCredentials{insecure.NewCredentials()}))...)
+// MemberCredentials returns the credentials of the server for requests that other members forward. It must serve only
+// connections of members: FromMember is true for all its requests.
+func MemberCredentials() credentials.TransportCredentials {
+	return memberCredentials{insecure.NewCredentials()}
 }
 
 // FromMember reports whether another member has forwarded the request over the peer port. This follows from the
@@ -53,7 +53,7 @@ func (memberInfo) AuthType() string { return "member" }
 // Servers registers services with a member's two gRPC servers.
 type Servers struct {
 	// Clients gets all methods, Members only those that followers forward.
-	Clients, Members *grpc.Server
+	Clients, Members grpc.ServiceRegistrar
 }
 
 // RegisterService implements grpc.ServiceRegistrar.

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/metrics"
 )
 
@@ -17,7 +18,7 @@ import (
 type Observer struct {
 	log      logr.Logger
 	work     func() Work
-	slowLogs *logLimit
+	slowLogs *logging.Limit
 	writes   *metrics.Histogram
 
 	calls       *grpcprom.ServerMetrics
@@ -36,7 +37,7 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 	return &Observer{
 		log:         log,
 		work:        work,
-		slowLogs:    newLogLimit(),
+		slowLogs:    logging.NewLimit(),
 		writes:      metrics.NewHistogram(requestBounds),
 		calls:       calls,
 		countUnary:  calls.UnaryServerInterceptor(),

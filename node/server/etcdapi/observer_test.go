@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/metrics/metricstest"
 	"raftsman.dev/node/outcome"
@@ -41,7 +42,7 @@ type slowDisk struct {
 	work Work
 }
 
-func (d *slowDisk) Propose(context.Context, kv.Command, func(int) error) (kv.Result, error) {
+func (d *slowDisk) Propose(context.Context, kv.Command) (kv.Result, error) {
 	<-time.After(d.sync)
 	d.work.LogSyncs += d.sync
 	return kv.Result{}, nil
@@ -54,7 +55,7 @@ func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
 		o, info := newPutObserver(logTo(&lines), &disk.work)
 		a := &Authorizer{Services: Services{KV: disk, Auth: authDisabled(), Audit: NewAudit(logr.Discard())}}
 
-		propose := func(ctx context.Context, _ any) (any, error) { return a.Services.propose(ctx, kv.Command{}, nil) }
+		propose := func(ctx context.Context, _ any) (any, error) { return a.Services.propose(ctx, kv.Command{}) }
 		waitForMemory := func(ctx context.Context, request any) (any, error) {
 			<-time.After(50 * time.Millisecond)
 			return a.unary(ctx, request, info, propose)
@@ -82,8 +83,8 @@ func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 			o.logSlow(&timeline{Context: t.Context()}, info.FullMethod, time.Second, nil)
 		}
 
-		if len(lines) != burstLines {
-			t.Errorf("%d lines, want %d", len(lines), burstLines)
+		if len(lines) != logging.BurstLines {
+			t.Errorf("%d lines, want %d", len(lines), logging.BurstLines)
 		}
 	})
 }
@@ -105,11 +106,11 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 		<-time.After(time.Second)
 		record(pb.KV_Range_FullMethodName, auth.ErrNoUser)
 
-		if len(lines) != burstLines+3 {
-			t.Fatalf("%d lines, want %d", len(lines), burstLines+3)
+		if len(lines) != logging.BurstLines+3 {
+			t.Fatalf("%d lines, want %d", len(lines), logging.BurstLines+3)
 		}
 		for i, want := range []string{`Auth/Authenticate"`, `Auth/UserAdd" "result"="ok"`, `"omitted"=80`} {
-			if line := lines[burstLines+i]; !strings.Contains(line, want) {
+			if line := lines[logging.BurstLines+i]; !strings.Contains(line, want) {
 				t.Errorf("%s\nlacks %s", line, want)
 			}
 		}
@@ -123,7 +124,7 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 // TestRejectionsByReason: errors that clients receive under one status are counted apart, and the error of a command is
 // no rejection.
 func TestRejectionsByReason(t *testing.T) {
-	g := NewGuard(func(context.Context) error { return nil }, func() bool { return true })
+	g := NewGuard(func(context.Context) error { return nil }, func() (bool, <-chan struct{}) { return true, nil })
 	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, limit.ErrKeptBytes, kv.ErrCompacted} {
 		fail := func(context.Context, any) (any, error) { return nil, err }
 		_, _ = g.Unary(t.Context(), nil, &grpc.UnaryServerInfo{}, fail)

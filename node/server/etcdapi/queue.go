@@ -99,7 +99,7 @@ func (s *kvServer) leaseOrGrant(ctx context.Context, lease int64, keyOf func(lea
 		return 0, err
 	}
 
-	_, err := s.services.propose(ctx, kv.Command{Grant: &kv.Lease{ID: lease, TTL: sessionTTL}}, nil)
+	_, err := s.services.propose(ctx, s.limits.grant(&kv.Lease{ID: lease, TTL: sessionTTL}))
 	return lease, err
 }
 
@@ -124,7 +124,9 @@ func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, er
 	}
 
 	own := joined{ticket: ticket{key, kv.Revision(r.GetHeader().GetRevision())}, header: r.GetHeader()}
-	if !r.GetSucceeded() {
+	if r.GetSucceeded() {
+		grpclimit.Reservation(ctx).Release() // the call may now wait for long
+	} else {
 		existing := r.GetResponses()[0].GetResponseRange().GetKvs()[0]
 		own.created = kv.Revision(existing.GetCreateRevision())
 		own.existed = true
@@ -260,12 +262,7 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 		return nil, v.Revision(), err
 	}
 
-	memory := chunkMemory{account: q.account}
-	defer memory.release()
-
-	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
-	budget := kv.Budget{Reserve: reserve}
-	err = v.Stream(ctx, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, budget, func(c kv.Chunk) error {
+	err = streamWithinBudget(ctx, v, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, func(c kv.Chunk) error {
 		return f(&c.KVs[0], v.Revision())
 	})
 	return oldest.key, v.Revision(), err
@@ -278,7 +275,9 @@ func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, c
 	if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
 		return err
 	}
-	return v.EachKey(ctx, q.prefix, q.end, kv.Budget{}, f)
+
+	slot := slotOf(ctx)
+	return slot.Run(func() error { return v.EachKey(ctx, q.prefix, q.end, kv.Budget{Step: slot.Step}, f) })
 }
 
 // awaitDeletion waits until one of the keys may have been deleted after a revision.

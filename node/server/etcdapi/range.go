@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -9,7 +10,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/replication/wait"
-	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -38,15 +38,10 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return err
 	}
 
-	memory := chunkMemory{account: grpclimit.Account(ctx)}
-	defer memory.release()
-	reserve := func(bytes int) error { return memory.reserve(ctx, bytes) }
-
 	defer s.services.limitView(ctx)()
 	v := s.services.View()
 	defer v.Close()
-	budget := kv.Budget{Reserve: reserve}
-	return v.Stream(ctx, q, min(s.limits.RequestBytes, streamChunk), budget, func(c kv.Chunk) error {
+	return streamWithinBudget(ctx, v, q, min(s.limits.RequestBytes, streamChunk), func(c kv.Chunk) error {
 		// The view may be newer than the first check.
 		if err := check(ctx, s.services.AuthState(), permits); err != nil {
 			return err
@@ -66,8 +61,8 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 const viewGrace = 5 * time.Second
 
 // limitView precedes the opening of a view that stays open while the client reads. The view keeps compacted versions on
-// disk, so a client that reads a byte now and then could keep a full disk full. Such a client is disconnected: nothing
-// else ends a Send that waits for it. The caller calls stop when the view is closed.
+// disk, so a client that reads a byte now and then could keep a full disk full. Its stream is then ended.
+// The caller calls stop when the view is closed.
 func (s *Services) limitView(ctx context.Context) (stop func()) {
 	before, _ := s.Purges()
 	ctx, stop = context.WithCancel(ctx)
@@ -75,33 +70,11 @@ func (s *Services) limitView(ctx context.Context) (stop func()) {
 	go func() {
 		for wait.Sleep(ctx, viewGrace) == nil {
 			if count, lowOnSpace := s.Purges(); lowOnSpace && count != before {
-				grpclimit.Account(ctx).DisconnectStalled()
-				return
+				grpclimit.EndStream(ctx, errors.New("the disk is low on space, and the stream keeps compacted history"))
 			}
 		}
 	}()
 	return stop
-}
-
-// chunkMemory is the memory that is reserved for the chunks of a kv.View.Stream.
-type chunkMemory struct {
-	account  *admission.Account
-	reserved int64
-}
-
-// reserve releases the previous chunk's memory before it waits for more.
-func (m *chunkMemory) reserve(ctx context.Context, bytes int) error {
-	m.release()
-	if err := m.account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
-		return err
-	}
-	m.reserved = int64(bytes)
-	return nil
-}
-
-func (m *chunkMemory) release() {
-	m.account.Release(m.reserved)
-	m.reserved = 0
 }
 
 // fromStreamedRange is fromRange, but rejects what a stream cannot do. The messages are etcd's.
@@ -128,7 +101,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 	}
 
 	compaction := &kv.Compaction{Revision: kv.Revision(r.GetRevision())}
-	res, err := s.services.propose(ctx, kv.Command{Compact: compaction}, nil)
+	res, err := s.services.propose(ctx, kv.Command{Compact: compaction})
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 	"raftsman.dev/node/store/kv"
@@ -44,13 +43,18 @@ func (l *Limits) Default() {
 	l.Leases = cmp.Or(l.Leases, limit.DefaultLeases)
 }
 
+// grant returns the command that grants a lease.
+func (l Limits) grant(lease *kv.Lease) kv.Command {
+	return kv.Command{Grant: lease, Limits: kv.Limits{Leases: l.Leases}}
+}
+
 // frameOverhead is how many bytes a message may be larger than RequestBytes before gRPC itself rejects it, as in etcd.
 const frameOverhead = 512 << 10
 
 // MaxMessageBytes is the maximum message size to configure in gRPC.
 func (l Limits) MaxMessageBytes() int { return l.RequestBytes + frameOverhead }
 
-// Register adds the services to a gRPC server, which must have the options of grpclimit. Services that this version
+// Register adds the services to a grpclimit.Server. Services that this version
 // does not implement return Unimplemented. The returned function closes the connection to the leader; call it when the
 // server has stopped.
 func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() {
@@ -61,7 +65,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	pb.RegisterClusterServer(s, &clusterServer{services: services, leader: leader})
 	pb.RegisterMaintenanceServer(s, &maintenanceServer{services: services})
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits})
-	pb.RegisterLeaseServer(s, &leaseServer{services: services, leader: leader})
+	pb.RegisterLeaseServer(s, &leaseServer{services: services, limits: limits, leader: leader})
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	v3lockpb.RegisterLockServer(s, &lockServer{kv: keys})
 	v3electionpb.RegisterElectionServer(s, &electionServer{kv: keys})
@@ -153,22 +157,7 @@ func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Re
 	if err := s.services.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return s.withReservedMemory(ctx, t, s.services.read)
-}
-
-// execution reads or proposes a command. It calls reserve with the bytes that it adds to the response.
-type execution func(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
-
-// withReservedMemory executes a transaction and reserves memory for its response while the response is built.
-func (s *kvServer) withReservedMemory(ctx context.Context, t kv.Txn, execute execution) (res kv.Result, err error) {
-	build := func(reserve func(bytes int) error) (err error) {
-		res, err = execute(ctx, kv.Command{Txn: t}, reserve)
-		return err
-	}
-	measure := func(add func(bytes int) error) error { return s.services.Measure(ctx, t, add) }
-
-	err = grpclimit.WithReservation(ctx, build, measure)
-	return res, err
+	return s.services.read(ctx, kv.Command{Txn: t})
 }
 
 func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {
@@ -178,7 +167,7 @@ func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Res
 	if etcdLogBytes(r) > s.limits.RequestBytes {
 		return kv.Result{}, rpctypes.ErrGRPCRequestTooLarge
 	}
-	return s.withReservedMemory(ctx, t, s.services.propose)
+	return s.writeWithinBudget(ctx, t)
 }
 
 // etcdLogBytes returns the size in bytes that etcd compares with its limit: the request as it would be encoded in

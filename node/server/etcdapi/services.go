@@ -95,25 +95,22 @@ type Member interface {
 	// Leader returns the member to which requests are forwarded; 0 if no leader is known, or if this member leads.
 	// The context ends when this changes: another member leads, the leader is lost, or a leader becomes known.
 	Leader() (leaderCtx context.Context, leader raft.MemberID)
-	// DialMember connects to another member's server for forwarded requests (NewMemberServer).
+	// DialMember connects to another member's server for forwarded requests (MemberCredentials).
 	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
 }
 
 // KV reads and writes keys.
 type KV interface {
 	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
-	// itself are in Result.Err. If the response may hold keys, Propose first calls reserve with the response's
-	// maximum size in bytes; an error of reserve ends the request and is returned. *AppliedError: the transaction was
-	// applied, but it has no response.
-	Propose(ctx context.Context, c kv.Command, reserve func(bytes int) error) (kv.Result, error)
+	// itself are in Result.Err. It first waits in the queue for writes, and may fail like
+	// admission.Account.AdmitWrite. *AppliedError: the transaction was applied, but it has no response.
+	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
 	// Barrier returns once this member has applied everything that was committed when it was called. A read of its
 	// store is then linearizable (ReadIndex, thesis §6.4).
 	Barrier(ctx context.Context) error
-	// Read executes a read-only transaction on this member's current state. It calls reserve with the bytes that are
-	// added to the response; an error of reserve ends the read and is returned.
-	Read(ctx context.Context, txn kv.Txn, reserve func(bytes int) error) (kv.Result, error)
-	// Measure passes to add what Read or Propose would pass to reserve, without building the response.
-	Measure(ctx context.Context, txn kv.Txn, add func(bytes int) error) error
+	// Read executes a read-only transaction on this member's current state. It waits for memory for the response and,
+	// unless the transaction is small, for a processor. It may fail like admission.Reservation.Build.
+	Read(ctx context.Context, txn kv.Txn) (kv.Result, error)
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
 	// Purges returns a number that rises whenever this member deletes compacted versions, and whether it is low on disk
@@ -168,6 +165,6 @@ type Cluster interface {
 // Maintenance reports the member's state.
 type Maintenance interface {
 	// HashKeys returns a checksum of all readable versions up to a revision; 0 is the newest one.
-	HashKeys(at kv.Revision) (kv.KeysHash, error)
+	HashKeys(ctx context.Context, at kv.Revision, budget kv.Budget) (kv.KeysHash, error)
 	Status() Status
 }

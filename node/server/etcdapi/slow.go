@@ -65,7 +65,7 @@ func endStage(ctx context.Context, s stage) {
 // logSlow logs a slow call with its stages, and with the member's work that has ended during the call. That work shows
 // whether this member's disk, its store or else its peers have delayed the replication. Keys are not logged.
 func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err error) {
-	omitted, allowed := o.slowLogs.allow()
+	omitted, allowed := o.slowLogs.Allow()
 	if !allowed {
 		return
 	}

@@ -25,10 +25,10 @@ const maxSortBytes = 64 << 20
 // one, a client in Go takes and clears a buffer of 1 MiB.
 const snapshotChunk = 31 << 10
 
-// SnapshotMemory returns how many bytes a snapshot reserves of a quota, and how many of them it uses for
+// SnapshotMemory returns how many bytes a snapshot reserves, and how many of them it uses for
 // sorting. The others are for the copies of the value that is being written.
-func SnapshotMemory(q *admission.Quota) (reserved int64, sortBytes int) {
-	reserved = min(2*maxSortBytes, q.Limit()/8)
+func SnapshotMemory(c *admission.Controller) (reserved int64, sortBytes int) {
+	reserved = min(2*maxSortBytes, c.Limit()/8)
 	return reserved, int(reserved / 2)
 }
 
@@ -38,7 +38,7 @@ func SnapshotMemory(q *admission.Quota) (reserved int64, sortBytes int) {
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_SnapshotServer) error {
 	ctx := out.Context()
 	account := grpclimit.Account(ctx)
-	reserved, sortBytes := SnapshotMemory(account.Quota())
+	reserved, sortBytes := SnapshotMemory(account.Controller())
 	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return err
 	}

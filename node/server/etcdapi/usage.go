@@ -1,7 +1,6 @@
 package etcdapi
 
 import (
-	"context"
 	"encoding/json"
 	"sync/atomic"
 	"time"
@@ -12,22 +11,14 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"raftsman.dev/api/usage"
-	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/prefixes"
 )
 
-// A scan works for scanSlice, and then pauses scanPauseFactor times as long as it has worked, but at most for
-// maxScanPause. It thus takes a quarter of one core or of the disk's time, and less if the member is busy.
-const (
-	scanSlice       = 5 * time.Millisecond
-	scanPauseFactor = 3
-	maxScanPause    = time.Second
-
-	scanProgressInterval = time.Second
-)
+// scanProgressInterval is how often a scan reports its progress.
+const scanProgressInterval = time.Second
 
 // usageServer serves the method of package usage.
 type usageServer struct {
@@ -76,7 +67,7 @@ func (s *usageServer) serve(stream grpc.ServerStream) error {
 func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usage.Result, error) {
 	ctx := stream.Context()
 	account := grpclimit.Account(ctx)
-	reserved := min(prefixes.MaxBytes, account.Quota().Limit()/4)
+	reserved := min(prefixes.MaxBytes, account.Controller().Limit()/4)
 	if err := account.Keep(ctx, reserved, admission.ResponseTimeout); err != nil {
 		return usage.Result{}, err
 	}
@@ -85,9 +76,12 @@ func (s *usageServer) scan(stream grpc.ServerStream, request usage.Request) (usa
 	view := s.services.View()
 	defer view.Close()
 
-	pace := scanPace(ctx, func(steps int64) error { return sendUsage(stream, usage.Message{Scanned: steps}) })
+	slot := backgroundSlotOf(ctx)
+	defer slot.Release()
+
+	step := scanStep(slot, func(steps int64) error { return sendUsage(stream, usage.Message{Scanned: steps}) })
 	root, err := prefixes.Tree(request, func(add func([]byte, usage.Size)) error {
-		return view.Versions(request.Prefix, pace, func(version kv.KeyValue, newest bool) {
+		return view.Versions(request.Prefix, step, func(version kv.KeyValue, newest bool) {
 			add(version.Key, sizeOf(version, newest))
 		})
 	})
@@ -108,30 +102,21 @@ func sizeOf(version kv.KeyValue, newest bool) usage.Size {
 	return usage.Size{Versions: 1, HistoryBytes: bytes}
 }
 
-// scanPace returns the function that a scan calls at every step. It pauses the scan, reports its progress, and returns
-// the error of ctx or of progress.
-func scanPace(ctx context.Context, progress func(steps int64) error) func() error {
+// scanStep returns the function that a scan calls at every step. It returns the error of the slot or of progress.
+func scanStep(slot *admission.Slot, progress func(steps int64) error) func() error {
 	var steps int64
-	resumed := time.Now()
-	reported := resumed
+	reported := time.Now()
 
 	return func() error {
 		steps++
-		worked := time.Since(resumed)
-		if worked < scanSlice {
-			return nil
+		if time.Since(reported) >= scanProgressInterval {
+			slot.Release()
+			if err := progress(steps); err != nil {
+				return err
+			}
+			reported = time.Now()
 		}
-
-		if err := wait.Sleep(ctx, min(scanPauseFactor*worked, maxScanPause)); err != nil {
-			return err
-		}
-		resumed = time.Now()
-
-		if resumed.Sub(reported) < scanProgressInterval {
-			return nil
-		}
-		reported = resumed
-		return progress(steps)
+		return slot.Step()
 	}
 }
 

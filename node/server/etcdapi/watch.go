@@ -200,7 +200,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		fragment := events[:count]
 		events = events[count:]
 
-		err := grpclimit.SendLarge(stream, watchResponseOverhead+bytes, func() (proto.Message, error) {
+		err := grpclimit.SendLarge(stream, watchResponseOverhead+bytes, func(*admission.Slot) (proto.Message, error) {
 			out := s.response(r)
 			out.Fragment = len(events) > 0
 			return out, addEvents(out, w, fragment, r.Request)

@@ -4,16 +4,15 @@ import (
 	"context"
 	"errors"
 	"math"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/turn"
 	"raftsman.dev/node/store/watch"
 )
 
@@ -22,10 +21,6 @@ import (
 
 // largeFragmentBytes is the size from which a fragment of a large revision is sent.
 const largeFragmentBytes = 256 << 10
-
-// largeTurn is how long a large revision is read before the user's other scans get a turn. It is about as long as one
-// of those, so that they cannot starve the watcher.
-const largeTurn = 100 * time.Millisecond
 
 // eventsField is the number of the field WatchResponse.Events.
 const eventsField = 11
@@ -44,30 +39,21 @@ func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	return err
 }
 
-// readLarge is Stream.ReadLarge in a turn.Run. It may take seconds, so it lets the user's other scans run in between,
-// and stops when ctx ends.
-func readLarge(ctx context.Context, w *watch.Stream, r *watch.Response, f func(*kv.Event, *kv.KeyValue) error) error {
-	return turn.Run(ctx, func() error {
-		began := time.Now()
+// readLarge is Stream.ReadLarge in a slot, which f must release before it waits.
+func readLarge(slot *admission.Slot, w *watch.Stream, r *watch.Response, f func(*kv.Event, *kv.KeyValue) error) error {
+	return slot.Run(func() error {
 		return w.ReadLarge(r, func(e *kv.Event, prev *kv.KeyValue) error {
 			if err := f(e, prev); err != nil {
 				return err
 			}
-
-			if time.Since(began) < largeTurn {
-				return nil
-			}
-
-			err := turn.Pause(ctx, ctx.Err)
-			began = time.Now()
-			return err
+			return slot.Step()
 		})
 	})
 }
 
-// reserveReader reserves what readLarge and its caller hold while they wait for the client or for a turn: an event of
+// reserveReader reserves what readLarge and its caller hold while they wait for the client or for a slot: an event of
 // the largest size, and a fragment with another one. It waits for any time, because thousands of watchers may have the
-// same revision to read, and those whose clients do not read are disconnected. The error is the context's.
+// same revision to read, and streams that are not read end. The error is the context's.
 func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (release func(), err error) {
 	bytes := int64(max(s.limits.RequestBytes, largeFragmentBytes))
 	if r.PrevKV {
@@ -78,7 +64,7 @@ func (s *watchServer) reserveReader(ctx context.Context, r *watch.Request) (rele
 	}
 
 	account := grpclimit.Account(ctx)
-	bytes = min(bytes, account.Quota().MaxEventBytes())
+	bytes = min(bytes, account.Controller().MaxEventBytes())
 	if err := account.Keep(ctx, bytes, math.MaxInt64); err != nil {
 		return nil, err
 	}
@@ -95,13 +81,15 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	defer s.services.limitView(stream.Context())()
 
 	var events []byte
-	err = readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+	slot := slotOf(stream.Context())
+	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 		event := toEvent(e, prev)
 		full := len(events) > 0 && len(events)+eventBytes(event) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
 			out := s.responseWith(r, events)
 			out.Fragment = true
-			if err := turn.Pause(stream.Context(), func() error { return stream.Send(out) }); err != nil {
+			slot.Release()
+			if err := stream.Send(out); err != nil {
 				return err
 			}
 			events = nil
@@ -125,7 +113,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	}
 
 	size := 0
-	err = readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
+	err = readLarge(slotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 		size += eventBytes(toEvent(e, prev))
 		return nil
 	})
@@ -134,9 +122,11 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 		return err
 	}
 
-	return grpclimit.SendLarge(stream, proto.Size(s.response(r))+size, func() (proto.Message, error) {
+	bytes := proto.Size(s.response(r)) + size
+	return grpclimit.SendLarge(stream, bytes, func(short *admission.Slot) (proto.Message, error) {
+		short.Release() // this is long work
 		events := make([]byte, 0, size)
-		err := readLarge(stream.Context(), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+		err := readLarge(slotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 			events, err = appendEvent(events, toEvent(e, prev))
 			return err
 		})

@@ -169,11 +169,7 @@ func (c *call) RecvMsg(m any) error {
 		return err
 	}
 
-	// One event may wake hundreds of calls, and each encodes it as JSON.
-	if relay := admission.RelayOf(c.ctx); relay != nil {
-		relay.Account.PaceBytes(len(data))
-	}
-
+	admission.RelayOf(c.ctx).BeginEncoding(len(data))
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "decode the answer: %v", err)
 	}

@@ -61,7 +61,7 @@ func Handler(o Options) (http.Handler, error) {
 
 	route := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc") {
-			server.ServeHTTP(&deadlineWriter{ResponseWriter: w, timeout: o.WriteTimeout}, r)
+			server.ServeHTTP(newDeadlineWriter(w, r, o.WriteTimeout), r)
 			return
 		}
 		mux.ServeHTTP(w, r)
@@ -151,7 +151,7 @@ func withLimits(o Options, h http.Handler) http.Handler {
 			r.Body = &deadlineBody{r.Body, controller}
 		}
 		r.Body = http.MaxBytesReader(w, r.Body, o.MaxRequestBytes)
-		h.ServeHTTP(&deadlineWriter{ResponseWriter: w, timeout: o.WriteTimeout}, r)
+		h.ServeHTTP(newDeadlineWriter(w, r, o.WriteTimeout), r)
 	})
 }
 
@@ -177,9 +177,17 @@ const pieceBytes = 256 << 10
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
+	relay   *admission.Relay
+	written bool // since the last Flush, which ends a message of a stream
+}
+
+func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Duration) *deadlineWriter {
+	return &deadlineWriter{ResponseWriter: w, timeout: timeout, relay: admission.RelayOf(r.Context())}
 }
 
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
+	w.relay.EndEncoding()
+	w.written = true
 	for piece := range slices.Chunk(b, pieceBytes) {
 		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 			return written, err
@@ -200,6 +208,11 @@ func (w *deadlineWriter) Flush() {
 	controller := http.NewResponseController(w.ResponseWriter)
 	_ = controller.Flush()
 	_ = controller.SetWriteDeadline(time.Time{})
+
+	if w.written {
+		w.relay.NoteWritten()
+	}
+	w.written = false
 }
 
 // Unwrap lets http.ResponseController reach the connection.

@@ -15,7 +15,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 	"time"
 
@@ -49,9 +48,8 @@ type Service struct {
 
 	cost      int
 	compare   func(hash, password []byte) error // bcrypt's
-	turns     turns
-	passwords cache[struct{}] // verified pairs of a hash and a password
-	salt      string          // of the keys in passwords
+	passwords cache[struct{}]                   // verified pairs of a hash and a password
+	salt      string                            // of the keys in passwords
 }
 
 // New checks the settings and reads the key files. The error names the flag and says how to correct it.
@@ -65,8 +63,6 @@ func New(cfg Config) (*Service, error) {
 	if s.now == nil {
 		s.now = time.Now
 	}
-	s.turns.now = s.now
-	s.turns.slots = max(1, runtime.GOMAXPROCS(0)/2) // the other processors serve requests
 
 	if s.cost < bcrypt.MinCost || s.cost > bcrypt.MaxCost {
 		return nil, fmt.Errorf("--bcrypt-cost is %d: it must be %d to %d", s.cost, bcrypt.MinCost, bcrypt.MaxCost)

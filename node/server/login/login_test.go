@@ -1,7 +1,6 @@
 package login
 
 import (
-	"context"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -14,10 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -44,7 +41,7 @@ func newFixture(token string) *fixture {
 	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
 	f.start(token)
 	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
-		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(context.Background(), "p"))})
+		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash("p"))})
 	return f
 }
 
@@ -60,7 +57,7 @@ func (f *fixture) change(all ...auth.Change) {
 }
 
 func (f *fixture) login() string {
-	return must(f.Login(context.Background(), f.state, Origin{}, "u", "p"))
+	return must(f.Login(f.state, "u", "p"))
 }
 
 func (f *fixture) accepts(token string) bool {
@@ -214,42 +211,33 @@ func TestForgedTokens(t *testing.T) {
 	}
 }
 
-// TestLoginStormIsBounded: logins wait for a turn, a password is hashed once, and every failure costs one hash.
-func TestLoginStormIsBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, release := newFixture("simple"), make(chan struct{})
-		var hashes atomic.Int64
+// TestNumberOfHashes: a correct password is hashed once, and every failure costs one hash.
+func TestNumberOfHashes(t *testing.T) {
+	f := newFixture("simple")
+	var hashes atomic.Int64
+	f.compare = func(hash, password []byte) error {
+		hashes.Add(1)
+		return bcrypt.CompareHashAndPassword(hash, password)
+	}
 
-		f.compare = func(hash, password []byte) error {
-			hashes.Add(1)
-			<-release
-			return bcrypt.CompareHashAndPassword(hash, password)
-		}
+	for range 10 {
+		f.login()
+	}
+	if n := hashes.Swap(0); n != 1 {
+		t.Errorf("10 logins took %d hashes", n)
+	}
 
-		var logins sync.WaitGroup
-		for range 1000 {
-			logins.Go(func() { f.login() })
+	for _, name := range []string{"u", "root", "unknown"} {
+		_, err := f.Login(f.state, name, "")
+		if !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
+			t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
 		}
+	}
 
-		synctest.Wait()
-		close(release)
-		logins.Wait()
-		if n := hashes.Swap(0); n != int64(f.turns.slots) {
-			t.Errorf("1000 logins took %d hashes, want %d", n, f.turns.slots)
-		}
-
-		for _, name := range []string{"u", "root", "unknown"} {
-			_, err := f.Login(t.Context(), f.state, Origin{}, name, "")
-			if !errors.Is(err, ErrFailed) || hashes.Swap(0) != 1 {
-				t.Errorf("wrong password of %s: %v, want a failure after one hash", name, err)
-			}
-		}
-
-		err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil)
-		if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
-			t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)
-		}
-	})
+	err := bcrypt.CompareHashAndPassword(f.placeholderHash(), nil)
+	if !errors.Is(err, bcrypt.ErrMismatchedHashAndPassword) {
+		t.Errorf("bcrypt rejects the placeholder before it hashes: %v", err)
+	}
 }
 
 func TestCacheIsBounded(t *testing.T) {

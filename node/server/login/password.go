@@ -1,7 +1,6 @@
 package login
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 
@@ -13,33 +12,29 @@ import (
 // ErrPasswordTooLong means that a new password has more than 72 bytes.
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
-// Hash returns the hash of a new password. It waits while too many hashes are in progress. The error is
-// ErrPasswordTooLong, one that matches outcome.ErrBusy, or the context's.
-func (s *Service) Hash(ctx context.Context, password string) (string, error) {
-	var hash []byte
-	err := s.turns.run(ctx, Origin{}, "", func() (err error) {
-		hash, err = bcrypt.GenerateFromPassword([]byte(password), s.cost)
-		return err
-	})
+// Hash returns the hash of a new password. The error is ErrPasswordTooLong.
+func (s *Service) Hash(password string) (string, error) {
+	hash, err := bcrypt.GenerateFromPassword([]byte(password), s.cost)
 	return string(hash), err
 }
 
-// Login checks a password and returns a token. It waits like Hash. Errors: ErrNotEnabled, ErrFailed,
-// ErrVerifyOnly, one that matches outcome.ErrBusy, or the context's.
-func (s *Service) Login(ctx context.Context, state *auth.State, from Origin, name, password string) (string, error) {
+// Login checks a password and returns a token. Errors: ErrNotEnabled, ErrFailed or ErrVerifyOnly.
+//
+// Like Hash it may keep a processor busy for 50 ms, so the caller queues the calls. It must queue all of them. If
+// correct passwords did not wait, a client could try passwords at any rate by canceling the logins that do.
+func (s *Service) Login(state *auth.State, name, password string) (string, error) {
 	if !state.Enabled() {
 		return "", ErrNotEnabled
 	}
 	u := state.User(name)
-	if err := s.turns.run(ctx, from, name, func() error { return s.checkPassword(u, password) }); err != nil {
+	if err := s.checkPassword(u, password); err != nil {
 		return "", err
 	}
 	return s.issue(state, u)
 }
 
 // checkPassword computes one hash for every failure, so that the time does not reveal which users exist. A correct
-// password is hashed only once: etcd's clients log in for every stream, and all at once after an outage. The cache must
-// be read within a turn. Otherwise a client could try passwords at any rate by canceling the logins that have to wait.
+// password is hashed only once: etcd's clients log in for every stream, and all at once after an outage.
 func (s *Service) checkPassword(u *auth.User, password string) error {
 	if u == nil || u.Hash == "" {
 		_ = s.compare(s.placeholderHash(), []byte(password)) // only its duration matters

@@ -111,6 +111,12 @@ func (t *Txn) IsSmall() bool {
 	return err == nil && s.unbounded == 0 && s.operations <= fewOperations
 }
 
+// Operations returns the number of compares and operations of a valid transaction, in both branches and at all depths.
+func (t *Txn) Operations() int {
+	s, _ := t.shape()
+	return s.operations
+}
+
 // ReturnsKeys reports whether the response may contain key-values.
 func (t *Txn) ReturnsKeys() bool {
 	return !t.all(func(op *Op) bool {

@@ -2,7 +2,6 @@ package grpclimit
 
 import (
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -17,45 +16,72 @@ const (
 	includedGrowth = 8 << 10
 	// smallRequestBytes is the encoded size up to which a request grows by little more than includedGrowth.
 	smallRequestBytes = 128
-	// largeRequestBytes is the encoded size above which decoding may take milliseconds, so that it waits for a turn.
-	largeRequestBytes = 32 << 10
 	// levelBytes is the decoder's stack for one level of nesting.
 	levelBytes = 1 << 10
 )
 
-// deferringCodec does not decode requests that are large, or would grow by more than includedGrowth: two bytes can
-// encode a message that takes 150 bytes. A codec does not know the connection, so it can neither reserve memory nor
-// wait for a turn. It stores such a request as the unknown fields of an empty message, and the interceptors of this
-// package decode it. It does the same with a compressed request.
-type deferringCodec struct{ encoding.CodecV2 }
+// incoming is a request that is not decoded yet.
+type incoming struct{ data mem.BufferSlice }
 
-// Unmarshal implements encoding.CodecV2.
-func (c deferringCodec) Unmarshal(data mem.BufferSlice, v any) error {
-	compressed := len(data) == 1 && isCompressed(data[0].ReadOnlyData()) // deferringDecompressor returns one buffer
-	if !compressed && data.Len() <= smallRequestBytes {
-		return c.CodecV2.Unmarshal(data, v)
-	}
-
-	m := v.(proto.Message)
-	if !compressed && data.Len() <= largeRequestBytes {
-		buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
-		defer buffer.Free()
-
-		if encoded := buffer.ReadOnlyData(); decodedGrowth(encoded, m.ProtoReflect().Descriptor()) <= includedGrowth {
-			return proto.Unmarshal(encoded, m)
-		}
-	}
-
-	proto.Reset(m)
-	m.ProtoReflect().SetUnknown(data.Materialize())
+// Unmarshal implements encoding.CodecV2. It only keeps the bytes: gRPC would turn any error here into Internal.
+func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
+	c.traffic.received.Add(uint64(data.Len()))
+	data.Ref()
+	v.(*incoming).data = data
 	return nil
 }
 
-// decodeDeferred decodes what deferringCodec has stored in m. Fields that are really unknown stay so.
-func decodeDeferred(m proto.Message) error {
-	encoded := m.ProtoReflect().GetUnknown()
-	m.ProtoReflect().SetUnknown(nil)
-	if err := (proto.UnmarshalOptions{Merge: true}).Unmarshal(encoded, m); err != nil {
+// receive reads the next request into m. It reserves the memory by which the request grows, before it decompresses and
+// before it decodes it. The error is that of read, of package admission or of the context, or a gRPC status.
+func (c *call) receive(read func(any) error, m proto.Message) error {
+	var in incoming
+	if err := read(&in); status.Code(err) == codes.ResourceExhausted {
+		return c.account.Refuse(err)
+	} else if err != nil {
+		return err
+	}
+
+	c.arrivedBytes = prefixBytes + in.data.Len()
+	c.reservation.RequestBytes = int64(requestOverhead + in.data.Len())
+
+	slot := c.account.MessageSlot(c)
+	defer slot.Release()
+	if in.data.Len() > admission.LargeMessageBytes {
+		if err := slot.Step(); err != nil {
+			return err
+		}
+	}
+
+	encoded := in.data.MaterializeToBuffer(mem.NopBufferPool{}).ReadOnlyData()
+	in.data = nil
+	return c.decode(slot, encoded, m)
+}
+
+func (c *call) decode(slot *admission.Slot, encoded []byte, m proto.Message) (err error) {
+	grow := func(bytes int64) error {
+		slot.Release()
+		if err := c.reserveDecoded(bytes); err != nil {
+			return err
+		}
+		return slot.Step()
+	}
+
+	if isCompressed(encoded) {
+		if encoded, err = c.decompress(encoded, grow); err != nil {
+			return err
+		}
+	}
+
+	c.requestBytes = len(encoded)
+	if len(encoded) > smallRequestBytes {
+		if growth := decodedGrowth(encoded, m.ProtoReflect().Descriptor()); growth > includedGrowth {
+			if err := grow(growth); err != nil {
+				return err
+			}
+		}
+	}
+
+	if err := proto.Unmarshal(encoded, m); err != nil {
 		return status.Errorf(codes.Internal, "decode the request: %v", err) // gRPC uses this code, too
 	}
 	return nil

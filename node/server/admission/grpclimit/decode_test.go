@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,11 +16,9 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
-
-	"raftsman.dev/node/server/admission"
 )
 
-// sendThroughLimiter sends a request to a gRPC server with the given quota. It fails unless the handler receives it
+// sendThroughLimiter sends a request to a gRPC server with the given memory. It fails unless the handler receives it
 // unchanged.
 func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.Message) error {
 	compare := func(_ context.Context, got any) (any, error) {
@@ -30,13 +29,11 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 	}
 
 	got := request.ProtoReflect().New().Interface()
-	unary := func(_ any, ctx context.Context, decode func(
-		any,
-	) error, intercept grpc.UnaryServerInterceptor) (any, error) {
+	unary := func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		if err := decode(got); err != nil {
 			return nil, err
 		}
-		return intercept(ctx, got, nil, compare)
+		return compare(ctx, got)
 	}
 
 	stream := func(_ any, s grpc.ServerStream) error {
@@ -47,8 +44,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		return errors.Join(err, s.SendMsg(&emptypb.Empty{}))
 	}
 
-	q := admission.New(limit, 1)
-	s := grpc.NewServer(Options(q, 4<<20, &Traffic{})...)
+	s := newServer(limit)
 	s.RegisterService(&grpc.ServiceDesc{
 		ServiceName: "test",
 		Methods:     []grpc.MethodDesc{{MethodName: "unary", Handler: unary}},
@@ -62,7 +58,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 		t.Fatal(err)
 	}
 
-	go func() { _ = s.Serve(q.Listener(l, asUser)) }()
+	go func() { _ = s.Serve(s.cfg.Controller.Listener(l, asUser)) }()
 	defer s.Stop()
 
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -74,7 +70,7 @@ func sendThroughLimiter(t *testing.T, limit int64, method string, request proto.
 	return conn.Invoke(t.Context(), "/test/"+method, request, &emptypb.Empty{})
 }
 
-// TestDecodedSizeIsCharged sends requests whose encoded size fits into the small quota, and whose decoded size does
+// TestDecodedSizeIsCharged sends requests whose encoded size fits into the small memory, and whose decoded size does
 // not.
 func TestDecodedSizeIsCharged(t *testing.T) {
 	const small, large = 2 << 20, 64 << 20
@@ -102,11 +98,11 @@ func TestDecodedSizeIsCharged(t *testing.T) {
 			"numbers":     &pb.WatchCreateRequest{Filters: make([]pb.WatchCreateRequest_FilterType, 500_000)},
 		} {
 			err := sendThroughLimiter(t, small, method, request)
-			if status.Convert(err).Message() != admission.ErrFull.Error() {
-				t.Errorf("%s, %s, small quota: %v, want %v", method, name, err, admission.ErrFull)
+			if !strings.Contains(status.Convert(err).Message(), "memory") {
+				t.Errorf("%s, %s, small memory: %v, want a refusal", method, name, err)
 			}
 			if err := sendThroughLimiter(t, large, method, request); err != nil {
-				t.Errorf("%s, %s, large quota: %v", method, name, err)
+				t.Errorf("%s, %s, large memory: %v", method, name, err)
 			}
 		}
 

@@ -2,114 +2,56 @@ package grpclimit
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"runtime"
 
-	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"raftsman.dev/node/server/admission/grpcmeter"
+	"raftsman.dev/node/server/admission"
 )
 
-// outgoing is a response with the memory that is reserved for it. It is a buffer pool, because that is how gRPC reports
-// that it has written or discarded a message.
+// outgoing is a response with the memory that is reserved for it.
 type outgoing struct {
-	mem.NopBufferPool // gRPC gets no buffers from it
-
-	payer    payer
-	stream   *grpcmeter.Stream
+	call     *call
 	message  proto.Message // nil once it is encoded
 	size     int           // of the encoded message
 	reserved int64
-	dropped  runtime.Cleanup
+	slot     *admission.Slot // nil, or held until the message is encoded
 }
 
-func newOutgoing(ctx context.Context, p payer, m proto.Message, reserved int64) *outgoing {
-	return &outgoing{
-		payer:    p,
-		stream:   grpcmeter.StreamOf(ctx),
-		message:  m,
-		size:     proto.Size(m),
-		reserved: reserved,
-	}
-}
+// codec encodes outgoing messages, passes incoming ones to their calls, and counts all bytes.
+type codec struct{ traffic *Traffic }
 
-// minPooledBytes is the capacity of the smallest buffer that gRPC returns to its pool.
-const minPooledBytes = 1<<10 + 1
-
-// marker returns an empty buffer that ends the charge when gRPC frees it. empty must have a capacity of
-// minPooledBytes.
-func (o *outgoing) marker(empty []byte) mem.Buffer {
-	o.stream.AddUnsent(1)
-
-	// When a client resets a stream while gRPC takes over a response, gRPC drops the response without freeing it
-	// (grpc-go 1.85, loopyWriter.preprocessData).
-	o.dropped = runtime.AddCleanup(&empty, (*outgoing).release, o)
-	return mem.NewBuffer(&empty, o)
-}
-
-// Put implements mem.BufferPool.
-func (o *outgoing) Put(marker *[]byte) {
-	o.dropped.Stop()
-	runtime.KeepAlive(marker) // otherwise the cleanup might run, too
-	o.release()
-}
-
-func (o *outgoing) release() {
-	o.stream.AddUnsent(-1)
-	if o.payer.relay != nil {
-		o.payer.relay.TakeOver(o.reserved)
-		return
-	}
-	o.payer.account.Release(o.reserved)
-}
-
-// codec is gRPC's codec for protocol buffers. It also encodes outgoing messages, and counts all bytes.
-type codec struct {
-	encoding.CodecV2
-	traffic *Traffic
-	empty   []byte // shared by all markers, and never written
-}
-
-func newCodec(inner encoding.CodecV2, traffic *Traffic) codec {
-	return codec{CodecV2: inner, traffic: traffic, empty: make([]byte, 0, minPooledBytes)}
-}
-
-// Unmarshal implements encoding.CodecV2.
-func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
-	c.traffic.received.Add(uint64(data.Len()))
-	return c.CodecV2.Unmarshal(data, v)
-}
+// Name implements encoding.CodecV2.
+func (codec) Name() string { return "proto" }
 
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
-	out, ok := v.(*outgoing)
-	if !ok {
-		return c.CodecV2.Marshal(v)
-	}
-
+	out := v.(*outgoing)
 	message := out.message
 	out.message = nil
+	if out.slot != nil {
+		defer out.slot.Release() // gRPC may wait for the client next
+	}
+
 	pieces, err := encode(message, out.size)
 	if err != nil {
-		out.payer.account.Release(out.reserved)
+		out.call.account.Release(out.reserved)
 		return nil, fmt.Errorf("encode %T: %w", message, err)
 	}
 	c.traffic.sent.Add(uint64(out.size))
 
-	if out.reserved == 0 {
-		return pieces, nil
-	}
-
 	// The encoded form is smaller than the structures from which it was made.
-	excess := max(0, out.reserved-out.payer.cost(out.size))
-	out.payer.account.Release(excess)
-	out.reserved -= excess
-	return append(pieces, out.marker(c.empty)), nil
+	kept := min(out.reserved, out.call.cost(out.size))
+	out.call.account.Release(out.reserved - kept)
+	if out.call.stream != nil {
+		out.call.stream.addUnsent(pieces.Len(), kept)
+	} else {
+		out.call.relay.AddUnsent(kept)
+	}
+	return pieces, nil
 }
 
 // pieceBytes is the size of the buffers into which a larger message is encoded.
@@ -118,7 +60,7 @@ const pieceBytes = 256 << 10
 // encode encodes a message of the given size. It removes the parts of a large message as it encodes them, so that the
 // message and its encoded form together never take much more memory than one of them.
 func encode(m proto.Message, size int) (mem.BufferSlice, error) {
-	e := encoder{pieces: make(mem.BufferSlice, 0, 2), buffer: make([]byte, 0, min(size, pieceBytes))}
+	e := encoder{pieces: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, pieceBytes))}
 	err := e.message(m, size)
 	e.endPiece()
 	return e.pieces, err

@@ -2,7 +2,6 @@ package grpclimit
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -17,8 +16,6 @@ const (
 	gzipMagic = "\x1f\x8b"
 	// gzipFramingBytes is the size of gzip's header and trailer. The last four bytes are the size of the content.
 	gzipFramingBytes = 18
-	// gzipReaderBytes is the memory of a decompressor: its window and its tables.
-	gzipReaderBytes = 64 << 10
 )
 
 var errWrongSize = errors.New("the content is larger than the trailer says")
@@ -28,7 +25,7 @@ func isCompressed(encoded []byte) bool {
 }
 
 // deferringDecompressor makes gRPC accept requests in gzip, but leaves them compressed. gRPC would decompress them
-// before any interceptor, so without a permission or a reservation. Responses are not compressed.
+// without a reservation. Responses are not compressed.
 type deferringDecompressor struct{}
 
 // Type implements grpc.Decompressor.
@@ -43,25 +40,20 @@ func (deferringDecompressor) Do(r io.Reader) ([]byte, error) {
 	return compressed, err
 }
 
-// reserveContent reserves memory for the size that a request claims in its trailer, and returns that size. The request
-// thus costs as much as one that arrives with this size. The caller releases it.
-func (p payer) reserveContent(ctx context.Context, compressed []byte, maxBytes int) (size int64, err error) {
-	size = int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
-	if size > int64(maxBytes) {
-		return 0, status.Errorf(codes.ResourceExhausted, // gRPC's own message
-			"grpc: received message after decompression larger than max %d", maxBytes)
+// decompress returns the content of a request. It first passes the size in the trailer to reserve, so the request costs
+// as much as one that arrives with this size.
+func (c *call) decompress(compressed []byte, reserve func(bytes int64) error) ([]byte, error) {
+	size := int64(binary.LittleEndian.Uint32(compressed[len(compressed)-4:]))
+	if size > int64(c.maxBytes) {
+		return nil, c.account.Refuse(status.Errorf(codes.ResourceExhausted, // gRPC's own message
+			"grpc: received message after decompression larger than max %d", c.maxBytes))
 	}
-
-	if err := p.account.AwaitRequest(ctx, size); err != nil {
-		return 0, err
+	if err := c.account.CheckRequest(size); err != nil {
+		return nil, err
 	}
-	return size, nil
-}
-
-// decompress returns the content of a request, which must have the given size. It must run in a turn, which bounds the
-// number of decompressors.
-func (p payer) decompress(compressed []byte, size int64) ([]byte, error) {
-	p.account.PaceDecompression(int(size) + gzipReaderBytes)
+	if err := reserve(size); err != nil {
+		return nil, err
+	}
 
 	content, err := gunzip(compressed, size)
 	if err != nil {

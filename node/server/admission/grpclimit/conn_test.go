@@ -1,10 +1,12 @@
-package grpcmeter
+package grpclimit
 
 import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -19,26 +21,40 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/fair"
 )
 
 const testLimit = 2 << 20
 
-var user = admission.Identity{Rank: admission.RankUser}
+func asUser(net.Conn) fair.User { return fair.User{Class: fair.Normal} }
+
+func newServer(memory int64) *Server {
+	return NewServer(Config{
+		Controller:      admission.New(admission.Config{MemoryBytes: memory, Connections: 2}),
+		Credentials:     insecure.NewCredentials(),
+		MaxMessageBytes: 4 << 20,
+		Traffic:         &Traffic{},
+		Status: func(err error) error {
+			if errors.Is(err, admission.ErrFull) {
+				return status.Error(codes.ResourceExhausted, err.Error())
+			}
+			return err
+		},
+	}, grpc.InitialWindowSize(testLimit))
+}
 
 // server is a metered server on a network in memory.
 type server struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
 	pb.UnimplementedLeaseServer
-	quota    *admission.Quota
-	listener *bufconn.Listener
-	puts     atomic.Int64
+	controller *admission.Controller
+	listener   *bufconn.Listener
+	puts       atomic.Int64
 }
 
 func (s *server) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
@@ -46,16 +62,16 @@ func (s *server) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
 	return &pb.PutResponse{}, nil
 }
 
-// Range never responds.
-func (s *server) Range(ctx context.Context, _ *pb.RangeRequest) (*pb.RangeResponse, error) {
-	<-ctx.Done()
-	return nil, ctx.Err()
+// responseBytes is the size of the responses of Range and Watch.
+const responseBytes = testLimit / 2
+
+func (s *server) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return page(responseBytes), nil
 }
 
-// Watch sends one response, which counts as unsent if the client sets a header, and reads nothing.
+// Watch sends one response, and reads nothing.
 func (s *server) Watch(w pb.Watch_WatchServer) error {
-	StreamOf(w.Context()).AddUnsent(int32(len(metadata.ValueFromIncomingContext(w.Context(), "unsent"))))
-	err := w.Send(&pb.WatchResponse{})
+	err := w.Send(&pb.WatchResponse{CancelReason: strings.Repeat("x", responseBytes)})
 	<-w.Context().Done()
 	return err
 }
@@ -71,14 +87,12 @@ func (s *server) LeaseKeepAlive(l pb.Lease_LeaseKeepAliveServer) (err error) {
 // withServer runs a test with a simulated clock, and checks that nothing stays charged after it.
 func withServer(t *testing.T, test func(*testing.T, *server)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &server{quota: admission.New(testLimit, 1), listener: bufconn.Listen(1 << 16)}
-		reject := func(error) error { return status.Error(codes.ResourceExhausted, "no room") }
-		g := grpc.NewServer(append(Options(insecure.NewCredentials(), reject),
-			grpc.ForceServerCodecV2(Codec{encoding.GetCodecV2("proto")}), grpc.InitialWindowSize(testLimit))...)
+		g := newServer(testLimit)
+		s := &server{controller: g.cfg.Controller, listener: bufconn.Listen(1 << 16)}
 		pb.RegisterKVServer(g, s)
 		pb.RegisterWatchServer(g, s)
 		pb.RegisterLeaseServer(g, s)
-		go g.Serve(s.quota.Listener(s.listener, func(net.Conn) admission.Identity { return user }))
+		go g.Serve(s.controller.Listener(s.listener, asUser))
 		defer s.checkUsed(t, 0, 0)
 		defer g.Stop()
 		test(t, s)
@@ -89,7 +103,7 @@ func withServer(t *testing.T, test func(*testing.T, *server)) {
 func (s *server) checkUsed(t *testing.T, least, most int64) {
 	t.Helper()
 	synctest.Wait()
-	if used := max(0, s.quota.Used()-admission.ConnectionBytes); used < least || used > most {
+	if used := max(0, s.controller.Used()-admission.ConnectionBytes); used < least || used > most {
 		t.Errorf("%d bytes are charged, want %d to %d", used, least, most)
 	}
 }
@@ -100,6 +114,8 @@ type rawClient struct {
 	conn   net.Conn
 	opened uint32
 	ended  atomic.Uint32 // streams whose status has arrived
+	resets atomic.Uint32 // streams that were reset without a status
+	deaf   atomic.Bool   // it stops reading
 	closed atomic.Bool
 }
 
@@ -115,9 +131,12 @@ func (s *server) dialRaw(t *testing.T) *rawClient {
 
 	go func() {
 		defer c.closed.Store(true)
-		for f, err := c.ReadFrame(); err == nil; f, err = c.ReadFrame() {
+		for f, err := c.ReadFrame(); err == nil && !c.deaf.Load(); f, err = c.ReadFrame() {
 			if h, ok := f.(*http2.HeadersFrame); ok && h.StreamEnded() {
 				c.ended.Add(1)
+			}
+			if r, ok := f.(*http2.RSTStreamFrame); ok && r.ErrCode != http2.ErrCodeNo {
+				c.resets.Add(1)
 			}
 		}
 	}()
@@ -138,6 +157,12 @@ func (c *rawClient) open(method string, more ...string) uint32 {
 	id := 2*c.opened - 1
 	_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: id, BlockFragment: block.Bytes(), EndHeaders: true})
 	return id
+}
+
+// grant lets the server send more bytes on a stream.
+func (c *rawClient) grant(id, bytes uint32) {
+	_ = c.WriteWindowUpdate(0, bytes)
+	_ = c.WriteWindowUpdate(id, bytes)
 }
 
 // sendPart sends all but the last byte of a message, in frames of the given size.
@@ -169,8 +194,8 @@ func TestShareOfConnection(t *testing.T) {
 					x.send(c)
 				}
 
-				s.checkUsed(t, testLimit/4*3, testLimit)
-				if open := c.opened - c.ended.Load(); open > room || c.closed.Load() {
+				s.checkUsed(t, testLimit/3, testLimit)
+				if open := c.opened - c.ended.Load() - c.resets.Load(); open > room || c.closed.Load() {
 					t.Errorf("%d streams are open, there is room for %d; disconnected: %v", open, room, c.closed.Load())
 				}
 
@@ -184,56 +209,75 @@ func TestShareOfConnection(t *testing.T) {
 	}
 }
 
-// TestDeadlines checks which clients are disconnected.
-func TestDeadlines(t *testing.T) {
-	for name, x := range map[string]struct {
-		closed bool
-		send   func(*rawClient)
-	}{
-		"unfinished request": {true, func(c *rawClient) { c.open(pb.KV_Put_FullMethodName) }},
-		"unread response": {
-			true,
-			func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Put_FullMethodName), true, prefix(0)) },
-		},
-		"full stream that is not read": {true, func(c *rawClient) {
-			id := c.open(pb.Watch_Watch_FullMethodName)
+// TestStalledStreams: a stream that waits for its client stays for any time, until its memory is needed. Then it ends.
+// The other streams of its connection continue, unless the client reads nothing at all.
+func TestStalledStreams(t *testing.T) {
+	unreadConnection := func(c *rawClient) uint32 {
+		c.deaf.Store(true)
+		id := c.open(pb.Watch_Watch_FullMethodName)
+		c.grant(id, testLimit)
+		return id
+	}
+
+	for name, stall := range map[string]func(*rawClient){
+		"unread watch":       func(c *rawClient) { c.open(pb.Watch_Watch_FullMethodName) },
+		"unread response":    func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) },
+		"unfinished request": func(c *rawClient) { c.sendPart(c.open(pb.KV_Put_FullMethodName), testLimit/9, 16<<10) },
+		"unread connection":  func(c *rawClient) { unreadConnection(c) },
+		"reset on an unread connection": func(c *rawClient) {
+			id := unreadConnection(c)
 			synctest.Wait()
-			c.sendPart(id, testLimit-1<<10, maxFrameBytes)
-		}},
-		"unread message of a stream, although the client sends": {true, func(c *rawClient) {
-			id := c.open(pb.Watch_Watch_FullMethodName, "unsent", "true")
-			<-time.After(19 * time.Second)
-			_ = c.WriteData(id, false, []byte{0})
-			time.AfterFunc(19*time.Second, func() { _ = c.WriteData(id, false, []byte{0}) })
-		}},
-		"slow handler": {
-			false,
-			func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) },
+			_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
 		},
-		"idle stream": {false, func(c *rawClient) { c.open(pb.Lease_LeaseKeepAlive_FullMethodName) }},
-		"slow client": {false, func(c *rawClient) {
-			id := c.open(pb.KV_Put_FullMethodName)
-			for i := range 5 {
-				<-time.After(19 * time.Second)
-				_ = c.WriteData(id, i == 4, []byte{0})
-			}
-			for range 5 {
-				<-time.After(19 * time.Second)
-				_ = c.WriteWindowUpdate(id, 1)
-			}
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withServer(t, func(t *testing.T, s *server) {
 				c := s.dialRaw(t)
-				x.send(c)
-				<-time.After(31 * time.Second)
-				if c.closed.Load() != x.closed {
-					t.Errorf("disconnected: %v, want %v", c.closed.Load(), x.closed)
+				renewals := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
+				stall(c)
+				<-time.After(time.Hour)
+				s.checkUsed(t, testLimit/9, testLimit)
+
+				other, _ := s.controller.Open(asUser(nil), nil)
+				defer other.Close()
+				if err := other.AwaitMessage(t.Context(), s.controller.MaxResponseBytes()); err != nil {
+					t.Fatal(err)
+				}
+
+				synctest.Wait()
+				err := c.WriteData(renewals, false, prefix(0))
+				if kept := err == nil && c.resets.Load() == 1; kept == c.deaf.Load() {
+					t.Errorf("%d streams were reset; a renewal: %v", c.resets.Load(), err)
 				}
 			})
 		})
 	}
+}
+
+// TestChargeEndsWithResponse: a response is charged until its last byte is written. A client that reads slowly keeps
+// it, although another request waits for the memory.
+func TestChargeEndsWithResponse(t *testing.T) {
+	withServer(t, func(t *testing.T, s *server) {
+		c := s.dialRaw(t)
+		id := c.open(pb.Watch_Watch_FullMethodName)
+		synctest.Wait()
+
+		other, _ := s.controller.Open(asUser(nil), nil)
+		defer other.Close()
+		admitted := make(chan error, 1)
+		go func() { admitted <- other.AwaitMessage(t.Context(), responseBytes) }()
+
+		for range 9 {
+			<-time.After(2 * time.Second)
+			if len(admitted) > 0 {
+				t.Fatal("the charge has ended before the response was read")
+			}
+			c.grant(id, responseBytes/8)
+		}
+		if err := <-admitted; err != nil || c.resets.Load() > 0 {
+			t.Errorf("%d streams were reset: %v", c.resets.Load(), err)
+		}
+	})
 }
 
 // TestLongStream checks that no charge accumulates, even with padding and with fields that have their default value.
@@ -244,7 +288,7 @@ func TestLongStream(t *testing.T) {
 		for range 2000 {
 			_ = c.WriteDataPadded(id, false, append(prefix(2), 1<<3, 0), make([]byte, 10))
 		}
-		s.checkUsed(t, RequestOverhead, RequestOverhead+1<<10)
+		s.checkUsed(t, requestOverhead, requestOverhead+streamOverhead+1<<10)
 	})
 }
 
@@ -264,10 +308,10 @@ func TestConcurrentLargeRequests(t *testing.T) {
 		for range 40 {
 			all.Go(func() {
 				switch _, err := pb.NewKVClient(c).Put(t.Context(),
-					&pb.PutRequest{Value: make([]byte, testLimit/8)}); status.Code(err) {
+					&pb.PutRequest{Value: make([]byte, testLimit/10)}); status.Code(err) {
 				case codes.OK:
 					succeeded.Add(1)
-				case codes.Canceled, codes.ResourceExhausted:
+				case codes.ResourceExhausted:
 				default:
 					t.Error(err)
 				}
@@ -311,25 +355,50 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// TestDisconnectCancelsStreams: the streams of a connection that the quota has closed end although gRPC does not read
+// TestDisconnectCancelsStreams: the streams of a connection that the controller has closed end although gRPC does not read
 // from it.
 func TestDisconnectCancelsStreams(t *testing.T) {
-	account, err := admission.New(testLimit, 1).Open(user, func() {})
+	account, err := newServer(testLimit).cfg.Controller.Open(asUser(nil), func() {})
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	pipe, _ := net.Pipe()
-	c := newConn(pipe, account, nil)
+	c := newConn(pipe, account, 0)
 	defer c.Close()
 
-	stream, err := c.open(t.Context(), RequestOverhead)
+	stream, err := c.open(t.Context(), requestOverhead, false)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	account.DisconnectStalled()
+	account.Disconnect()
 	if stream.Err() == nil {
 		t.Error("the stream continues")
 	}
+}
+
+// TestFramesAreNotPooled: one garbage collection frees the frames of requests that have ended.
+func TestFramesAreNotPooled(t *testing.T) {
+	liveAfterCollection := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+
+	withServer(t, func(t *testing.T, s *server) {
+		c := s.dialRaw(t)
+		id := c.open(pb.Lease_LeaseKeepAlive_FullMethodName)
+		c.sendPart(id, testLimit/4*3, maxFrameBytes)
+		synctest.Wait()
+		runtime.GC()
+		before := liveAfterCollection()
+
+		_ = c.WriteRSTStream(id, http2.ErrCodeCancel)
+		synctest.Wait()
+		if freed := before - liveAfterCollection(); freed < testLimit/2 {
+			t.Errorf("%d bytes were freed", freed)
+		}
+	})
 }

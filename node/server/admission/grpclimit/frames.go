@@ -1,4 +1,4 @@
-package grpcmeter
+package grpclimit
 
 import "encoding/binary"
 
@@ -8,13 +8,27 @@ const (
 	headerBytes   = 9
 	maxFrameBytes = 16 << 10
 
-	frameData    = 0
-	frameHeaders = 1
-	frameReset   = 3
+	frameData         = 0
+	frameHeaders      = 1
+	frameReset        = 3
+	frameWindowUpdate = 8
+	frameContinuation = 9
 
-	flagEndStream = 1
-	flagPadded    = 8
+	flagEndStream  = 1
+	flagEndHeaders = 4
+	flagPadded     = 8
 )
+
+// prefixBytes is the length of the prefix of a gRPC message: a flag for compression, and the message's length.
+const prefixBytes = 5
+
+// appendStreamError appends a frame at which a server must reset one stream, and keep the connection: a WINDOW_UPDATE
+// of 0 bytes (section 6.9). A gRPC client reports the code Internal, after which etcd's clients resume their watches.
+func appendStreamError(b []byte, stream uint32) []byte {
+	b = append(b, 0, 0, 4, frameWindowUpdate, 0)
+	b = binary.BigEndian.AppendUint32(b, stream)
+	return binary.BigEndian.AppendUint32(b, 0)
+}
 
 // frame is the header of a frame.
 type frame struct {

@@ -1,0 +1,445 @@
+package admission
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/server/admission/fair"
+)
+
+const limit = 64 << 20
+
+var (
+	anonymous = fair.User{Class: fair.Background}
+	alice     = fair.User{Name: "alice", Class: fair.Normal}
+	bob       = fair.User{Name: "bob", Class: fair.Normal}
+	root      = fair.User{Name: "root", Class: fair.System}
+)
+
+func newController(memory int64, connections int) *Controller {
+	return New(Config{MemoryBytes: memory, WriteBytes: 1 << 20, Connections: connections})
+}
+
+func (a *Account) isClosed() bool {
+	a.controller.mu.Lock()
+	defer a.controller.mu.Unlock()
+	return a.place == nil
+}
+
+func open(t *testing.T, q *Controller, id fair.User) *Account {
+	t.Helper()
+	a, err := q.Open(id, func() {})
+	if err != nil {
+		t.Fatalf("open a connection of %v: %v", id, err)
+	}
+	return a
+}
+
+// fill reserves until there is no room, and displaces no connection.
+func fill(a *Account, spare int64) {
+	for bytes := int64(limit); bytes > 0; bytes /= 2 {
+		for a.memory.TryGrow(fair.Request{Cost: bytes, Spare: spare}) {
+		}
+	}
+}
+
+// TestOneUserLeavesRoom: a user can use most of the memory. Each kind of its reservations leaves room for the
+// more urgent kinds, and all leave room for another user.
+func TestOneUserLeavesRoom(t *testing.T) {
+	q := newController(limit, 10)
+	busy := open(t, q, alice)
+	for _, spare := range []int64{spareKept, spareResponse, spareArriving} {
+		before := q.Used()
+		fill(busy, spare)
+		if got := q.Used() - before; got < limit/50 {
+			t.Errorf("reservations that spare 1/%d got %d bytes", spare, got)
+		}
+	}
+
+	if err := open(t, q, alice).Reserve(16 << 10); err != nil {
+		t.Errorf("a small request on another connection: %v", err)
+	}
+	if err := open(t, q, bob).Reserve(1 << 20); err != nil || busy.isClosed() {
+		t.Errorf("a request of another user: %v; displaced the first: %v", err, busy.isClosed())
+	}
+}
+
+// TestSharesOfMemory: a user that holds everything, on however many connections, has to yield a share that depends
+// on the classes.
+func TestSharesOfMemory(t *testing.T) {
+	for _, test := range []struct {
+		first, second fair.User
+		percent       int64 // that the second one gets
+	}{
+		{alice, bob, 48},
+		{alice, root, 86},
+		{anonymous, alice, 86},
+		{root, alice, 11},
+		{alice, anonymous, 11},
+	} {
+		q := newController(limit, 1000)
+		for range 200 {
+			_ = open(t, q, test.first).Reserve(limit/200 - ConnectionBytes) // the last ones find no room
+			if q.Used() > limit/100*96 {
+				break
+			}
+		}
+
+		second := open(t, q, test.second)
+		for second.Reserve(limit/1000) == nil {
+		}
+		if got := second.memory.Held() * 100 / limit; got < test.percent-4 || got > test.percent+4 || q.Used() > limit {
+			t.Errorf("%v got %d %% from %v, want %d %%; %d bytes are used",
+				test.second, got, test.first, test.percent, q.Used())
+		}
+	}
+}
+
+// TestLargeRequestDisplacesNoSmallerShare: what a user asks for counts as its share already.
+func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
+	q := newController(limit, 10)
+	first := open(t, q, alice)
+	if err := first.Reserve(limit / 10 * 4); err != nil {
+		t.Fatal(err)
+	}
+
+	err := open(t, q, bob).Reserve(limit / 10 * 7)
+	if !errors.Is(err, ErrFull) || first.isClosed() {
+		t.Errorf("a request for 70 %%: %v; displaced the holder of 40 %%: %v", err, first.isClosed())
+	}
+}
+
+// TestSharesOfConnections: the same as TestSharesOfMemory for the number of connections. Only root and callers without
+// a user displace their own, beginning with the oldest.
+func TestSharesOfConnections(t *testing.T) {
+	const places = 90
+	for _, test := range []struct {
+		first, second fair.User
+		kept          int // by the first one
+	}{
+		{alice, bob, 45},
+		{alice, root, 10},
+		{anonymous, alice, 10},
+		{alice, anonymous, 80},
+		{alice, alice, places},
+		{anonymous, anonymous, 0},
+		{root, root, 0},
+	} {
+		q := newController(limit, places)
+		var first []*Account
+		for range places {
+			first = append(first, open(t, q, test.first))
+		}
+		for range places {
+			_, _ = q.Open(test.second, func() {})
+		}
+
+		for i, a := range first {
+			if want := i < places-test.kept; a.isClosed() != want {
+				t.Fatalf("connection %d of %v is displaced by %v: %v, want %v",
+					i, test.first, test.second, a.isClosed(), want)
+			}
+		}
+		if q.Used() != places*ConnectionBytes {
+			t.Errorf("%d connections are charged, want %d", q.Used()/ConnectionBytes, places)
+		}
+	}
+}
+
+// TestAwait: a request waits for room until its timeout. It does not wait for bytes that can never fit.
+func TestAwait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := open(t, newController(limit, 10), alice)
+		fill(a, spareKept)
+		began := time.Now()
+		if err := a.Keep(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) || time.Since(began) < time.Second {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+
+		time.AfterFunc(time.Second/2, func() { a.Release(100) })
+		if err := a.Keep(t.Context(), 100, time.Second); err != nil {
+			t.Errorf("there is room, and waiting ends with %v", err)
+		}
+
+		began = time.Now()
+		err := a.Keep(t.Context(), limit, time.Second)
+		if !errors.As(err, new(*TooLargeError)) || time.Since(began) != 0 {
+			t.Errorf("for what can never fit it waited %v: %v", time.Since(began), err)
+		}
+
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := a.Keep(ctx, 100, time.Second); !errors.Is(err, context.Canceled) {
+			t.Errorf("with a canceled context: %v", err)
+		}
+	})
+}
+
+// TestWaitingDisplacesLate: a large response gives another user time to read its responses before it displaces it.
+func TestWaitingDisplacesLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newController(limit, 10)
+		holder := open(t, q, alice)
+		fill(holder, spareResponse)
+
+		began := time.Now()
+		err := open(t, q, bob).AwaitMessage(t.Context(), limit/4)
+		if took := time.Since(began); err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/3 {
+			t.Errorf("after %v: %v; displaced: %v", took, err, holder.isClosed())
+		}
+	})
+}
+
+// respond builds a response of 100 parts slowly, and holds it for a moment.
+func respond(ctx context.Context, r *Reservation, bytes int) error {
+	defer r.Release()
+	parts := func(add func(int) error) (err error) {
+		for i := 0; i < 100 && err == nil; i++ {
+			<-time.After(time.Millisecond)
+			err = add(bytes / 100)
+		}
+		return err
+	}
+
+	return r.Build(ctx, parts)
+}
+
+// TestResponsesTakeTurns: responses that fill the memory together when each is partly built all succeed.
+func TestResponsesTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := newController(limit, 100)
+		var all sync.WaitGroup
+		for i := range 20 {
+			r := &Reservation{Account: open(t, q, fair.User{Name: fmt.Sprint(i % 3), Class: fair.Normal}), Copies: 1}
+			all.Go(func() {
+				if err := respond(t.Context(), r, limit/5*3); err != nil {
+					t.Errorf("response %d: %v", i, err)
+				}
+			})
+		}
+
+		all.Wait()
+		if q.Used() != 20*ConnectionBytes {
+			t.Errorf("%d bytes are used, want those of 20 connections", q.Used())
+		}
+	})
+}
+
+// TestWaitingRequestsAreBounded: large requests fill the memory and each needs room for a response. Some fail at once,
+// so that the others succeed.
+func TestWaitingRequestsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = limit / 32
+		a := open(t, newController(limit, 1), alice)
+		requests := 0
+		for a.Reserve(size) == nil {
+			requests++
+		}
+
+		began := time.Now()
+		results := make(chan error)
+		for range requests {
+			go func() {
+				err := respond(t.Context(), &Reservation{Account: a, Copies: 1, RequestBytes: size}, 4*size)
+				a.Release(size)
+				results <- err
+			}()
+		}
+
+		succeeded := 0
+		for range requests {
+			if <-results == nil {
+				succeeded++
+			}
+		}
+		if took := time.Since(began); succeeded < 8 || took >= ResponseTimeout {
+			t.Errorf("%d of %d requests succeeded in %v, want at least 8", succeeded, requests, took)
+		}
+	})
+}
+
+// TestEventsShareTheMemory: queued events take room from requests, and requests from all but a few events.
+func TestEventsShareTheMemory(t *testing.T) {
+	q := newController(limit, 1)
+	a := open(t, q, alice)
+	q.ChargeEvents(limit / 5)
+	if !q.RoomForEvents() {
+		t.Error("no room for events in a memory that is mostly free")
+	}
+
+	fill(a, spareArriving)
+	if a.memory.Held() > limit/5*4 || q.RoomForEvents() {
+		t.Errorf("requests got %d bytes beside the events; room for more events: %v", a.memory.Held(), q.RoomForEvents())
+	}
+
+	q.ChargeEvents(-limit / 5)
+	fill(a, spareArriving)
+	if !q.RoomForEvents() {
+		t.Error("no room for a first event")
+	}
+}
+
+// TestListener: a connection has an account from accept to close, and is closed if it is displaced.
+func TestListener(t *testing.T) {
+	inner, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer inner.Close()
+
+	q := newController(limit, 1)
+	l := q.Listener(inner, func(net.Conn) fair.User { return anonymous })
+	connect := func() (client, server net.Conn) {
+		client, err := net.Dial("tcp", inner.Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { client.Close() })
+
+		server, err = l.Accept()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if AccountOf(server.RemoteAddr()) == nil || server.RemoteAddr().String() != client.LocalAddr().String() {
+			t.Fatalf("the connection from %v has no account", server.RemoteAddr())
+		}
+		return client, server
+	}
+
+	displaced, _ := connect()
+	_, server := connect()
+	if err := displaced.SetReadDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := displaced.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
+		t.Errorf("the displaced connection is open: %v", err)
+	}
+
+	if err := server.Close(); err != nil || q.Used() != 0 {
+		t.Errorf("%d bytes are used after the connection's end: %v", q.Used(), err)
+	}
+}
+
+// TestSheddingBlocksNoRequest: a request that finds room does not need the lock under which connections are chosen and
+// closed. One call closes thousands of them.
+func TestSheddingBlocksNoRequest(t *testing.T) {
+	const connections = 20_000
+	c := newController(connections*ConnectionBytes/15*16, connections+1)
+	for range connections {
+		open(t, c, alice)
+	}
+
+	other := open(t, c, bob)
+	if err := other.Reserve(c.Limit() / 3); err != nil || c.dropped.Load() < connections/4 {
+		t.Errorf("%d connections were closed: %v", c.dropped.Load(), err)
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	other.Identify(bob)
+	other.Release(c.Limit() / 3)
+	_, err := other.AdmitWrite(t.Context(), 1, 0)
+	if err := errors.Join(err, other.Reserve(1<<20), other.Slot(t.Context()).Step()); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestFullWriteQueue: bytes, work and the number of writes each fill it. The next write is refused after 5 s, and the
+// log names the user and the limit.
+func TestFullWriteQueue(t *testing.T) {
+	for _, write := range []struct{ bytes, work, fit int }{{1, 0, maxWrites}, {600 << 10, 0, 2}, {1, maxWriteWork, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			var logged string
+			c := newController(limit, 1)
+			c.cfg.Log = funcr.New(func(_, line string) { logged += line }, funcr.Options{})
+			a := open(t, c, alice)
+
+			began := time.Now()
+			for i := range write.fit + 1 {
+				if _, err := a.AdmitWrite(t.Context(), write.bytes, write.work); (err == nil) != (i < write.fit) {
+					t.Fatalf("%+v, number %d: %v", write, i, err)
+				}
+			}
+
+			named := strings.Contains(logged, "alice") && strings.Contains(logged, "queue for writes")
+			if took := time.Since(began); took != 5*time.Second || !named {
+				t.Errorf("refused after %v, with the log %s", took, logged)
+			}
+		})
+	}
+}
+
+// TestLongWorkSharesProcessors: behind a thousand scans of one user, the scan of another takes about its own time. Only
+// as many of the thousand have begun as there are processors.
+func TestLongWorkSharesProcessors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newController(limit, 2)
+		ctx, cancel := context.WithCancel(t.Context())
+		var begun atomic.Int64
+		scan := func(slot *Slot, steps int) error {
+			return slot.Run(func() (err error) {
+				begun.Add(1)
+				for i := 0; i < steps && err == nil; i++ {
+					<-time.After(time.Millisecond)
+					err = slot.Step()
+				}
+				return err
+			})
+		}
+
+		flood := open(t, c, alice)
+		var all sync.WaitGroup
+		for range 1000 {
+			all.Go(func() { _ = scan(flood.Slot(ctx), 1000) })
+		}
+		synctest.Wait()
+
+		began := time.Now()
+		err := scan(open(t, c, bob).Slot(ctx), 100)
+		took := time.Since(began)
+		if err != nil || took > 220*time.Millisecond || begun.Load() != c.processors.Capacity()+1 {
+			t.Errorf("after %v, %d scans have begun: %v", took, begun.Load(), err)
+		}
+
+		cancel()
+		all.Wait()
+		if used := c.processors.Used(); used != 0 {
+			t.Errorf("%d processors stay in use", used)
+		}
+	})
+}
+
+// TestSocketsAreNotPaced: a connection transfers its bytes without any pause, also while the applier lags so far that
+// the queue for writes is full.
+func TestSocketsAreNotPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := open(t, newController(limit, 1), alice)
+		if _, err := a.AdmitWrite(t.Context(), limit, 0); err != nil {
+			t.Fatal(err)
+		}
+
+		client, server := net.Pipe()
+		defer client.Close()
+		c := newConn(server)
+		c.account.Store(a)
+		go io.Copy(c, c)
+		go io.Copy(io.Discard, client)
+
+		began := time.Now()
+		if _, err := client.Write(make([]byte, 20<<20)); err != nil || time.Since(began) > 0 {
+			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}

@@ -1,0 +1,238 @@
+// Package fair divides a limited resource fairly between users. Package admission has one Queue each for memory,
+// processors and writes.
+//
+// A request that finds room is admitted at once. The others wait in the line of their user, in the order of their
+// arrival. Of the lines whose first request fits, the one with the least recent use is next. Use is counted on a
+// virtual clock, as in self-clocked fair queueing (Golestani, 1994): a request is due at the time of its predecessor in
+// the line plus its cost, and a new line begins at the time of the request that was admitted last.
+//
+//	alice queues three requests of cost 4    they are due at 4, 8 and 12
+//	her first is admitted                    the clock shows 4
+//	bob queues five requests of cost 1       they are due at 5, 6, 7, 8 and 9, so three pass her second one
+//
+// The clock advances with every admission, so each line becomes the first at some time.
+//
+// Invariants: the tickets of a user add up to what it holds, and all users to Used. Between calls, the first request of
+// no line fits.
+package fair
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/node/metrics"
+)
+
+// ErrFull means that a request has found no room in time.
+var ErrFull = errors.New("no room")
+
+// Class says how large a share a user gets when a resource is short.
+type Class uint8
+
+// The classes. Each gets an eighth of the share of the one before, so none starves.
+const (
+	System Class = iota
+	Normal
+	Background
+)
+
+// Weigh makes the amounts of different classes comparable.
+func (c Class) Weigh(amount int64) int64 { return amount << (3 * c) }
+
+// User has one share of a queue, however many connections and requests it has.
+type User struct {
+	Name  string
+	Class Class
+}
+
+// Request asks for a part of the resource.
+type Request struct {
+	Cost int64
+	// Spare makes the capacity a strict limit: the request must also leave one part in Spare of what its user holds
+	// free. One user can then take most of the resource, but not all (Choudhury and Hahne, Dynamic Queue Length
+	// Thresholds, 1998). With 0, a request of any cost fits while anything is free, so small ones cannot starve it.
+	Spare int64
+	// Timeout bounds the wait.
+	Timeout time.Duration
+}
+
+// Queue is a resource with the requests that wait for it. Queues and tickets are safe for concurrent use.
+type Queue struct {
+	name     string
+	capacity int64
+	used     atomic.Int64 // written under the lock
+
+	waiting  atomic.Int64
+	rejected atomic.Uint64
+	waits    *metrics.Histogram
+
+	mu struct {
+		sync.Mutex
+		held  map[User]int64
+		lines []*line // none is empty
+		clock int64   // it may overflow, so times are compared by their difference
+	}
+}
+
+// line holds the waiting requests of one user with the same Spare. A request with another Spare may fit earlier, and
+// may have to end before these can begin.
+type line struct {
+	user    User
+	spare   int64
+	waiters list.List // of *waiter
+	clock   int64     // when the predecessor of the first request was due
+}
+
+type waiter struct {
+	Request
+	ticket   *Ticket
+	since    time.Time
+	admitted chan struct{} // closed by dispatchLocked
+}
+
+func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
+
+func (l *line) due() int64 { return l.clock + l.user.Class.Weigh(l.first().Cost) }
+
+// New returns a queue. Its name appears in errors and metrics.
+func New(name string, capacity int64) *Queue {
+	q := &Queue{name: name, capacity: capacity, waits: metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16))}
+	q.mu.held = map[User]int64{}
+	return q
+}
+
+// Capacity returns the size of the resource.
+func (q *Queue) Capacity() int64 { return q.capacity }
+
+// Used returns how much all tickets hold.
+func (q *Queue) Used() int64 { return q.used.Load() }
+
+// Reject counts a request as rejected, and returns its error, which matches ErrFull.
+func (q *Queue) Reject() error {
+	q.rejected.Add(1)
+	return fmt.Errorf("%w in the queue for %s: %d of %d are in use", ErrFull, q.name, q.Used(), q.capacity)
+}
+
+// Shortage describes the first request of a line.
+type Shortage struct {
+	Request
+	User   User
+	Waited time.Duration
+}
+
+// Shortages returns the requests that are next for their users.
+func (q *Queue) Shortages() (all []Shortage) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	for _, l := range q.mu.lines {
+		all = append(all, Shortage{Request: l.first().Request, User: l.user, Waited: time.Since(l.first().since)})
+	}
+	return all
+}
+
+// Missing returns how much must be released before a request fits; 0 or less if it fits now.
+func (q *Queue) Missing(user User, r Request) int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.missingLocked(user, r)
+}
+
+// Held returns how much the tickets of a user hold.
+func (q *Queue) Held(user User) int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.held[user]
+}
+
+func (q *Queue) missingLocked(user User, r Request) int64 {
+	needed := int64(1)
+	if r.Spare > 0 {
+		needed = r.Cost + (q.mu.held[user]+r.Cost)/r.Spare
+	}
+	return q.Used() + needed - q.capacity
+}
+
+// dispatchLocked admits waiting requests while any of them fits.
+func (q *Queue) dispatchLocked() {
+	for q.Used() < q.capacity {
+		var next *line
+		for _, l := range q.mu.lines {
+			earlier := next == nil || l.due()-next.due() < 0
+			if earlier && q.missingLocked(l.user, l.first().Request) <= 0 {
+				next = l
+			}
+		}
+		if next == nil {
+			return
+		}
+
+		q.mu.clock += max(0, next.due()-q.mu.clock)
+		next.clock = q.mu.clock
+
+		w := next.first()
+		q.removeLocked(next, next.waiters.Front())
+		w.ticket.addLocked(w.Cost)
+		close(w.admitted)
+	}
+}
+
+// lineLocked returns a line to which the caller adds a request.
+func (q *Queue) lineLocked(user User, spare int64) *line {
+	for _, l := range q.mu.lines {
+		if l.user == user && l.spare == spare {
+			return l
+		}
+	}
+
+	l := &line{user: user, spare: spare, clock: q.mu.clock}
+	q.mu.lines = append(q.mu.lines, l)
+	return l
+}
+
+func (q *Queue) removeLocked(l *line, place *list.Element) {
+	l.waiters.Remove(place)
+	q.waiting.Add(-1)
+	if l.waiters.Len() == 0 {
+		q.mu.lines = slices.DeleteFunc(q.mu.lines, func(other *line) bool { return other == l })
+	}
+}
+
+// waitLocked adds a request to its line with push, and waits for its admission. It releases the lock meanwhile.
+func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(*list.List, any) *list.Element) error {
+	w := &waiter{Request: r, ticket: t, since: time.Now(), admitted: make(chan struct{})}
+	l := q.lineLocked(t.user, r.Spare)
+	place := push(&l.waiters, w)
+	q.waiting.Add(1)
+	q.dispatchLocked()
+
+	q.mu.Unlock()
+	select {
+	case <-w.admitted:
+	case <-ctx.Done():
+	case <-time.After(r.Timeout):
+	}
+	q.waits.Observe(time.Since(w.since))
+	q.mu.Lock()
+
+	select {
+	case <-w.admitted:
+		if !t.closed {
+			return nil
+		}
+	default:
+		q.removeLocked(l, place)
+		q.dispatchLocked() // its successor may be smaller
+	}
+
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	return q.Reject()
+}

@@ -1,0 +1,140 @@
+package fair
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// batch is a number of equal requests.
+type batch struct {
+	user  User
+	count int
+	cost  int64
+}
+
+// order queues the batches at a full queue, and returns the names of their users in the order of admission.
+func order(t *testing.T, batches ...batch) (names string) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New("test", 1)
+		blocker := q.Ticket(User{})
+		blocker.Add(1)
+
+		var all sync.WaitGroup
+		for _, b := range batches {
+			for range b.count {
+				all.Go(func() {
+					ticket := q.Ticket(b.user)
+					defer ticket.Done()
+					if ticket.Admit(t.Context(), Request{Cost: b.cost, Timeout: time.Hour}) == nil {
+						names += b.user.Name
+					}
+				})
+				synctest.Wait()
+			}
+		}
+
+		blocker.Done()
+		all.Wait()
+	})
+	return names
+}
+
+func TestOrder(t *testing.T) {
+	a, b := User{"a", Normal}, User{"b", Normal}
+	for want, batches := range map[string][]batch{
+		"ababaaa":        {{a, 5, 1}, {b, 2, 1}},
+		"bbbabbbbaa":     {{a, 3, 4}, {b, 7, 1}},
+		"rrrrrrrarrra":   {{a, 2, 1}, {User{"r", System}, 10, 1}},
+		"aaaaaaaazaaaaz": {{a, 12, 1}, {User{"z", Background}, 2, 1}},
+	} {
+		if got := order(t, batches...); got != want {
+			t.Errorf("%+v: got %s, want %s", batches, got, want)
+		}
+	}
+}
+
+// TestLargeRequestBlocksNoOtherUser: a request that does not fit delays only its own line, until its timeout.
+func TestLargeRequestBlocksNoOtherUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New("test", 1000)
+		holder := q.Ticket(User{})
+		holder.Add(1000)
+
+		refused := make(chan error)
+		go func() { refused <- q.Ticket(User{"a", System}).Admit(t.Context(), Request{600, 100, time.Minute}) }()
+		time.AfterFunc(time.Second, func() { holder.Add(-500) })
+
+		if err := q.Ticket(User{"b", Normal}).Admit(t.Context(), Request{400, 100, 2 * time.Second}); err != nil {
+			t.Error(err)
+		}
+		if err := <-refused; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {
+			t.Errorf("the large request: %v", err)
+		}
+		if _, waits := q.waits.Buckets(); waits != 2 || q.rejected.Load() != 1 {
+			t.Errorf("%d waits and %d rejections were counted", waits, q.rejected.Load())
+		}
+	})
+}
+
+// TestInvariants checks those of the package doc after each of many random calls.
+func TestInvariants(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		random := rand.New(rand.NewPCG(1, 2))
+		q := New("test", 1000)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		anyUser := func() User { return User{Class: Class(random.IntN(3))} }
+		tickets := make([]*Ticket, 10)
+		for i := range tickets {
+			tickets[i] = q.Ticket(anyUser())
+		}
+
+		for range 5000 {
+			i := random.IntN(len(tickets))
+			r := Request{random.Int64N(300), 8 << random.IntN(2), time.Duration(random.IntN(100))}
+			switch random.IntN(6) {
+			case 0:
+				tickets[i].Done()
+				tickets[i].Add(-7) // a late release
+				tickets[i] = q.Ticket(anyUser())
+			case 1:
+				tickets[i].Move(anyUser())
+			case 2:
+				tickets[i].Add(-tickets[i].Held() / 2)
+			default:
+				go tickets[i].Admit(ctx, r)
+			}
+
+			<-time.After(1)
+			synctest.Wait()
+			checkInvariants(t, q, tickets)
+		}
+	})
+}
+
+func checkInvariants(t *testing.T, q *Queue, tickets []*Ticket) {
+	var total int64
+	held := map[User]int64{}
+	for _, ticket := range tickets {
+		held[ticket.user] += ticket.Held()
+		total += ticket.Held()
+	}
+
+	for user, want := range held {
+		if q.Held(user) != want || q.Used() != total || total > q.capacity {
+			t.Fatalf("%v holds %d of %d, its tickets %d of %d", user, q.Held(user), q.Used(), want, total)
+		}
+	}
+	for _, s := range q.Shortages() {
+		if q.Used() < q.capacity && q.Missing(s.User, s.Request) <= 0 {
+			t.Fatalf("%+v fits, and waits", s)
+		}
+	}
+}

@@ -1,0 +1,124 @@
+package fair
+
+import (
+	"container/list"
+	"context"
+	"sync/atomic"
+)
+
+// Ticket holds a part of a queue's resource for a user.
+type Ticket struct {
+	queue *Queue
+	held  atomic.Int64 // written under the queue's lock
+
+	// Under the queue's lock:
+	user   User
+	closed bool
+}
+
+// Ticket returns a ticket that holds nothing yet.
+func (q *Queue) Ticket(user User) *Ticket { return &Ticket{queue: q, user: user} }
+
+// Held returns how much the ticket holds.
+func (t *Ticket) Held() int64 { return t.held.Load() }
+
+// TryGrow adds the cost of a request to the ticket if it fits now. It never waits, so holders cannot block each other.
+func (t *Ticket) TryGrow(r Request) bool {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+	return t.tryGrowLocked(r)
+}
+
+func (t *Ticket) tryGrowLocked(r Request) bool {
+	fits := !t.closed && t.queue.missingLocked(t.user, r) <= 0
+	if fits {
+		t.addLocked(r.Cost)
+	}
+	return fits
+}
+
+// Admit is TryGrow, but waits until the request fits. The error matches ErrFull, or is the context's.
+func (t *Ticket) Admit(ctx context.Context, r Request) error {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	if t.tryGrowLocked(r) {
+		return nil
+	}
+	return t.queue.waitLocked(ctx, t, r, (*list.List).PushBack)
+}
+
+// Yield releases the cost of an admitted request, and queues it again before the other requests of its user. Work that
+// has begun thus ends before more begins. It fails like Admit.
+func (t *Ticket) Yield(ctx context.Context, r Request) error {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	if len(t.queue.mu.lines) == 0 {
+		return nil
+	}
+	t.addLocked(-r.Cost)
+	return t.queue.waitLocked(ctx, t, r, (*list.List).PushFront)
+}
+
+// Book counts use beyond the cost that was admitted. It delays the waiting requests of the user.
+func (t *Ticket) Book(cost int64) {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	for _, l := range t.queue.mu.lines {
+		if l.user == t.user {
+			l.clock += l.user.Class.Weigh(cost)
+		}
+	}
+}
+
+// Add changes what the ticket holds, whether that fits or not. A negative amount is released.
+func (t *Ticket) Add(amount int64) {
+	if amount == 0 {
+		return
+	}
+
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	t.addLocked(amount)
+	t.queue.dispatchLocked()
+}
+
+// Move gives the ticket to another user.
+func (t *Ticket) Move(to User) {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	held := t.Held()
+	t.addLocked(-held)
+	t.user = to
+	t.addLocked(held)
+	t.queue.dispatchLocked()
+}
+
+// Done releases everything. Later requests fail, and later releases have no effect.
+func (t *Ticket) Done() {
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
+
+	t.addLocked(-t.Held())
+	t.closed = true
+	t.queue.dispatchLocked()
+}
+
+func (t *Ticket) addLocked(amount int64) {
+	if t.closed {
+		return
+	}
+
+	q := t.queue
+	t.held.Add(amount)
+	q.used.Add(amount)
+	if held := q.mu.held[t.user] + amount; held != 0 {
+		q.mu.held[t.user] = held
+	} else {
+		delete(q.mu.held, t.user)
+	}
+}

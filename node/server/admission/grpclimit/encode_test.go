@@ -1,0 +1,69 @@
+package grpclimit
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+)
+
+// page returns a response with values of the given sizes.
+func page(sizes ...int) *pb.RangeResponse {
+	r := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}, More: true, Count: 9}
+	for i, size := range sizes {
+		r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte{byte(i)}, Value: bytes.Repeat([]byte{byte(i)}, size)})
+	}
+	return r
+}
+
+// TestEncode: a message decodes to what it was, takes little more than its size, and no longer holds its large parts.
+func TestEncode(t *testing.T) {
+	inTxn := func(ranges ...*pb.RangeResponse) *pb.TxnResponse {
+		txn := &pb.TxnResponse{Succeeded: true}
+		for _, r := range ranges {
+			response := &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r}}
+			txn.Responses = append(txn.Responses, response)
+		}
+		return txn
+	}
+
+	encoded := page(1)
+	encoded.ProtoReflect().SetUnknown(protowire.AppendBytes([]byte{9<<3 | 2}, make([]byte, 3*pieceBytes)))
+
+	for name, m := range map[string]proto.Message{
+		"encoded":     encoded,
+		"empty":       &pb.RangeResponse{},
+		"small":       page(1, 2),
+		"many":        page(slices.Repeat([]int{10}, 50_000)...),
+		"half pieces": page(slices.Repeat([]int{pieceBytes/2 + 1}, 8)...),
+		"mixed":       page(slices.Repeat([]int{0, pieceBytes + 1, 10, pieceBytes - 20}, 4)...),
+		"nested":      inTxn(page(1), page(pieceBytes, pieceBytes), page(), page(3*pieceBytes)),
+		"only bytes":  &pb.SnapshotResponse{Header: &pb.ResponseHeader{Revision: 1}, Blob: make([]byte, pieceBytes)},
+	} {
+		want, size := proto.Clone(m), proto.Size(m)
+		pieces, err := encode(m, size)
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+
+		got := m.ProtoReflect().New().Interface()
+		if err := proto.Unmarshal(pieces.Materialize(), got); err != nil || !proto.Equal(got, want) {
+			t.Errorf("%s: the decoded message differs: %v", name, err)
+		}
+
+		capacity := 0
+		for _, piece := range pieces {
+			capacity += cap(piece.ReadOnlyData())
+		}
+		if pieces.Len() != size || capacity > size+size/8 {
+			t.Errorf("%s: %d bytes are encoded as %d, in buffers of %d", name, size, pieces.Len(), capacity)
+		}
+		if size > 2*pieceBytes && proto.Size(m) > 100 {
+			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package grpclimit
+
+import (
+	"context"
+	"net"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/experimental"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/server/admission"
+)
+
+// maxStreams bounds the open streams of a connection. gRPC's protection against HTTP/2 rapid resets uses the same
+// limit.
+const maxStreams = 10_000
+
+// Config configures a Server.
+type Config struct {
+	// Controller must provide the listeners of the server.
+	Controller  *admission.Controller
+	Credentials credentials.TransportCredentials
+	// MaxMessageBytes bounds a request, both compressed and decompressed.
+	MaxMessageBytes int
+	Traffic         *Traffic
+	// Status converts the errors that do not pass the server's interceptors.
+	Status func(error) error
+}
+
+// Server is a gRPC server whose requests and responses are charged.
+type Server struct {
+	*grpc.Server
+	cfg   Config
+	unary map[string]bool // by the full name of the method
+}
+
+// NewServer creates a server. Interceptors among the options must be chains.
+func NewServer(cfg Config, options ...grpc.ServerOption) *Server {
+	s := &Server{cfg: cfg, unary: map[string]bool{}}
+	s.Server = grpc.NewServer(append(slices.Clip(options),
+		grpc.Creds(meteredCredentials{cfg.Credentials, s}),
+		grpc.ReadBufferSize(0), // conn has the buffer
+		experimental.BufferPool(mem.NopBufferPool{}),
+		grpc.InTapHandle(s.openStream),
+		grpc.StreamInterceptor(s.serveStream),
+		grpc.ForceServerCodecV2(codec{cfg.Traffic}),
+		grpc.MaxRecvMsgSize(cfg.MaxMessageBytes),
+		grpc.RPCDecompressor(deferringDecompressor{}), //nolint:staticcheck // see the package doc
+		// Clients that reach this limit wait. With a limit beyond the request memory they would get errors.
+		grpc.MaxConcurrentStreams(uint32(min(maxStreams, cfg.Controller.Limit()/2/requestOverhead))),
+	)...)
+	return s
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (s *Server) RegisterService(service *grpc.ServiceDesc, implementation any) {
+	charged := *service
+	charged.Methods = slices.Clone(service.Methods)
+	for i, m := range service.Methods {
+		s.unary["/"+service.ServiceName+"/"+m.MethodName] = true
+		charged.Methods[i].Handler = s.serveUnary(m.Handler)
+	}
+	s.Server.RegisterService(&charged, implementation)
+}
+
+// meteredCredentials put a conn between gRPC and the decrypted connection.
+type meteredCredentials struct {
+	credentials.TransportCredentials
+	server *Server
+}
+
+// ServerHandshake implements credentials.TransportCredentials.
+func (m meteredCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	inner, info, err := m.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	return newConn(inner, admission.AccountOf(raw.RemoteAddr()), m.server.cfg.MaxMessageBytes), info, nil
+}
+
+// openStream runs on the goroutine that reads the connection, right after it has read the headers of a new stream.
+func (s *Server) openStream(ctx context.Context, info *tap.Info) (context.Context, error) {
+	unary := s.unary[info.FullMethodName]
+	cost := requestOverhead + len(info.FullMethodName)
+	if !unary {
+		cost += streamOverhead
+	}
+	for key, values := range info.Header {
+		for _, value := range values {
+			cost += len(key) + len(value) + itemOverhead
+		}
+	}
+
+	p, _ := peer.FromContext(ctx)
+	opened, err := p.LocalAddr.(localAddr).conn.open(ctx, int64(cost), unary)
+	if err != nil {
+		return ctx, s.cfg.Status(err)
+	}
+	return opened, nil
+}
+
+// serveUnary wraps a generated handler. An interceptor would run only after the request was decoded.
+func (s *Server) serveUnary(handle grpc.MethodHandler) grpc.MethodHandler {
+	return func(server any, ctx context.Context, read func(any) error, chain grpc.UnaryServerInterceptor) (any, error) {
+		c := s.newCall(ctx)
+		defer c.end()
+		defer c.reservation.Release()
+
+		if err := c.stream.awaitRequest(); err != nil {
+			return nil, s.cfg.Status(err)
+		}
+
+		receive := func(request any) error { return s.cfg.Status(c.receive(read, request.(proto.Message))) }
+		response, err := handle(server, c, receive, chain)
+		if err != nil {
+			return nil, err
+		}
+
+		out, err := c.respond(response.(proto.Message))
+		return out, s.cfg.Status(err)
+	}
+}
+
+func (s *Server) serveStream(server any, in grpc.ServerStream, _ *grpc.StreamServerInfo, h grpc.StreamHandler) error {
+	c := s.newCall(in.Context())
+	defer c.end()
+	return h(server, chargedStream{in, c})
+}
+
+// chargedStream is a stream whose messages are charged.
+type chargedStream struct {
+	grpc.ServerStream
+	call *call
+}
+
+// Context implements grpc.ServerStream.
+func (s chargedStream) Context() context.Context { return s.call }
+
+// RecvMsg charges a message until the handler asks for the next one or returns. The handler charges what it keeps for
+// longer.
+func (s chargedStream) RecvMsg(m any) error {
+	s.call.releaseRequest()
+	s.call.burst.Step(s.call.account) // one frame may bring thousands of messages
+	defer s.call.relay.NoteReceived()
+	return s.call.receive(s.ServerStream.RecvMsg, m.(proto.Message))
+}
+
+// SendMsg reserves memory before it encodes a message. It fails like SendLarge.
+func (s chargedStream) SendMsg(m any) error {
+	if _, charged := m.(*outgoing); charged {
+		return s.ServerStream.SendMsg(m)
+	}
+
+	message := m.(proto.Message)
+	return SendLarge(s, proto.Size(message), func(*admission.Slot) (proto.Message, error) { return message, nil })
+}

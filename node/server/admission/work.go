@@ -1,0 +1,154 @@
+package admission
+
+import (
+	"context"
+	"time"
+
+	"raftsman.dev/node/server/admission/fair"
+)
+
+// timeSlice is how long work keeps a processor while other users wait for one.
+const timeSlice = 2 * time.Millisecond
+
+// LargeMessageBytes is the size above which a message is decoded or encoded in a slot.
+const LargeMessageBytes = 16 << 10
+
+// Slot is the right of one request to keep a processor busy. Go runs all goroutines in rotation, so without slots a
+// thousand scans would delay each step of Raft by a thousand time slices. A slot is used by one goroutine.
+type Slot struct {
+	ctx        context.Context
+	controller *Controller
+	owner      fair.User
+	ticket     *fair.Ticket
+	since      time.Time // the beginning of the time slice
+}
+
+func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
+	return &Slot{ctx: ctx, controller: c, owner: owner, ticket: c.processors.Ticket(owner)}
+}
+
+// Slot returns a slot that has no processor until its first Step. The caller must call Release.
+func (a *Account) Slot(ctx context.Context) *Slot { return a.controller.slot(ctx, a.User()) }
+
+// MessageSlot is Slot for decoding or encoding one message, which does not wait behind the scans of its user.
+func (a *Account) MessageSlot(ctx context.Context) *Slot {
+	return a.controller.slot(ctx, a.user.Load().messages)
+}
+
+// BackgroundSlot is Slot for background work. All work with the same name has one share.
+func (a *Account) BackgroundSlot(ctx context.Context, name string) *Slot {
+	return a.controller.slot(ctx, fair.User{Name: name, Class: fair.Background})
+}
+
+// SetApplying takes a processor for the applier, without waiting, or returns it. Every write and every linearizable
+// read waits for that one goroutine.
+func (c *Controller) SetApplying(working bool) {
+	if working {
+		c.applier.Add(1)
+	} else {
+		c.applier.Add(-1)
+	}
+}
+
+// Step precedes each part of the work. It waits for a processor if the slot has none, or if its time slice is over. The
+// error matches ErrFull, or is the context's.
+func (s *Slot) Step() (err error) {
+	r := fair.Request{Cost: 1, Timeout: ResponseTimeout}
+	switch {
+	case s.ticket.Held() == 0:
+		err = s.ticket.Admit(s.ctx, r)
+	case time.Since(s.since) >= timeSlice:
+		s.bookOverrun()
+		err = s.ticket.Yield(s.ctx, r)
+	default:
+		return nil
+	}
+
+	s.since = time.Now()
+	if err != nil {
+		return s.controller.logIfFull(s.owner, err)
+	}
+	return s.ctx.Err()
+}
+
+// Release returns the processor, if the slot has one. It must precede every wait for a client, for memory or for
+// another member.
+func (s *Slot) Release() {
+	if s.ticket.Held() > 0 {
+		s.bookOverrun()
+		s.ticket.Add(-1)
+	}
+}
+
+// Run runs work between Step and Release. The error is that of Step or of work.
+func (s *Slot) Run(work func() error) error {
+	defer s.Release()
+	if err := s.Step(); err != nil {
+		return err
+	}
+	return work()
+}
+
+// bookOverrun counts the time slices beyond the admitted one. A password hash takes about thirty.
+func (s *Slot) bookOverrun() {
+	if slices := int64(time.Since(s.since) / timeSlice); slices > 1 {
+		s.ticket.Book(slices - 1)
+	}
+}
+
+// passProcessors waits for a processor on behalf of a library, which may block at any point and so cannot hold a Slot.
+// A new goroutine returns the processor. It runs at once on an idle member, and otherwise when the caller has blocked.
+func (a *Account) passProcessors() {
+	slot := a.MessageSlot(context.Background())
+	_ = slot.Step() // after the timeout the caller continues without one
+	go slot.Release()
+}
+
+// More than burstSteps frames or messages in burstTime are a flood.
+const (
+	burstSteps = 64
+	burstTime  = 10 * time.Millisecond
+)
+
+// Burst makes a flood of small frames or messages queue for the processors, like other long work. Each goroutine that
+// reads them has its own.
+type Burst struct {
+	steps int
+	began time.Time
+}
+
+// Step precedes a frame or a message.
+func (b *Burst) Step(a *Account) {
+	b.steps++
+	if b.steps%burstSteps != 0 {
+		return
+	}
+
+	if time.Since(b.began) < burstTime {
+		a.passProcessors()
+	}
+	b.began = time.Now()
+}
+
+const (
+	// writeTimeout is how long a write waits before it is proposed.
+	writeTimeout = 5 * time.Second
+	// The queue for writes is full with maxWrites of any size, or with writes that may visit maxWriteWork keys. Every
+	// later write waits until they are applied.
+	maxWrites    = 1024
+	maxWriteWork = 100_000
+)
+
+// AdmitWrite waits until a write may be proposed that has some bytes, and may visit work keys. The caller ends the
+// ticket once the write is applied or lost, and not earlier because its client has left. The error matches ErrFull, or
+// is the context's.
+func (a *Account) AdmitWrite(ctx context.Context, bytes, work int) (*fair.Ticket, error) {
+	writes := a.controller.writes
+	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/maxWriteWork)
+
+	ticket := writes.Ticket(a.User())
+	if err := ticket.Admit(ctx, fair.Request{Cost: cost, Timeout: writeTimeout}); err != nil {
+		return nil, a.controller.logIfFull(a.User(), err)
+	}
+	return ticket, nil
+}

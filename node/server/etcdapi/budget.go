@@ -1,0 +1,99 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+
+	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
+)
+
+// The first limits of a write, which are enough for nearly all. Each further attempt gets up to limitGrowth times as
+// much, so the rejected attempts together cost little more than the last one.
+const (
+	firstWork          = 2000 // keys
+	operationWork      = 10   // more for each operation
+	firstResponseBytes = 16 << 10
+	limitGrowth        = 8
+)
+
+// streamWithinBudget is kv.View.Stream with memory for one chunk, and with a slot while a chunk is read.
+func streamWithinBudget(ctx context.Context, v *kv.View, r *kv.RangeRequest, bytes int, f func(kv.Chunk) error) error {
+	account := grpclimit.Account(ctx)
+	slot := account.Slot(ctx)
+	defer slot.Release()
+
+	var reserved int64
+	defer func() { account.Release(reserved) }()
+
+	reserve := func(bytes int) error {
+		slot.Release()
+		account.Release(reserved)
+		reserved = 0
+		if err := account.Keep(ctx, int64(bytes), admission.ResponseTimeout); err != nil {
+			return err
+		}
+		reserved = int64(bytes)
+		return slot.Step()
+	}
+
+	return v.Stream(ctx, r, bytes, kv.Budget{Reserve: reserve, Step: slot.Step}, func(c kv.Chunk) error {
+		slot.Release()
+		if err := f(c); err != nil || c.Last {
+			return err
+		}
+		return slot.Step()
+	})
+}
+
+// writeWithinBudget proposes a transaction with the limits for which it has room. A command that exceeds its limits
+// changes nothing, so it can be proposed again with larger ones:
+//
+//	delete 500 KB with prev_kv    16 KiB: rejected    128 KiB: rejected    1 MiB: applied
+func (s *kvServer) writeWithinBudget(ctx context.Context, t kv.Txn) (kv.Result, error) {
+	c := kv.Command{Txn: t}
+	if !t.IsSmall() {
+		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
+	}
+
+	memory := grpclimit.Reservation(ctx)
+	if t.ReturnsKeys() { // an old value is usually about as large as the new one
+		c.Limits.ResponseBytes = min(firstResponseBytes+grpclimit.RequestBytes(ctx), memory.MaxSize())
+	}
+
+	for {
+		if err := memory.Await(ctx, c.Limits.ResponseBytes); err != nil {
+			return kv.Result{}, err
+		}
+
+		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
+		res, err := s.services.propose(ctx, c)
+		switch {
+		case errors.Is(err, limit.ErrResponseBytes):
+			c.Limits.ResponseBytes = nextResponseBytes(memory, c.Limits.ResponseBytes)
+		case errors.Is(err, limit.ErrWork) && c.Limits.Work > 0 && !c.Limits.FreePass:
+			c.Limits.Work = min(limitGrowth*c.Limits.Work, s.limits.TxnWork)
+		default:
+			return res, err
+		}
+	}
+}
+
+// nextResponseBytes returns a limit above an exceeded one. It is generous only if there is room for that now.
+func nextResponseBytes(memory *admission.Reservation, exceeded int) int {
+	if generous := min(limitGrowth*exceeded, memory.MaxSize()); generous > exceeded && memory.Try(generous) {
+		return generous
+	}
+	return memory.NextSize(exceeded + 1)
+}
+
+// slotOf returns a slot for the work of a request.
+func slotOf(ctx context.Context) *admission.Slot { return grpclimit.Account(ctx).Slot(ctx) }
+
+// backgroundSlotOf is slotOf for work that may wait.
+func backgroundSlotOf(ctx context.Context) *admission.Slot {
+	account := grpclimit.Account(ctx)
+	return account.BackgroundSlot(ctx, account.User().Name)
+}
