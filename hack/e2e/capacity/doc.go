@@ -3,7 +3,8 @@
 //
 // Each row is a legitimate request (rows.go), sent over TLS to a member with default settings and a memory limit of
 // 256 MiB, and then of 1 GiB. In its promised size it must be served: its response is complete within a minute, without
-// a retry. Half as large again, it may also be refused with an error that names the limit. No member may exit.
+// a retry. Half as large again, it may also be refused with an error that names the limit; watchers get etcd's
+// "too many requests". No member may exit.
 //
 // The flags:
 //

@@ -13,9 +13,6 @@ import (
 	"syscall"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"raftsman.dev/hack/e2e/internal/members"
 )
 
@@ -104,7 +101,8 @@ func (s *store) check(ctx context.Context, of suite, promised int) (failures err
 			}
 
 			fmt.Printf("%s: %s\n", name, brief(err))
-			if size == promised || !namesLimit(err) {
+			tooManyWatchers := of.data == data{} && strings.Contains(err.Error(), "too many requests")
+			if size == promised || (!namesLimit(err) && !tooManyWatchers) {
 				failures = errors.Join(failures, fmt.Errorf("%s: %w", name, err))
 			}
 		}
@@ -118,7 +116,7 @@ func (s *store) check(ctx context.Context, of suite, promised int) (failures err
 
 // namesLimit reports whether an error is a refusal that says which limit a response exceeds.
 func namesLimit(err error) bool {
-	return status.Code(err) == codes.ResourceExhausted && strings.Contains(err.Error(), "memory")
+	return strings.Contains(err.Error(), "memory limit")
 }
 
 // brief returns the beginning of an error's text, on one line.

@@ -36,9 +36,9 @@ type data struct {
 
 // store is a system under a memory limit.
 type store struct {
-	system   members.System
-	dir      string
-	limits   members.Limits
+	system members.System
+	dir    string
+	limits members.Limits
 
 	group *members.Limited // nil while closed
 	conn  *grpc.ClientConn

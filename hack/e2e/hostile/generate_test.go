@@ -124,22 +124,22 @@ func TestCustomerIsJudged(t *testing.T) {
 		failure    string
 		passes     bool
 	}{
-		{"one percent is slow", 198, 2, "", true},
-		{"more is slow", 197, 3, "", false},
-		{"one request fails", 200, 1, "EOF", false},
+		{"all are in time", 200, 0, "", true},
+		{"one is too slow", 200, 1, "", false},
+		{"requests fail", 200, 0, "EOF", false},
 		{"too few requests", 10, 0, "", false},
 	}
 
 	for _, test := range tests {
 		c := newExperience()
 		for range test.fast {
-			c.record(measurement{Request: "get", Took: time.Millisecond})
+			c.record(measurement{Request: "get", Took: stallLimit, Error: test.failure})
 		}
 		for range test.slow {
-			c.record(measurement{Request: "put", Took: time.Second, Error: test.failure})
+			c.record(measurement{Request: "put", Took: stallLimit + time.Second})
 		}
 
-		if err := c.judge(io.Discard, time.Second); (err == nil) != test.passes {
+		if err := c.judge(io.Discard); (err == nil) != test.passes {
 			t.Errorf("%s: got %v", test.name, err)
 		}
 	}

@@ -73,6 +73,8 @@ func (s *testService) SendSnapshot(ctx context.Context, to raft.MemberID, protoc
 	return s.Transport.SendSnapshot(ctx, to, protocol)
 }
 
+func (s *testService) KeepsHistory() bool { return false }
+
 func (s *testService) MembershipChanged(m raft.Membership) {
 	var peers []transport.Peer
 	for _, x := range m.Members {

@@ -116,9 +116,12 @@ func (a *Account) Reserve(bytes int64) error {
 	if a.memory.TryGrow(r) || a.displaceFor(r) {
 		return nil
 	}
+	if a.isClosed() {
+		return ErrFull // no client is left to be refused
+	}
 
 	a.controller.noteRefusal(a.controller.memory.Missing(a.User(), r))
-	return a.Refuse(a.controller.memory.Reject())
+	return a.Refuse(a.controller.memory.Reject(bytes))
 }
 
 // spareOfArriving keeps a busy connection from taking the last room from the other connections of its user.
@@ -131,6 +134,9 @@ func (a *Account) spareOfArriving(bytes int64) int64 {
 
 // AwaitRequest is Reserve for a request that can wait for RequestTimeout. The error may also be the context's.
 func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
+	if bytes > a.controller.MaxResponseBytes() {
+		return a.Refuse(a.controller.memory.Reject(bytes))
+	}
 	return a.await(ctx, fair.Request{Cost: bytes, Spare: a.spareOfArriving(bytes), Timeout: RequestTimeout})
 }
 
@@ -156,6 +162,25 @@ func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) 
 	return a.await(ctx, fair.Request{Cost: bytes, Spare: spareKept, Timeout: timeout})
 }
 
+// KeepWatcher is Keep for a watcher, or a call that waits for a lock. Clients do not retry these, so they may pass the
+// responses of their user until they hold a quarter of the memory, and they wait until stalled streams can be ended.
+func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(), err error) {
+	r := fair.Request{Cost: bytes, Spare: spareKept, Timeout: stalledAfter + RequestTimeout}
+	watching := &a.user.Load().watching
+	if watching.Add(bytes) <= a.controller.Limit()/4 {
+		r.Spare = a.spareOfArriving(bytes)
+	}
+
+	if err := a.await(ctx, r); err != nil {
+		watching.Add(-bytes)
+		return nil, err
+	}
+	return func() {
+		watching.Add(-bytes)
+		a.Release(bytes)
+	}, nil
+}
+
 func (a *Account) await(ctx context.Context, r fair.Request) error {
 	if a.memory.TryGrow(r) {
 		return nil
@@ -167,8 +192,6 @@ func (a *Account) await(ctx context.Context, r fair.Request) error {
 
 // Release releases reserved bytes.
 func (a *Account) Release(bytes int64) { a.memory.Add(-bytes) }
-
-const refusedMessage = "refused a client because of a limit"
 
 // Refuse logs that a request of the account exceeds a limit. It returns the error, which must name that limit.
 func (a *Account) Refuse(limit error) error {
@@ -188,6 +211,12 @@ func (a *Account) Close() {
 	a.controller.mu.Lock()
 	defer a.controller.mu.Unlock()
 	a.closeLocked()
+}
+
+func (a *Account) isClosed() bool {
+	a.controller.mu.Lock()
+	defer a.controller.mu.Unlock()
+	return a.place == nil
 }
 
 func (a *Account) closeLocked() {

@@ -40,10 +40,10 @@ type Controller struct {
 	events     *fair.Ticket
 	applier    *fair.Ticket
 
-	reclaim  reclaimer
-	logLimit *logging.Limit
-	stalled  atomic.Uint64 // streams that were ended for lack of progress
-	dropped  atomic.Uint64 // connections that were refused or displaced
+	reclaim   reclaimer
+	logLimits map[string]*logging.Limit // by message
+	stalled   atomic.Uint64             // streams that were ended for lack of progress
+	dropped   atomic.Uint64             // connections that were refused or displaced
 
 	// A request that finds room does not need this lock. It is taken before the lock of a queue.
 	mu struct {
@@ -59,6 +59,7 @@ type user struct {
 	messages fair.User    // see Account.MessageSlot
 	accounts list.List    // of *Account, the oldest first; under the controller's lock
 	waiting  atomic.Int64 // bytes held by requests that wait for the memory of their responses
+	watching atomic.Int64 // bytes held by watchers
 }
 
 // New creates a controller.
@@ -68,7 +69,11 @@ func New(cfg Config) *Controller {
 		memory:     fair.New("memory", cfg.MemoryBytes),
 		processors: fair.New("processors", int64(max(runtime.GOMAXPROCS(0), 2))),
 		writes:     fair.New("writes", cfg.WriteBytes),
-		logLimit:   logging.NewLimit(),
+		logLimits: map[string]*logging.Limit{
+			refusedMessage: logging.NewLimit(),
+			endedMessage:   logging.NewLimit(),
+			droppedMessage: logging.NewLimit(),
+		},
 	}
 	c.events = c.memory.Ticket(fair.User{Name: "queued events", Class: fair.Background})
 	c.applier = c.processors.Ticket(fair.User{Name: "applier"})
@@ -117,9 +122,16 @@ func (c *Controller) Open(owner fair.User, disconnect func()) (*Account, error) 
 	return a, nil
 }
 
+// What a limit can do to a user.
+const (
+	refusedMessage = "refused a client because of a limit"
+	endedMessage   = "ended a stream whose client does not read or send"
+	droppedMessage = "closed a connection in favor of another client"
+)
+
 // warn logs what a limit has done to a user.
 func (c *Controller) warn(message string, u fair.User, limit error) {
-	if omitted, allowed := c.logLimit.Allow(); allowed {
+	if omitted, allowed := c.logLimits[message].Allow(); allowed {
 		logging.Warn(c.cfg.Log, message, "user", u.Name, "limit", limit.Error(), "omitted", omitted)
 	}
 }

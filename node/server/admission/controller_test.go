@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/go-logr/logr/funcr"
+	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/node/server/admission/fair"
 )
@@ -29,12 +30,6 @@ var (
 
 func newController(memory int64, connections int) *Controller {
 	return New(Config{MemoryBytes: memory, WriteBytes: 1 << 20, Connections: connections})
-}
-
-func (a *Account) isClosed() bool {
-	a.controller.mu.Lock()
-	defer a.controller.mu.Unlock()
-	return a.place == nil
 }
 
 func open(t *testing.T, q *Controller, id fair.User) *Account {
@@ -82,11 +77,11 @@ func TestSharesOfMemory(t *testing.T) {
 		first, second fair.User
 		percent       int64 // that the second one gets
 	}{
-		{alice, bob, 48},
-		{alice, root, 86},
-		{anonymous, alice, 86},
-		{root, alice, 11},
-		{alice, anonymous, 11},
+		{alice, bob, 32},
+		{alice, root, 79},
+		{anonymous, alice, 79},
+		{root, alice, 6},
+		{alice, anonymous, 6},
 	} {
 		q := newController(limit, 1000)
 		for range 200 {
@@ -128,10 +123,10 @@ func TestSharesOfConnections(t *testing.T) {
 		first, second fair.User
 		kept          int // by the first one
 	}{
-		{alice, bob, 45},
-		{alice, root, 10},
-		{anonymous, alice, 10},
-		{alice, anonymous, 80},
+		{alice, bob, 61},
+		{alice, root, 19},
+		{anonymous, alice, 19},
+		{alice, anonymous, 85},
 		{alice, alice, places},
 		{anonymous, anonymous, 0},
 		{root, root, 0},
@@ -195,7 +190,7 @@ func TestWaitingDisplacesLate(t *testing.T) {
 
 		began := time.Now()
 		err := open(t, q, bob).AwaitMessage(t.Context(), limit/4)
-		if took := time.Since(began); err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/3 {
+		if took := time.Since(began); err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/2 {
 			t.Errorf("after %v: %v; displaced: %v", took, err, holder.isClosed())
 		}
 	})
@@ -442,4 +437,37 @@ func TestSocketsAreNotPaced(t *testing.T) {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 	})
+}
+
+// TestBusyUsersKeepTheirConnections: while responses are being read, users wait for each other, however long that takes
+// for all of them. Each can still add a watcher.
+func TestBusyUsersKeepTheirConnections(t *testing.T) {
+	for _, load := range []struct{ users, requests, bytes int }{{3, 300, limit / 50}, {30, 1, limit / 3}} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newController(limit, 100)
+			var all errgroup.Group
+			for i := range load.users {
+				a := open(t, c, fair.User{Name: fmt.Sprint(i), Class: fair.Normal})
+				for range load.requests {
+					all.Go(func() error {
+						r := &Reservation{Account: a, Copies: 1}
+						defer r.Release()
+						err := r.Await(t.Context(), load.bytes)
+						<-time.After(time.Second / 2)
+						return err
+					})
+				}
+
+				synctest.Wait()
+				all.Go(func() error {
+					_, err := a.KeepWatcher(t.Context(), 1000)
+					return err
+				})
+			}
+
+			if err := all.Wait(); err != nil || c.dropped.Load() > 0 {
+				t.Errorf("%+v: %d connections were closed: %v", load, c.dropped.Load(), err)
+			}
+		})
+	}
 }

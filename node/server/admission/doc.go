@@ -35,14 +35,14 @@
 //
 // # When memory is short
 //
-// Connections and arriving requests cannot wait: they fit or are refused. So responses leave some room for them, and
-// watchers, which wait only 1 s, leave some for responses. For a request that finds no room, the member reclaims memory
-// (reclaim.go):
+// Connections and arriving requests cannot wait: they fit or are refused at once. A user's responses leave about 3 %
+// of the request memory for them, so a larger burst of the same user is refused in part. A new watcher waits for 4 s.
+// For a request that finds no room, the member reclaims memory (reclaim.go):
 //
 //  1. It ends streams whose clients have not read or sent for 3 s, the largest first. It closes such a connection only
 //     if that frees nothing. While there is room, a gRPC client may leave a stream unread for any time.
-//  2. If another user holds more than the one that asks would hold, that user loses its largest connections. A request
-//     that can wait does so first, from 0.2 s for a small one to 9 s for the largest.
+//  2. If another user holds more than twice what the one that asks would hold, it loses its largest connections. For a
+//     request that can wait, this happens only after its line has stood still for 1 s, or up to 10 s for a large one.
 //
 // The number of connections is divided by the second rule, too. Root and unauthenticated clients also replace their own
 // connections, so that an administrator can always log in. The operator and probes use other ports.

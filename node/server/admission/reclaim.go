@@ -15,8 +15,8 @@ const (
 	reclaimInterval = 200 * time.Millisecond
 	// stalledAfter is the time without progress from which a stream may be ended for its memory.
 	stalledAfter = 3 * time.Second
-	// displaceAfter is how long a request for all of the memory would wait before it displaces another user, whose
-	// responses are probably being sent. A smaller request waits for its fraction of this time.
+	// displaceAfter is how long a request for all of the memory would be next before it displaces another user, whose
+	// responses are probably being sent. A smaller request waits for its fraction of this time, and a second more.
 	displaceAfter = 10 * time.Second
 )
 
@@ -31,7 +31,7 @@ type Stall struct {
 func (s Stall) EndFor(limit error) {
 	c := s.Account.controller
 	c.stalled.Add(1)
-	c.warn("ended a stream whose client does not read or send", s.Account.User(), limit)
+	c.warn(endedMessage, s.Account.User(), limit)
 	s.End()
 }
 
@@ -80,7 +80,7 @@ func (c *Controller) reclaimMemory() {
 		stalls, covered = c.endStalls(stalls, missing)
 
 		// Other requests may take the memory of the ended streams, so they delay a displacement only for some time.
-		delay := reclaimInterval + time.Duration(float64(displaceAfter)*float64(s.Cost)/float64(c.Limit()))
+		delay := RequestTimeout + time.Duration(float64(displaceAfter)*float64(s.Cost)/float64(c.Limit()))
 		if covered {
 			delay += RequestTimeout
 		}
@@ -167,15 +167,15 @@ func (a *Account) mayBeAdministrator(more int64) bool {
 
 func (c *Controller) memoryOf(u *user) int64 { return c.memory.Held(u.User) }
 
-// largerUserLocked returns the user that holds the most for its class. It returns nil unless that is more than the
-// user that asks would hold.
+// largerUserLocked returns the user that holds the most for its class. It returns nil unless that is more than twice
+// what the user that asks would hold: users with similar loads must wait for each other, not disconnect each other.
 func (c *Controller) largerUserLocked(asks fair.User, more int64, holds func(*user) int64) (largest *user) {
 	own := c.mu.users[asks]
 	if own == nil { // it has left
 		return nil
 	}
 
-	most := asks.Class.Weigh(holds(own) + more)
+	most := 2 * asks.Class.Weigh(holds(own)+more)
 	for _, u := range c.mu.users {
 		if held := u.Class.Weigh(holds(u)); u != own && held > most {
 			largest, most = u, held
@@ -230,7 +230,7 @@ func (c *Controller) limitConnectionsLocked(added *Account) error {
 func (c *Controller) dropLocked(a *Account, limit error) {
 	a.closeLocked()
 	c.dropped.Add(1)
-	c.warn("closed a connection in favor of another client", a.User(), limit)
+	c.warn(droppedMessage, a.User(), limit)
 	go a.Disconnect() // it may take locks that the caller holds
 }
 

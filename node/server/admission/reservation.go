@@ -95,16 +95,14 @@ func (r *Reservation) NextSize(needed int) int {
 	return max(needed, min(2*needed, needed+r.MaxSize()/8, r.MaxSize()))
 }
 
-// Try grows the reservation for a response of the given size, if there is room now. A large response does not pass
-// those of its user that wait.
+// Try grows the reservation for a response of the given size, if there is room now.
 func (r *Reservation) Try(size int) bool {
 	missing := r.Copies*int64(size) - IncludedResponseBytes - r.Bytes
 	if missing <= 0 {
 		return true
 	}
 
-	passes := size > r.MaxSize()/spareResponse && r.waited == 0 && r.Account.user.Load().waiting.Load() > 0
-	if size > r.MaxSize() || passes || !r.Account.memory.TryGrow(fair.Request{Cost: missing, Spare: spareResponse}) {
+	if size > r.MaxSize() || !r.Account.memory.TryGrow(fair.Request{Cost: missing, Spare: spareResponse}) {
 		return false
 	}
 	r.Bytes += missing
@@ -128,13 +126,13 @@ func (r *Reservation) Await(ctx context.Context, size int) error {
 	r.Release()
 	waiting := &a.user.Load().waiting
 	defer waiting.Add(-r.RequestBytes)
-	if waiting.Add(r.RequestBytes) > a.controller.Limit()/4 {
-		return a.Refuse(a.controller.memory.Reject())
+	if waiting.Add(r.RequestBytes) > a.controller.Limit()/5*3 {
+		return a.Refuse(a.controller.memory.Reject(bytes))
 	}
 
 	began := time.Now()
 	err := a.await(ctx, fair.Request{Cost: bytes, Spare: spareResponse, Timeout: ResponseTimeout - r.waited})
-	r.waited += max(time.Since(began), 1)
+	r.waited += time.Since(began)
 	if err == nil {
 		r.Bytes = bytes
 	}

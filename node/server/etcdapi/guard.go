@@ -125,10 +125,15 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		return nil, g.Finish(err)
 	}
 	response, err := handle(ctx, req)
+	return response, g.finishCall(ctx, err)
+}
+
+// finishCall is Finish for the error of a handler. It logs that of a limit.
+func (g *Guard) finishCall(ctx context.Context, err error) error {
 	if account := grpclimit.Account(ctx); err != nil && account != nil && exceedsLimit(err) {
 		err = account.Refuse(err)
 	}
-	return response, g.Finish(err)
+	return g.Finish(err)
 }
 
 // Stream is the interceptor for streams. A stream that requires a leader ends when the leader is lost: the cause of its
@@ -143,7 +148,7 @@ func (g *Guard) Stream(
 		return g.Finish(err)
 	}
 	if !requiresLeader(stream.Context()) {
-		return g.Finish(handle(srv, stream))
+		return g.finishCall(stream.Context(), handle(srv, stream))
 	}
 
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -154,7 +159,7 @@ func (g *Guard) Stream(
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
 
-	return g.Finish(handle(srv, contextStream{stream, ctx}))
+	return g.finishCall(stream.Context(), handle(srv, contextStream{stream, ctx}))
 }
 
 // contextStream is a stream whose context an interceptor has replaced.

@@ -10,7 +10,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -43,8 +42,7 @@ var errTicketGone = errors.New("the key was deleted during the wait")
 type queue struct {
 	*kvServer
 	prefix, end []byte
-	account     *admission.Account
-	reserved    int64
+	close       func()
 }
 
 // ticket is a key in a queue.
@@ -63,19 +61,15 @@ func (s *kvServer) openQueue(ctx context.Context, name []byte) (*queue, error) {
 		kvServer: s,
 		prefix:   slices.Concat(name, []byte{'/'}),
 		end:      slices.Concat(name, []byte{'/' + 1}),
-		account:  grpclimit.Account(ctx),
-		reserved: int64(waiterBytes + waiterKeyCopies*len(name)),
 	}
 	if err := s.services.authorize(ctx, q.permitsReading); err != nil {
 		return nil, err
 	}
-	if err := q.account.Keep(ctx, q.reserved, admission.RequestTimeout); err != nil {
-		return nil, err
-	}
-	return q, nil
-}
 
-func (q *queue) close() { q.account.Release(q.reserved) }
+	var err error
+	q.close, err = grpclimit.Account(ctx).KeepWatcher(ctx, int64(waiterBytes+waiterKeyCopies*len(name)))
+	return q, err
+}
 
 func (q *queue) permitsReading(r auth.Rights) error {
 	return r.Check(auth.Read, auth.RangeOf(q.prefix, q.end))
@@ -294,7 +288,7 @@ func (q *queue) awaitDeletion(ctx context.Context, after kv.Revision, keys ...[]
 // follow passes the events of new watchers to f, until that returns false or an error. It also returns nil if events
 // are compacted, or too large for the hub: the caller then reads the queue again.
 func (q *queue) follow(ctx context.Context, requests []watch.Request, f func(*kv.Event) (more bool, _ error)) error {
-	w := watchers{Stream: q.services.Watch.Stream(), services: &q.services, account: q.account}
+	w := watchers{Stream: q.services.Watch.Stream(), services: &q.services, account: grpclimit.Account(ctx)}
 	defer w.Close()
 
 	for _, r := range requests {

@@ -53,7 +53,7 @@ func rejectionReasons() []reason {
 // exceedsLimit reports whether an error is that of a limit outside package admission, which logs its own.
 func exceedsLimit(err error) bool {
 	return errors.As(err, new(limit.Error)) ||
-		anyOf(outcome.ErrBusy, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps)(err)
+		anyOf(outcome.ErrBusy, watch.ErrUnread, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps)(err)
 }
 
 func lacksMemory(err error) bool {

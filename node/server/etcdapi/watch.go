@@ -146,16 +146,15 @@ func (w watchers) add(ctx context.Context, q watch.Request) error {
 		return err
 	}
 
-	account := w.account
-	cost := int64(watcherOverhead + keyCopies*(len(q.Key)+len(q.End)))
-	if err := account.Keep(ctx, cost, admission.RequestTimeout); err != nil {
+	release, err := w.account.KeepWatcher(ctx, int64(watcherOverhead+keyCopies*(len(q.Key)+len(q.End))))
+	if err != nil {
 		return err
 	}
-	q.OnEnd = func() { account.Release(cost) }
+	q.OnEnd = release
 
-	_, err := w.Watch(ctx, q)
+	_, err = w.Watch(ctx, q)
 	if err != nil {
-		account.Release(cost)
+		release()
 	}
 	return err
 }
@@ -185,6 +184,9 @@ func rejectsOnlyWatcher(err error) bool {
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
+	if errors.Is(r.Err, watch.ErrTooLarge) {
+		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)
+	}
 	if r.Large != nil {
 		return s.sendLarge(stream, w, r)
 	}

@@ -34,7 +34,8 @@ func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	err := send(stream, w, r)
 	if errors.Is(err, watch.ErrCanceled) {
-		return stream.Send(s.response(r))
+		r.Large = nil
+		return s.send(stream, w, r)
 	}
 	return err
 }

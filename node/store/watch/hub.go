@@ -19,8 +19,8 @@ var (
 	// ErrEmptyRange: no key can be in the range.
 	ErrEmptyRange = errors.New("watcher range is empty")
 	// ErrTooLarge: the next revision does not fit in one message, and the watcher does not accept fragments.
-	ErrTooLarge = errors.New(
-		"the events of the next revision are too large for one message: watch with fragment enabled")
+	ErrTooLarge = errors.New("the events of the next revision are too large for one message, " +
+		"which may take a third of the member's memory: watch with fragment enabled, or raise the memory limit")
 	// ErrUnread: the stream was ended to make room for the events of other streams.
 	ErrUnread = errors.New(
 		"the watch stream was not read while others needed its memory: watch again after the last received revision")

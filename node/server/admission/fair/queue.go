@@ -21,6 +21,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -80,13 +81,20 @@ type Queue struct {
 	}
 }
 
-// line holds the waiting requests of one user with the same Spare. A request with another Spare may fit earlier, and
-// may have to end before these can begin.
+// line holds the waiting requests of one user and one kind.
 type line struct {
 	user    User
-	spare   int64
+	kind    kind
+	moved   time.Time // when it began, or last had a request admitted
 	waiters list.List // of *waiter
 	clock   int64     // when the predecessor of the first request was due
+}
+
+// kind separates requests that must not wait behind each other. One with another Spare, or a much smaller one, may fit
+// long before the first, and may have to end before that can begin.
+type kind struct {
+	spare int64
+	size  int // 0 below a sixteenth of the capacity, then one more for each doubling
 }
 
 type waiter struct {
@@ -114,16 +122,17 @@ func (q *Queue) Capacity() int64 { return q.capacity }
 func (q *Queue) Used() int64 { return q.used.Load() }
 
 // Reject counts a request as rejected, and returns its error, which matches ErrFull.
-func (q *Queue) Reject() error {
+func (q *Queue) Reject(cost int64) error {
 	q.rejected.Add(1)
-	return fmt.Errorf("%w in the queue for %s: %d of %d are in use", ErrFull, q.name, q.Used(), q.capacity)
+	return fmt.Errorf("%w in the queue for %s: %d of %d are in use, and the request needs %d and a margin",
+		ErrFull, q.name, q.Used(), q.capacity, cost)
 }
 
 // Shortage describes the first request of a line.
 type Shortage struct {
 	Request
 	User   User
-	Waited time.Duration
+	Waited time.Duration // since the last admission from its line
 }
 
 // Shortages returns the requests that are next for their users.
@@ -132,7 +141,7 @@ func (q *Queue) Shortages() (all []Shortage) {
 	defer q.mu.Unlock()
 
 	for _, l := range q.mu.lines {
-		all = append(all, Shortage{Request: l.first().Request, User: l.user, Waited: time.Since(l.first().since)})
+		all = append(all, Shortage{Request: l.first().Request, User: l.user, Waited: time.Since(l.moved)})
 	}
 	return all
 }
@@ -175,6 +184,7 @@ func (q *Queue) dispatchLocked() {
 
 		q.mu.clock += max(0, next.due()-q.mu.clock)
 		next.clock = q.mu.clock
+		next.moved = time.Now()
 
 		w := next.first()
 		q.removeLocked(next, next.waiters.Front())
@@ -184,14 +194,19 @@ func (q *Queue) dispatchLocked() {
 }
 
 // lineLocked returns a line to which the caller adds a request.
-func (q *Queue) lineLocked(user User, spare int64) *line {
+func (q *Queue) lineLocked(user User, r Request) *line {
+	k := kind{spare: r.Spare}
+	if r.Spare > 0 {
+		k.size = bits.Len64(uint64(16 * r.Cost / q.capacity))
+	}
+
 	for _, l := range q.mu.lines {
-		if l.user == user && l.spare == spare {
+		if l.user == user && l.kind == k {
 			return l
 		}
 	}
 
-	l := &line{user: user, spare: spare, clock: q.mu.clock}
+	l := &line{user: user, kind: k, moved: time.Now(), clock: q.mu.clock}
 	q.mu.lines = append(q.mu.lines, l)
 	return l
 }
@@ -207,7 +222,7 @@ func (q *Queue) removeLocked(l *line, place *list.Element) {
 // waitLocked adds a request to its line with push, and waits for its admission. It releases the lock meanwhile.
 func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(*list.List, any) *list.Element) error {
 	w := &waiter{Request: r, ticket: t, since: time.Now(), admitted: make(chan struct{})}
-	l := q.lineLocked(t.user, r.Spare)
+	l := q.lineLocked(t.user, r)
 	place := push(&l.waiters, w)
 	q.waiting.Add(1)
 	q.dispatchLocked()
@@ -234,5 +249,8 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return q.Reject()
+	if t.closed {
+		return context.Canceled
+	}
+	return q.Reject(r.Cost)
 }

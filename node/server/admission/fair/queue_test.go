@@ -59,18 +59,19 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestLargeRequestBlocksNoOtherUser: a request that does not fit delays only its own line, until its timeout.
-func TestLargeRequestBlocksNoOtherUser(t *testing.T) {
+// TestLargeRequestBlocksNoSmallerOne: a request that does not fit waits alone, until its timeout.
+func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := New("test", 1000)
 		holder := q.Ticket(User{})
 		holder.Add(1000)
 
 		refused := make(chan error)
-		go func() { refused <- q.Ticket(User{"a", System}).Admit(t.Context(), Request{600, 100, time.Minute}) }()
+		go func() { refused <- q.Ticket(User{"a", Normal}).Admit(t.Context(), Request{600, 100, time.Minute}) }()
+		synctest.Wait()
 		time.AfterFunc(time.Second, func() { holder.Add(-500) })
 
-		if err := q.Ticket(User{"b", Normal}).Admit(t.Context(), Request{400, 100, 2 * time.Second}); err != nil {
+		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), Request{400, 100, 2 * time.Second}); err != nil {
 			t.Error(err)
 		}
 		if err := <-refused; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {

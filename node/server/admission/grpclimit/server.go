@@ -6,10 +6,12 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/experimental"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 	"google.golang.org/protobuf/proto"
 
@@ -98,10 +100,15 @@ func (s *Server) openStream(ctx context.Context, info *tap.Info) (context.Contex
 
 	p, _ := peer.FromContext(ctx)
 	opened, err := p.LocalAddr.(localAddr).conn.open(ctx, int64(cost), unary)
-	if err != nil {
-		return ctx, s.cfg.Status(err)
+	if err == nil {
+		return opened, nil
 	}
-	return opened, nil
+
+	err = s.cfg.Status(err)
+	if !unary { // after any other code, etcd's clients end their watches for good
+		err = status.Error(codes.Unavailable, "raftsman: too many requests: no memory for another stream")
+	}
+	return ctx, err
 }
 
 // serveUnary wraps a generated handler. An interceptor would run only after the request was decoded.
