@@ -113,7 +113,7 @@ func (a *Account) leaveLocked() {
 // Reserve reserves memory for bytes that cannot wait. The error matches ErrFull.
 func (a *Account) Reserve(bytes int64) error {
 	r := fair.Request{Cost: bytes, Spare: a.spareOfArriving(bytes)}
-	if a.memory.TryGrow(r) || a.displaceFor(r) {
+	if a.tryGrow(r) || a.displaceFor(r) {
 		return nil
 	}
 	if a.isClosed() {
@@ -122,6 +122,22 @@ func (a *Account) Reserve(bytes int64) error {
 
 	a.controller.noteRefusal(a.controller.memory.Missing(a.User(), r))
 	return a.Refuse(a.controller.memory.Reject(bytes))
+}
+
+// tryGrow reserves memory if there is room now. The events of a revision are queued together, so they can take the room
+// that is left for small requests. Those then borrow it back.
+func (a *Account) tryGrow(r fair.Request) bool {
+	if a.memory.TryGrow(r) {
+		return true
+	}
+
+	c := a.controller
+	borrowable := min(c.events.Held(), c.Limit()/spareResponse)
+	if r.Spare != spareSmall || c.memory.Missing(a.User(), r) > borrowable || a.isClosed() {
+		return false
+	}
+	a.memory.Add(r.Cost)
+	return true
 }
 
 // spareOfArriving keeps a busy connection from taking the last room from the other connections of its user.
@@ -182,7 +198,7 @@ func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(),
 }
 
 func (a *Account) await(ctx context.Context, r fair.Request) error {
-	if a.memory.TryGrow(r) {
+	if a.tryGrow(r) {
 		return nil
 	}
 

@@ -266,7 +266,7 @@ func TestWaitingRequestsAreBounded(t *testing.T) {
 
 // TestEventsShareTheMemory: queued events take room from requests, and requests from all but a few events.
 func TestEventsShareTheMemory(t *testing.T) {
-	q := newController(limit, 1)
+	q := newController(limit, 2)
 	a := open(t, q, alice)
 	q.ChargeEvents(limit / 5)
 	if !q.RoomForEvents() {
@@ -282,6 +282,11 @@ func TestEventsShareTheMemory(t *testing.T) {
 	fill(a, spareArriving)
 	if !q.RoomForEvents() {
 		t.Error("no room for a first event")
+	}
+
+	q.ChargeEvents(limit / 20)
+	if err := open(t, q, alice).Reserve(1000); err != nil {
+		t.Errorf("a small request after a large revision: %v", err)
 	}
 }
 
