@@ -124,10 +124,17 @@ func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {
 	if next, _ := nextToUpdate(seen, leader); !s.Waiting() || !next.isImpaired() {
 		return s
 	}
-	if update, _ := rollingUpdate(want, seen, leader, leader.membership()); !update.Waiting() {
-		return update
+
+	update, _ := rollingUpdate(want, seen, leader, leader.membership())
+	if update.Waiting() {
+		return s
 	}
-	return s
+
+	// The budget may still be that of a larger cluster, and would refuse the eviction.
+	if relax, ok := relaxDisruptionBudget(want, seen, leader, leader.membership()); ok {
+		return relax
+	}
+	return update
 }
 
 // awaitHealth waits for unhealthy members. It follows the rules that may bring the remedy.

@@ -296,6 +296,8 @@ func TestEarlierFailuresWithAllFaults(t *testing.T) {
 		"a learner is promoted after its node has lost power": 510653996,
 		"the budget is lowered and raised, over and over":     73576854,
 		"a scale-in waits for a member that needs the update": 696855879,
+		"the budget of a larger cluster refuses that update":  895985710,
+		"the status is lost while members do not answer":      896386195,
 	} {
 		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())

@@ -89,9 +89,10 @@ func (w *world) expand(at *snapshot, s Step, a ExpandClaim) {
 
 // orphan deletes the observed StatefulSet without its Pods, so that it can be recreated with another size or class.
 func (w *world) orphan(at *snapshot, s Step, planned *StatefulSet) {
+	shrinks := at.statefulSet.Storage.Cmp(at.want.Storage) > 0 // a template that is too large waits for no volume
 	for _, c := range at.seen.Claims {
 		inUse := int32(w.ordinal(c.Pod)) < at.statefulSet.Replicas
-		if inUse && c.Capacity.Cmp(at.want.Storage) < 0 && !at.seen.ChangesClass(at.want) {
+		if inUse && !shrinks && c.Capacity.Cmp(at.want.Storage) < 0 && !at.seen.ChangesClass(at.want) {
 			w.violation("%s before %s has been expanded", s, c.Name)
 		}
 	}
