@@ -396,9 +396,12 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 // reverted. If the container runs, the member may only be unreachable for the operator and still be part of the
 // quorum, so a missing report alone is not enough. Before a cluster exists there is no quorum to protect.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
-	// After the status was lost, only the claims may show that a cluster exists.
+	// After the status was lost, only claims and ready Pods may show that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
-	clusterExists := seen.Persisted.ClusterID != "" || slices.ContainsFunc(seen.Claims, hasMember)
+	serves := func(p Pod) bool { return p.Ready }
+	clusterExists := seen.Persisted.ClusterID != "" ||
+		slices.ContainsFunc(seen.Claims, hasMember) ||
+		slices.ContainsFunc(seen.Pods, serves)
 
 	for _, p := range seen.Pods {
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)

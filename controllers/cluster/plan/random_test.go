@@ -298,6 +298,7 @@ func TestEarlierFailuresWithAllFaults(t *testing.T) {
 		"a scale-in waits for a member that needs the update": 696855879,
 		"the budget of a larger cluster refuses that update":  895985710,
 		"the status is lost while members do not answer":      896386195,
+		"the same before their claims are annotated":          895773046,
 	} {
 		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
