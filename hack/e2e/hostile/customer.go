@@ -15,6 +15,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"raftsman.dev/hack/e2e/internal/members"
 )
@@ -43,12 +45,13 @@ type measurement struct {
 	Member  int
 	Took    time.Duration // from the scheduled time
 	Late    time.Duration // the part of Took before the request began, which the members do not cause
+	Moved   bool          // to another member, because the first one was unavailable
 	Outcome string
 	Error   string // empty after a success
 }
 
-// customer is the well-behaved user. It retries nothing. It has a process of its own, because in that of the attackers
-// it would wait behind their goroutines and their garbage collections.
+// customer is the well-behaved user. It has a process of its own, because in the process of the attackers it
+// would wait behind their goroutines and their garbage collections.
 type customer struct {
 	target
 	tls   *tls.Config
@@ -94,6 +97,7 @@ type visit struct {
 	member int
 	conn   *grpc.ClientConn
 	key    []byte
+	moved  bool // during the current request
 }
 
 // work begins operations on all members in turn until ctx ends, and waits for them.
@@ -128,6 +132,16 @@ func (v *visit) measure(name string, request func(context.Context) error) bool {
 
 	m := measurement{Request: name, Member: v.member, Late: time.Since(v.due)}
 	err := request(ctx)
+
+	// A member that lags for 3 s sends its clients away. As with etcd's client, the request continues at the next one.
+	for v.moved = false; status.Code(err) == codes.Unavailable && ctx.Err() == nil; err = request(ctx) {
+		pause(ctx, workEvery)
+		v.moved = true
+		v.member = (v.member + 1) % members.Size
+		v.conn = v.conns[v.member]
+	}
+
+	m.Moved = v.moved
 	m.Took = time.Since(v.due)
 	v.due = time.Now()
 
@@ -209,11 +223,10 @@ func (v *visit) watch() {
 
 // lock holds a key with a lease, as a lock does. The lease must remain the one that it has granted.
 func (v *visit) lock() {
-	leases := pb.NewLeaseClient(v.conn)
 	var id int64
 
 	held := v.measure("lease grant", func(ctx context.Context) error {
-		response, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: lockTTL})
+		response, err := pb.NewLeaseClient(v.conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: lockTTL})
 		id = response.GetID()
 		return err
 	})
@@ -226,7 +239,7 @@ func (v *visit) lock() {
 	})
 
 	held = held && v.measure("lease renewal", func(ctx context.Context) error {
-		stream, err := leases.LeaseKeepAlive(ctx)
+		stream, err := pb.NewLeaseClient(v.conn).LeaseKeepAlive(ctx)
 		if err != nil {
 			return err
 		}
@@ -241,7 +254,10 @@ func (v *visit) lock() {
 
 	if held {
 		v.measure("lease revocation", func(ctx context.Context) error {
-			_, err := leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
+			_, err := pb.NewLeaseClient(v.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: id})
+			if v.moved && status.Code(err) == codes.NotFound { // the first attempt has revoked it
+				return nil
+			}
 			return err
 		})
 	}
@@ -280,11 +296,15 @@ func (v *visit) gateway() {
 		transport := &http.Transport{TLSClientConfig: v.tls.Clone(), DisableKeepAlives: true}
 		response, err := transport.RoundTrip(request)
 		if err != nil {
-			return err
+			return status.Error(codes.Unavailable, err.Error())
 		}
 		defer response.Body.Close()
 
-		if outcome := readOutcome(ctx, response); outcome != served {
+		outcome := readOutcome(ctx, response)
+		if response.StatusCode == http.StatusServiceUnavailable {
+			return status.Error(codes.Unavailable, outcome)
+		}
+		if outcome != served {
 			return errors.New(outcome)
 		}
 		return nil

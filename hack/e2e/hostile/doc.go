@@ -26,8 +26,9 @@
 //
 //   - No member exits. None goes 10 s without serving a linearizable read to root on a new connection, or without
 //     passing its liveness probe.
-//   - In step 2, and until the disks are full, every request of a well-behaved user succeeds without a retry, and
-//     within 10 s of its scheduled time. It loses no lease. The p99 is only reported.
+//   - In step 2, and until the disks are full, every request of a well-behaved user succeeds within 10 s of its
+//     scheduled time, and it loses no lease. At most 2 % move to another member, because theirs has become unavailable.
+//     No other error is retried. The p99 is only reported.
 //   - Each step of root succeeds within a minute.
 //   - All members serve reads within 10 s after their start, and have equal keys at the end.
 //   - The attacks had an effect: every method was called, and the members executed those that users may call.

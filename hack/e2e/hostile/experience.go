@@ -79,6 +79,7 @@ type experience struct {
 	latencies map[string][]time.Duration // by request, including those that failed
 	delays    []time.Duration            // see measurement.Late
 	failures  int
+	moves     int // see measurement.Moved
 }
 
 func newExperience() *experience {
@@ -95,6 +96,9 @@ func (e *experience) record(m measurement) int {
 	e.delays = append(e.delays, m.Late)
 	if m.Error != "" {
 		e.failures++
+	}
+	if m.Moved {
+		e.moves++
 	}
 	return e.failures
 }
@@ -127,10 +131,13 @@ func (e *experience) judge(out io.Writer) error {
 	}
 
 	slices.Sort(e.delays)
-	fmt.Fprintf(out, "  in total: %v; it began its requests up to %v late (p99)\n\n",
-		e, percentile(e.delays, 99))
+	fmt.Fprintf(out, "  in total: %v; %d moved to another member; it began its requests up to %v late (p99)\n\n",
+		e, e.moves, percentile(e.delays, 99))
 
 	all, failures := e.figures()
+	if e.moves > len(all)/50 {
+		return fmt.Errorf("%d of %d requests had to move to another member; want at most 2 %%", e.moves, len(all))
+	}
 	if failures > 0 || len(all) < leastRequests || percentile(all, 100) > stallLimit {
 		return fmt.Errorf("the well-behaved user had %v; want at least %d, none failed, and none longer than %v",
 			e, leastRequests, stallLimit)
