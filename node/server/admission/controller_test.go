@@ -190,7 +190,8 @@ func TestWaitingDisplacesLate(t *testing.T) {
 
 		began := time.Now()
 		err := open(t, q, bob).AwaitMessage(t.Context(), limit/4)
-		if took := time.Since(began); err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/2 {
+		took := time.Since(began)
+		if err != nil || !holder.isClosed() || took < displaceAfter/4 || took > displaceAfter/2 {
 			t.Errorf("after %v: %v; displaced: %v", took, err, holder.isClosed())
 		}
 	})
@@ -275,7 +276,8 @@ func TestEventsShareTheMemory(t *testing.T) {
 
 	fill(a, spareArriving)
 	if a.memory.Held() > limit/5*4 || q.RoomForEvents() {
-		t.Errorf("requests got %d bytes beside the events; room for more events: %v", a.memory.Held(), q.RoomForEvents())
+		t.Errorf("requests got %d bytes beside the events; room for more events: %v",
+			a.memory.Held(), q.RoomForEvents())
 	}
 
 	q.ChargeEvents(-limit / 5)

@@ -58,11 +58,20 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 		"the last key, which is small": {RangeRequest{Limit: 1, Order: SortDescend}, largeValueBytes + keyBytes},
 		"the first key":                {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
 		"a filter":                     {RangeRequest{Limit: 1, MinMod: 2}, valueBytes + keyBytes},
-		"the past":                     {RangeRequest{Limit: 1, Order: SortDescend, Revision: 2}, valueBytes + keyBytes},
-		"keys only":                    {RangeRequest{Limit: 2, MaxCreate: 2, KeysOnly: true}, 2 * keyBytes},
-		"a count":                      {RangeRequest{MinMod: 2, CountOnly: true}, 1},
-		"the oldest keys":              {RangeRequest{Limit: 3, Order: SortAscend, Target: SortByCreate}, 4 * valueBytes},
-		"the largest value":            {RangeRequest{Limit: 1, Order: SortDescend, Target: SortByValue}, 2 * valueBytes},
+		"the past": {
+			RangeRequest{Limit: 1, Order: SortDescend, Revision: 2},
+			valueBytes + keyBytes,
+		},
+		"keys only": {RangeRequest{Limit: 2, MaxCreate: 2, KeysOnly: true}, 2 * keyBytes},
+		"a count":   {RangeRequest{MinMod: 2, CountOnly: true}, 1},
+		"the oldest keys": {
+			RangeRequest{Limit: 3, Order: SortAscend, Target: SortByCreate},
+			4 * valueBytes,
+		},
+		"the largest value": {
+			RangeRequest{Limit: 1, Order: SortDescend, Target: SortByValue},
+			2 * valueBytes,
+		},
 	} {
 		test.Key, test.End = []byte("p"), []byte("q")
 		c := limited(Limits{ResponseBytes: test.bytes}, Op{Range: &test.RangeRequest})

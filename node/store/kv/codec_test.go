@@ -111,7 +111,10 @@ func TestGoldenForms(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		"put command":  {put.AppendTo(nil), "06808080808080808080010101010000000000000000010200036b65790576616c75650000"},
+		"put command": {
+			put.AppendTo(nil),
+			"06808080808080808080010101010000000000000000010200036b65790576616c75650000",
+		},
 		"open command": {open.AppendTo(nil), "060102030400000501060701"},
 		"full command": {
 			all.AppendTo(nil),

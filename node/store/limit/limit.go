@@ -25,7 +25,7 @@ const (
 
 // Limits of leases.
 const (
-	// DefaultLeases is the default for the number of leases. A member holds all of them in memory, at about 250 bytes each.
+	// DefaultLeases is the default for the number of leases. A member holds each in about 250 bytes of memory.
 	DefaultLeases = 200_000
 	// MaxLeases is the highest setting for the number of leases. It bounds the memory to read a backup.
 	MaxLeases = 2_000_000

@@ -220,8 +220,10 @@ func TestStalledStreams(t *testing.T) {
 	}
 
 	for name, stall := range map[string]func(*rawClient){
-		"unread watch":       func(c *rawClient) { c.open(pb.Watch_Watch_FullMethodName) },
-		"unread response":    func(c *rawClient) { _ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0)) },
+		"unread watch": func(c *rawClient) { c.open(pb.Watch_Watch_FullMethodName) },
+		"unread response": func(c *rawClient) {
+			_ = c.WriteData(c.open(pb.KV_Range_FullMethodName), true, prefix(0))
+		},
 		"unfinished request": func(c *rawClient) { c.sendPart(c.open(pb.KV_Put_FullMethodName), testLimit/9, 16<<10) },
 		"unread connection":  func(c *rawClient) { unreadConnection(c) },
 		"reset on an unread connection": func(c *rawClient) {
@@ -355,8 +357,8 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// TestDisconnectCancelsStreams: the streams of a connection that the controller has closed end although gRPC does not read
-// from it.
+// TestDisconnectCancelsStreams: the streams of a connection that the controller has closed end although gRPC does not
+// read from it.
 func TestDisconnectCancelsStreams(t *testing.T) {
 	account, err := newServer(testLimit).cfg.Controller.Open(asUser(nil), func() {})
 	if err != nil {
