@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 436f36627c96b31e
+    raftsman.dev/applied: 2465a3ae979883c5
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
