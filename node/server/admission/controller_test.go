@@ -123,9 +123,9 @@ func TestSharesOfConnections(t *testing.T) {
 		first, second fair.User
 		kept          int // by the first one
 	}{
-		{alice, bob, 61},
-		{alice, root, 19},
-		{anonymous, alice, 19},
+		{alice, bob, 60},
+		{alice, root, 18},
+		{anonymous, alice, 18},
 		{alice, anonymous, 85},
 		{alice, alice, places},
 		{anonymous, anonymous, 0},

@@ -133,7 +133,7 @@ func (c *conn) charge(f frame, bytes int, announced int64) (ended <-chan struct{
 	return nil
 }
 
-// prepayLocked reserves the memory of a message that arrives in full frames.
+// prepayLocked reserves the memory of a message and of its frames.
 func (s *stream) prepayLocked(size int64) error {
 	if size > int64(s.conn.maxMessageBytes) {
 		return nil // gRPC refuses it
@@ -142,8 +142,8 @@ func (s *stream) prepayLocked(size int64) error {
 		return err
 	}
 
-	size += prefixBytes
-	more := s.chargeFor(size + (size/maxFrameBytes+1)*itemOverhead)
+	frames := 4 * (size/maxFrameBytes + 1) // flow control makes clients split some
+	more := s.chargeFor(prefixBytes + size + frames*itemOverhead)
 	if more == 0 {
 		return nil
 	}
