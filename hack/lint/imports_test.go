@@ -28,6 +28,7 @@ var stacks = [][]string{
 		"node/outcome",
 		"node/logging",
 		"node/metrics",
+		"node/invariants",
 		"api",
 	},
 	{
@@ -56,7 +57,7 @@ var pure = []string{
 
 // confined maps a library to the only packages that may import it.
 var confined = map[string][]string{
-	"github.com/cockroachdb/pebble":   {"node/store/kv", "node/sim", "node/nodetest"},
+	"github.com/cockroachdb/pebble":   {"node/store/engine", "node/store/kv", "node/sim", "node/nodetest"},
 	"github.com/hashicorp/go-msgpack": {"node/replication/transport"},
 	"github.com/minio/minio-go":       {"node/backup/objectstore"},
 	"github.com/prometheus":           {"node/metrics", "controllers"},

@@ -105,11 +105,11 @@ func suites(o options, b bug) []suite {
 
 // importers lists for a package the packages that depend on it and test it.
 var importers = map[string][]string{
-	"node/raft/quorum":  {"node/raft", "node/replication/replica"},
-	"node/raft":         {"node/replication/replica", "node/disk/wal"},
-	"node/disk/wal":     {"node/replication/replica"},
-	"node/store/kv":     {"node/replication/replica"},
-	"node/store/kv/lsm": {"node/store/kv", "node/replication/replica"},
+	"node/raft/quorum":      {"node/raft", "node/replication/replica"},
+	"node/raft":             {"node/replication/replica", "node/disk/wal"},
+	"node/disk/wal":         {"node/replication/replica"},
+	"node/store/kv":         {"node/replication/replica"},
+	"node/store/engine/lsm": {"node/store/kv", "node/replication/replica"},
 
 	"node/server/admission/grpclimit": {"node/server/admission"},
 	"node/server/admission/grpcmeter": {"node/server/admission/grpclimit", "node/server/admission"},

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // modelCluster is a running cluster of real stores and archivers. A list of commands stands for Raft: the leader

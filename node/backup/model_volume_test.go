@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // The volumes of the model count the rows of a store (kv.Store.UsedBytes). TestRestoreOntoAnEqualVolume has real ones.

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // Repository is a backup repository in a temporary directory.

@@ -6,7 +6,7 @@ import (
 
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/replication/transport"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // diskFault is the current fault of a host's disk. It survives the process.

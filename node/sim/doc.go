@@ -25,10 +25,10 @@
 //
 //	store                       the layer of the replicated state
 //	store/kv                    runs, with its state hashes
-//	store/kv/engine             runs
+//	store/engine             runs
 //	store/kv/rangecount         runs
-//	store/kv/lsm                runs if FaultPlan.Pebble is set
-//	store/kv/memory             the engine otherwise; for tests only, because Pebble is not deterministic
+//	store/engine/lsm                runs if FaultPlan.Pebble is set
+//	store/engine/memory             the engine otherwise; for tests only, because Pebble is not deterministic
 //	store/kv/seeds              none: it is a part of the tests of kv
 //	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)

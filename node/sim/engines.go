@@ -5,9 +5,9 @@ import (
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // backend is the storage backend of one store: what survives the process. The store uses the simulated disk of the

@@ -68,7 +68,7 @@ func (h *host) checkSpace() {
 const maxUnflushed = 32
 
 // storeWaits reports whether err says that a flush found no space on a disk that is full. The store waits and
-// retries, as in node/store/kv/lsm/enospc.go.
+// retries, as in node/store/engine/lsm/enospc.go.
 func (h *host) storeWaits(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) || !h.diskFault.flushFails {
 		return false

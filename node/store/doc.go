@@ -1,7 +1,7 @@
 // Package store is the layer that holds the state which clients read and write. It has no code of its own.
 //
-//   - kv is the state machine: keys with their history, leases, and the commands that change them. kv/lsm stores its
-//     rows in Pebble, and kv/memory in memory, for simulations.
+//   - kv is the state machine: keys with their history, leases, and the commands that change them. engine/lsm stores its
+//     rows in Pebble, and engine/memory in memory, for simulations.
 //   - auth holds users, roles and permissions as an immutable value within that state.
 //   - limit has the fixed limits that kv and auth check when they apply a command.
 //   - turn shares the processors and the applier between users.

@@ -29,8 +29,8 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // The tests in this file run an Archiver on a store without Raft, and on the simulated clock of package synctest. That

@@ -17,8 +17,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 	"raftsman.dev/node/store/limit"
 )
 

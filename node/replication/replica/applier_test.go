@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // payloads returns a run of committed commands after an index, with payloads of the given sizes.

@@ -15,8 +15,8 @@ import (
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/memory"
 )
 
 // openOn opens the data directory of a file system in memory. Pebble cannot use that, so two files stand for a store

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/kv/rangecount"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // TestBlocksHaveLittleSpareCapacity: the receiver of the blocks bounds its memory by their length.

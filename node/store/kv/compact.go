@@ -3,7 +3,7 @@ package kv
 import (
 	"fmt"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // compact makes all revisions before the given one unreadable. That only changes one number: GC removes the data later.

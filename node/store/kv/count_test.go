@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv/rangecount"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // testEngine creates stores on one storage engine. The tests of the engine interface run on every engine.

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/engine/lsm"
 )
 
 // fullDisk simulates a disk on which one operation on some files fails while it is full.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Errors of commands and reads. The operation has changed nothing.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // generation is one database of the engine. It is closed once it is not current and no view uses it.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // blockBytes is the size at which a history block is closed.

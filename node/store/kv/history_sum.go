@@ -9,7 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // EventSum returns what an event adds to the history sum. A deletion has version 0. It is frozen: see the package doc.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Import is a snapshot that is being received, in a generation of its own. Its rows arrive in key order and are bulk

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/engine/lsm"
 )
 
 // ErrNoStore means that the directory contains no store.

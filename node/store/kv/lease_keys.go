@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // The keys of a lease are its rows a. They are never held in memory, because a lease may have very many.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // leasedKeys is the number of keys of each prefix in openWithLease.

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/limit"
 )
 

@@ -3,7 +3,7 @@ package kv
 import (
 	"fmt"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // lookup reads the newest versions of keys for writes. It must be closed before the state changes.

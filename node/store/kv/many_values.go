@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Separated values are stored in the order of their revisions. A range needs them in the order of their keys, so it

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 func onDisk(d *memory.Disk) Options {

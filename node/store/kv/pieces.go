@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/kv/rangecount"
 )
 

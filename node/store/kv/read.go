@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // errStop ends an iteration early. The function that iterates returns it.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // TestRejectedReadsDoNotAllocate: a read that exceeds the memory limit allocates no memory for the value, regardless of

@@ -10,8 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/lsm"
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/lsm"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // manyKeys is the number of keys of a large deletion in the tests of memory, and maxHeapGrowth how many bytes it may

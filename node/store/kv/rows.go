@@ -9,7 +9,7 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 const (

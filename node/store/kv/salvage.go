@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/lsm"
 )
 
 // Loss is a part of a state that a Salvager cannot provide, or cannot vouch for.

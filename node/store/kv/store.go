@@ -15,8 +15,8 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv/engine"
-	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/limit"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/lsm"
+	"raftsman.dev/node/store/engine/lsm"
 )
 
 // puts returns the entries first to last, each with one put of value to key(i).

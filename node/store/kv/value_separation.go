@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // A large value is separated: it is compressed and stored in a row of its own, whose key is the revision and the key of

@@ -10,7 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // compareRows checks that the rows of versions and values are exactly those that the history needs, as far as GC has

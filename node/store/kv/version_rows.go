@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"math"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Every version of a key is a row k. The versions of a key are neighbours, the newest first, so one seek finds the

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"raftsman.dev/node/store/kv/memory"
+	"raftsman.dev/node/store/engine/memory"
 )
 
 // TestRowsAreInOrder: rows sort by key and then by descending revision, whatever bytes the keys have, and the bound of

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // View is a consistent, pinned state of the store. It must be closed.

@@ -18,8 +18,8 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/kv"
-	"raftsman.dev/node/store/kv/lsm"
 )
 
 // MeasureInterval is the interval between measurements of free disk space, and between retries of a write of the

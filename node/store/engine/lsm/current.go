@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // formatState formats a state, or the error that prevents reading it.

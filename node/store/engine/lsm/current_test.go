@@ -6,7 +6,7 @@ import (
 	"errors"
 	"testing"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // TestGoldenCurrent pins the content of the file current. Version 1 is frozen.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"slices"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // db is an open generation.

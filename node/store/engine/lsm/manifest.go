@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // Pebble takes an invalid record of its manifest for a torn write. It opens at the state before that record, and

@@ -16,7 +16,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"raftsman.dev/node/store/kv/engine"
+	"raftsman.dev/node/store/engine"
 )
 
 // maxStates is the maximum number of states that are kept for a loss of power. Beyond it every other one is dropped, as
