@@ -1,0 +1,6 @@
+//go:build !invariants && !race
+
+package invariants
+
+// Enabled is set in builds that check invariants.
+const Enabled = false
