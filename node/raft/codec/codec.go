@@ -165,3 +165,14 @@ func (d *Decoder) Bytes() []byte {
 
 // Text reads a length-prefixed string.
 func (d *Decoder) Text() string { return string(d.Bytes()) }
+
+// Flags returns a byte whose bit i is set if argument i is true.
+func Flags(bits ...bool) byte {
+	var f byte
+	for i, set := range bits {
+		if set {
+			f |= 1 << i
+		}
+	}
+	return f
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
@@ -55,7 +56,7 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 		RangeRequest
 		bytes int
 	}{
-		"the last key, which is small": {RangeRequest{Limit: 1, Order: SortDescend}, largeValueBytes + keyBytes},
+		"the last key, which is small": {RangeRequest{Limit: 1, Order: SortDescend}, command.LargeValueBytes + keyBytes},
 		"the first key":                {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
 		"a filter":                     {RangeRequest{Limit: 1, MinMod: 2}, valueBytes + keyBytes},
 		"the past": {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+
+	"raftsman.dev/node/store/command"
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
@@ -63,7 +65,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 
 // command applies one command, unless it is a duplicate.
 func (b *batch) command(e *Entry) (res Result, err error) {
-	c, err := DecodeCommand(e.Command)
+	c, err := command.Decode(e.Command)
 	if err != nil {
 		return Result{}, err
 	}
@@ -87,30 +89,30 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	return res, err
 }
 
-func (b *batch) execute(c *Command, e *Entry) (res Result, err error) {
-	switch c.kind() {
-	case kindTxn:
+func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
+	switch c.Kind() {
+	case command.KindTxn:
 		res, err = b.txn(c, e)
-	case kindOpen:
+	case command.KindOpen:
 		b.meta.openToClients = true
-	case kindCompact:
+	case command.KindCompact:
 		err = b.compact(c.Compact)
-	case kindGrant:
+	case command.KindGrant:
 		err = b.grant(c.Grant, c.Caller, c.Limits)
-	case kindRevoke:
+	case command.KindRevoke:
 		err = b.revoke(c.Revoke)
-	case kindCheckpoint:
+	case command.KindCheckpoint:
 		err = b.checkpoint(c.Checkpoint)
-	case kindAuth:
+	case command.KindAuth:
 		res.Err = b.changeAuth(c.Auth)
-	case kindAlarm:
+	case command.KindAlarm:
 		res.Succeeded, err = b.changeAlarm(c.Alarm)
 	}
 	return res, err
 }
 
 // admit reports whether a command is not a duplicate, and records it in the window of its origin.
-func (b *batch) admit(c *Command) bool {
+func (b *batch) admit(c *command.Command) bool {
 	w, changed := b.windows[c.ID.Origin]
 	if !changed {
 		w = b.s.windows[c.ID.Origin]
@@ -122,7 +124,7 @@ func (b *batch) admit(c *Command) bool {
 }
 
 // txn plans a transaction, then executes it at one new revision if it writes.
-func (b *batch) txn(c *Command, e *Entry) (Result, error) {
+func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	p := &b.planner
 	p.begin(b, c.Limits, e.NoAnswer)
 	defer p.end()
@@ -184,13 +186,13 @@ func (e *txnExecution) run(b *branch) (Result, error) {
 	return Result{Revision: e.meta.revision, Succeeded: b.succeeded, Responses: b.results}, nil
 }
 
-func (e *txnExecution) put(p *PutRequest) error {
+func (e *txnExecution) put(p *command.PutRequest) error {
 	next, err := e.versionOf(p, e.nextRevision)
 	if err != nil {
 		return err
 	}
 
-	compressed := p.compressed
+	compressed := p.Compressed()
 	if p.IgnoreValue {
 		compressed = nil
 	}
@@ -200,7 +202,7 @@ func (e *txnExecution) put(p *PutRequest) error {
 }
 
 // versionOf returns the version that a put writes at a revision.
-func (b *batch) versionOf(p *PutRequest, at Revision) (next pending, err error) {
+func (b *batch) versionOf(p *command.PutRequest, at Revision) (next pending, err error) {
 	next.hash = b.hash(p.Key)
 	next.kv = KeyValue{
 		Key:            p.Key,

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -46,34 +47,21 @@ func (b *batch) changeAuth(c *auth.Change) error {
 	return nil
 }
 
-// isInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
-func (c *Command) isInternal() bool {
-	switch c.kind() {
-	case kindOpen, kindCheckpoint:
-		return true
-	case kindRevoke:
-		return c.Revoke.Term != 0
-	case kindAuth:
-		return c.Auth.Op == auth.SetManaged
-	}
-	return false
-}
-
 // authorize checks a command against the permissions at its position in the log.
-func (b *batch) authorize(c *Command) error {
-	if !b.auth.Enabled() || c.isInternal() {
+func (b *batch) authorize(c *command.Command) error {
+	if !b.auth.Enabled() || c.IsInternal() {
 		return nil
 	}
 	rights, err := b.auth.RightsOf(c.Caller)
 	if err != nil {
 		return err
 	}
-	return c.authorize(rights, b)
+	return authorizeCommand(c, rights, b)
 }
 
 // Authorize returns auth.ErrDenied unless the rights permit a command, or a read-only transaction, on the current
 // state.
-func (s *Store) Authorize(r auth.Rights, c Command) error { return c.authorize(r, s) }
+func (s *Store) Authorize(r auth.Rights, c command.Command) error { return authorizeCommand(&c, r, s) }
 
 // leaseState is a state of the leases against which commands are authorized: the store, or a batch.
 type leaseState interface {
@@ -103,18 +91,18 @@ func (b *batch) leaseOwner(id int64) (string, error) {
 	return l.Owner, nil
 }
 
-func (c *Command) authorize(r auth.Rights, state leaseState) error {
+func authorizeCommand(c *command.Command, r auth.Rights, state leaseState) error {
 	if r.Unrestricted() {
 		return nil
 	}
 
 	var leases []int64
-	switch c.kind() {
-	case kindGrant:
+	switch c.Kind() {
+	case command.KindGrant:
 		return nil
-	case kindTxn:
-		var attaching []*PutRequest
-		if err := c.Txn.authorize(r, &attaching); err != nil {
+	case command.KindTxn:
+		var attaching []*command.PutRequest
+		if err := authorizeTxn(&c.Txn, r, &attaching); err != nil {
 			return err
 		}
 		for _, p := range attaching {
@@ -125,7 +113,7 @@ func (c *Command) authorize(r auth.Rights, state leaseState) error {
 		}
 		slices.Sort(leases)
 		leases = slices.Compact(leases)
-	case kindRevoke:
+	case command.KindRevoke:
 		leases = c.Revoke.Leases
 		if err := authorizeRevoke(r, state, leases); err != nil {
 			return err
@@ -167,7 +155,7 @@ func authorizeRevoke(r auth.Rights, state leaseState, leases []int64) error {
 
 // authorizeAttach permits a key on another user's lease only if that user may write it, too. With any other key the
 // owner could no longer renew or use its own lease.
-func authorizeAttach(r auth.Rights, state leaseState, p *PutRequest) error {
+func authorizeAttach(r auth.Rights, state leaseState, p *command.PutRequest) error {
 	owner, err := state.leaseOwner(p.Lease)
 	if err != nil || !isForeign(r, owner) {
 		return err
@@ -175,16 +163,16 @@ func authorizeAttach(r auth.Rights, state leaseState, p *PutRequest) error {
 	return r.Of(owner).Check(auth.Write, auth.RangeOf(p.Key, nil))
 }
 
-// authorize checks the compares and both branches, at every depth. It collects the puts that name a lease.
-func (t *Txn) authorize(r auth.Rights, attaching *[]*PutRequest) error {
+// authorizeTxn checks the compares and both branches, at every depth. It collects the puts that name a lease.
+func authorizeTxn(t *command.Txn, r auth.Rights, attaching *[]*command.PutRequest) error {
 	for i := range t.Compares {
 		if err := r.Check(auth.Read, auth.RangeOf(t.Compares[i].Key, t.Compares[i].End)); err != nil {
 			return err
 		}
 	}
-	for _, ops := range [][]Op{t.Success, t.Failure} {
+	for _, ops := range [][]command.Op{t.Success, t.Failure} {
 		for i := range ops {
-			if err := ops[i].authorize(r, attaching); err != nil {
+			if err := authorizeOp(&ops[i], r, attaching); err != nil {
 				return err
 			}
 		}
@@ -192,7 +180,7 @@ func (t *Txn) authorize(r auth.Rights, attaching *[]*PutRequest) error {
 	return nil
 }
 
-func (o *Op) authorize(r auth.Rights, attaching *[]*PutRequest) error {
+func authorizeOp(o *command.Op, r auth.Rights, attaching *[]*command.PutRequest) error {
 	switch {
 	case o.Range != nil:
 		return r.Check(auth.Read, auth.RangeOf(o.Range.Key, o.Range.End))
@@ -204,7 +192,7 @@ func (o *Op) authorize(r auth.Rights, attaching *[]*PutRequest) error {
 	case o.Delete != nil:
 		return r.Check(writeAccess(o.Delete.PrevKV), auth.RangeOf(o.Delete.Key, o.Delete.End))
 	case o.Txn != nil:
-		return o.Txn.authorize(r, attaching)
+		return authorizeTxn(o.Txn, r, attaching)
 	}
 	return auth.ErrDenied
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 )
 
 // authStep is a command with its expected error.
@@ -154,7 +155,7 @@ func TestCommandVersion6IsFrozen(t *testing.T) {
 	} {
 		c.ID = CommandID{Origin: 1, Boot: 2, Seq: 3}
 		got := c.AppendTo(nil)
-		again, err := DecodeCommand(got)
+		again, err := command.Decode(got)
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") || err != nil || !reflect.DeepEqual(c, again) {
 			t.Errorf("%x, want %s; decoded as %+v, %v", got, want, again, err)
 		}

@@ -20,21 +20,8 @@ func (b Budget) reserve(bytes int) error {
 	return b.Reserve(bytes)
 }
 
-// The unit of work is the time in which a scan passes one key, about 0.3 µs. All but stepWork are frozen, because they
-// decide which commands are rejected.
-const (
-	// bytesPerKey is how many bytes of keys and values count as one more key.
-	bytesPerKey = 256
-	// lookupWork is the work to find one key.
-	lookupWork = 10
-	// seekWork is the work to begin a scan.
-	seekWork = 100
-	// stepWork is the work between two calls of Budget.Step.
-	stepWork = 1024
-)
-
-// keyWork returns the work to visit a key, of which that many bytes are read.
-func keyWork(bytes int) int { return 1 + bytes/bytesPerKey }
+// stepWork is the work between two calls of Budget.Step.
+const stepWork = 1024
 
 // meter counts the work of a client's read. A nil meter counts nothing.
 type meter struct {

@@ -3,11 +3,12 @@ package kv
 import (
 	"fmt"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
 // compact makes all revisions before the given one unreadable. That only changes one number: GC removes the data later.
-func (b *batch) compact(c *Compaction) error {
+func (b *batch) compact(c *command.Compaction) error {
 	switch {
 	case c.Revision <= b.meta.compacted:
 		return fmt.Errorf("compact at revision %d, already compacted at %d: %w",

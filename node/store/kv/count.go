@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv/rangecount"
 )
 
@@ -84,7 +85,7 @@ func (c *rangeCount) end() {
 func (c *rangeCount) count(lo, hi []byte) (int64, error) {
 	defer c.end()
 
-	if err := c.view.meter.add(seekWork); err != nil {
+	if err := c.view.meter.add(command.SeekWork); err != nil {
 		return 0, err
 	}
 	if c.past != nil {

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"math"
 	"sync"
+
+	"raftsman.dev/node/store/command"
 )
 
 // Every page of a list at an earlier revision returns the number of all remaining keys at that revision. It is the
@@ -97,7 +99,7 @@ func (s storedState) lostKeys(keys span, maxEvents int64) (n int64, ok bool, err
 			n--
 		}
 
-		return s.meter.add(keyWork(len(e.KV.Key)))
+		return s.meter.add(command.KeyWork(len(e.KV.Key)))
 	})
 	return n, err == nil, withoutStop(err)
 }

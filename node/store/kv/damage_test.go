@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/command"
 )
 
 // storeWithValues writes a store whose newest table holds separated values, and returns the path of that table.
@@ -90,7 +92,7 @@ func TestBackgroundWorkPausesAtDamage(t *testing.T) {
 // TestDamagedResponse: a write is applied although a value that only its response needs is lost.
 func TestDamagedResponse(t *testing.T) {
 	w, s := &entryBuilder{}, newLimitStore(t).Store
-	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", largeValueBytes))})
+	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", command.LargeValueBytes))})
 
 	rows := rowWriter{Batch: s.gen.db.NewBatch(0)}
 	defer rows.Close()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/command"
 )
 
 // MaxInFlight is the maximum number of commands that an origin may have in flight. A command that is further beyond the
@@ -21,7 +22,7 @@ type window struct {
 
 // admit reports whether the command must be applied, and marks it as applied. Commands from an older boot than the
 // newest one are rejected: the origin no longer waits for them.
-func (w *window) admit(id CommandID, floor uint64) bool {
+func (w *window) admit(id command.ID, floor uint64) bool {
 	switch {
 	case id.Boot < w.boot:
 		return false

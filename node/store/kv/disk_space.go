@@ -3,38 +3,22 @@ package kv
 import (
 	"context"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
-// Estimates of the disk space that commands need.
-const (
-	// operationBytes is the size of a command, a compare or an operation in the log, without keys and values.
-	operationBytes = 64
-	// deletedKeyCopies is how often a deletion writes its key: in rows k, h and a, and again when GC removes it.
-	deletedKeyCopies = 4
-	// maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
-	maxAnonymousRepairBytes = 4 << 10
-)
-
-// Grows reports whether the command may increase the size of the data, as in etcd: a branch of its transaction puts a
-// key, or it grants a lease.
-func (c *Command) Grows() bool {
-	if c.Grant != nil {
-		return true
-	}
-	isNoPut := func(op *Op) bool { return op.Put == nil }
-	return c.kind() == kindTxn && !c.Txn.all(isNoPut)
-}
+// maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
+const maxAnonymousRepairBytes = 4 << 10
 
 // Repairs reports whether a command may use the last disk space: it does not grow, and root or the operator has issued
 // it. The expiry of leases and their checkpoints do not count, because any user can cause them. While authentication is
 // disabled every client is root, so only small commands count.
-func (s *Store) Repairs(c *Command) bool {
+func (s *Store) Repairs(c *command.Command) bool {
 	switch {
 	case c.Grows():
 		return false
-	case c.isInternal():
-		return c.kind() == kindOpen || c.kind() == kindAuth
+	case c.IsInternal():
+		return c.Kind() == command.KindOpen || c.Kind() == command.KindAuth
 	}
 
 	state := s.Auth()
@@ -47,52 +31,12 @@ func (s *Store) Repairs(c *Command) bool {
 	return err == nil && rights.Unrestricted()
 }
 
-// DiskBytes estimates how many bytes the command writes to log and store. If deletesMany is set, it deletes ranges or
-// revokes leases, and writes Store.DeletionBytes in addition.
-func (c *Command) DiskBytes() (size int64, deletesMany bool) {
-	if c.kind() != kindTxn {
-		return operationBytes, c.kind() == kindRevoke
-	}
-
-	noRange := c.Txn.all(func(op *Op) bool { return op.Delete == nil || len(op.Delete.End) == 0 })
-	return int64(c.Txn.diskBytes()), !noRange
-}
-
-func (t *Txn) diskBytes() int {
-	size := operationBytes
-	for i := range t.Compares {
-		c := &t.Compares[i]
-		size += operationBytes + len(c.Key) + len(c.End) + len(c.Value)
-	}
-
-	for _, ops := range [][]Op{t.Success, t.Failure} {
-		for i := range ops {
-			size += operationBytes + ops[i].diskBytes()
-		}
-	}
-	return size
-}
-
-func (o *Op) diskBytes() int {
-	switch {
-	case o.Put != nil:
-		return 2 * (len(o.Put.Key) + len(o.Put.Value))
-	case o.Delete != nil:
-		return (1+deletedKeyCopies)*len(o.Delete.Key) + len(o.Delete.End)
-	case o.Range != nil:
-		return len(o.Range.Key) + len(o.Range.End)
-	case o.Txn != nil:
-		return o.Txn.diskBytes()
-	}
-	return 0
-}
-
 // DeletionBytes estimates how many bytes a command adds to the store by deleting ranges, in any branch, or by revoking
 // leases, and returns the number of these keys. It stops counting once size exceeds limit. Errors: ErrClosed,
 // ErrCorrupt, an error of the disk, the context's, or ErrWork of package limit.
-func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (size int64, keys int, err error) {
+func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int64) (size int64, keys int, err error) {
 	count := func(key []byte) error {
-		size += int64(operationBytes + deletedKeyCopies*len(key))
+		size += command.DeletionBytes(key)
 		if size > limit {
 			return errStop
 		}
@@ -100,10 +44,10 @@ func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (siz
 		return ctx.Err()
 	}
 
-	v := s.View().Within(ctx, c.scanBudget())
+	v := s.View().Within(ctx, scanBudget(c))
 	defer v.Close()
 
-	if c.kind() == kindRevoke {
+	if c.Kind() == command.KindRevoke {
 		err = v.eachRevoked(c.Revoke, count)
 	} else {
 		err = v.eachInDeletedRanges(&c.Txn, count)
@@ -112,7 +56,7 @@ func (s *Store) DeletionBytes(ctx context.Context, c *Command, limit int64) (siz
 }
 
 // scanBudget keeps the measurement of a transaction within the work that the transaction itself may do.
-func (c *Command) scanBudget() Budget {
+func scanBudget(c *command.Command) Budget {
 	if c.Limits.Work == 0 || c.Limits.FreePass {
 		return Budget{}
 	}
@@ -128,14 +72,14 @@ func (c *Command) scanBudget() Budget {
 }
 
 // eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.
-func (v *View) eachInDeletedRanges(t *Txn, f func(key []byte) error) (err error) {
+func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (err error) {
 	var deleted coverage
-	t.all(func(op *Op) bool {
+	t.All(func(op *command.Op) bool {
 		if op.Delete == nil {
 			return true
 		}
 
-		lo, hi, one := bounds(op.Delete.Key, op.Delete.End)
+		lo, hi, one := command.Bounds(op.Delete.Key, op.Delete.End)
 		if one {
 			return true
 		}
@@ -150,7 +94,7 @@ func (v *View) eachInDeletedRanges(t *Txn, f func(key []byte) error) (err error)
 }
 
 // eachRevoked calls f with the keys of the leases, until f returns an error.
-func (v *View) eachRevoked(r *Revocation, f func(key []byte) error) error {
+func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) error {
 	keys := attachedIter{r: v.snap}
 	defer keys.close()
 

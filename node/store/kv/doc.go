@@ -152,52 +152,6 @@
 //
 // A read that is not in the log has no limit of its own. Its caller passes a Budget, and can pause or stop it.
 //
-// # Commands (version 6, frozen)
-//
-// The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
-// length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
-//
-//	command       version (1), origin, boot, sequence, floor, the caller's name and number, limits, kind (1), then
-//	0 txn         a transaction
-//	1 open        nothing
-//	2 compact     revision (s)
-//	3 grant       lease (s), TTL in seconds (s)
-//	4 revoke      term, seen index, list of leases (s); see Revocation
-//	5 checkpoint  term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
-//	6 auth        a change of users or roles, in the format of package auth
-//	7 alarm       member, type (1): 1 NOSPACE, 2 CORRUPT; flags (1): 1 activate
-//
-//	limits     work, flags (1): 1 free pass; bytes of the response, leases; see Limits
-//	txn        list of compares, list of operations if all compares hold, list of operations otherwise
-//	compare    target (1): 0 version, 1 create revision, 2 modification revision, 3 value, 4 lease;
-//	           result (1): 0 equal, 1 greater, 2 less, 3 not equal; key, end, number (s), value
-//	operation  kind (1), then
-//	1 range    flags (1): 1 keys only, 2 count only; order (1): 0 none, 1 ascending, 2 descending;
-//	           sort target (1): 0 key, 1 version, 2 create revision, 3 modification revision, 4 value;
-//	           key, end, limit (s), revision (s), lowest and highest modification revision (s, s),
-//	           lowest and highest create revision (s, s)
-//	2 put      flags (1): 1 return the previous version, 2 keep the value, 4 keep the lease, 8 the value is a
-//	           block of S2, at most 16 times smaller than its content; key, value, lease (s)
-//	3 delete   flags (1): 1 return the previous versions; key, end
-//	4 txn      a transaction
-//
-// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. So does another
-// version: a member stops at such an entry instead of applying it differently from its peers. A release that adds a
-// version must read the previous one, and may write the new one only when all members can read it. The handshake
-// between members carries their versions (package transport).
-//
-// A command without a caller has an empty name and the number 0. While authentication is enabled, a
-// command fails unless the caller's permissions at that position in the log allow it (auth.go). The commands of the
-// cluster itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic
-// compaction names the user root. The caller of a grant becomes the owner of the lease.
-//
-// A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
-// its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty
-// window. The floor is the highest that any command of that boot carried, where a command's floor counts as its own
-// sequence at most.
-//
-// A range in a transaction reads what the transaction has written, unless it names a revision.
-//
 // # Checksums
 //
 // StateHash is a running CRC-32C of everything that commands have written, in order. A put adds the length of the key,

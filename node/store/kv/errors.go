@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -14,7 +15,7 @@ var (
 	ErrCompacted      = errors.New("revision has been compacted")
 	ErrFutureRevision = errors.New("revision is in the future")
 	ErrLeaseExists    = errors.New("lease exists")
-	ErrDuplicateKey   = errors.New("key is written twice in one transaction")
+	ErrDuplicateKey   = command.ErrDuplicateKey
 	// ErrFenced means that the command was decided by the leader of another term.
 	ErrFenced = errors.New("the command was decided by the leader of another term")
 )
@@ -23,7 +24,7 @@ var (
 	// ErrCorrupt matches all errors about damaged stored data.
 	ErrCorrupt = engine.ErrCorrupt
 	// ErrMalformed matches errors about a command or snapshot chunk that cannot be decoded.
-	ErrMalformed = errors.New("malformed")
+	ErrMalformed = command.ErrMalformed
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("store is closed")
 )

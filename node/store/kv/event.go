@@ -18,7 +18,10 @@ type versionPlace struct {
 // rowBytes returns about how much space the rows of the version take.
 func (v versionPlace) rowBytes(key []byte) int64 {
 	const overhead = 24
-	rows := 1 + countTrue(v.separated)
+	rows := 1
+	if v.separated {
+		rows++
+	}
 	return int64(rows*(overhead+len(key))) + int64(v.valueBytes)
 }
 
@@ -45,21 +48,6 @@ type Changes struct {
 	// Switched is set if the store has switched to the state of a snapshot. Blocks and Leases are empty then, and the
 	// receiver reads the new state from a View.
 	Switched bool
-}
-
-// Lease is a lease as the store saves it.
-type Lease struct {
-	ID int64
-	// TTL is the granted time to live, in seconds.
-	TTL int64
-	// RemainingTTL is the remaining TTL by the newest checkpoint, in seconds; 0 means the whole TTL.
-	RemainingTTL int64
-	// Granted is the index of the entry that granted the lease. It distinguishes leases that reuse an ID after a
-	// revocation.
-	Granted uint64
-	// Owner is the user that granted the lease. It is empty if authentication was disabled then, or if the lease was
-	// imported.
-	Owner string
 }
 
 // LeaseChange is one change of a lease: its new state, or its revocation.

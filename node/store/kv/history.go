@@ -51,7 +51,7 @@ func AppendEvent(block []byte, last Revision, e *Event) []byte {
 
 	block = binary.AppendUvarint(block, uint64(e.replaced.revision))
 	if e.replaced.revision != 0 {
-		block = binary.AppendUvarint(block, uint64(e.replaced.valueBytes)<<1|uint64(flags(e.replaced.separated)))
+		block = binary.AppendUvarint(block, uint64(e.replaced.valueBytes)<<1|uint64(codec.Flags(e.replaced.separated)))
 	}
 
 	var room [64]byte

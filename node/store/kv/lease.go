@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -118,13 +119,13 @@ func (b *batch) setLease(l Lease, deleted bool) {
 	b.row = rowLease(b.row[:0], l.ID)
 	n := len(b.row)
 	if !deleted {
-		b.row = l.append(b.row)
+		b.row = appendLease(b.row, &l)
 	}
 	b.meta.hashRow(&b.buf, b.row[:n], b.row[n:])
 }
 
 // grant creates a lease that belongs to the caller.
-func (b *batch) grant(l *Lease, caller auth.Caller, limits Limits) error {
+func (b *batch) grant(l *Lease, caller auth.Caller, limits command.Limits) error {
 	if _, exists := b.lease(l.ID); exists {
 		return fmt.Errorf("lease %016x: %w", uint64(l.ID), ErrLeaseExists)
 	}
@@ -140,7 +141,7 @@ func (b *batch) grant(l *Lease, caller auth.Caller, limits Limits) error {
 	return nil
 }
 
-func (b *batch) revoke(r *Revocation) error {
+func (b *batch) revoke(r *command.Revocation) error {
 	if r.Term != 0 && r.Term != b.meta.Term {
 		return fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
 	}
@@ -175,7 +176,7 @@ func (b *batch) revokeOne(id int64) error {
 	return nil
 }
 
-func (b *batch) checkpoint(c *Checkpoint) error {
+func (b *batch) checkpoint(c *command.Checkpoint) error {
 	if c.Term != 0 && c.Term != b.meta.Term {
 		return fmt.Errorf("checkpoint leases of term %d: %w", c.Term, ErrFenced)
 	}
@@ -211,7 +212,7 @@ func (b *batch) fillLeases(rows *rowWriter) {
 		l, present := b.lease(id)
 		b.buf = rowLease(b.buf[:0], id)
 		n := len(b.buf)
-		b.buf = l.append(b.buf)
+		b.buf = appendLease(b.buf, &l)
 		rows.setOrDelete(b.buf[:n], b.buf[n:], present)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
@@ -42,7 +43,7 @@ func (c *leaseCounts) apply(changes *leaseCounts) {
 
 // checkGrant returns an error unless a caller may have one more lease. A user without the role root may have half of
 // the leases that the others leave, so that no user can take them all.
-func (b *batch) checkGrant(caller auth.Caller, limits Limits) error {
+func (b *batch) checkGrant(caller auth.Caller, limits command.Limits) error {
 	most := cmp.Or(limits.Leases, limit.DefaultLeases)
 	all := b.s.leaseCounts.all + b.leaseCounts.all
 	if all >= most {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -49,7 +50,7 @@ func (a *attachedIter) seek(from []byte) ([]byte, error) {
 func (a *attachedIter) next() ([]byte, error) { return a.key(a.it.Next()) }
 
 func (a *attachedIter) key(found bool) ([]byte, error) {
-	if err := a.meter.add(lookupWork); err != nil {
+	if err := a.meter.add(command.LookupWork); err != nil {
 		return nil, err
 	}
 	if !found {

@@ -4,27 +4,12 @@ import (
 	"errors"
 	"fmt"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
 // The checks of the fixed limits (package limit). The work of a transaction is counted in work.go, and leases in
 // lease_counts.go.
-
-// checkKeys returns limit.ErrKeyBytes unless the key and the end of a range are short enough.
-func checkKeys(key, end []byte) error {
-	if max(len(key), len(end)) > limit.BoundBytes {
-		return limit.ErrKeyBytes
-	}
-	return nil
-}
-
-// checkStoredKey returns an error that matches limit.ErrKeyBytes unless a key may be stored.
-func checkStoredKey(key []byte) error {
-	if len(key) > limit.KeyBytes {
-		return fmt.Errorf("the key that begins with %q has %d bytes: %w", key[:64], len(key), limit.ErrKeyBytes)
-	}
-	return nil
-}
 
 // Census checks the data of another store against the fixed limits, so that an import can be refused before it begins.
 // The zero value is empty.
@@ -35,7 +20,7 @@ type Census struct {
 
 // AddKey counts a key that the import would write, also one of its history.
 func (c *Census) AddKey(key []byte) {
-	err := checkStoredKey(key)
+	err := command.CheckStoredKey(key)
 	if err == nil {
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -17,7 +18,11 @@ const fetchers = 4
 
 // fetchWork returns the work to read the value of a scanned version.
 func (kv *KeyValue) fetchWork() int {
-	return keyWork(kv.ValueBytes()) + lookupWork*countTrue(kv.separated())
+	work := command.KeyWork(kv.ValueBytes())
+	if kv.separated() {
+		work += command.LookupWork
+	}
+	return work
 }
 
 // fetchAll reads the values in rounds. Only a read with a Budget.Step uses further goroutines: its caller bounds the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
@@ -22,14 +23,14 @@ import (
 // planner plans one transaction. Its methods return the errors of the command, of its limits, and of the store.
 type planner struct {
 	b        *batch
-	limits   Limits
+	limits   command.Limits
 	noAnswer bool // no client waits for the response, or a value in it is damaged
 	newest   plannedState
 
 	// The writes so far.
-	unindexed   []*Op    // puts and deletes of single keys that no read has needed yet
-	written     writeSet // the other ones
-	deleted     coverage // ranges
+	unindexed   []*command.Op // puts and deletes of single keys that no read has needed yet
+	written     writeSet      // the other ones
+	deleted     coverage      // ranges
 	deletesPuts bool
 
 	// The costs so far; see work.go.
@@ -39,7 +40,7 @@ type planner struct {
 	keptValues, keptBytes int
 }
 
-func (p *planner) begin(b *batch, limits Limits, noAnswer bool) {
+func (p *planner) begin(b *batch, limits command.Limits, noAnswer bool) {
 	if limits.Work == 0 {
 		limits.Work = limit.DefaultWork
 		limits.FreePass = true
@@ -57,7 +58,7 @@ func (p *planner) end() {
 }
 
 // plan returns the branch that a transaction executes, with the results of its reads.
-func (p *planner) plan(t *Txn) (branch, error) {
+func (p *planner) plan(t *command.Txn) (branch, error) {
 	if err := t.Check(); err != nil { // of a decoded command, it can only be the error of a limit
 		return branch{}, err
 	}
@@ -70,7 +71,7 @@ func (p *planner) plan(t *Txn) (branch, error) {
 	}
 
 	// The client API has checked this too, but the history cannot represent a key that is written twice.
-	if p.deletesPuts, err = t.checkDuplicateWrites(context.Background()); err != nil {
+	if p.deletesPuts, err = t.CheckDuplicateWrites(context.Background()); err != nil {
 		return branch{}, err
 	}
 
@@ -97,7 +98,7 @@ func (p *planner) check(b *branch) (err error) {
 	return err
 }
 
-func (p *planner) checkPut(put *PutRequest) error {
+func (p *planner) checkPut(put *command.PutRequest) error {
 	if put.Lease != 0 {
 		if _, ok := p.b.lease(put.Lease); !ok {
 			return fmt.Errorf("lease %016x: %w", uint64(put.Lease), ErrLeaseNotFound)
@@ -152,14 +153,14 @@ func (p *planner) readAll(b *branch) (err error) {
 	return err
 }
 
-func (p *planner) newRead(r *RangeRequest, src plannedState) *rangeRead {
+func (p *planner) newRead(r *command.RangeRequest, src plannedState) *rangeRead {
 	return &rangeRead{RangeRequest: r, src: &src, reserve: p.addResponse, discard: p.noAnswer}
 }
 
 // noteKey notes the write of a single key. If prevKV is set, it returns the version before it, if there is one.
-func (p *planner) noteKey(op *Op, key []byte, prevKV bool) (prev []KeyValue, err error) {
+func (p *planner) noteKey(op *command.Op, key []byte, prevKV bool) (prev []KeyValue, err error) {
 	if prevKV {
-		res, err := p.newRead(&RangeRequest{Key: key}, p.newest).read()
+		res, err := p.newRead(&command.RangeRequest{Key: key}, p.newest).read()
 		if err != nil {
 			return nil, err
 		}
@@ -172,7 +173,7 @@ func (p *planner) noteKey(op *Op, key []byte, prevKV bool) (prev []KeyValue, err
 // noteDelete is noteKey for the delete at an index of a branch.
 func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	d := b.ops[i].Delete
-	lo, hi, one := bounds(d.Key, d.End)
+	lo, hi, one := command.Bounds(d.Key, d.End)
 	if one {
 		return p.noteKey(&b.ops[i], lo, d.PrevKV)
 	}
@@ -182,10 +183,10 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	}
 	b.deleted[i] = p.deleted.add(span{lo, hi})
 	if p.limits.FreePass && !d.PrevKV { // no key can reach a limit
-		return nil, p.addWork(seekWork * len(b.deleted[i]))
+		return nil, p.addWork(command.SeekWork * len(b.deleted[i]))
 	}
 
-	read := p.newRead(&RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
+	read := p.newRead(&command.RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
 	for _, s := range b.deleted[i] {
 		if err := read.scan(s.lo, s.hi); err != nil {
 			return nil, err

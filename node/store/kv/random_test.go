@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/store/command"
 )
 
 // small returns options with which little data rotates memtables, overflows the cache, is counted in stretches and has
@@ -405,7 +406,7 @@ func (p *modelTest) catchUp(s *Store) {
 				want += " [ ]"
 			}
 			if have != want {
-				c, _ := DecodeCommand(p.log[at+uint64(i)].Command)
+				c, _ := command.Decode(p.log[at+uint64(i)].Command)
 				p.fatalf("result of entry %d\n have %s\n want %s\n of %+v", at+uint64(i)+1, have, want, c)
 			}
 		}
@@ -666,5 +667,29 @@ func testAgainstModel(t *testing.T, g testEngine) {
 				t.Fatal(err)
 			}
 		})
+	}
+}
+
+// TestCheckWritesAgainstModel compares CheckWrites with a naive implementation, on random transactions.
+func TestCheckWritesAgainstModel(t *testing.T) {
+	for _, seed := range seeds.Of(t, 4) {
+		g := newGenerator(seed)
+		refused, both := 0, 0
+		for range 20_000 {
+			x := g.txn(0, false)
+			rewrites, err := x.CheckDuplicateWrites(t.Context())
+			if want := modelWrites(x); sentinel(err) != sentinel(want) {
+				t.Fatalf("seed %d: %v, want %v, of %+v", seed, err, want, x)
+			}
+			if err != nil {
+				refused++
+			} else if rewrites {
+				both++
+			}
+		}
+
+		if refused < 1000 || both < 20 {
+			t.Errorf("seed %d: %d refused, %d put and delete a key", seed, refused, both)
+		}
 	}
 }

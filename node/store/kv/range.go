@@ -6,6 +6,8 @@ import (
 	"container/heap"
 	"errors"
 	"slices"
+
+	"raftsman.dev/node/store/command"
 )
 
 // answerBytes returns about how many bytes a key takes in a response.
@@ -17,7 +19,7 @@ func answerBytes(kv *KeyValue) int {
 // rangeRead reads one range. It holds no more keys than the limit of the range, and reads only the separated values
 // that it returns or sorts by.
 type rangeRead struct {
-	*RangeRequest
+	*command.RangeRequest
 	src state
 	// reserve is Budget.Reserve. What it receives depends only on the logical state.
 	reserve func(bytes int) error
@@ -33,7 +35,7 @@ type rangeRead struct {
 // read returns the result without its revision. The caller owns it.
 func (r *rangeRead) read() (*RangeResult, error) {
 	var err error
-	lo, hi, one := bounds(r.Key, r.End)
+	lo, hi, one := command.Bounds(r.Key, r.End)
 	if one {
 		err = r.readKey(lo)
 	} else {
@@ -92,7 +94,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	switch {
 	case r.dropsValue():
 		*kv = kv.withoutValue()
-	case r.Target == SortByValue:
+	case r.Target == command.SortByValue:
 		if *kv, err = r.src.complete(*kv); err != nil {
 			return err
 		}
@@ -133,8 +135,8 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 
 // heldBytes returns the memory of a key during the scan. A large value counts only once it is certain to be read.
 func (r *rangeRead) heldBytes(kv *KeyValue) int {
-	if r.selects() && r.Target != SortByValue {
-		return answerBytes(kv) - max(kv.ValueBytes()-largeValueBytes, 0)
+	if r.selects() && r.Target != command.SortByValue {
+		return answerBytes(kv) - max(kv.ValueBytes()-command.LargeValueBytes, 0)
 	}
 	return answerBytes(kv)
 }
@@ -184,26 +186,28 @@ func (h lastOnTop) Swap(i, j int)      { h.res.KVs[i], h.res.KVs[j] = h.res.KVs[
 func (lastOnTop) Push(any)             {}
 func (lastOnTop) Pop() any             { return nil }
 
-func (r *RangeRequest) inKeyOrder() bool { return r.Target == SortByKey && r.Order != SortDescend }
+func (r *rangeRead) inKeyOrder() bool {
+	return r.Target == command.SortByKey && r.Order != command.SortDescend
+}
 
 // selects reports whether a later key may take the place of an earlier one.
-func (r *RangeRequest) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
+func (r *rangeRead) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
 
 // endsAtLimit reports whether the first match beyond the limit completes the result. With neither a sort order nor a
 // filter, etcd sorts only the keys up to that one.
-func (r *RangeRequest) endsAtLimit() bool {
-	return r.Limit > 0 && (r.inKeyOrder() || (r.Order == SortNone && !r.filtered()))
+func (r *rangeRead) endsAtLimit() bool {
+	return r.Limit > 0 && (r.inKeyOrder() || (r.Order == command.SortNone && !r.filtered()))
 }
 
 // dropsValue reports whether values are neither returned nor used for sorting.
-func (r *RangeRequest) dropsValue() bool { return r.KeysOnly && r.Target != SortByValue }
+func (r *rangeRead) dropsValue() bool { return r.KeysOnly && r.Target != command.SortByValue }
 
-func (r *RangeRequest) filtered() bool {
+func (r *rangeRead) filtered() bool {
 	return r.MinMod != 0 || r.MaxMod != 0 || r.MinCreate != 0 || r.MaxCreate != 0
 }
 
 // matches reports whether a version passes the filters on revisions.
-func (r *RangeRequest) matches(kv *KeyValue) bool {
+func (r *rangeRead) matches(kv *KeyValue) bool {
 	return between(kv.ModRevision, r.MinMod, r.MaxMod) && between(kv.CreateRevision, r.MinCreate, r.MaxCreate)
 }
 
@@ -213,23 +217,23 @@ func between(r, lowest, highest Revision) bool {
 }
 
 // order compares as etcd sorts: a sort target without an order means ascending. Equal elements stay in key order.
-func (r *RangeRequest) order(a, b *KeyValue) int {
+func (r *rangeRead) order(a, b *KeyValue) int {
 	n := r.compare(a, b)
-	if r.Order == SortDescend {
+	if r.Order == command.SortDescend {
 		n = -n
 	}
 	return cmp.Or(n, bytes.Compare(a.Key, b.Key))
 }
 
-func (r *RangeRequest) compare(a, b *KeyValue) int {
+func (r *rangeRead) compare(a, b *KeyValue) int {
 	switch r.Target {
-	case SortByVersion:
+	case command.SortByVersion:
 		return cmp.Compare(a.Version, b.Version)
-	case SortByCreate:
+	case command.SortByCreate:
 		return cmp.Compare(a.CreateRevision, b.CreateRevision)
-	case SortByMod:
+	case command.SortByMod:
 		return cmp.Compare(a.ModRevision, b.ModRevision)
-	case SortByValue:
+	case command.SortByValue:
 		return bytes.Compare(a.Value, b.Value)
 	}
 	return bytes.Compare(a.Key, b.Key)

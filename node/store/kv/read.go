@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -56,12 +57,12 @@ func getMeta(r engine.Reader) (m meta, ok bool, err error) {
 
 // Read executes a read-only transaction on a consistent state. Errors are ErrCompacted, ErrFutureRevision, ErrClosed,
 // ErrCorrupt, and those of Txn.Check and ctx.
-func (s *Store) Read(ctx context.Context, t Txn) (Result, error) {
+func (s *Store) Read(ctx context.Context, t command.Txn) (Result, error) {
 	return s.ReadWithin(ctx, t, Budget{})
 }
 
 // ReadWithin is Read with a budget, whose errors it also returns.
-func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error) {
+func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result, error) {
 	if err := ctx.Err(); err != nil {
 		return Result{}, err
 	}
@@ -69,7 +70,7 @@ func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error)
 		return Result{}, err
 	}
 
-	onePointRead := len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.isPointRead()
+	onePointRead := len(t.Compares) == 0 && len(t.Success) == 1 && t.Success[0].Range.IsPointRead()
 	if onePointRead && !t.Success[0].Range.KeysOnly && !t.Success[0].Range.CountOnly {
 		if res, ok, err := s.readOne(t.Success[0].Range, b.Reserve); ok || err != nil {
 			return res, err
@@ -86,13 +87,9 @@ func (s *Store) ReadWithin(ctx context.Context, t Txn, b Budget) (Result, error)
 	return v.readTxn(&chosen, b)
 }
 
-// isPointRead reports whether a range reads one key at the newest revision. A range that names the newest revision does
-// not count, because the revision may be an older one by the time it is read.
-func (r *RangeRequest) isPointRead() bool { return r != nil && len(r.End) == 0 && r.Revision <= 0 }
-
 // readOne reads a single key without a snapshot: it reads the key and then checks whether a batch was committed in the
 // meantime. ok is false if that happened at every attempt, during a commit, or if the database has pieces.
-func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
+func (s *Store) readOne(r *command.RangeRequest, reserve func(bytes int) error) (Result, bool, error) {
 	var reserved int
 	var refused error
 	charge := func(bytes int) error { // charges once for all attempts
@@ -131,8 +128,11 @@ func (s *Store) readOne(r *RangeRequest, reserve func(bytes int) error) (Result,
 			return Result{}, false, err
 		}
 
-		res := &RangeResult{Revision: p.meta.revision, Count: int64(countTrue(ok))}
-		if ok && r.matches(&kv) {
+		res := &RangeResult{Revision: p.meta.revision}
+		if ok {
+			res.Count = 1
+		}
+		if ok && (&rangeRead{RangeRequest: r}).matches(&kv) {
 			res.KVs = []KeyValue{kv}
 		}
 		return Result{Revision: res.Revision, Succeeded: true, Responses: []OpResult{{Range: res}}}, true, nil

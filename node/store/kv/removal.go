@@ -1,6 +1,10 @@
 package kv
 
-import "bytes"
+import (
+	"bytes"
+
+	"raftsman.dev/node/store/command"
+)
 
 // One command may delete any number of keys, by a range or with a lease. It finds and deletes them in portions, and the
 // batch writes its rows in pieces (pieces.go), so the memory does not depend on the number of keys.
@@ -68,8 +72,8 @@ func (e *txnExecution) remove(key []byte, previous keyMeta) {
 }
 
 // delete deletes a single key, or the spans that the plan has found for a range. It returns the number of keys.
-func (e *txnExecution) delete(d *DeleteRequest, spans []span) (deleted int64, err error) {
-	if key, _, one := bounds(d.Key, d.End); one {
+func (e *txnExecution) delete(d *command.DeleteRequest, spans []span) (deleted int64, err error) {
+	if key, _, one := command.Bounds(d.Key, d.End); one {
 		previous, err := e.newestMeta(key, e.hash(key))
 		if err != nil || previous.version <= 0 {
 			return 0, err

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 )
 
 // Contents is the state of another store without its history.
@@ -91,7 +92,7 @@ func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 		return fmt.Errorf("%s, after revision %d of %d: %w", kv.describe(), b.meta.revision, newest, ErrMalformed)
 	}
 
-	if err := checkStoredKey(kv.Key); err != nil {
+	if err := command.CheckStoredKey(kv.Key); err != nil {
 		return err
 	}
 
@@ -170,7 +171,7 @@ func (l *Loader) Replay(kv KeyValue) error {
 		return fmt.Errorf("%s, but revision %d is the next one: %w", kv.describe(), l.Revision()+1, ErrMalformed)
 	}
 
-	if err := checkStoredKey(kv.Key); err != nil {
+	if err := command.CheckStoredKey(kv.Key); err != nil {
 		return err
 	}
 
@@ -299,7 +300,7 @@ func (l *Loader) Compact(at Revision) error {
 		return err
 	}
 	if at > l.b.meta.compacted {
-		if err := l.b.compact(&Compaction{Revision: at}); err != nil {
+		if err := l.b.compact(&command.Compaction{Revision: at}); err != nil {
 			return err
 		}
 	}

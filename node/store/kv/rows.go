@@ -8,7 +8,7 @@ import (
 	"unique"
 
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -46,7 +46,7 @@ func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
 	return int64(binary.BigEndian.Uint64(key[1:])), key[9:], nil
 }
 
-func (l *Lease) append(b []byte) []byte {
+func appendLease(b []byte, l *Lease) []byte {
 	b = binary.AppendVarint(b, l.TTL)
 	b = binary.AppendVarint(b, l.RemainingTTL)
 	b = binary.AppendUvarint(b, l.Granted)
@@ -110,7 +110,7 @@ type meta struct {
 	revision      Revision
 	historySum    uint64
 	openToClients bool
-	alarms        []Alarm // immutable
+	alarms        []command.Alarm // immutable
 	// compacted is the oldest revision that can be read, or never before the first compaction.
 	compacted Revision
 	localMeta
@@ -171,9 +171,9 @@ func (m *meta) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(p.sub))
 	}
 	b = binary.AppendVarint(b, m.usedBytes)
-	b = append(b, flags(m.openToClients, len(m.alarms) > 0))
+	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0))
 	if len(m.alarms) > 0 {
-		b = appendAlarms(b, m.alarms)
+		b = command.AppendAlarms(b, m.alarms)
 	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
 	b = binary.LittleEndian.AppendUint64(b, m.historySum)
@@ -195,7 +195,7 @@ func decodeMeta(b []byte) (meta, error) {
 	f := d.Flags(flagOpen | flagAlarms)
 	m.openToClients = f&flagOpen != 0
 	if f&flagAlarms != 0 {
-		m.alarms = decodeAlarms(&d)
+		m.alarms = command.DecodeAlarms(&d)
 	}
 	m.StateHash = d.Uint32()
 	m.historySum = d.Uint64()
@@ -234,11 +234,4 @@ func decodeVersion(key, b []byte) (KeyValue, error) {
 	}
 
 	return kv, nil
-}
-
-// bounds converts etcd's key and range_end to the keys [lo, hi). A nil hi is no upper bound. If one is set, the range
-// is the key lo alone.
-func bounds(key, end []byte) (lo, hi []byte, one bool) {
-	r := auth.RangeOf(key, end)
-	return r.Lo, r.Hi, r.Single
 }

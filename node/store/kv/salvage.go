@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
 )
@@ -301,7 +302,7 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 		if _, exists := leases[kv.Lease]; !exists {
 			lease := Lease{ID: kv.Lease, TTL: salvagedTTL}
 			leases[lease.ID] = lease
-			s.rows.set(rowLease(nil, lease.ID), lease.append(nil))
+			s.rows.set(rowLease(nil, lease.ID), appendLease(nil, &lease))
 			s.lose("the time to live of lease %016x; it is now %d s", uint64(lease.ID), lease.TTL)
 		}
 		return s.set(rowAttached(nil, kv.Lease, kv.Key), nil)
@@ -339,11 +340,11 @@ func (s *Salvager) Apply(e Entry) error {
 		return nil
 	}
 
-	c, err := DecodeCommand(e.Command)
+	c, err := command.Decode(e.Command)
 	if err != nil {
 		return err
 	}
-	c.Txn.all(func(op *Op) bool {
+	c.Txn.All(func(op *command.Op) bool {
 		switch {
 		case op.Put != nil:
 			s.doubt(op.Put.Key, nil)

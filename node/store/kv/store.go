@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/limit"
@@ -83,7 +84,7 @@ func (o *Options) setDefaults() {
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
 	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
 	o.StretchKeys = cmp.Or(o.StretchKeys, 512)
-	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, largeValueBytes)
+	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, command.LargeValueBytes)
 	o.PieceBytes = cmp.Or(o.PieceBytes, 4<<20)
 	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
 	if o.Hash == nil {

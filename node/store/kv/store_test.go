@@ -16,6 +16,7 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/lsm"
 )
 
@@ -102,8 +103,8 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 	for name, bad := range map[string][]Entry{
 		"a gap":            {entries[0], entries[2]},
 		"a repeated entry": {entries[0], entries[0]},
-		"a broken command": {entries[0], {Index: 4, Term: 1, Command: []byte{commandVersion}}},
-		"a newer command":  {entries[0], {Index: 4, Term: 1, Command: []byte{commandVersion + 1}}},
+		"a broken command": {entries[0], {Index: 4, Term: 1, Command: []byte{command.Version}}},
+		"a newer command":  {entries[0], {Index: 4, Term: 1, Command: []byte{command.Version + 1}}},
 	} {
 		if _, err := s.Apply(bad, 9, []byte("m")); !errors.Is(err, ErrMalformed) {
 			t.Fatalf("%s: %v", name, err)

@@ -3,6 +3,8 @@ package kv
 import (
 	"context"
 	"slices"
+
+	"raftsman.dev/node/store/command"
 )
 
 // Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
@@ -24,8 +26,8 @@ type Chunk struct {
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
 // ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and those of ctx and b.Step.
-func (v *View) Stream(ctx context.Context, r *RangeRequest, bytes int, b Budget, f func(Chunk) error) error {
-	if err := checkKeys(r.Key, r.End); err != nil {
+func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b Budget, f func(Chunk) error) error {
+	if err := command.CheckKeys(r.Key, r.End); err != nil {
 		return err
 	}
 	if err := checkRevision(&v.meta, r.Revision); err != nil {
@@ -33,7 +35,7 @@ func (v *View) Stream(ctx context.Context, r *RangeRequest, bytes int, b Budget,
 	}
 
 	src := v.Within(ctx, b).stateFor(r)
-	lo, hi, one := bounds(r.Key, r.End)
+	lo, hi, one := command.Bounds(r.Key, r.End)
 	if one {
 		hi = append(slices.Clone(lo), 0)
 	}
@@ -56,7 +58,7 @@ func (v *View) EachKey(ctx context.Context, key, end []byte, b Budget, f func(ke
 
 // rangeStream is the state of a Stream call.
 type rangeStream struct {
-	r             *RangeRequest
+	r             *command.RangeRequest
 	maxChunkBytes int // maximum size of a chunk with more than one key, in bytes
 	largest       int // size of the largest chunk so far, in bytes
 	chunk         []KeyValue

@@ -3,6 +3,8 @@ package kv
 import (
 	"bytes"
 	"cmp"
+
+	"raftsman.dev/node/store/command"
 )
 
 // state is a state that compares and ranges read: a revision of a view, or what a write sees while it is planned.
@@ -22,9 +24,9 @@ type state interface {
 }
 
 // holds evaluates a compare for every key of its range.
-func holds(src state, c *Compare) (bool, error) {
-	lo, hi, one := bounds(c.Key, c.End)
-	needsValue := c.Target == CompareValue
+func holds(src state, c *command.Compare) (bool, error) {
+	lo, hi, one := command.Bounds(c.Key, c.End)
+	needsValue := c.Target == command.CompareValue
 	if one {
 		kv, exists, err := src.find(lo, needsValue)
 		if err == nil && exists && needsValue {
@@ -50,18 +52,18 @@ func holds(src state, c *Compare) (bool, error) {
 	return all, withoutStop(err)
 }
 
-func holdsFor(c *Compare, kv KeyValue, exists bool) bool {
+func holdsFor(c *command.Compare, kv KeyValue, exists bool) bool {
 	order := 0
 	switch c.Target {
-	case CompareVersion:
+	case command.CompareVersion:
 		order = cmp.Compare(kv.Version, c.Number)
-	case CompareCreate:
+	case command.CompareCreate:
 		order = cmp.Compare(int64(kv.CreateRevision), c.Number)
-	case CompareMod:
+	case command.CompareMod:
 		order = cmp.Compare(int64(kv.ModRevision), c.Number)
-	case CompareLease:
+	case command.CompareLease:
 		order = cmp.Compare(kv.Lease, c.Number)
-	case CompareValue:
+	case command.CompareValue:
 		if !exists {
 			return false
 		}
@@ -69,11 +71,11 @@ func holdsFor(c *Compare, kv KeyValue, exists bool) bool {
 	}
 
 	switch c.Result {
-	case CompareEqual:
+	case command.CompareEqual:
 		return order == 0
-	case CompareGreater:
+	case command.CompareGreater:
 		return order > 0
-	case CompareLess:
+	case command.CompareLess:
 		return order < 0
 	}
 
@@ -83,7 +85,7 @@ func holdsFor(c *Compare, kv KeyValue, exists bool) bool {
 // branch is the chosen branch of a transaction, with those of its nested transactions.
 type branch struct {
 	succeeded bool
-	ops       []Op
+	ops       []command.Op
 	nested    []branch // by index in ops; nil if there are no nested transactions
 
 	// The plan of a write adds these, by index in ops.
@@ -92,7 +94,7 @@ type branch struct {
 }
 
 // choose evaluates all compares, also those of nested transactions, on the state before the transaction, as in etcd.
-func choose(src state, t *Txn) (branch, error) {
+func choose(src state, t *command.Txn) (branch, error) {
 	b := branch{succeeded: true, ops: t.Success}
 	for i := range t.Compares {
 		ok, err := holds(src, &t.Compares[i])
@@ -157,7 +159,7 @@ func (v *View) readTxn(b *branch, budget Budget) (Result, error) {
 	return res, nil
 }
 
-func (v *View) readRange(r *RangeRequest, budget Budget) (*RangeResult, error) {
+func (v *View) readRange(r *command.RangeRequest, budget Budget) (*RangeResult, error) {
 	if err := checkRevision(&v.meta, r.Revision); err != nil {
 		return nil, err
 	}

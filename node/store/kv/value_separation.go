@@ -9,9 +9,9 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/klauspost/compress/s2"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -19,9 +19,6 @@ import (
 // the write. The version's row and the event in the history refer to it and contain everything else. The value is
 // written once instead of twice, in order of revisions, so compactions need not sort it, and the rows that the
 // database sorts by key are small.
-
-// largeValueBytes is the default of Options.ValueSeparationThreshold. Frozen: responses are measured with it.
-const largeValueBytes = 512
 
 // valueRef describes a separated value. It is zero if the value is not separated.
 type valueRef struct {
@@ -48,54 +45,6 @@ func (kv *KeyValue) ValueSum() uint64 {
 	return xxhash.Sum64(kv.Value)
 }
 
-// minCompressedBytes is the size of the smallest value that is worth compressing.
-const minCompressedBytes = 512
-
-// compress returns a value as a block of S2, or nil if that saves less than an eighth.
-func compress(value []byte) []byte {
-	if len(value) < minCompressedBytes {
-		return nil
-	}
-	if block := s2.Encode(nil, value); len(block) <= len(value)-len(value)/8 {
-		return block
-	}
-	return nil
-}
-
-// compressForStore is compress, but the block is at most maxExpansion times smaller than the value. The size of the
-// volume must bound the work of a scan that reads values, and the size of a backup.
-func compressForStore(value []byte) []byte {
-	block := compress(value)
-	if block == nil || len(value) <= maxExpansion*len(block) {
-		return block
-	}
-
-	head := len(value) - len(value)/maxExpansion
-	block, err := s2.ConcatBlocks(nil, s2.Encode(nil, value[:head]), literalBlock(value[head:]))
-	if err != nil {
-		return nil
-	}
-	return block
-}
-
-// literalBlock returns a block of S2 that contains data uncompressed. data must not be empty.
-func literalBlock(data []byte) []byte {
-	const literalTag = 63 << 2 // followed by the length minus 1 in four bytes
-	block := append(binary.AppendUvarint(nil, uint64(len(data))), literalTag)
-	block = binary.LittleEndian.AppendUint32(block, uint32(len(data)-1))
-	return append(block, data...)
-}
-
-// decompress returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the value
-// has more than maxBytes.
-func decompress(buf, block []byte, maxBytes int) (value []byte, ok bool) {
-	if size, err := s2.DecodedLen(block); err != nil || size > maxBytes {
-		return nil, false
-	}
-	value, err := s2.Decode(buf, block)
-	return value, err == nil
-}
-
 // separatedValue is the content of a row v in a batch.
 type separatedValue struct {
 	key      []byte
@@ -112,7 +61,7 @@ func (b *batch) separate(kv *KeyValue, compressed []byte) {
 
 	stored := compressed
 	if stored == nil {
-		stored = compressForStore(kv.Value)
+		stored = command.CompressValue(kv.Value)
 	}
 	if stored == nil || len(stored) >= len(kv.Value) {
 		stored = kv.Value
@@ -202,7 +151,7 @@ func (kv *KeyValue) valueNotFound(err error) error {
 func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
 	ok := true
 	if kv.ref.stored < kv.ref.bytes {
-		*buf, ok = decompress(*buf, stored, int(kv.ref.bytes))
+		*buf, ok = command.DecompressValue(*buf, stored, int(kv.ref.bytes))
 	} else {
 		*buf = append((*buf)[:0], stored...)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 )
 
@@ -96,7 +97,7 @@ func TestValueSeparation(t *testing.T) {
 			var got []string
 			must(t, v.rows(nil, func(key, value []byte) error {
 				if key[0] == prefixValue {
-					raw, _ := decompress(nil, value, 600)
+					raw, _ := command.DecompressValue(nil, value, 600)
 					got = append(got, fmt.Sprintf("%d %s=%.1s", key[8], key[9:], raw))
 				}
 				if len(value) >= 600 {
@@ -174,8 +175,8 @@ func TestWrongValueIsCorruption(t *testing.T) {
 	mustApply(t, s, []Entry{w.put("a", value("1"))})
 
 	for name, row := range map[string][]byte{
-		"another value":  compress([]byte(value("2"))),
-		"a larger value": compress([]byte(value("11"))),
+		"another value":  command.CompressValue([]byte(value("2"))),
+		"a larger value": command.CompressValue([]byte(value("11"))),
 		"no block":       []byte("\xff"),
 	} {
 		rows := s.gen.db.NewBatch(0)
@@ -219,12 +220,12 @@ func TestCompressedCommands(t *testing.T) {
 
 // TestStoredValuesExpandLittle: values that compress extremely well still take their share of the volume.
 func TestStoredValuesExpandLittle(t *testing.T) {
-	for _, size := range []int{minCompressedBytes, 4001, 1 << 20} {
+	for _, size := range []int{command.LargeValueBytes, 4001, 1 << 20} {
 		w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
 		value := strings.Repeat("ab", size)[:size]
 		mustApply(t, s, []Entry{w.put("a", value)})
 
-		least := int64(size / maxExpansion)
+		least := int64(size / 16)
 		if used := s.UsedBytes(); used < least || used > least+200 {
 			t.Errorf("a value of %d bytes takes %d", size, used)
 		}
@@ -233,24 +234,6 @@ func TestStoredValuesExpandLittle(t *testing.T) {
 			t.Errorf("a value of %d bytes has changed: %v", size, err)
 		}
 		mustClose(t, s)
-	}
-}
-
-// TestInvalidCompressedValues: a command does not decode if a value does not, or if it would take too much memory.
-func TestInvalidCompressedValues(t *testing.T) {
-	valid := compress(bytes.Repeat([]byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"), 10))
-	for name, block := range map[string][]byte{
-		"cut":       valid[:len(valid)-1],
-		"too large": compress(make([]byte, 1<<20)),
-		"empty":     {},
-	} {
-		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
-		if _, err := new(CommandChecker).Check(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s passes the check: %v", name, err)
-		}
-		if _, err := DecodeCommand(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
-		}
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -156,7 +157,7 @@ func (it *versionIter) seek(key []byte) bool {
 func (it *versionIter) settle(found bool) bool {
 	for found {
 		row := it.rows.Key()
-		if it.err = it.meter.add(keyWork(len(row))); it.err != nil {
+		if it.err = it.meter.add(command.KeyWork(len(row))); it.err != nil {
 			return false
 		}
 
@@ -191,7 +192,7 @@ type storedState struct {
 
 // find returns a key's version without a separated value. The caller owns the result.
 func (s storedState) find(key []byte, _ bool) (KeyValue, bool, error) {
-	if err := s.meter.add(lookupWork); err != nil {
+	if err := s.meter.add(command.LookupWork); err != nil {
 		return KeyValue{}, false, err
 	}
 
@@ -245,7 +246,7 @@ func (s storedState) complete(kv KeyValue) (KeyValue, error) {
 
 // scanVersions is scan with the deletions.
 func (s storedState) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
-	if err := s.meter.add(seekWork); err != nil {
+	if err := s.meter.add(command.SeekWork); err != nil {
 		return err
 	}
 

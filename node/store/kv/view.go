@@ -7,6 +7,7 @@ import (
 	"io"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 )
 
@@ -100,7 +101,7 @@ func (v *View) Revision() Revision { return v.meta.revision }
 func (v *View) Compacted() Revision { return v.meta.compacted }
 
 // stateFor returns the state that a range reads.
-func (v *View) stateFor(r *RangeRequest) storedState {
+func (v *View) stateFor(r *command.RangeRequest) storedState {
 	if r.Revision > 0 {
 		return v.stateAt(r.Revision)
 	}

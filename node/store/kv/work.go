@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
@@ -16,11 +17,7 @@ import (
 //	a scan counts     a and c. GC may have removed b on one member and not on another
 //
 // Keys like b take time as well, even after GC, until the engine has dropped them. Only the number of passes over them
-// can be bounded. Ranges that do not overlap make up one pass, and each pass after the plainPasses counts as passWork.
-const (
-	plainPasses = 2 // a compare and a read of the same range
-	passWork    = 30_000
-)
+// can be bounded. Ranges that do not overlap make up one pass, and each pass after the second has a fixed price.
 
 func (p *planner) addWork(work int) error {
 	p.work += work
@@ -36,10 +33,12 @@ func (p *planner) addToPass(s span) (plain bool, err error) {
 	if i < 0 {
 		i = len(p.passes)
 		p.passes = append(p.passes, nil)
-		err = p.addWork(passWork * countTrue(i >= plainPasses))
+		if i >= command.PlainPasses {
+			err = p.addWork(command.PassWork)
+		}
 	}
 	p.passes[i].add(s)
-	return i < plainPasses, err
+	return i < command.PlainPasses, err
 }
 
 func (p *planner) addResponse(bytes int) error {
@@ -59,7 +58,7 @@ func (p *planner) addKept(bytes int) error {
 	if p.keptBytes > limit.KeptBytes {
 		return limit.ErrKeptBytes
 	}
-	return p.addWork(keyWork(bytes))
+	return p.addWork(command.KeyWork(bytes))
 }
 
 // plannedState is the state that a write reads, and counts the work. Single keys of the newest state count as none: the
@@ -104,7 +103,7 @@ func (s *plannedState) find(key []byte, withValue bool) (KeyValue, bool, error) 
 }
 
 func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
-	if err := s.addWork(seekWork); err != nil {
+	if err := s.addWork(command.SeekWork); err != nil {
 		return KeyValue{}, false, err
 	}
 
@@ -128,10 +127,10 @@ func (s *plannedState) scan(lo, hi []byte, f func(KeyValue) error) error {
 			return nil
 		}
 
-		kv, work := *newest, keyWork(len(newest.Key))
+		kv, work := *newest, command.KeyWork(len(newest.Key))
 		if s.at > 0 && kv.ModRevision > s.at {
 			kv, err = s.b.versionAt(kv.Key, s.at)
-			work += lookupWork
+			work += command.LookupWork
 		}
 		if err == nil && !free {
 			err = s.addWork(work)
@@ -155,7 +154,7 @@ func (s *plannedState) scan(lo, hi []byte, f func(KeyValue) error) error {
 
 // beginScan counts the beginning of a scan, and reports whether Limits.FreePass exempts its keys.
 func (s *plannedState) beginScan(keys span) (free bool, err error) {
-	if err := s.addWork(seekWork); err != nil || s.deleting { // the deleted spans do not overlap
+	if err := s.addWork(command.SeekWork); err != nil || s.deleting { // the deleted spans do not overlap
 		return s.limits.FreePass, err
 	}
 	plain, err := s.addToPass(keys)
@@ -164,7 +163,7 @@ func (s *plannedState) beginScan(keys span) (free bool, err error) {
 
 // complete reads a value that is compared or sorted by. No response bounds these, so they always count.
 func (s *plannedState) complete(kv KeyValue) (KeyValue, error) {
-	if err := s.addWork(kv.ValueBytes() / bytesPerKey); err != nil {
+	if err := s.addWork(kv.ValueBytes() / command.BytesPerKey); err != nil {
 		return KeyValue{}, err
 	}
 	return s.b.stored().complete(kv)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/limit"
@@ -48,7 +49,7 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 			c := g.command()
 			if index%10 == 0 { // a value that counts as several keys
 				c = Command{ID: c.ID, Floor: c.Floor, Txn: Txn{Success: []Op{putOf(g.key())}}}
-				c.Txn.Success[0].Put.Value = make([]byte, 3*bytesPerKey)
+				c.Txn.Success[0].Put.Value = make([]byte, 3*command.BytesPerKey)
 			}
 
 			txn := g.txn(0, false)
@@ -62,7 +63,9 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 			if got != want || sentinel(err) != sentinel(wantErr) {
 				t.Fatalf("seed %d, entry %d: %d, %v in a batch; %d, %v without", seed, index, got, err, want, wantErr)
 			}
-			counted += countTrue(want.work%seekWork != 0)
+			if want.work%command.SeekWork != 0 {
+				counted++
+			}
 
 			applyToBoth(t, eager, lazy, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}, g.one(30))
 		}
@@ -116,7 +119,7 @@ func TestFreePass(t *testing.T) {
 	s.want(nil, commandOf(numberedPuts("gone", 1000, nil)...), commandOf(deleteOn("gone")))
 	s.want(nil, commandOf(numberedPuts("present", 1000, nil)...))
 
-	const work = 3 * seekWork
+	const work = 3 * command.SeekWork
 	for _, prefix := range []string{"gone", "present"} {
 		ops := []Op{{Txn: new(comparesOn(prefix, 1))}, rangeOn(prefix, 0), deleteOn(prefix)}
 		for i, op := range ops {
@@ -138,16 +141,16 @@ func TestOverlappingPrefixes(t *testing.T) {
 		deletes = append(deletes, deleteOn(fmt.Sprint("seg/", i)))
 	}
 
-	limits := Limits{Work: 99 * seekWork}
+	limits := Limits{Work: 99 * command.SeekWork}
 	newLimitStore(t).want(nil, commandOf(deletes...), limited(limits, deletes...), limited(limits, reads...))
 }
 
 // TestComparedValuesCount: values are compressed, so a small volume holds more than a write may compare.
 func TestComparedValuesCount(t *testing.T) {
 	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*bytesPerKey))...))
+	s.want(nil, commandOf(numberedPuts("p", 10, make([]byte, 100*command.BytesPerKey))...))
 
-	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: seekWork + 10*100, FreePass: true}}
+	c := Command{Txn: comparesOn("p", 1), Limits: Limits{Work: command.SeekWork + 10*100, FreePass: true}}
 	c.Txn.Compares[0].Target = CompareValue
 	s.want(nil, c)
 	c.Limits.Work--

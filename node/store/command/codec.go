@@ -1,21 +1,20 @@
-package kv
+package command
 
 import (
 	"encoding/binary"
 	"fmt"
 	"math"
-	"math/bits"
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/limit"
 )
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	commandVersion = 6
-	maxNesting     = 256
-	maxListed      = 1 << 16
+	// Version is the version of the encoding, and of the rules by which commands are applied.
+	Version    = 6
+	maxNesting = 256
+	maxListed  = 1 << 16
 	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
 	// size of their entries, which must therefore bound the memory and the work of applying them.
 	maxExpansion = 16
@@ -23,14 +22,14 @@ const (
 
 // The kinds of commands. Frozen.
 const (
-	kindTxn        = 0
-	kindOpen       = 1
-	kindCompact    = 2
-	kindGrant      = 3
-	kindRevoke     = 4
-	kindCheckpoint = 5
-	kindAuth       = 6
-	kindAlarm      = 7
+	KindTxn        = 0
+	KindOpen       = 1
+	KindCompact    = 2
+	KindGrant      = 3
+	KindRevoke     = 4
+	KindCheckpoint = 5
+	KindAuth       = 6
+	KindAlarm      = 7
 )
 
 // The kinds of operations in a transaction. Frozen.
@@ -52,138 +51,6 @@ const (
 	flagCountOnly = 2
 )
 
-// Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
-// decode it. For a transaction it may also return the other errors of Txn.Check.
-func (c *Command) Check() error {
-	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
-		c.Alarm != nil)
-	if kinds > 1 {
-		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
-	}
-	if min(c.Limits.Work, c.Limits.ResponseBytes, c.Limits.Leases) < 0 {
-		return fmt.Errorf("command with a negative limit: %w", ErrMalformed)
-	}
-
-	switch c.kind() {
-	case kindTxn:
-		return c.Txn.Check()
-	case kindRevoke:
-		return checkLeaseCount(len(c.Revoke.Leases))
-	case kindCheckpoint:
-		return checkLeaseCount(len(c.Checkpoint.Leases))
-	case kindAuth:
-		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
-			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
-		}
-	case kindAlarm:
-		if !c.Alarm.Type.known() {
-			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)
-		}
-	}
-	return nil
-}
-
-func checkLeaseCount(n int) error {
-	if n > maxListed {
-		return fmt.Errorf("command with more than %d leases: %w", maxListed, ErrMalformed)
-	}
-	return nil
-}
-
-// countTrue returns how many of at most eight conditions hold.
-func countTrue(conditions ...bool) int { return bits.OnesCount8(flags(conditions...)) }
-
-// Check returns an error if the transaction is invalid on every state. It matches ErrMalformed, limit.ErrOperations or
-// limit.ErrKeyBytes.
-func (t *Txn) Check() error {
-	_, err := t.shape()
-	return err
-}
-
-// shape describes a transaction with both branches, at all depths.
-type shape struct {
-	operations int // and compares
-	unbounded  int // those of them whose work depends on the state
-}
-
-// shape is Check, and returns the shape of a valid transaction.
-func (t *Txn) shape() (s shape, err error) {
-	err = t.check(0, &s)
-	return s, err
-}
-
-// check is Check for a transaction at a depth, which it adds to a shape. The limit of operations also keeps every list
-// within maxListed.
-func (t *Txn) check(depth int, s *shape) error {
-	if depth > maxNesting {
-		return fmt.Errorf("transactions are nested more than %d deep: %w", maxNesting, ErrMalformed)
-	}
-
-	s.operations += len(t.Compares) + len(t.Success) + len(t.Failure)
-	if s.operations > limit.Operations {
-		return limit.ErrOperations
-	}
-
-	for i := range t.Compares {
-		c := &t.Compares[i]
-		if !c.known() {
-			return fmt.Errorf("compare %d has an unknown target or result: %w", i, ErrMalformed)
-		}
-		if err := checkKeys(c.Key, c.End); err != nil {
-			return err
-		}
-		s.unbounded += countTrue(len(c.End) > 0 || c.Target == CompareValue)
-	}
-
-	for _, ops := range [][]Op{t.Success, t.Failure} {
-		for i := range ops {
-			if err := ops[i].check(depth, s); err != nil {
-				return err
-			}
-		}
-	}
-
-	return nil
-}
-
-func (o *Op) check(depth int, s *shape) error {
-	fields := countTrue(o.Range != nil, o.Put != nil, o.Delete != nil, o.Txn != nil)
-	switch {
-	case fields != 1:
-		return fmt.Errorf("operation with %d fields set instead of one: %w", fields, ErrMalformed)
-	case o.Range != nil && !o.Range.known():
-		return fmt.Errorf("range has an unknown sort order or target: %w", ErrMalformed)
-	case o.Range != nil:
-		s.unbounded += countTrue(!o.Range.isPointRead())
-		return checkKeys(o.Range.Key, o.Range.End)
-	case o.Put != nil:
-		s.unbounded += countTrue(o.Put.IgnoreValue)
-		return checkStoredKey(o.Put.Key)
-	case o.Delete != nil:
-		s.unbounded += countTrue(len(o.Delete.End) > 0)
-		return checkKeys(o.Delete.Key, o.Delete.End)
-	}
-	return o.Txn.check(depth+1, s)
-}
-
-func (c *Compare) known() bool { return c.Target <= CompareLease && c.Result <= CompareNotEqual }
-
-func (r *RangeRequest) known() bool { return r.Order <= SortDescend && r.Target <= SortByValue }
-
-// Compress compresses the large values of the command, which AppendTo then encodes in that form. All members store them
-// as they are, so each value is compressed only once. The values must not change afterwards.
-func (c *Command) Compress() {
-	c.Txn.all(func(op *Op) bool {
-		if op.Put == nil {
-			return true
-		}
-		if block := compress(op.Put.Value); block != nil && len(op.Put.Value) <= maxExpansion*len(block) {
-			op.Put.compressed = block
-		}
-		return true
-	})
-}
-
 // encodedValue returns the value as it is in the log.
 func (p *PutRequest) encodedValue() []byte {
 	if p.compressed != nil {
@@ -198,7 +65,7 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = make([]byte, 0, 64+len(c.Caller.Name)+c.Txn.size())
 	}
 
-	dst = append(dst, commandVersion)
+	dst = append(dst, Version)
 	dst = binary.AppendUvarint(dst, c.ID.Origin)
 	dst = binary.AppendUvarint(dst, c.ID.Boot)
 	dst = binary.AppendUvarint(dst, c.ID.Seq)
@@ -207,31 +74,31 @@ func (c *Command) AppendTo(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, c.Caller.Number)
 	dst = c.Limits.append(dst)
 
-	kind := c.kind()
+	kind := c.Kind()
 	dst = append(dst, kind)
 	switch kind {
-	case kindTxn:
+	case KindTxn:
 		dst = appendTxn(dst, &c.Txn)
-	case kindCompact:
+	case KindCompact:
 		dst = binary.AppendVarint(dst, int64(c.Compact.Revision))
-	case kindGrant:
+	case KindGrant:
 		dst = binary.AppendVarint(dst, c.Grant.ID)
 		dst = binary.AppendVarint(dst, c.Grant.TTL)
-	case kindRevoke:
+	case KindRevoke:
 		dst = appendRevocation(dst, c.Revoke)
-	case kindCheckpoint:
+	case KindCheckpoint:
 		dst = appendCheckpoint(dst, c.Checkpoint)
-	case kindAuth:
+	case KindAuth:
 		dst = c.Auth.AppendTo(dst)
-	case kindAlarm:
-		dst = append(c.Alarm.append(dst), flags(c.Alarm.Active))
+	case KindAlarm:
+		dst = append(c.Alarm.append(dst), codec.Flags(c.Alarm.Active))
 	}
 	return dst
 }
 
 func (l *Limits) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(l.Work))
-	b = append(b, flags(l.FreePass))
+	b = append(b, codec.Flags(l.FreePass))
 	b = binary.AppendUvarint(b, uint64(l.ResponseBytes))
 	return binary.AppendUvarint(b, uint64(l.Leases))
 }
@@ -271,24 +138,25 @@ func appendCheckpoint(b []byte, c *Checkpoint) []byte {
 	return b
 }
 
-func (c *Command) kind() byte {
+// Kind returns KindTxn or another of the kinds of commands.
+func (c *Command) Kind() byte {
 	switch {
 	case c.Open:
-		return kindOpen
+		return KindOpen
 	case c.Compact != nil:
-		return kindCompact
+		return KindCompact
 	case c.Grant != nil:
-		return kindGrant
+		return KindGrant
 	case c.Revoke != nil:
-		return kindRevoke
+		return KindRevoke
 	case c.Checkpoint != nil:
-		return kindCheckpoint
+		return KindCheckpoint
 	case c.Auth != nil:
-		return kindAuth
+		return KindAuth
 	case c.Alarm != nil:
-		return kindAlarm
+		return KindAlarm
 	}
-	return kindTxn
+	return KindTxn
 }
 
 // size estimates the bytes of keys and values, so that most commands are encoded in one allocation.
@@ -299,7 +167,7 @@ func (t *Txn) size() int {
 		n += len(t.Compares[i].Key) + overhead
 	}
 
-	t.all(func(op *Op) bool {
+	t.All(func(op *Op) bool {
 		switch {
 		case op.Put != nil:
 			n += len(op.Put.Key) + len(op.Put.encodedValue()) + overhead
@@ -334,12 +202,12 @@ func appendOps(b []byte, ops []Op) []byte {
 			b = appendRange(append(b, opRange), op.Range)
 		case op.Put != nil:
 			p := op.Put
-			b = append(b, opPut, flags(p.PrevKV, p.IgnoreValue, p.IgnoreLease, p.compressed != nil))
+			b = append(b, opPut, codec.Flags(p.PrevKV, p.IgnoreValue, p.IgnoreLease, p.compressed != nil))
 			b = codec.AppendBytes(b, p.Key)
 			b = codec.AppendBytes(b, p.encodedValue())
 			b = binary.AppendVarint(b, p.Lease)
 		case op.Delete != nil:
-			b = append(b, opDelete, flags(op.Delete.PrevKV))
+			b = append(b, opDelete, codec.Flags(op.Delete.PrevKV))
 			b = codec.AppendBytes(b, op.Delete.Key)
 			b = codec.AppendBytes(b, op.Delete.End)
 		case op.Txn != nil:
@@ -350,7 +218,7 @@ func appendOps(b []byte, ops []Op) []byte {
 }
 
 func appendRange(b []byte, r *RangeRequest) []byte {
-	b = append(b, flags(r.KeysOnly, r.CountOnly), byte(r.Order), byte(r.Target))
+	b = append(b, codec.Flags(r.KeysOnly, r.CountOnly), byte(r.Order), byte(r.Target))
 	b = codec.AppendBytes(b, r.Key)
 	b = codec.AppendBytes(b, r.End)
 	b = binary.AppendVarint(b, r.Limit)
@@ -360,24 +228,13 @@ func appendRange(b []byte, r *RangeRequest) []byte {
 	return b
 }
 
-// flags returns a byte whose bit i is set if argument i is true.
-func flags(bits ...bool) byte {
-	var f byte
-	for i, set := range bits {
-		if set {
-			f |= 1 << i
-		}
-	}
-	return f
-}
-
 // IDOf returns the ID of an encoded command, or the zero ID if b is not a command.
-func IDOf(b []byte) CommandID {
+func IDOf(b []byte) ID {
 	d := codec.NewDecoder(b)
 	d.Byte() // the version
 	id := decodeID(&d)
 	if d.Failed() {
-		return CommandID{}
+		return ID{}
 	}
 	return id
 }
@@ -392,38 +249,38 @@ func LeasesRevokedBy(b []byte) []int64 {
 	d.Bytes()   // the caller's name
 	d.Uvarint() // and number
 	decodeLimits(&d)
-	if d.Byte() != kindRevoke {
+	if d.Byte() != KindRevoke {
 		return nil
 	}
 
-	c, err := DecodeCommand(b)
+	c, err := Decode(b)
 	if err != nil {
 		return nil
 	}
 	return c.Revoke.Leases
 }
 
-func decodeID(d *codec.Decoder) CommandID {
-	return CommandID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
+func decodeID(d *codec.Decoder) ID {
+	return ID{Origin: d.Uvarint(), Boot: d.Uvarint(), Seq: d.Uvarint()}
 }
 
-// DecodeCommand decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match
+// Decode decodes a command that AppendTo encoded. Keys and uncompressed values alias b. Errors match
 // ErrMalformed.
-func DecodeCommand(b []byte) (Command, error) {
+func Decode(b []byte) (Command, error) {
 	return decodeCommand(b, func(p *PutRequest) (ok bool) {
-		p.Value, ok = decompress(nil, p.compressed, maxExpansion*len(p.compressed))
+		p.Value, ok = DecompressValue(nil, p.compressed, maxExpansion*len(p.compressed))
 		return ok
 	})
 }
 
-// CommandChecker validates encoded commands. It decompresses all their values into one buffer. The zero value is ready
+// Checker validates encoded commands. It decompresses all their values into one buffer. The zero value is ready
 // for use.
-type CommandChecker struct{ value []byte }
+type Checker struct{ value []byte }
 
-// Check returns the ID of a command, or the error of DecodeCommand.
-func (k *CommandChecker) Check(b []byte) (CommandID, error) {
+// Check returns the ID of a command, or the error of Decode.
+func (k *Checker) Check(b []byte) (ID, error) {
 	c, err := decodeCommand(b, func(p *PutRequest) (ok bool) {
-		k.value, ok = decompress(k.value, p.compressed, maxExpansion*len(p.compressed))
+		k.value, ok = DecompressValue(k.value, p.compressed, maxExpansion*len(p.compressed))
 		return ok
 	})
 	return c.ID, err
@@ -432,9 +289,9 @@ func (k *CommandChecker) Check(b []byte) (CommandID, error) {
 // decodeCommand calls expand for each put with a compressed value. expand reports whether the value is valid.
 func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	d := codec.NewDecoder(b)
-	if version := d.Byte(); version != commandVersion && !d.Failed() {
+	if version := d.Byte(); version != Version && !d.Failed() {
 		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w",
-			version, commandVersion, ErrMalformed)
+			version, Version, ErrMalformed)
 	}
 
 	c := Command{
@@ -446,7 +303,7 @@ func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	c.decodeBody(&d)
 
 	valid := func(op *Op) bool { return op.Put == nil || op.Put.compressed == nil || expand(op.Put) }
-	if !d.Done() || !c.Txn.all(valid) {
+	if !d.Done() || !c.Txn.All(valid) {
 		return Command{}, fmt.Errorf("command of %d bytes: %w", len(b), ErrMalformed)
 	}
 	return c, nil
@@ -455,23 +312,23 @@ func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 // decodeBody decodes the kind of a command and the part that depends on it.
 func (c *Command) decodeBody(d *codec.Decoder) {
 	switch d.Byte() {
-	case kindTxn:
+	case KindTxn:
 		c.Txn = decodeTxn(d, 0)
-	case kindOpen:
+	case KindOpen:
 		c.Open = true
-	case kindCompact:
+	case KindCompact:
 		c.Compact = &Compaction{Revision: Revision(d.Varint())}
-	case kindGrant:
+	case KindGrant:
 		c.Grant = &Lease{ID: d.Varint(), TTL: d.Varint()}
-	case kindRevoke:
+	case KindRevoke:
 		c.Revoke = decodeRevocation(d)
-	case kindCheckpoint:
+	case KindCheckpoint:
 		c.Checkpoint = decodeCheckpoint(d)
-	case kindAuth:
+	case KindAuth:
 		change, ok := auth.DecodeChange(d.Rest())
 		d.Require(ok)
 		c.Auth = change
-	case kindAlarm:
+	case KindAlarm:
 		c.Alarm = &AlarmChange{Alarm: decodeAlarm(d), Active: d.Flags(1) != 0}
 	default:
 		d.Fail()

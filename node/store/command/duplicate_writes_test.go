@@ -1,14 +1,25 @@
-package kv
+package command
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"testing"
 	"time"
-
-	"raftsman.dev/hack/seeds"
 )
+
+func putOf(key []byte) Op { return Op{Put: &PutRequest{Key: key}} }
+
+func deleteOf(key []byte) Op { return Op{Delete: &DeleteRequest{Key: key}} }
+
+func cpuTime(t *testing.T) int64 {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		t.Fatal(err)
+	}
+	return usage.Utime.Nano() + usage.Stime.Nano()
+}
 
 func inner(then, otherwise []Op) Op { return Op{Txn: &Txn{Success: then, Failure: otherwise}} }
 
@@ -42,33 +53,9 @@ func TestDuplicateWriteRules(t *testing.T) {
 			ok:  true,
 		},
 	} {
-		both, err := (&Txn{Success: x.ops}).checkDuplicateWrites(t.Context())
+		both, err := (&Txn{Success: x.ops}).CheckDuplicateWrites(t.Context())
 		if (err == nil) != x.ok || (err != nil && !errors.Is(err, ErrDuplicateKey)) || (err == nil && both != x.both) {
 			t.Errorf("%s: %v, %v", name, both, err)
-		}
-	}
-}
-
-// TestCheckWritesAgainstModel compares CheckWrites with a naive implementation, on random transactions.
-func TestCheckWritesAgainstModel(t *testing.T) {
-	for _, seed := range seeds.Of(t, 4) {
-		g := newGenerator(seed)
-		refused, both := 0, 0
-		for range 20_000 {
-			x := g.txn(0, false)
-			rewrites, err := x.checkDuplicateWrites(t.Context())
-			if want := modelWrites(x); sentinel(err) != sentinel(want) {
-				t.Fatalf("seed %d: %v, want %v, of %+v", seed, err, want, x)
-			}
-			if err != nil {
-				refused++
-			} else if rewrites {
-				both++
-			}
-		}
-
-		if refused < 1000 || both < 20 {
-			t.Errorf("seed %d: %d refused, %d put and delete a key", seed, refused, both)
 		}
 	}
 }

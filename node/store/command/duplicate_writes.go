@@ -1,4 +1,4 @@
-package kv
+package command
 
 import (
 	"bytes"
@@ -14,12 +14,12 @@ import (
 //
 // It takes O(n log n) time for n writes. It stops with an error when ctx ends.
 func (t *Txn) CheckWrites(ctx context.Context) error {
-	_, err := t.checkDuplicateWrites(ctx)
+	_, err := t.CheckDuplicateWrites(ctx)
 	return err
 }
 
-// checkDuplicateWrites is CheckWrites. deletesPuts reports whether the transaction may delete a key that it has put.
-func (t *Txn) checkDuplicateWrites(ctx context.Context) (deletesPuts bool, err error) {
+// CheckDuplicateWrites is CheckWrites. deletesPuts reports whether the transaction may delete a key that it has put.
+func (t *Txn) CheckDuplicateWrites(ctx context.Context) (deletesPuts bool, err error) {
 	if t.singleWrites() {
 		return false, nil
 	}
@@ -151,7 +151,7 @@ func (c *writeCheck) list(ops []Op) error {
 
 // remove adds a delete. Earlier puts of its keys can only belong to nested transactions, which is allowed.
 func (c *writeCheck) remove(d *DeleteRequest) {
-	lo, hi, one := bounds(d.Key, d.End)
+	lo, hi, one := Bounds(d.Key, d.End)
 	from, present := slices.BinarySearchFunc(c.keys, lo, bytes.Compare)
 	to := len(c.keys)
 	if one {

@@ -1,0 +1,152 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"math/bits"
+
+	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/limit"
+)
+
+var (
+	// ErrMalformed matches errors about input that cannot be decoded.
+	ErrMalformed = errors.New("malformed")
+	// ErrDuplicateKey is the error of Txn.CheckWrites.
+	ErrDuplicateKey = errors.New("key is written twice in one transaction")
+)
+
+// Check returns an error that matches ErrMalformed if the command must not be proposed, because members could not
+// decode it. For a transaction it may also return the other errors of Txn.Check.
+func (c *Command) Check() error {
+	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
+		c.Alarm != nil)
+	if kinds > 1 {
+		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
+	}
+	if min(c.Limits.Work, c.Limits.ResponseBytes, c.Limits.Leases) < 0 {
+		return fmt.Errorf("command with a negative limit: %w", ErrMalformed)
+	}
+
+	switch c.Kind() {
+	case KindTxn:
+		return c.Txn.Check()
+	case KindRevoke:
+		return checkLeaseCount(len(c.Revoke.Leases))
+	case KindCheckpoint:
+		return checkLeaseCount(len(c.Checkpoint.Leases))
+	case KindAuth:
+		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
+			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
+		}
+	case KindAlarm:
+		if !c.Alarm.Type.known() {
+			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)
+		}
+	}
+	return nil
+}
+
+func checkLeaseCount(n int) error {
+	if n > maxListed {
+		return fmt.Errorf("command with more than %d leases: %w", maxListed, ErrMalformed)
+	}
+	return nil
+}
+
+// countTrue returns how many of at most eight conditions hold.
+func countTrue(conditions ...bool) int { return bits.OnesCount8(codec.Flags(conditions...)) }
+
+// Check returns an error if the transaction is invalid on every state. It matches ErrMalformed, limit.ErrOperations or
+// limit.ErrKeyBytes.
+func (t *Txn) Check() error {
+	_, err := t.shape()
+	return err
+}
+
+// shape describes a transaction with both branches, at all depths.
+type shape struct {
+	operations int // and compares
+	unbounded  int // those of them whose work depends on the state
+}
+
+// shape is Check, and returns the shape of a valid transaction.
+func (t *Txn) shape() (s shape, err error) {
+	err = t.check(0, &s)
+	return s, err
+}
+
+// check is Check for a transaction at a depth, which it adds to a shape. The limit of operations also keeps every list
+// within maxListed.
+func (t *Txn) check(depth int, s *shape) error {
+	if depth > maxNesting {
+		return fmt.Errorf("transactions are nested more than %d deep: %w", maxNesting, ErrMalformed)
+	}
+
+	s.operations += len(t.Compares) + len(t.Success) + len(t.Failure)
+	if s.operations > limit.Operations {
+		return limit.ErrOperations
+	}
+
+	for i := range t.Compares {
+		c := &t.Compares[i]
+		if !c.known() {
+			return fmt.Errorf("compare %d has an unknown target or result: %w", i, ErrMalformed)
+		}
+		if err := CheckKeys(c.Key, c.End); err != nil {
+			return err
+		}
+		s.unbounded += countTrue(len(c.End) > 0 || c.Target == CompareValue)
+	}
+
+	for _, ops := range [][]Op{t.Success, t.Failure} {
+		for i := range ops {
+			if err := ops[i].check(depth, s); err != nil {
+				return err
+			}
+		}
+	}
+
+	return nil
+}
+
+func (o *Op) check(depth int, s *shape) error {
+	fields := countTrue(o.Range != nil, o.Put != nil, o.Delete != nil, o.Txn != nil)
+	switch {
+	case fields != 1:
+		return fmt.Errorf("operation with %d fields set instead of one: %w", fields, ErrMalformed)
+	case o.Range != nil && !o.Range.known():
+		return fmt.Errorf("range has an unknown sort order or target: %w", ErrMalformed)
+	case o.Range != nil:
+		s.unbounded += countTrue(!o.Range.IsPointRead())
+		return CheckKeys(o.Range.Key, o.Range.End)
+	case o.Put != nil:
+		s.unbounded += countTrue(o.Put.IgnoreValue)
+		return CheckStoredKey(o.Put.Key)
+	case o.Delete != nil:
+		s.unbounded += countTrue(len(o.Delete.End) > 0)
+		return CheckKeys(o.Delete.Key, o.Delete.End)
+	}
+	return o.Txn.check(depth+1, s)
+}
+
+func (c *Compare) known() bool { return c.Target <= CompareLease && c.Result <= CompareNotEqual }
+
+func (r *RangeRequest) known() bool { return r.Order <= SortDescend && r.Target <= SortByValue }
+
+// CheckKeys returns limit.ErrKeyBytes unless the key and the end of a range are short enough.
+func CheckKeys(key, end []byte) error {
+	if max(len(key), len(end)) > limit.BoundBytes {
+		return limit.ErrKeyBytes
+	}
+	return nil
+}
+
+// CheckStoredKey returns an error that matches limit.ErrKeyBytes unless a key may be stored.
+func CheckStoredKey(key []byte) error {
+	if len(key) > limit.KeyBytes {
+		return fmt.Errorf("the key that begins with %q has %d bytes: %w", key[:64], len(key), limit.ErrKeyBytes)
+	}
+	return nil
+}

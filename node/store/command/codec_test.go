@@ -1,0 +1,246 @@
+package command
+
+import (
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/store/limit"
+)
+
+// sample returns a command in which every field of every kind of operation is set.
+func sample() Command {
+	return Command{
+		ID:    ID{Origin: 300, Boot: 2, Seq: 9},
+		Floor: 7,
+		Txn: Txn{
+			Compares: []Compare{
+				{
+					Key:    []byte("c"),
+					End:    []byte("d"),
+					Target: CompareMod,
+					Result: CompareGreater,
+					Number: -5,
+				},
+				{Key: []byte("c"), Target: CompareValue, Result: CompareNotEqual, Value: []byte("x")},
+			},
+			Success: []Op{
+				{Put: &PutRequest{Key: []byte("k"), Value: []byte("v"), Lease: 64, PrevKV: true}},
+				{Put: &PutRequest{Key: []byte("k2"), IgnoreValue: true, IgnoreLease: true}},
+				{Delete: &DeleteRequest{Key: []byte("a"), End: []byte{0}, PrevKV: true}},
+			},
+			Failure: []Op{
+				{Range: &RangeRequest{
+					Key:       []byte("r"),
+					End:       []byte("s"),
+					Limit:     1,
+					Revision:  2,
+					Order:     SortDescend,
+					Target:    SortByValue,
+					KeysOnly:  true,
+					CountOnly: true,
+					MinMod:    3,
+					MaxMod:    4,
+					MinCreate: 5,
+					MaxCreate: 6,
+				}},
+				{Txn: &Txn{Success: []Op{{Range: &RangeRequest{Key: []byte("n")}}}}},
+			},
+		},
+	}
+}
+
+func commandOf(ops ...Op) Command { return Command{Txn: Txn{Success: ops}} }
+
+func TestEveryFieldIsDecoded(t *testing.T) {
+	all := sample()
+	if got, err := Decode(all.AppendTo(nil)); err != nil || !reflect.DeepEqual(got, all) {
+		t.Fatalf("decoded as %+v from %+v: %v", got, all, err)
+	}
+}
+
+// TestGoldenForms pins the encoding, which is frozen.
+func TestGoldenForms(t *testing.T) {
+	put := Command{
+		ID:    ID{Origin: 1 << 63, Boot: 1, Seq: 1},
+		Floor: 1,
+		Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("key"), Value: []byte("value")}}}},
+	}
+
+	open := Command{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Open: true}
+	open.Limits = Limits{Work: 5, FreePass: true, ResponseBytes: 6, Leases: 7}
+	all := sample()
+
+	rest := []Command{
+		{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Compact: &Compaction{Revision: 300}},
+		{ID: ID{Origin: 1, Boot: 2, Seq: 3}, Floor: 4, Grant: &Lease{ID: -2, TTL: 60}},
+		{
+			ID:     ID{Origin: 1, Boot: 2, Seq: 3},
+			Floor:  4,
+			Revoke: &Revocation{Term: 7, AppliedIndex: 8, Leases: []int64{5, -6}},
+		},
+		{
+			ID:         ID{Origin: 1, Boot: 2, Seq: 3},
+			Floor:      4,
+			Checkpoint: &Checkpoint{Term: 7, AppliedIndex: 8, Leases: []Lease{{ID: 5, RemainingTTL: 30}}},
+		},
+	}
+
+	compressed := commandOf(Op{Put: &PutRequest{Key: []byte("k"), compressed: []byte("\x01\x00v")}})
+
+	for name, form := range map[string]struct {
+		bytes []byte
+		want  string
+	}{
+		"put command": {
+			put.AppendTo(nil),
+			"06808080808080808080010101010000000000000000010200036b65790576616c75650000",
+		},
+		"open command": {open.AppendTo(nil), "060102030400000501060701"},
+		"full command": {
+			all.AppendTo(nil),
+			"06ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+				"020103020401720173020406080a0c04000101000000016e0000000000000000",
+		},
+		"compact command": {rest[0].AppendTo(nil), "060102030400000000000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "0601020304000000000000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "0601020304000000000000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "0601020304000000000000050708010a3c"},
+		"compressed put":  {compressed.AppendTo(nil), "06000000000000000000000000010208016b030100760000"},
+	} {
+		if got := hex.EncodeToString(form.bytes); got != form.want {
+			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
+		}
+	}
+}
+
+// TestTruncatedCommandIsMalformed: no prefix of a command is a valid command, and neither is a command with trailing
+// bytes.
+func TestTruncatedCommandIsMalformed(t *testing.T) {
+	c := sample()
+	b := c.AppendTo(nil)
+	for n := range b {
+		if _, err := Decode(b[:n]); !errors.Is(err, ErrMalformed) {
+			t.Fatalf("the first %d of %d bytes: %v", n, len(b), err)
+		}
+	}
+
+	if _, err := Decode(append(b, 0)); !errors.Is(err, ErrMalformed) {
+		t.Fatalf("a byte too many: %v", err)
+	}
+	if IDOf(b) != c.ID || IDOf(b[:2]) != (ID{}) || IDOf(nil) != (ID{}) {
+		t.Fatal("an ID is read where there is none")
+	}
+}
+
+// TestOtherCommandVersionIsRejected: a command of an older or a newer version is never applied as one of this version.
+func TestOtherCommandVersionIsRejected(t *testing.T) {
+	c := sample()
+	for _, version := range []byte{0, 1, Version - 1, Version + 1} {
+		b := c.AppendTo(nil)
+		b[0] = version
+		_, err := Decode(b)
+		if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), fmt.Sprint("has version ", version)) {
+			t.Errorf("version %d: %v", version, err)
+		}
+	}
+}
+
+// nested returns a transaction inside depth others.
+func nested(depth int) Txn {
+	t := Txn{Success: []Op{{Put: &PutRequest{Key: []byte("deep")}}}}
+	for range depth {
+		inner := t
+		t = Txn{Success: []Op{{Txn: &inner}}}
+	}
+	return t
+}
+
+// TestCheckAgreesWithDecoder: commands that pass Check can be decoded, and all others cannot.
+func TestCheckAgreesWithDecoder(t *testing.T) {
+	for name, ok := range map[string]Txn{
+		"the deepest":      nested(maxNesting),
+		"the longest":      {Failure: slicesOf(maxListed)},
+		"an empty one":     {},
+		"an empty put":     {Success: []Op{{Put: &PutRequest{}}}},
+		"a negative limit": {Success: []Op{{Range: &RangeRequest{Limit: -1}}}},
+	} {
+		c := Command{Txn: ok}
+		if err := c.Check(); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if _, err := Decode(c.AppendTo(nil)); err != nil {
+			t.Errorf("%s cannot be decoded: %v", name, err)
+		}
+	}
+
+	for name, bad := range map[string]Txn{
+		"too deep":           nested(maxNesting + 1),
+		"too long":           {Success: slicesOf(maxListed + 1)},
+		"too many compares":  {Compares: make([]Compare, maxListed+1)},
+		"an empty operation": {Success: []Op{{}}},
+		"an unknown target":  {Compares: []Compare{{Target: 5}}},
+		"an unknown result":  {Compares: []Compare{{Result: 4}}},
+		"an unknown order":   {Success: []Op{{Range: &RangeRequest{Order: 3}}}},
+		"an unknown sort":    {Failure: []Op{{Txn: &Txn{Failure: []Op{{Range: &RangeRequest{Target: 5}}}}}}},
+	} {
+		c := Command{Txn: bad}
+		if err := c.Check(); !errors.Is(err, ErrMalformed) && !errors.Is(err, limit.ErrOperations) {
+			t.Errorf("%s: %v", name, err)
+		}
+		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s was decoded: %v", name, err)
+		}
+	}
+
+	two := Command{Txn: Txn{Success: []Op{{Put: &PutRequest{}, Range: &RangeRequest{}}}}}
+	if err := two.Check(); !errors.Is(err, ErrMalformed) {
+		t.Errorf("an operation of two kinds: %v", err)
+	}
+}
+
+func TestReadOnly(t *testing.T) {
+	read := Op{Range: &RangeRequest{}}
+	put := Op{Put: &PutRequest{}}
+	del := Op{Delete: &DeleteRequest{}}
+	for want, txns := range map[bool][]Txn{
+		true:  {{}, {Success: []Op{read}, Failure: []Op{read, {Txn: &Txn{Failure: []Op{read}}}}}},
+		false: {{Success: []Op{put}}, {Failure: []Op{read, del}}, {Success: []Op{{Txn: &Txn{Failure: []Op{put}}}}}},
+	} {
+		for _, x := range txns {
+			if x.ReadOnly() != want {
+				t.Errorf("%+v: read-only %v", x, !want)
+			}
+		}
+	}
+}
+
+func slicesOf(n int) []Op {
+	ops := make([]Op, n)
+	for i := range ops {
+		ops[i].Put = &PutRequest{}
+	}
+	return ops
+}
+
+// TestInvalidCompressedValues: a command does not decode if a value does not, or if it would take too much memory.
+func TestInvalidCompressedValues(t *testing.T) {
+	valid := compress(bytes.Repeat([]byte("0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"), 10))
+	for name, block := range map[string][]byte{
+		"cut":       valid[:len(valid)-1],
+		"too large": compress(make([]byte, 1<<20)),
+		"empty":     {},
+	} {
+		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
+		if _, err := new(Checker).Check(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s passes the check: %v", name, err)
+		}
+		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

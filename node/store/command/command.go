@@ -1,0 +1,105 @@
+package command
+
+import "raftsman.dev/node/store/auth"
+
+// Revision is the store's logical time, as in etcd: 1 for an empty store, and one more for each transaction that
+// writes.
+type Revision int64
+
+// ID identifies a command uniquely: the member that proposed it, that member's boot, and the sequence within the
+// boot.
+type ID struct {
+	Origin uint64
+	Boot   uint64
+	Seq    uint64
+}
+
+// Command is one command in the replicated log. Floor is the lowest sequence of the origin's boot that is still
+// unanswered: commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
+type Command struct {
+	ID    ID
+	Floor uint64
+	// Caller is the client that has sent the command. It is set only while authentication is enabled.
+	Caller auth.Caller
+	Limits Limits
+	// At most one of these is set; then Txn is ignored. Open marks the cluster as open to clients.
+	Open       bool
+	Compact    *Compaction
+	Grant      *Lease // only ID and TTL are used
+	Revoke     *Revocation
+	Checkpoint *Checkpoint
+	Auth       *auth.Change
+	Alarm      *AlarmChange
+
+	Txn Txn
+}
+
+// Limits bound what a command may cost. They are part of the command, so all members reject the same commands, whatever
+// their own settings are. A rejected command changes nothing, and may be proposed again with higher limits.
+type Limits struct {
+	// Work is how many keys the ranges of a transaction may visit; beyond it the error is limit.ErrWork. 0 stands for
+	// limit.DefaultWork with FreePass.
+	Work int
+	// FreePass exempts from Work the keys in deleted ranges, and the first two passes of compares and reads over any
+	// key. Set it in the last attempt, with the highest Work. Then a prefix of any size can be deleted, and a lock can
+	// be taken after any number of earlier locks. Such a command may take as long as three scans of the store.
+	FreePass bool
+	// ResponseBytes bounds the memory of the keys and values that a transaction returns; beyond it the error is
+	// limit.ErrResponseBytes. 0 is no limit.
+	ResponseBytes int
+	// Leases is the number of leases at which a grant fails with limit.ErrLeases. 0 stands for limit.DefaultLeases.
+	Leases int
+}
+
+// Compaction discards all history that reads at Revision or later do not need. It fails with ErrCompacted if the store
+// is already compacted at Revision or later, and with ErrFutureRevision if Revision is beyond the store's.
+type Compaction struct {
+	Revision Revision
+}
+
+// Revocation revokes leases and deletes their attached keys. The leases are processed in order, and each lease's keys
+// are deleted at one revision. It fails with ErrLeaseNotFound if its only lease does not exist; of several leases,
+// missing ones are skipped.
+//
+// Term is 0 for a client's request. If the leader revokes expired leases, Term is its term, and AppliedIndex is the
+// index up to which it had applied the log when it decided. In an entry of any other term the command does nothing and
+// returns ErrFenced. A lease that was granted after AppliedIndex is a new lease with a reused ID and is skipped.
+type Revocation struct {
+	Term, AppliedIndex uint64
+	Leases             []int64
+}
+
+// Checkpoint records the remaining TTL of leases, in seconds. Term and AppliedIndex work as in Revocation. Missing
+// leases are skipped.
+type Checkpoint struct {
+	Term, AppliedIndex uint64
+	Leases             []Lease // only ID and RemainingTTL are used
+}
+
+// Lease is a lease as the store saves it.
+type Lease struct {
+	ID int64
+	// TTL is the granted time to live, in seconds.
+	TTL int64
+	// RemainingTTL is the remaining TTL by the newest checkpoint, in seconds; 0 means the whole TTL.
+	RemainingTTL int64
+	// Granted is the index of the entry that granted the lease. It distinguishes leases that reuse an ID after a
+	// revocation.
+	Granted uint64
+	// Owner is the user that granted the lease. It is empty if authentication was disabled then, or if the lease was
+	// imported.
+	Owner string
+}
+
+// IsInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
+func (c *Command) IsInternal() bool {
+	switch c.Kind() {
+	case KindOpen, KindCheckpoint:
+		return true
+	case KindRevoke:
+		return c.Revoke.Term != 0
+	case KindAuth:
+		return c.Auth.Op == auth.SetManaged
+	}
+	return false
+}

@@ -1,0 +1,61 @@
+package command
+
+const (
+	// operationBytes is about the size of a command, a compare or an operation in the log, without keys and values.
+	operationBytes = 64
+	// deletedKeyCopies is how often a deletion writes its key: in three rows, and again when GC removes it.
+	deletedKeyCopies = 4
+)
+
+// DeletionBytes estimates how many bytes the store writes to delete one key of a range or a lease.
+func DeletionBytes(key []byte) int64 { return int64(operationBytes + deletedKeyCopies*len(key)) }
+
+// Grows reports whether the command may increase the size of the data, as in etcd: a branch of its transaction puts a
+// key, or it grants a lease.
+func (c *Command) Grows() bool {
+	if c.Grant != nil {
+		return true
+	}
+	isNoPut := func(op *Op) bool { return op.Put == nil }
+	return c.Kind() == KindTxn && !c.Txn.All(isNoPut)
+}
+
+// DiskBytes estimates how many bytes the command writes to log and store. If deletesMany is set, it deletes ranges or
+// revokes leases, and writes DeletionBytes for each of those keys in addition.
+func (c *Command) DiskBytes() (size int64, deletesMany bool) {
+	if c.Kind() != KindTxn {
+		return operationBytes, c.Kind() == KindRevoke
+	}
+
+	noRange := c.Txn.All(func(op *Op) bool { return op.Delete == nil || len(op.Delete.End) == 0 })
+	return int64(c.Txn.diskBytes()), !noRange
+}
+
+func (t *Txn) diskBytes() int {
+	size := operationBytes
+	for i := range t.Compares {
+		c := &t.Compares[i]
+		size += operationBytes + len(c.Key) + len(c.End) + len(c.Value)
+	}
+
+	for _, ops := range [][]Op{t.Success, t.Failure} {
+		for i := range ops {
+			size += operationBytes + ops[i].diskBytes()
+		}
+	}
+	return size
+}
+
+func (o *Op) diskBytes() int {
+	switch {
+	case o.Put != nil:
+		return 2 * (len(o.Put.Key) + len(o.Put.Value))
+	case o.Delete != nil:
+		return (1+deletedKeyCopies)*len(o.Delete.Key) + len(o.Delete.End)
+	case o.Range != nil:
+		return len(o.Range.Key) + len(o.Range.End)
+	case o.Txn != nil:
+		return o.Txn.diskBytes()
+	}
+	return 0
+}
