@@ -78,7 +78,7 @@ linters:
       # files and sockets only as arguments.
       - linters: [forbidigo]
         text: core package
-        path-except: ^node/(raft|disk/wal|replication/(replica|snapshot)|store/(kv|lease|watch))/
+        path-except: ^node/(raft|disk/wal|replication/(replica|snapshot)|store/(command|engine/memory|mvcc|kv|lease|watch))/
       - linters: [forbidigo]
         text: core package
         path: _test\.go$

@@ -454,7 +454,6 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.HeartbeatInterval) })
 
 	m.every(time.Second, func() { m.watch.Tick(time.Now()) })
-	m.every(time.Second, m.countKeys)
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)
 }
 

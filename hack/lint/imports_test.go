@@ -23,6 +23,12 @@ var stacks = [][]string{
 		"node/backup",
 		"node/replication",
 		"node/store",
+		"node/store/kv",
+		"node/store/mvcc",
+		"node/store/command",
+		"node/store/auth",
+		"node/store/limit",
+		"node/store/engine",
 		"node/disk",
 		"node/raft",
 		"node/outcome",
@@ -47,7 +53,7 @@ var stacks = [][]string{
 }
 
 // deterministic lists the packages that may use no clock, file, socket or library.
-var deterministic = []string{"node/raft", "node/store/auth", "node/store/kv/rangecount", "node/store/limit"}
+var deterministic = []string{"node/raft", "node/store/auth", "node/store/limit"}
 
 // pure lists the standard packages that deterministic packages may import.
 var pure = []string{

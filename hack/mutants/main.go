@@ -109,6 +109,8 @@ var importers = map[string][]string{
 	"node/raft":             {"node/replication/replica", "node/disk/wal"},
 	"node/disk/wal":         {"node/replication/replica"},
 	"node/store/kv":         {"node/replication/replica"},
+	"node/store/mvcc":       {"node/store/kv"},
+	"node/store/command":    {"node/store/kv"},
 	"node/store/engine/lsm": {"node/store/kv", "node/replication/replica"},
 
 	"node/server/admission/grpclimit": {"node/server/admission"},

@@ -19,7 +19,7 @@ type alteration struct {
 	active   bool // until another state has replaced the altered one
 	recorded bool // the change was detected and the store marked as damaged: the next start rebuilds it
 	occurred bool // the store was altered at some time
-	// key is that of the altered row, and value its newest one, which may be a later version.
+	// key is the key of the altered row, and value its newest value before the change.
 	key, value string
 }
 
@@ -50,7 +50,7 @@ func (h *host) alterStore() {
 	}
 
 	h.alteration = alteration{active: true, occurred: true, recorded: h.alteration.recorded, key: string(key)}
-	value, _, err := h.readKey(h.alteration.key)
+	value, _, err := h.readKey(h.alteration.key) // readers keep their snapshot until the next commit
 	if h.stoppedBy(err) {
 		return
 	}
@@ -72,7 +72,7 @@ func (w *World) probe(h *host) {
 	is := kv.Compare{Key: []byte(h.alteration.key), Target: kv.CompareValue, Value: []byte(h.alteration.value)}
 	// An error is ignored: probe runs several times.
 	_, _ = w.propose(kv.Command{
-		Txn: kv.Txn{Compares: []kv.Compare{is}, Success: put("probe", "altered"), Failure: put("probe", "sound")},
+		Txn: kv.Txn{Compares: []kv.Compare{is}, Success: put("probe", "sound"), Failure: put("probe", "altered")},
 	})
 }
 

@@ -25,11 +25,11 @@
 //
 //	store                       the layer of the replicated state
 //	store/kv                    runs, with its state hashes
-//	store/engine             runs
-//	store/kv/rangecount         runs
-//	store/engine/lsm                runs if FaultPlan.Pebble is set
-//	store/engine/memory             the engine otherwise; for tests only, because Pebble is not deterministic
-//	store/kv/seeds              none: it is a part of the tests of kv
+//	store/mvcc                  runs; its invariants are checked at every start and at the end
+//	store/command               runs
+//	store/engine                runs
+//	store/engine/lsm            runs if FaultPlan.Pebble is set
+//	store/engine/memory         the engine otherwise; for tests only, because Pebble is not deterministic
 //	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)
 //	store/auth                  none: authentication stays disabled; the tests of kv cover its commands

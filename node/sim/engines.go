@@ -27,15 +27,16 @@ const exportChunkBytes = 512
 // large.
 const valueSeparationThreshold = 5
 
-// pieceBytes is the size of a piece of a large deletion. It is so small that each key is a piece.
-const pieceBytes = 1
+// partialBatchBytes is so small that each key of a large deletion is a partial batch.
+const partialBatchBytes = 1
 
 // options returns the options that open the store.
 func (b backend) options(pebble bool) kv.Options {
 	o := kv.Options{
 		CacheSlots:               64,
 		ValueSeparationThreshold: valueSeparationThreshold,
-		PieceBytes:               pieceBytes,
+		SegmentKeys:              2, // so that they are split and merged
+		PartialBatchBytes:        partialBatchBytes,
 		ExportChunkBytes:         exportChunkBytes,
 		StateHashInterval:        stateHashInterval,
 	}

@@ -1,6 +1,9 @@
 package sim
 
-import "fmt"
+import (
+	"context"
+	"fmt"
+)
 
 // checkFinalStates checks the group after all faults have ended: every member has all acknowledged writes, and all
 // states are equal.
@@ -15,7 +18,8 @@ func (c *stateChecker) checkFinalStates(members []*host) error {
 			}
 		}
 
-		sum, at, err := h.store.Hash()
+		h.checkStore()
+		sum, at, err := h.store.Hash(context.Background())
 		if err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -31,6 +32,7 @@ func (h *host) openStorage() (raft.Restored, error) {
 	h.storage = disk
 	h.log = disk.Log
 	h.store = disk.Store
+	h.checkStore()
 	return restored, nil
 }
 
@@ -192,7 +194,7 @@ func (h *host) isLogComplete() bool {
 // scrub reads the whole store if it is corrupted, so that the damage is detected.
 func (h *host) scrub() {
 	if h.up() && h.storeCorrupt && !h.damageDetected {
-		if _, _, err := h.store.Hash(); err == nil {
+		if _, _, err := h.store.Hash(context.Background()); err == nil {
 			h.storeCorrupt = false // the corrupted rows were overwritten
 			h.w.countFault("corrupted rows overwritten")
 		}
@@ -208,4 +210,14 @@ func lostEntries(found raft.Restored) []raft.Position {
 		}
 	}
 	return lost
+}
+
+// checkStore checks the invariants of the store's rows, unless its reads could meet a fault.
+func (h *host) checkStore() {
+	if h.storeCorrupt || h.diskFault.kind != "" {
+		return
+	}
+
+	view := h.store.View()
+	h.failOnError("check the store", errors.Join(view.CheckInvariants(), view.Close()))
 }

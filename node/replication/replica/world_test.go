@@ -7,8 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
-
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
@@ -413,7 +411,7 @@ func (w *world) checkEqual() {
 	w.until("all members settled", w.settled)
 	var first uint64
 	for i, id := range w.ids {
-		hash, at, err := w.hosts[id].store.Hash()
+		hash, at, err := w.hosts[id].store.Hash(context.Background())
 		w.hosts[id].must(err)
 		if i == 0 {
 			first = hash

@@ -84,7 +84,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	}
 
 	if options.Hash {
-		hash, index, err := m.Disk.Store.Hash()
+		hash, index, err := m.Disk.Store.Hash(ctx)
 		if err != nil {
 			return admin.Status{}, err
 		}

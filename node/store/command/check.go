@@ -68,7 +68,7 @@ func (t *Txn) Check() error {
 // shape describes a transaction with both branches, at all depths.
 type shape struct {
 	operations int // and compares
-	unbounded  int // those of them whose work depends on the state
+	unbounded  int // operations and compares whose work depends on the state
 }
 
 // shape is Check, and returns the shape of a valid transaction.

@@ -12,7 +12,7 @@ import (
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
 	// Version is the version of the encoding, and of the rules by which commands are applied.
-	Version    = 6
+	Version    = 7
 	maxNesting = 256
 	maxListed  = 1 << 16
 	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
@@ -40,7 +40,7 @@ const (
 	opTxn    = 4
 )
 
-// The flags of a put and a delete, and those of a range. Frozen.
+// The flags of a put and a delete, and the flags of a range. Frozen.
 const (
 	flagPrevKV      = 1
 	flagIgnoreValue = 2

@@ -98,19 +98,19 @@ func TestGoldenForms(t *testing.T) {
 	}{
 		"put command": {
 			put.AppendTo(nil),
-			"06808080808080808080010101010000000000000000010200036b65790576616c75650000",
+			"07808080808080808080010101010000000000000000010200036b65790576616c75650000",
 		},
-		"open command": {open.AppendTo(nil), "060102030400000501060701"},
+		"open command": {open.AppendTo(nil), "070102030400000501060701"},
 		"full command": {
 			all.AppendTo(nil),
-			"06ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+			"07ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"compact command": {rest[0].AppendTo(nil), "060102030400000000000002d804"},
-		"grant command":   {rest[1].AppendTo(nil), "0601020304000000000000030378"},
-		"revoke command":  {rest[2].AppendTo(nil), "0601020304000000000000040708020a0b"},
-		"left command":    {rest[3].AppendTo(nil), "0601020304000000000000050708010a3c"},
-		"compressed put":  {compressed.AppendTo(nil), "06000000000000000000000000010208016b030100760000"},
+		"compact command": {rest[0].AppendTo(nil), "070102030400000000000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "0701020304000000000000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "0701020304000000000000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "0701020304000000000000050708010a3c"},
+		"compressed put":  {compressed.AppendTo(nil), "07000000000000000000000000010208016b030100760000"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)

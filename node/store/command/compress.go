@@ -61,8 +61,8 @@ func literalBlock(data []byte) []byte {
 	return append(block, data...)
 }
 
-// DecompressValue returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the value
-// has more than maxBytes.
+// DecompressValue returns the value in a block of S2, in buf if it fits. ok is false if the block is invalid or if the
+// value has more than maxBytes.
 func DecompressValue(buf, block []byte, maxBytes int) (value []byte, ok bool) {
 	if size, err := s2.DecodedLen(block); err != nil || size > maxBytes {
 		return nil, false

@@ -11,7 +11,7 @@
 //
 // All members must read a log in the same way. So any change here, except to the estimates, needs a new Version.
 //
-// # Encoding (version 6, frozen)
+// # Encoding (version 7, frozen)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.

@@ -42,7 +42,7 @@ func (t *Txn) ReturnsKeys() bool {
 	})
 }
 
-// All reports whether f returns true for the operations of both branches, including those of nested transactions. It
+// All reports whether f returns true for the operations of both branches, also in nested transactions. It
 // stops at the first one for which f returns false.
 func (t *Txn) All(f func(*Op) bool) bool {
 	for _, ops := range [][]Op{t.Success, t.Failure} {

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // answerSize returns the total size of a result's keys and values.
@@ -56,9 +57,12 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 		RangeRequest
 		bytes int
 	}{
-		"the last key, which is small": {RangeRequest{Limit: 1, Order: SortDescend}, command.LargeValueBytes + keyBytes},
-		"the first key":                {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
-		"a filter":                     {RangeRequest{Limit: 1, MinMod: 2}, valueBytes + keyBytes},
+		"the last key, which is small": {
+			RangeRequest{Limit: 1, Order: SortDescend},
+			command.LargeValueBytes + keyBytes,
+		},
+		"the first key": {RangeRequest{Limit: 1, Order: SortAscend}, valueBytes + keyBytes},
+		"a filter":      {RangeRequest{Limit: 1, MinMod: 2}, valueBytes + keyBytes},
 		"the past": {
 			RangeRequest{Limit: 1, Order: SortDescend, Revision: 2},
 			valueBytes + keyBytes,
@@ -91,12 +95,12 @@ func TestRangesHoldOnlyTheirResult(t *testing.T) {
 // TestLongReadsTakeSteps: every long pass calls Budget.Step and stops at its error. A short read does not call it.
 func TestLongReadsTakeSteps(t *testing.T) {
 	s := newLimitStore(t)
-	leased := numberedPuts("p", 2*stepWork, nil)
+	leased := numberedPuts("p", 2*mvcc.StepWork, nil)
 	for _, op := range leased {
 		op.Put.Lease = 1
 	}
 	s.want(nil, grantBy("", 1), commandOf(leased...), commandOf(numberedPuts("large", 2, make([]byte, 1<<20))...))
-	s.want(nil, commandOf(numberedPuts("gone", 2*stepWork, nil)...), commandOf(deleteOn("gone")))
+	s.want(nil, commandOf(numberedPuts("gone", 2*mvcc.StepWork, nil)...), commandOf(deleteOn("gone")))
 	v := s.View()
 	defer v.Close()
 
@@ -110,9 +114,9 @@ func TestLongReadsTakeSteps(t *testing.T) {
 
 	_, hashErr := s.HashKeys(ctx, 0, b)
 	for name, err := range map[string]error{
-		"count":        read(rangeOn("p", 0)),
+		"all keys":     read(everything().Success...),
 		"past count":   read(rangeOn("p", 2)),
-		"deleted keys": read(rangeOn("gone", 0)),
+		"deleted keys": read(Op{Range: &RangeRequest{Key: []byte("gone"), End: []byte("h"), Revision: 2}}),
 		"values":       read(rangeOn("large", 0)),
 		"compare":      read(Op{Txn: new(comparesOn("p", 1))}),
 		"hash":         hashErr,

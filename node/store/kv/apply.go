@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Apply applies committed entries in order, in one atomic batch that also saves the store's position in the log. config
@@ -14,8 +15,8 @@ import (
 //
 // There is one result for each applied entry. Once the writes and responses of a batch take about 4 MiB, it ends
 // early, but after the first entry and after that membership change at the earliest. The caller then passes the
-// remaining entries again, with the same config. A batch that has written pieces ends in the same way. An error
-// concerns the store itself; then no entry was applied, and if pieces were written, the store must be opened again.
+// remaining entries again, with the same config. A large deletion ends the batch in the same way. An error
+// concerns the store itself; then no entry was applied, and within a large deletion the store must be opened again.
 func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Result, error) {
 	if err := s.checkWritable(); err != nil {
 		return nil, err
@@ -57,7 +58,9 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	if err := s.commitBatch(b); err != nil {
 		return nil, err
 	}
-	s.metrics.applied(began, committing, b.writes.counts)
+	writes := b.keys.Counts()
+	s.addedEvents = int(writes.Puts + writes.Deletions)
+	s.metrics.applied(began, committing, writes)
 
 	s.stateHashes = append(s.stateHashes, b.stateHashes...)
 	return results, nil
@@ -70,7 +73,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		return Result{}, err
 	}
 	if !b.admit(&c) {
-		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.revision}, nil
+		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.Revision}, nil
 	}
 
 	err = b.authorize(&c)
@@ -85,7 +88,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		res.Err, err = err, nil
 	}
 
-	res.ID, res.Revision = c.ID, b.meta.revision
+	res.ID, res.Revision = c.ID, b.meta.Revision
 	return res, err
 }
 
@@ -134,7 +137,7 @@ func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 		return Result{}, err
 	}
 
-	w := txnExecution{batch: b, nextRevision: b.meta.revision + 1}
+	w := txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
 	res, err := w.run(&chosen)
 	if p.noAnswer {
 		res.Responses = nil
@@ -176,18 +179,18 @@ func (e *txnExecution) run(b *branch) (Result, error) {
 			return Result{}, err
 		case b.results == nil:
 		case op.Range != nil:
-			b.results[i].Range.Revision = e.meta.revision
+			b.results[i].Range.Revision = e.meta.Revision
 		case op.Delete != nil:
 			b.results[i].Delete.Deleted = deleted
 		case op.Txn != nil:
 			b.results[i].Txn = new(nested)
 		}
 	}
-	return Result{Revision: e.meta.revision, Succeeded: b.succeeded, Responses: b.results}, nil
+	return Result{Revision: e.meta.Revision, Succeeded: b.succeeded, Responses: b.results}, nil
 }
 
 func (e *txnExecution) put(p *command.PutRequest) error {
-	next, err := e.versionOf(p, e.nextRevision)
+	next, before, err := e.versionOf(p, e.nextRevision)
 	if err != nil {
 		return err
 	}
@@ -197,14 +200,13 @@ func (e *txnExecution) put(p *command.PutRequest) error {
 		compressed = nil
 	}
 	e.deletesPuts = e.planner.deletesAgain(p.Key)
-	e.write(next.kv, compressed, next.hash, next.before)
+	e.write(next, compressed, before)
 	return nil
 }
 
-// versionOf returns the version that a put writes at a revision.
-func (b *batch) versionOf(p *command.PutRequest, at Revision) (next pending, err error) {
-	next.hash = b.hash(p.Key)
-	next.kv = KeyValue{
+// versionOf returns the version that a put writes at a revision, and the one that it replaces.
+func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, before mvcc.Meta, err error) {
+	next = KeyValue{
 		Key:            p.Key,
 		Value:          p.Value,
 		Lease:          p.Lease,
@@ -213,32 +215,32 @@ func (b *batch) versionOf(p *command.PutRequest, at Revision) (next pending, err
 		Version:        1,
 	}
 
-	next.before, err = b.newestMeta(p.Key, next.hash)
-	if err != nil || next.before.version == 0 {
-		return next, err
+	before, err = b.keys.Newest(p.Key)
+	if err != nil || before.Version == 0 {
+		return next, before, err
 	}
 
-	next.kv.CreateRevision, next.kv.Version = next.before.create, next.before.version+1
+	next.CreateRevision, next.Version = before.CreateRevision, before.Version+1
 	if p.IgnoreLease {
-		next.kv.Lease = next.before.lease
+		next.Lease = before.Lease
 	}
 	if !p.IgnoreValue {
-		return next, nil
+		return next, before, nil
 	}
 
-	old, err := b.versionAt(p.Key, latest)
+	old, err := b.keys.VersionAt(p.Key, mvcc.Latest)
 	if err == nil {
-		old, err = b.stored().complete(old)
+		old, err = b.keys.Stored().Complete(old)
 	}
-	next.kv.Value = old.Value
-	return next, err
+	next.Value = old.Value
+	return next, before, err
 }
 
-// write adds a write of the transaction to the batch. compressed is that of batch.separate.
-func (e *txnExecution) write(kv KeyValue, compressed []byte, hash uint64, previous keyMeta) {
-	e.meta.revision = e.nextRevision
+// write adds a write of the transaction to the batch. compressed is its value as a block of S2, or nil.
+func (e *txnExecution) write(kv KeyValue, compressed []byte, previous mvcc.Meta) {
 	if !e.deletesPuts {
-		e.separate(&kv, compressed)
+		e.keys.Separate(&kv, compressed)
 	}
-	e.batch.write(kv, hash, previous)
+	e.meta.hashKey(&e.buf, &kv)
+	e.keys.Write(kv, previous)
 }

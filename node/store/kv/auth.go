@@ -9,16 +9,17 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Auth returns the users and roles. They are published before the batch that changes them, so they are at least as new
 // as all data that was read before the call. A reader that checks its permission after the read therefore returns
 // nothing that was written after the permission was revoked.
-func (s *Store) Auth() *auth.State { return s.published.auth.Load() }
+func (s *Store) Auth() *auth.State { return s.auth.Load() }
 
 func readAuth(r engine.Reader) (*auth.State, error) {
 	state := auth.New()
-	err := eachRowOfKind(r, "the users and roles", prefixAuth, func(key, value []byte) (err error) {
+	err := engine.EachRowOfKind(r, "the users and roles", prefixAuth, func(key, value []byte) (err error) {
 		state, err = decodeAuth(key, value)
 		return err
 	})
@@ -33,7 +34,7 @@ func decodeAuth(key, value []byte) (*auth.State, error) {
 	return state, nil
 }
 
-// changeAuth applies a change of users or roles. All its errors are those of the command.
+// changeAuth applies a change of users or roles. All its errors come from the command.
 func (b *batch) changeAuth(c *auth.Change) error {
 	next, err := b.auth.Apply(c)
 	if err != nil {
@@ -71,7 +72,7 @@ type leaseState interface {
 }
 
 func (s *Store) leaseOwner(id int64) (string, error) {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return "", err
 	}
@@ -80,7 +81,7 @@ func (s *Store) leaseOwner(id int64) (string, error) {
 	row := rowLease(nil, id)
 	value, closer, err := p.gen.db.Get(row)
 	if err != nil || closer == nil {
-		return "", readError("a lease", err)
+		return "", engine.ReadError("a lease", err)
 	}
 	l, err := decodeLease(row, value)
 	return l.Owner, errors.Join(err, closer.Close())
@@ -205,7 +206,7 @@ func writeAccess(prevKV bool) auth.Access {
 }
 
 // AuthorizeLease returns auth.ErrDenied unless the rights permit an access to every key that is attached to a lease.
-// Other errors are those of a View.
+// Other errors come from a View.
 func (s *Store) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	if r.Unrestricted() {
 		return nil
@@ -222,9 +223,9 @@ func (v *View) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
 		return nil
 	}
 
-	keys := attachedIter{r: v.snap, meter: v.meter}
-	defer keys.close()
-	return keys.eachDenied(id, r, access, deny)
+	keys := v.NewAttachedIter()
+	defer keys.Close()
+	return eachDenied(keys, id, r, access, deny)
 }
 
 // AuthorizeLeases is AuthorizeLease for all leases.
@@ -233,12 +234,12 @@ func (v *View) AuthorizeLeases(r auth.Rights, access auth.Access) error {
 		return nil
 	}
 
-	keys := attachedIter{r: v.snap, meter: v.meter}
-	defer keys.close()
+	keys := v.NewAttachedIter()
+	defer keys.Close()
 
 	var denied error
 	err := v.Leases(func(l Lease) bool {
-		denied = keys.eachDenied(l.ID, r, access, deny)
+		denied = eachDenied(keys, l.ID, r, access, deny)
 		return denied == nil
 	})
 	return cmp.Or(err, denied)
@@ -250,14 +251,14 @@ func deny([]byte) error { return auth.ErrDenied }
 // began.
 func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {
 	denyIfAttached := func(key []byte) error { // the batch may have detached the key
-		now, err := b.newestMeta(key, b.hash(key))
-		if err == nil && now.lease == id {
+		now, err := b.keys.Newest(key)
+		if err == nil && now.Lease == id {
 			return auth.ErrDenied
 		}
 		return err
 	}
 
-	for _, key := range b.leases.attachedTo(id) {
+	for _, key := range b.keys.AttachedTo(id) {
 		if r.Check(access, auth.RangeOf(key, nil)) == nil {
 			continue
 		}
@@ -266,5 +267,29 @@ func (b *batch) AuthorizeLease(r auth.Rights, access auth.Access, id int64) erro
 		}
 	}
 
-	return b.lookup.attached.eachDenied(id, r, access, denyIfAttached)
+	return eachDenied(b.keys.AttachedIter(), id, r, access, denyIfAttached)
+}
+
+// Auth returns the users and roles of the view's state.
+func (v *View) Auth() (*auth.State, error) { return readAuth(v.Rows()) }
+
+// eachDenied calls f for the keys of a lease to which the rights deny an access. It skips a permitted range with one
+// seek, so its cost depends on the number of permissions, not on the number of permitted keys.
+func eachDenied(a *mvcc.AttachedIter, id int64, r auth.Rights, access auth.Access, f func(key []byte) error) error {
+	key, err := a.First(id, nil)
+	for key != nil {
+		end, permitted := r.PermittedUntil(access, key)
+		switch {
+		case permitted && end == nil:
+			return nil
+		case permitted:
+			key, err = a.Seek(end)
+		default:
+			if err := f(key); err != nil {
+				return err
+			}
+			key, err = a.Next()
+		}
+	}
+	return err
 }

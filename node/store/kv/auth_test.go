@@ -143,13 +143,13 @@ func TestStateHashCoversUsers(t *testing.T) {
 	}
 }
 
-func TestCommandVersion6IsFrozen(t *testing.T) {
+func TestCommandVersion7IsFrozen(t *testing.T) {
 	for want, c := range map[string]Command{
-		"06 01 02 03 00 0175 07 00000000 03 0a 0c": {
+		"07 01 02 03 00 0175 07 00000000 03 0a 0c": {
 			Caller: auth.Caller{Name: "u", Number: 7},
 			Grant:  &Lease{ID: 5, TTL: 6},
 		},
-		"06 01 02 03 00 00 00 00000000 06 08 00 0172 00 00 000000 00 00 00 00": {
+		"07 01 02 03 00 00 00 00000000 06 08 00 0172 00 00 000000 00 00 00 00": {
 			Auth: &auth.Change{Op: auth.AddRole, Role: "r"},
 		},
 	} {

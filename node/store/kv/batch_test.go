@@ -77,7 +77,7 @@ func TestRowOrder(t *testing.T) {
 	}
 
 	rows := rowRecorder{keys: map[byte][]string{}}
-	b.fill(&rowWriter{Batch: rows}, nil)
+	b.fill(&engine.Writer{Batch: rows})
 	for _, kind := range []byte{prefixLease, prefixWindow} {
 		if keys := rows.keys[kind]; len(keys) != 50 || !slices.IsSorted(keys) {
 			t.Errorf("rows of kind %c are %q, want 50 in order", kind, keys)

@@ -18,7 +18,7 @@ func benchKey(i uint64) []byte {
 	return binary.BigEndian.AppendUint64([]byte("/registry/bench/"), i*0x9e3779b97f4a7c15)
 }
 
-// loadGenerator creates committed entries with one put each, like those of a busy member.
+// loadGenerator creates committed entries with one put each, as on a busy member.
 type loadGenerator struct {
 	rng   *rand.Rand
 	index uint64
@@ -89,15 +89,28 @@ func BenchmarkApply(b *testing.B) {
 			entries := make([]Entry, size)
 			b.ReportAllocs()
 			b.ResetTimer()
-			cpu, lookups := cpuTime(b), s.batch.lookup.count
+			cpu := cpuTime(b)
 			for done := 0; done < b.N; done += size {
 				mustApply(b, s, f.batch(entries))
 			}
 
 			b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.N), "cpu-ns/op")
-			b.ReportMetric(float64(s.batch.lookup.count-lookups)/float64(b.N), "lookups/op")
 		})
 	}
+}
+
+// BenchmarkCreate measures the put of a new key at a random place, which also changes a segment.
+func BenchmarkCreate(b *testing.B) {
+	s := mustOpen(b, b.TempDir(), Options{})
+	defer mustClose(b, s)
+
+	f := newLoadGenerator(1 << 60)
+	entries := make([]Entry, 16)
+	cpu := cpuTime(b)
+	for done := 0; done < b.N; done += len(entries) {
+		mustApply(b, s, f.batch(entries))
+	}
+	b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.N), "cpu-ns/op")
 }
 
 // BenchmarkRange reads one key: always the same, a random existing one, and a missing one.

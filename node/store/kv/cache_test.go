@@ -1,101 +1,9 @@
 package kv
 
 import (
-	"bytes"
 	"fmt"
-	"hash/maphash"
-	"math/rand/v2"
 	"testing"
-
-	"raftsman.dev/hack/seeds"
 )
-
-// TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite
-// each other or are too long; and the cache does not exceed its size.
-func TestCacheIsExactAndBounded(t *testing.T) {
-	for _, seed := range seeds.Of(t, 20) {
-		rng := rand.New(rand.NewPCG(seed, 9))
-		c := newMetaCache(1 << rng.IntN(8))
-		limit := c.shards[0].maxSlots
-		ring := cacheKeyBytes * limit
-		newest := map[string]keyMeta{}
-		hits := 0
-
-		for step := range 20_000 {
-			key := bytes.Repeat([]byte{byte(rng.IntN(200))}, rng.IntN(40))
-			if rng.IntN(50) == 0 {
-				key = bytes.Repeat([]byte{byte(rng.IntN(3))}, rng.IntN(2*ring))
-			}
-
-			hash := uint64(len(key)) * 0x9e3779b97f4a7c15 >> 60 // few hashes with many keys each
-			if len(key) > 0 {
-				hash += uint64(key[0])
-			}
-
-			if rng.IntN(2) == 0 {
-				p := keyMeta{version: int64(rng.IntN(3)), mod: Revision(step)}
-				c.put(key, hash, p)
-				newest[string(key)] = p
-			} else if got, ok := c.get(key, hash); ok {
-				hits++
-				if want, known := newest[string(key)]; !known || got != want {
-					t.Fatalf("seed %d, step %d: key of %d bytes: %+v, want %+v", seed, step, len(key), got, want)
-				}
-			}
-
-			if rng.IntN(5000) == 0 {
-				c.clear()
-				clear(newest)
-			}
-		}
-
-		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {
-			t.Fatalf("seed %d: %d hits, %d slots of %d, ring of %d bytes", seed, hits, s.size(), limit, len(s.ring))
-		}
-	}
-}
-
-// TestCacheCapacity: a cache filled to three quarters has lost few keys, and a cache with few keys is small.
-func TestCacheCapacity(t *testing.T) {
-	const slots = 1 << 14
-	c := newMetaCache(slots)
-	seed := maphash.MakeSeed()
-	key := func(i int) ([]byte, uint64) {
-		k := fmt.Appendf(nil, "/registry/leases/node-%05d", i)
-		return k, maphash.Bytes(seed, k)
-	}
-
-	size := func() (n int) {
-		for i := range c.shards {
-			n += c.shards[i].size()
-		}
-		return n
-	}
-
-	for i := range slots * 3 / 4 {
-		k, hash := key(i)
-		c.put(k, hash, keyMeta{version: int64(i + 1)})
-		if i == slots/64 && size() > slots/2 {
-			t.Fatalf("for %d keys there are %d slots", i, size())
-		}
-	}
-
-	if size() != slots {
-		t.Fatalf("it has grown to %d slots, want %d", size(), slots)
-	}
-
-	missing := 0
-	for i := range slots * 3 / 4 {
-		k, hash := key(i)
-		if p, ok := c.get(k, hash); !ok || p.version != int64(i+1) {
-			missing++
-		}
-	}
-
-	if missing > slots*3/4/8 { // lost where eight consecutive slots are full before the shard grows
-		t.Fatalf("%d of %d keys are missing", missing, slots*3/4)
-	}
-}
 
 // TestPutsDoNotReadTheDatabase: after the first access to a key, puts of it do not read the database, and results stay
 // correct.
@@ -107,6 +15,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
 
+	lookups := countLookups(t, s)
 	index := uint64(0)
 	apply := func(ops ...Op) Result {
 		t.Helper()
@@ -125,7 +34,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		apply(put(i))
 	}
 
-	first := s.batch.lookup.count
+	first := *lookups
 	if first != 500 {
 		t.Fatalf("the first puts of 500 keys read the database %d times, want once each", first)
 	}
@@ -151,8 +60,8 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		apply(put(i))
 	}
 
-	if s.batch.lookup.count != first {
-		t.Fatalf("later puts read the database %d times", s.batch.lookup.count-first)
+	if *lookups != first {
+		t.Fatalf("later puts read the database %d times", *lookups-first)
 	}
 
 	for i, version := range map[int]int64{
@@ -167,29 +76,6 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		if err != nil || r.Responses[0].Range.KVs[0].Version != version {
 			t.Errorf("%s: %s, want version %d: %v", key(i), show(&r), version, err)
 		}
-	}
-}
-
-// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key
-// costs a put a read of the database.
-func TestCacheKeepsKeysThatFit(t *testing.T) {
-	const slots, keys = 1 << 18, 250_000
-	c := newMetaCache(slots)
-	hashes := rand.New(rand.NewPCG(1, 2))
-	for i := range keys {
-		c.put(numbered(i), hashes.Uint64(), keyMeta{version: 1})
-	}
-
-	hashes, lost := rand.New(rand.NewPCG(1, 2)), 0
-	for i := range keys {
-		if _, ok := c.get(numbered(i), hashes.Uint64()); !ok {
-			lost++
-		}
-	}
-
-	t.Logf("lost %d of %d keys", lost, keys)
-	if lost > keys/25 {
-		t.Error("the cache has lost more than 4 % of the keys")
 	}
 }
 
@@ -209,15 +95,16 @@ func TestLargeRemovalKeepsTheCache(t *testing.T) {
 
 	for name, removal := range removals {
 		s := mustOpen(t, t.TempDir(), Options{CacheSlots: 256})
+		lookups := countLookups(t, s)
 		applyCommands(t, s, Command{Grant: &Lease{ID: lease, TTL: 60}})
 		applyCommands(t, s, Command{Txn: Txn{Success: old}})
 		applyCommands(t, s, used)
 		applyCommands(t, s, removal)
 
-		before := s.batch.lookup.count
+		before := *lookups
 		applyCommands(t, s, used)
-		if lookups := s.batch.lookup.count - before; lookups > 0 {
-			t.Errorf("%s: later puts read the database %d times", name, lookups)
+		if *lookups > before {
+			t.Errorf("%s: later puts read the database", name)
 		}
 		mustClose(t, s)
 	}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"reflect"
 	"runtime"
@@ -15,25 +14,8 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
 )
-
-// sampleEvents returns a put of a small value and one of a separated value.
-func sampleEvents() (small, large Event) {
-	small.replaced = versionPlace{revision: 2, valueBytes: 3}
-	small.KV = KeyValue{
-		Key:            []byte("k"),
-		CreateRevision: 2,
-		ModRevision:    300,
-		Version:        4,
-		Lease:          -1,
-		Value:          []byte("v"),
-	}
-
-	large = small
-	large.KV.Value = nil
-	large.KV.ref = valueRef{bytes: 600, stored: 200, sum: 0x0102030405060708}
-	return small, large
-}
 
 // TestGoldenState pins the exported state of a small store, including its state hash.
 func TestGoldenState(t *testing.T) { onEachEngine(t, testGoldenState) }
@@ -71,7 +53,7 @@ func testGoldenState(t *testing.T, g testEngine) {
 		"020162000502020100760101630005030301007601016400050404010076010162020200" +
 		"0c6b620001fffffffffffffffa00" + "0c6b620001fffffffffffffffd050202010076" +
 		"0c6b630001fffffffffffffffc050303010076" + "0c6b640001fffffffffffffffb050404010076" +
-		"026d612005020505000000000000c602013b753d63fb9a3bbf6608325c6d656d62657273" + "026d760106" +
+		"026d612005020505000000000000c602fb9a3bbf6608325c013b753d636d656d62657273" + "026d760107" + "0173020201" +
 		"097700000000000000010a01031800000000000000" +
 		"097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
@@ -137,11 +119,9 @@ func allocated(f func()) uint64 {
 func decodeAll(b []byte) {
 	_, _ = command.Decode(b)
 	_, _ = decodeMeta(b)
-	_, _ = decodeStored(nil, b)
-	_ = EachEvent(b, func(Event) bool { return true })
+	_ = mvcc.EachEvent(b, func(Event) bool { return true })
 	_, _ = decodeWindow(b)
-	_, _ = decodeHistoryKey(b)
-	_, _, _ = decodeAttached(b)
+	_ = mvcc.CheckRow(mvcc.VersionRow(nil, []byte("a"), 2), b)
 	_, _, _ = decodeWindowRow(b[:min(len(b), 9)], b[min(len(b), 9):])
 }
 
@@ -193,10 +173,8 @@ func FuzzDecodeRows(f *testing.F) {
 			Membership:  []byte("abc"),
 			StateHash:   0x01020304,
 		},
-		revision:      77,
+		State:         mvcc.State{Revision: 77, Compacted: 9},
 		openToClients: true,
-		compacted:     9,
-		localMeta:     localMeta{purged: 7, swept: eventPosition{8, 1}, dropped: eventPosition{6, 2}, usedBytes: 99},
 	}
 
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
@@ -204,30 +182,11 @@ func FuzzDecodeRows(f *testing.F) {
 	f.Add(w.appendTo(nil))
 	f.Add(append(rowWindow(1), w.appendTo(nil)...))
 
-	f.Add(appendVersion(nil, &KeyValue{
-		CreateRevision: 2,
-		ModRevision:    300,
-		Version:        4,
-		Lease:          -1,
-		Value:          []byte("v"),
-	}))
-
-	small, large := sampleEvents()
-	f.Add(appendStored(nil, &large.KV))
-	f.Add(AppendEvent(AppendEvent(nil, 0, &small), 300, &large))
-
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodeAll(b)
 		if m, err := decodeMeta(b); err == nil {
 			if again, err := decodeMeta(m.append(nil)); err != nil || !reflect.DeepEqual(again, m) {
 				t.Fatalf("%+v became %+v: %v", m, again, err)
-			}
-		}
-
-		if kv, err := decodeStored(nil, b); err == nil {
-			again, err := decodeStored(nil, appendStored(nil, &kv))
-			if err != nil || fmt.Sprint(again) != fmt.Sprint(kv) {
-				t.Fatalf("%+v became %+v: %v", kv, again, err)
 			}
 		}
 
@@ -244,10 +203,11 @@ func FuzzImport(f *testing.F) {
 	w := window{boot: 3, floor: 65, bits: []uint64{2}}
 	var chunk []byte
 	for _, row := range [][2][]byte{
-		{rowVersion(), {layoutVersion}}, {rowApplied(), (&meta{Applied: Applied{Index: 9}, revision: 2}).append(nil)},
+		{rowVersion(), {layoutVersion}},
+		{rowApplied(), (&meta{Applied: Applied{Index: 9}, State: mvcc.State{Revision: 2}}).append(nil)},
 		{
-			rowKey(nil, []byte("a"), 2),
-			appendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")}),
+			mvcc.VersionRow(nil, []byte("a"), 2),
+			mvcc.AppendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")}),
 		},
 		{rowWindow(5), w.appendTo(nil)},
 	} {
@@ -282,45 +242,22 @@ func TestGoldenForms(t *testing.T) {
 			Membership:  []byte("abc"),
 			StateHash:   0x01020304,
 		},
-		revision:      77,
-		historySum:    0x1112131415161718,
+		State:         mvcc.State{Revision: 77, Compacted: 9},
 		openToClients: true,
-		compacted:     9,
-		localMeta:     localMeta{purged: 7, swept: eventPosition{8, 1}, dropped: eventPosition{6, 2}, usedBytes: 99},
 	}
-
-	small, large := sampleEvents()
-	deletion := Event{KV: KeyValue{Key: []byte("k"), ModRevision: 301}, replaced: versionPlace{300, 200, true}}
 
 	w := window{boot: 3, floor: 65, bits: []uint64{2, 1 << 63}}
 	for name, form := range map[string]struct {
 		bytes []byte
 		want  string
 	}{
-		"applied row":   {m.append(nil), "ac0202054d0a0808010602c60101040302011817161514131211616263"},
-		"key row's key": {rowKey(nil, []byte("a\x00"), 300), "6b6100ff0001fffffffffffffed3"},
-		"key row": {appendVersion(nil, &KeyValue{
-			CreateRevision: 2,
-			ModRevision:    300,
-			Version:        4,
-			Lease:          -1,
-			Value:          []byte("v"),
-		}), "02ac02040176"},
-		"history's key": {rowHistory(eventPosition{300, 2}), "68000000000000012c00000002"},
-		"history block": {
-			AppendEvent(AppendEvent(nil, 0, &small), 300, &deletion),
-			"ac02016b02060602ac0204017601016bac02910300",
-		},
-		"bare key row":     {appendStored(nil, &large.KV), "0002ac020401d804c8010807060504030201"},
-		"value's key":      {rowValue(nil, 300, []byte("k")), "76000000000000012c6b"},
-		"bare block":       {AppendEvent(nil, 0, &large), "ac02016b0206120002ac020401d804c8010807060504030201"},
+		"applied row":      {m.append(nil), "ac0202054d0a01000000000000000000000000000104030201616263"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {appendLease(nil, &Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}), "780eac02"},
-		"attached key":     {rowAttached(nil, 258, []byte("k")), "6100000000000001026b"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
 		"origin row":       {(&Origin{300, 9, []uint64{7, 8}}).append(rowOrigin()), "6d6fac02090708"},
-		"version row":      {append(rowVersion(), layoutVersion), "6d7606"},
+		"version row":      {append(rowVersion(), layoutVersion), "6d7607"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)

@@ -127,7 +127,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 
 	deadline := time.Now().Add(30 * time.Second)
 	for rounds := 0; rounds < 20; { // 20 rounds of reads during the same commit
-		before := s.published.seq.Load()
+		before := s.Applied().Index
 		for _, txn := range []Txn{get("a"), everything()} {
 			if r, err := s.Read(t.Context(), txn); err != nil || r.Revision > 201 {
 				t.Fatalf("%s: %v", show(&r), err)
@@ -137,7 +137,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		v := s.View()
 		mustClose(t, v)
 		rounds++
-		if before%2 == 0 || s.published.seq.Load() != before {
+		if s.Work() <= before || s.Applied().Index != before { // Work counts the commits that have begun
 			rounds = 0
 		}
 		if time.Now().After(deadline) {

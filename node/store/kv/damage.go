@@ -31,7 +31,7 @@ func (g *generation) noteDamage(err error) bool {
 func (s *Store) Check(pace func(bytes int) error) error {
 	// The state is pinned for one file at a time: a slow check must not keep a replaced state on the disk.
 	for before := uint64(math.MaxUint64); before > 0; {
-		p, err := s.published.pin()
+		p, err := s.pin()
 		if err != nil {
 			return err
 		}

@@ -10,6 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // storeWithValues writes a store whose newest table holds separated values, and returns the path of that table.
@@ -45,7 +47,7 @@ func TestCheckReadsEveryByte(t *testing.T) {
 	if err := errors.Join(s.Check(unpaced), s.Damage()); err != nil {
 		t.Fatalf("an intact store: %v", err)
 	}
-	if err := s.Check(func(int) error { return errStop }); !errors.Is(err, errStop) || s.Damage() != nil {
+	if err := s.Check(func(int) error { return engine.ErrStop }); !errors.Is(err, engine.ErrStop) || s.Damage() != nil {
 		t.Fatalf("a check that is stopped: %v; damage: %v", err, s.Damage())
 	}
 
@@ -94,10 +96,10 @@ func TestDamagedResponse(t *testing.T) {
 	w, s := &entryBuilder{}, newLimitStore(t).Store
 	mustApply(t, s, []Entry{w.put("k", strings.Repeat("v", command.LargeValueBytes))})
 
-	rows := rowWriter{Batch: s.gen.db.NewBatch(0)}
+	rows := engine.Writer{Batch: s.gen.db.NewBatch(0)}
 	defer rows.Close()
-	rows.delete(rowValue(nil, 2, []byte("k")))
-	must(t, rows.commit())
+	rows.Delete(mvcc.ValueRow(nil, 2, []byte("k")))
+	must(t, rows.Commit())
 
 	res := mustApply(t, s, []Entry{w.entry(get("k").Success[0], Op{Txn: new(get("k"))}, deleteOn("k"))})[0]
 	if res.Err != nil || !res.ResponseDamaged || res.Responses != nil || res.Revision != 3 || s.Damage() == nil {

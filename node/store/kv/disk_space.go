@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
@@ -38,7 +40,7 @@ func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int
 	count := func(key []byte) error {
 		size += command.DeletionBytes(key)
 		if size > limit {
-			return errStop
+			return engine.ErrStop
 		}
 		keys++
 		return ctx.Err()
@@ -52,7 +54,7 @@ func (s *Store) DeletionBytes(ctx context.Context, c *command.Command, limit int
 	} else {
 		err = v.eachInDeletedRanges(&c.Txn, count)
 	}
-	return size, keys, withoutStop(err)
+	return size, keys, engine.WithoutStop(err)
 }
 
 // scanBudget keeps the measurement of a transaction within the work that the transaction itself may do.
@@ -63,7 +65,7 @@ func scanBudget(c *command.Command) Budget {
 
 	left := c.Limits.Work
 	return Budget{Step: func() error {
-		left -= stepWork
+		left -= mvcc.StepWork
 		if left < 0 {
 			return limit.ErrWork.At(c.Limits.Work)
 		}
@@ -73,7 +75,7 @@ func scanBudget(c *command.Command) Budget {
 
 // eachInDeletedRanges calls f with the keys in the ranges that a transaction may delete, until f returns an error.
 func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (err error) {
-	var deleted coverage
+	var deleted mvcc.Coverage
 	t.All(func(op *command.Op) bool {
 		if op.Delete == nil {
 			return true
@@ -83,8 +85,8 @@ func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (er
 		if one {
 			return true
 		}
-		for _, s := range deleted.add(span{lo, hi}) {
-			if err = v.scan(s.lo, s.hi, func(kv KeyValue) error { return f(kv.Key) }); err != nil {
+		for _, s := range deleted.Add(mvcc.Span{Lo: lo, Hi: hi}) {
+			if err = v.At(mvcc.Latest).Scan(s.Lo, s.Hi, func(kv KeyValue) error { return f(kv.Key) }); err != nil {
 				break
 			}
 		}
@@ -95,11 +97,11 @@ func (v *View) eachInDeletedRanges(t *command.Txn, f func(key []byte) error) (er
 
 // eachRevoked calls f with the keys of the leases, until f returns an error.
 func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) error {
-	keys := attachedIter{r: v.snap}
-	defer keys.close()
+	keys := v.NewAttachedIter()
+	defer keys.Close()
 
 	for _, id := range r.Leases {
-		if err := keys.each(id, nil, f); err != nil {
+		if err := keys.Each(id, nil, f); err != nil {
 			return err
 		}
 	}
@@ -108,7 +110,7 @@ func (v *View) eachRevoked(r *command.Revocation, f func(key []byte) error) erro
 
 // UsedBytes returns about how many bytes the keys and their history take as rows, with large values compressed. It
 // includes rows that are not flushed yet, and none that GC has removed.
-func (s *Store) UsedBytes() int64 { return s.published.Load().meta.usedBytes }
+func (s *Store) UsedBytes() int64 { return s.published.Load().meta.UsedBytes }
 
 // DiskBytes returns about how much disk space an import of the view takes. Each of its two measures can only be too
 // high: rows share the prefixes of their keys on disk, and the files also hold rows that were removed. It returns 0 if
@@ -117,12 +119,12 @@ func (v *View) DiskBytes() int64 {
 	if v.gen == nil {
 		return 0
 	}
-	return min(v.meta.usedBytes, v.gen.db.Size())
+	return min(v.State.UsedBytes, v.gen.db.Size())
 }
 
 // Unflushed returns about how many bytes the next flushes write, or 0 once the store is closed.
 func (s *Store) Unflushed() int64 {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return 0
 	}
@@ -135,7 +137,7 @@ func (s *Store) PurgeSteps() int64 { return s.purgeSteps.Load() }
 
 // Unmerged returns about how much free space the engine's pending compactions need, or 0 once the store is closed.
 func (s *Store) Unmerged() int64 {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return 0
 	}
@@ -146,7 +148,7 @@ func (s *Store) Unmerged() int64 {
 // Reclaim frees the disk space of the history that GC has purged. It may rewrite the whole store. Errors: ErrClosed,
 // ErrCorrupt, an error of the disk, or the context's.
 func (s *Store) Reclaim(ctx context.Context) error {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return err
 	}

@@ -2,18 +2,18 @@ package kv
 
 import (
 	"errors"
-	"fmt"
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Errors of commands and reads. The operation has changed nothing.
 var (
 	ErrKeyNotFound    = errors.New("key not found")
 	ErrLeaseNotFound  = errors.New("lease not found")
-	ErrCompacted      = errors.New("revision has been compacted")
-	ErrFutureRevision = errors.New("revision is in the future")
+	ErrCompacted      = mvcc.ErrCompacted
+	ErrFutureRevision = mvcc.ErrFutureRevision
 	ErrLeaseExists    = errors.New("lease exists")
 	ErrDuplicateKey   = command.ErrDuplicateKey
 	// ErrFenced means that the command was decided by the leader of another term.
@@ -28,11 +28,3 @@ var (
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("store is closed")
 )
-
-// readError wraps an error of the engine with the data that was read. A nil err stays nil.
-func readError(what string, err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("read %s: %w", what, err)
-}

@@ -108,8 +108,9 @@ func TestExportKeepsBlockCache(t *testing.T) {
 	hot := func() int64 {
 		before := pebbleOf(s).Metrics().BlockCache.Misses
 		for i := range 100 {
-			if _, ok, err := s.batch.stored().get(fmt.Appendf(nil, "%08d", i), nil); err != nil || !ok {
-				t.Fatalf("key %d: %v, %v", i, ok, err)
+			res, err := s.Read(t.Context(), get(fmt.Sprintf("%08d", i)))
+			if err != nil || res.Responses[0].Range.Count != 1 {
+				t.Fatalf("key %d: %v, %v", i, res, err)
 			}
 		}
 		return pebbleOf(s).Metrics().BlockCache.Misses - before

@@ -14,8 +14,6 @@ type generation struct {
 	number      uint64
 	refs        atomic.Int64
 	removeFiles func() error // deletes the files after the close; nil keeps them
-	// initialKeys is the number of keys that it had when the store adopted it; nil until they are counted.
-	initialKeys atomic.Pointer[int64]
 
 	damage       atomic.Pointer[error] // the first that was found
 	purgeBlocked atomic.Bool           // GC has met damage
@@ -50,7 +48,7 @@ func (s *Store) openGeneration(number uint64, exists bool) (*generation, error) 
 // Switch atomically replaces the store's state by an imported one, which Finish must have made durable. Views of the
 // old state stay valid; its files are removed when the last one is closed. A state that is older than the store's is
 // rejected and the store stays as it is: applied entries are never undone. The other errors are ErrClosed, ErrCorrupt
-// and those of the disk.
+// and the errors of the disk.
 func (s *Store) Switch(i *Import) error {
 	if s.gen == nil {
 		return ErrClosed
@@ -63,19 +61,16 @@ func (s *Store) Switch(i *Import) error {
 		return fmt.Errorf("store %s: make generation %d current: %w", s.dir, i.gen.number, err)
 	}
 
-	s.published.seq.Add(1)
 	old := s.gen
-	err := s.adopt(i.gen)
-	s.published.seq.Add(1)
-	if err != nil {
+	if err := s.adopt(i.gen); err != nil {
 		return err
 	}
 
 	s.opts.OnChange(Changes{
 		Index:     s.meta.Index,
 		Term:      s.meta.Term,
-		Revision:  s.meta.revision,
-		Compacted: s.meta.compacted,
+		Revision:  s.meta.Revision,
+		Compacted: s.meta.Compacted,
 		Switched:  true,
 	})
 

@@ -9,38 +9,39 @@ import (
 	"io"
 
 	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Hash returns a checksum of the logical state and the applied index it belongs to. It is equal on equal members: it
 // does not depend on the batches in which entries were applied, on purged history, or on separated values. It reads
-// every row, so it finds damage also in those that GC has yet to remove. Errors are those of a View.
-func (s *Store) Hash() (sum, applied uint64, err error) {
-	v := s.View()
+// every row, so it finds damage also in those that GC has yet to remove. Errors come from a View or ctx.
+func (s *Store) Hash(ctx context.Context) (sum, applied uint64, err error) {
+	v := s.View().Within(ctx, Budget{})
 	defer v.Close()
 
 	h := crc64.New(crc64.MakeTable(crc64.ECMA))
 	m := v.meta
-	m.localMeta = localMeta{}
+	m.Local = mvcc.Local{}
 	_, _ = h.Write(m.append(nil))
 
-	err = v.scan(nil, nil, v.withValues(func(kv KeyValue) error {
-		writeRow(h, kv.Key, appendVersion(nil, &kv))
+	err = v.AllAt(mvcc.Latest, func(kv KeyValue) error {
+		writeRow(h, kv.Key, mvcc.AppendVersion(nil, &kv))
 		return nil
-	}))
+	})
 	if err == nil {
 		err = v.rows(nil, func(key, value []byte) error {
 			switch key[0] {
-			case prefixAttached, prefixLease, prefixAuth, prefixWindow:
+			case mvcc.KindAttached, prefixLease, prefixAuth, prefixWindow:
 				writeRow(h, key, value)
 			}
-			return nil
+			return ctx.Err()
 		})
 	}
 	if err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 
-	if err := v.hashVersions(h, m.revision); err != nil {
+	if err := v.hashVersions(h, m.Revision); err != nil {
 		return 0, 0, fmt.Errorf("hash the store: %w", err)
 	}
 	return h.Sum64(), v.meta.Index, nil
@@ -61,9 +62,9 @@ func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, 
 	defer v.Close()
 
 	if at == 0 {
-		at = v.meta.revision
+		at = v.State.Revision
 	}
-	if err := checkRevision(&v.meta, at); err != nil {
+	if err := v.State.CheckRevision(at); err != nil {
 		return KeysHash{}, err
 	}
 
@@ -76,19 +77,19 @@ func (s *Store) HashKeys(ctx context.Context, at Revision, b Budget) (KeysHash, 
 	return KeysHash{
 		Sum:       uint32(sum) ^ uint32(sum>>32),
 		At:        at,
-		Revision:  v.meta.revision,
-		Compacted: v.meta.compacted,
+		Revision:  v.State.Revision,
+		Compacted: v.State.Compacted,
 	}, nil
 }
 
 // hashVersions adds the state at the compacted revision, and all later events up to revision at.
 func (v *View) hashVersions(h hash.Hash, at Revision) error {
-	base := v.meta.compacted
+	base := v.State.Compacted
 	if base > 0 {
-		err := v.stateAt(base).scan(nil, nil, v.withValues(func(kv KeyValue) error {
-			writeRow(h, kv.Key, appendVersion(nil, &kv))
+		err := v.AllAt(base, func(kv KeyValue) error {
+			writeRow(h, kv.Key, mvcc.AppendVersion(nil, &kv))
 			return nil
-		}))
+		})
 		if err != nil {
 			return err
 		}
@@ -99,7 +100,7 @@ func (v *View) hashVersions(h hash.Hash, at Revision) error {
 		}
 		if e.KV.ModRevision > base {
 			writeRow(h, binary.BigEndian.AppendUint64(nil, uint64(e.KV.ModRevision)), nil)
-			writeRow(h, e.KV.Key, appendVersion(nil, &e.KV))
+			writeRow(h, e.KV.Key, mvcc.AppendVersion(nil, &e.KV))
 		}
 		return true
 	})

@@ -6,26 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
-
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
-
-// EventSum returns what an event adds to the history sum. A deletion has version 0. It is frozen: see the package doc.
-func EventSum(event *KeyValue) uint64 {
-	var fields [40]byte
-	binary.LittleEndian.PutUint64(fields[0:], xxhash.Sum64(event.Key))
-	binary.LittleEndian.PutUint64(fields[8:], event.ValueSum())
-	binary.LittleEndian.PutUint64(fields[16:], uint64(event.ModRevision))
-	binary.LittleEndian.PutUint64(fields[24:], uint64(event.Version))
-	binary.LittleEndian.PutUint64(fields[32:], uint64(event.Lease))
-	return xxhash.Sum64(fields[:])
-}
-
-// HistorySum returns the sum of all events up to the view's revision. Two stores of one cluster that have the same sum
-// at a revision have had the same writes up to it.
-func (v *View) HistorySum() uint64 { return v.meta.historySum }
 
 // HistorySums returns the history sums at earlier revisions. It omits those that are in the future, or before
 // RetainedAfter. It reads all events after the lowest of the others, and stops with the error of ctx.
@@ -34,7 +18,7 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 	if err != nil {
 		return nil, err
 	}
-	unknown := func(r Revision) bool { return r < oldest || r > v.meta.revision }
+	unknown := func(r Revision) bool { return r < oldest || r > v.State.Revision }
 	wanted := slices.DeleteFunc(slices.Sorted(slices.Values(revisions)), unknown)
 	if len(wanted) == 0 {
 		return nil, nil
@@ -43,11 +27,11 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 	// later[i] is the sum of the events after wanted[i], up to wanted[i+1].
 	later := make([]uint64, len(wanted))
 	i := 0
-	err = eachEvent(v.snap, wanted[0]+1, func(e Event) error {
+	err = mvcc.EachStoredEvent(v.Rows(), wanted[0]+1, func(e Event) error {
 		for i+1 < len(wanted) && wanted[i+1] < e.KV.ModRevision {
 			i++
 		}
-		later[i] += EventSum(&e.KV)
+		later[i] += mvcc.EventSum(&e.KV)
 		return ctx.Err()
 	})
 	if err != nil {
@@ -55,7 +39,7 @@ func (v *View) HistorySums(ctx context.Context, revisions []Revision) (map[Revis
 	}
 
 	sums := make(map[Revision]uint64, len(wanted))
-	sum := v.meta.historySum
+	sum := v.State.HistorySum
 	for i, revision := range slices.Backward(wanted) {
 		sum -= later[i]
 		sums[revision] = sum
@@ -75,11 +59,12 @@ type Origin struct {
 }
 
 // Origin returns how the view's cluster began.
-func (v *View) Origin() (Origin, error) { return readOrigin(v.snap) }
+func (v *View) Origin() (Origin, error) { return readOrigin(v.Rows()) }
 
 func readOrigin(r engine.Reader) (Origin, error) {
 	origin := Origin{Revision: 1}
-	err := eachRow(r.NewIter, "the origin", rowOrigin(), append(rowOrigin(), 0), func(_, value []byte) (err error) {
+	end := append(rowOrigin(), 0)
+	err := engine.EachRow(r.NewIter, "the origin", rowOrigin(), end, func(_, value []byte) (err error) {
 		origin, err = decodeOrigin(value)
 		return err
 	})

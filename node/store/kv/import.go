@@ -21,7 +21,7 @@ type Import struct {
 }
 
 // BeginImport starts an import. It is safe to call at any time, also during other imports. Every import must end with
-// Switch or Discard. Errors are those of the disk.
+// Switch or Discard. Errors come from the disk.
 func (s *Store) BeginImport() (*Import, error) {
 	gen, err := s.openGeneration(s.lastGeneration.Add(1), false)
 	if err != nil {
@@ -71,7 +71,7 @@ func (i *Import) Finish() (Applied, error) {
 	return m.Applied, err
 }
 
-// Discard removes the received state. Errors are those of the disk.
+// Discard removes the received state. Errors come from the disk.
 func (i *Import) Discard() error {
 	i.gen.removeFiles = func() error { return i.s.opts.Engine.Remove(i.gen.number) }
 	return errors.Join(i.load.Close(), i.gen.release())

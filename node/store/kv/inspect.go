@@ -38,5 +38,5 @@ func Inspect(dir string) (durable uint64, revision Revision, err error) {
 	}
 
 	m, err := readMeta(db.NewIter)
-	return m.Index, m.revision, errors.Join(err, db.Close())
+	return m.Index, m.Revision, errors.Join(err, db.Close())
 }

@@ -21,56 +21,24 @@ func readLeases(r engine.Reader) (map[int64]Lease, error) {
 
 // eachLease calls f for every lease, until f returns false.
 func eachLease(r engine.Reader, f func(Lease) bool) error {
-	err := eachRowOfKind(r, "the leases", prefixLease, func(key, value []byte) error {
+	err := engine.EachRowOfKind(r, "the leases", prefixLease, func(key, value []byte) error {
 		l, err := decodeLease(key, value)
 		if err != nil {
 			return err
 		}
 		if !f(l) {
-			return errStop
+			return engine.ErrStop
 		}
 		return nil
 	})
-	return withoutStop(err)
-}
-
-// eachAttachedKey calls f for every key that is attached to a lease, ordered by lease. f must not keep the key.
-func eachAttachedKey(r engine.Reader, f func(lease int64, key []byte)) error {
-	return eachRowOfKind(r, "the keys of the leases", prefixAttached, func(row, _ []byte) error {
-		lease, key, err := decodeAttached(row)
-		if err != nil {
-			return err
-		}
-		f(lease, key)
-		return nil
-	})
+	return engine.WithoutStop(err)
 }
 
 // leaseChanges collects the changes of leases in a batch. It allocates little, because leases are granted and revoked
 // by the thousand.
 type leaseChanges struct {
-	changes      []LeaseChange   // in order
-	latest       map[int64]int32 // by lease: index of its newest change in changes, plus 1
-	attached     []attachedKey   // keys that the batch has attached to leases, also those that it has detached again
-	lastAttached map[int64]int32 // by lease: index of its newest key in attached, plus 1
-}
-
-type attachedKey struct {
-	key    []byte
-	before int32 // index of the lease's previous key, plus 1; 0 is none
-}
-
-func (c *leaseChanges) attach(id int64, key []byte) {
-	c.attached = append(c.attached, attachedKey{key, c.lastAttached[id]})
-	c.lastAttached[id] = int32(len(c.attached))
-}
-
-// attachedTo returns the keys that the batch has attached to a lease.
-func (c *leaseChanges) attachedTo(id int64) (keys [][]byte) {
-	for i := c.lastAttached[id]; i > 0; i = c.attached[i-1].before {
-		keys = append(keys, c.attached[i-1].key)
-	}
-	return keys
+	changes []LeaseChange   // in order
+	latest  map[int64]int32 // by lease: index of its newest change in changes, plus 1
 }
 
 // maxReusedLeases is the largest number of entries for which a map of leaseChanges is used again. Maps do not shrink,
@@ -84,17 +52,6 @@ func (c *leaseChanges) clear() {
 	}
 	clear(c.latest)
 	c.changes = nil // the receiver of the changes owns them
-}
-
-// clearAttached removes the attached keys.
-func (c *leaseChanges) clearAttached() {
-	if c.lastAttached == nil || len(c.attached) > maxReusedLeases {
-		c.lastAttached = map[int64]int32{}
-		c.attached = nil
-	}
-	clear(c.lastAttached)
-	clear(c.attached)
-	c.attached = c.attached[:0]
 }
 
 func (b *batch) lease(id int64) (Lease, bool) {
@@ -167,7 +124,7 @@ func (b *batch) revoke(r *command.Revocation) error {
 
 // revokeOne deletes a lease and all its keys at one revision.
 func (b *batch) revokeOne(id int64) error {
-	w := &txnExecution{batch: b, nextRevision: b.meta.revision + 1}
+	w := &txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
 	if err := w.deleteAttached(id); err != nil {
 		return err
 	}
@@ -191,29 +148,14 @@ func (b *batch) checkpoint(c *command.Checkpoint) error {
 	return nil
 }
 
-// fillAttached converts the changes of the leases' keys to rows. order contains the written keys in order.
-func (b *batch) fillAttached(rows *rowWriter, order []int32) {
-	for _, i := range order {
-		p := &b.writes.list[i]
-		if from := p.before.lease; from != 0 && from != p.kv.Lease {
-			b.buf = rowAttached(b.buf[:0], from, p.kv.Key)
-			rows.delete(b.buf)
-		}
-		if to := p.kv.Lease; to != 0 && to != p.before.lease {
-			b.buf = rowAttached(b.buf[:0], to, p.kv.Key)
-			rows.set(b.buf, nil)
-		}
-	}
-}
-
 // fillLeases converts the changes of leases to rows.
-func (b *batch) fillLeases(rows *rowWriter) {
+func (b *batch) fillLeases(rows *engine.Writer) {
 	for _, id := range sortedKeys(nil, b.leases.latest) {
 		l, present := b.lease(id)
 		b.buf = rowLease(b.buf[:0], id)
 		n := len(b.buf)
 		b.buf = appendLease(b.buf, &l)
-		rows.setOrDelete(b.buf[:n], b.buf[n:], present)
+		rows.SetOrDelete(b.buf[:n], b.buf[n:], present)
 	}
 }
 

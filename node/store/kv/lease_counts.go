@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/store/limit"
 )
 
-// leaseCounts are the numbers that the limits of leases apply to. The store has those of its state, and a batch its
+// leaseCounts are the numbers that the limits of leases apply to. The store has the totals, and a batch its
 // changes to them. The zero value is empty.
 type leaseCounts struct {
 	all     int

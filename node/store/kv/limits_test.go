@@ -127,7 +127,7 @@ func TestLimitsAtApply(t *testing.T) {
 		{"32 compares of a small range", comparesOn("large", 32), nil},
 		{"many compares of an empty range", comparesOn("empty", 40), limit.ErrWork},
 		{"compares of many keys", comparesOn("many", 32), limit.ErrWork},
-		{"compares of deleted keys", comparesOn("gone", 32), limit.ErrWork},
+		{"compares of deleted keys", comparesOn("gone", 32), nil},
 		{"compares of one value", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
 		{"ranges of many keys", times(32, rangeOn("many", 0)), limit.ErrWork},
 		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrResponseBytes},

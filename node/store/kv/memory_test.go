@@ -61,8 +61,7 @@ func TestFailingDiskInMemory(t *testing.T) {
 	}{
 		"commit": {memory.OpCommit, func() error { _, err := s.Apply(next, 0, nil); return err }},
 		"look up": {memory.OpRead, func() error {
-			s.cache.clear()
-			_, err := s.Apply(puts(10, 10, func(uint64) string { return "b" }, "w"), 0, nil)
+			_, err := s.Apply(puts(10, 10, func(uint64) string { return "new" }, "w"), 0, nil)
 			return err
 		}},
 		"read":   {memory.OpRead, func() error { _, err := s.Read(t.Context(), get("a")); return err }},
@@ -115,7 +114,7 @@ func TestCorruptionIsFoundInMemory(t *testing.T) {
 		if err != nil {
 			atOpen++
 		} else {
-			_, _, err = s.Hash()
+			_, _, err = s.Hash(t.Context())
 			atRead++
 			mustClose(t, s)
 		}

@@ -1,12 +1,11 @@
 package kv
 
 import (
-	"bytes"
-	"context"
 	"sync/atomic"
 	"time"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // storeMetrics are documented at RegisterMetrics. They influence nothing that is stored.
@@ -22,8 +21,7 @@ type storeMetrics struct {
 	deletions    atomic.Uint64
 	purgedEvents atomic.Uint64
 
-	keysWanted atomic.Bool // a scrape has asked for the number of keys
-	purgeBegan time.Time   // zero unless history is being purged; only the applying goroutine uses it
+	purgeBegan time.Time // zero unless history is being purged; only the applying goroutine uses it
 }
 
 // slowApply is the duration from which an applied batch counts as slow, as in etcd.
@@ -39,7 +37,7 @@ func newStoreMetrics(clock metrics.Clock) *storeMetrics {
 }
 
 // applied records a batch whose first entry was begun at began, and whose commit at committing.
-func (m *storeMetrics) applied(began, committing time.Time, writes writeCounts) {
+func (m *storeMetrics) applied(began, committing time.Time, writes mvcc.WriteCounts) {
 	now := m.clock.Now()
 	m.applies.Observe(now.Sub(began))
 	m.commits.Observe(now.Sub(committing))
@@ -47,8 +45,8 @@ func (m *storeMetrics) applied(began, committing time.Time, writes writeCounts) 
 		m.slowApplies.Add(1)
 	}
 
-	m.puts.Add(writes.puts)
-	m.deletions.Add(writes.deletions)
+	m.puts.Add(writes.Puts)
+	m.deletions.Add(writes.Deletions)
 }
 
 // purging records the beginning of a step of GC.
@@ -67,31 +65,10 @@ func (m *storeMetrics) purged(events int, more bool) {
 	}
 }
 
-// writeCounts counts the writes of a batch.
-type writeCounts struct {
-	puts      uint64
-	deletions uint64
-	addedKeys int64 // created minus deleted keys
-}
-
-// add counts a key's new version. Version 0 is a deletion, and version 1 creates the key.
-func (c *writeCounts) add(version int64) {
-	switch version {
-	case 0:
-		c.deletions++
-		c.addedKeys--
-	case 1:
-		c.puts++
-		c.addedKeys++
-	default:
-		c.puts++
-	}
-}
-
 // ApplyTime returns the total duration of the calls of Apply that have ended.
 func (s *Store) ApplyTime() time.Duration { return s.metrics.applies.Sum() }
 
-// RegisterMetrics adds the metrics of the store. The number of keys is absent until CountKeys has counted them.
+// RegisterMetrics adds the metrics of the store.
 func (s *Store) RegisterMetrics(r *metrics.Registry) {
 	s.registerContentMetrics(r)
 	s.registerWriteMetrics(r)
@@ -110,17 +87,9 @@ func (s *Store) registerContentMetrics(r *metrics.Registry) {
 	r.Gauge("raftsman_store_compacted_revision",
 		"The oldest revision that can be read; -1 before the first compaction.",
 		func() float64 { return float64(s.Compacted()) })
-
-	r.Register(metrics.Metric{
-		Name: "etcd_debugging_mvcc_keys_total",
-		Type: metrics.TypeGauge,
-		Help: "Keys in the store. Absent until the member has counted them, which it begins at the first scrape.",
-	}, func(series metrics.Series) {
-		s.metrics.keysWanted.Store(true)
-		if n, known := s.Keys(); known {
-			series.Value(float64(n))
-		}
-	})
+	r.Gauge("etcd_debugging_mvcc_keys_total",
+		"Keys in the store.",
+		func() float64 { return float64(s.Keys()) })
 }
 
 func (s *Store) registerWriteMetrics(r *metrics.Registry) {
@@ -151,64 +120,10 @@ func (s *Store) registerWriteMetrics(r *metrics.Registry) {
 		metrics.NewHistogram(metrics.Doubling(100*time.Millisecond, 13)))
 }
 
-// Keys returns the number of keys. It is not known after Open and after Switch, until CountKeys has counted them.
-func (s *Store) Keys() (n int64, known bool) {
-	p := s.published.Load()
-	if p.gen == nil {
-		return 0, false
+// Keys returns the number of keys, or 0 once the store is closed.
+func (s *Store) Keys() int64 {
+	if p := s.published.Load(); p.snapshot != nil {
+		return p.snapshot.Keys()
 	}
-
-	initial := p.gen.initialKeys.Load()
-	if initial == nil {
-		return 0, false
-	}
-	return *initial + p.addedKeys, true
-}
-
-// keysPerScan is how many keys CountKeys reads with one iterator, which keeps tables in memory while it is open.
-const keysPerScan = 4096
-
-// CountKeys counts the keys if a scrape has asked for their number and it is not known. It should be called
-// periodically: one scan suffices, because each batch reports the keys that it adds, but a call may do nothing during a
-// commit. pause is called between the parts of the scan. Errors: those of a View, and of pause.
-func (s *Store) CountKeys(ctx context.Context, pause func(context.Context) error) error {
-	if _, known := s.Keys(); known || !s.metrics.keysWanted.Load() {
-		return nil
-	}
-
-	before := s.published.Load()
-	v := s.View()
-	defer v.Close()
-	if v.gen == nil || v.gen != before.gen || v.meta.Index != before.meta.Index {
-		return nil
-	}
-
-	initial := -before.addedKeys
-	for from := []byte{}; from != nil; {
-		n, next, err := v.countSome(from)
-		if err != nil {
-			return err
-		}
-		if err := pause(ctx); err != nil {
-			return err
-		}
-		initial += n
-		from = next
-	}
-
-	v.gen.initialKeys.Store(&initial)
-	return nil
-}
-
-// countSome counts at most keysPerScan keys from a key on. next is the first key that it has not counted, or nil.
-func (v *View) countSome(from []byte) (n int64, next []byte, err error) {
-	err = v.scan(from, nil, func(kv KeyValue) error {
-		if n == keysPerScan {
-			next = bytes.Clone(kv.Key)
-			return errStop
-		}
-		n++
-		return nil
-	})
-	return n, next, withoutStop(err)
+	return 0
 }

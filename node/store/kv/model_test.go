@@ -74,7 +74,7 @@ func (m *model) compact(at Revision) error {
 		return ErrFutureRevision
 	}
 	m.compacted = at
-	m.hashRow("h", append(binary.BigEndian.AppendUint64([]byte("h"), uint64(at)), 0, 0, 0, 0))
+	m.hashRow("h", binary.BigEndian.AppendUint64(nil, uint64(at)))
 	return nil
 }
 
@@ -278,7 +278,7 @@ func within(kvs map[string]KeyValue, key, end []byte) []KeyValue {
 	return found
 }
 
-// writesOfAll returns the puts and deletes of operations. Like etcd, it compares each list with those of its nested
+// writesOfAll returns the puts and deletes of operations. Like etcd, it compares each list with the lists of its nested
 // transactions.
 func writesOfAll(ops []Op) (puts []string, deletes []DeleteRequest, err error) {
 	deleted := func(key string) bool {

@@ -1,6 +1,9 @@
 package kv
 
-import "raftsman.dev/node/store/command"
+import (
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
+)
 
 // Former names of package command, until all callers import it.
 
@@ -57,3 +60,12 @@ func LeasesRevokedBy(b []byte) []int64 { return command.LeasesRevokedBy(b) }
 
 // DecodeCommand is command.Decode.
 func DecodeCommand(b []byte) (Command, error) { return command.Decode(b) }
+
+// EventSum is mvcc.EventSum.
+func EventSum(e *KeyValue) uint64 { return mvcc.EventSum(e) }
+
+// EachEvent is mvcc.EachEvent.
+func EachEvent(b []byte, f func(Event) bool) error { return mvcc.EachEvent(b, f) }
+
+// AppendEvent is mvcc.AppendEvent.
+func AppendEvent(b []byte, last Revision, e *Event) []byte { return mvcc.AppendEvent(b, last, e) }

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // A rejected transaction must change nothing, but it may reach a limit in its last operation. So it runs in two phases.
@@ -29,13 +30,13 @@ type planner struct {
 
 	// The writes so far.
 	unindexed   []*command.Op // puts and deletes of single keys that no read has needed yet
-	written     writeSet      // the other ones
-	deleted     coverage      // ranges
+	written     mvcc.WriteSet // the other ones
+	deleted     mvcc.Coverage // ranges
 	deletesPuts bool
 
 	// The costs so far; see work.go.
 	work                  int
-	passes                []coverage
+	passes                []mvcc.Coverage
 	responseBytes         int
 	keptValues, keptBytes int
 }
@@ -46,6 +47,7 @@ func (p *planner) begin(b *batch, limits command.Limits, noAnswer bool) {
 		limits.FreePass = true
 	}
 	p.b = b
+	p.written = b.keys.NewWriteSet()
 	p.limits = limits
 	p.noAnswer = noAnswer
 	p.newest.planner = p
@@ -88,7 +90,7 @@ func (p *planner) check(b *branch) (err error) {
 		op := &b.ops[i]
 		switch {
 		case op.Range != nil:
-			err = checkRevision(&p.b.meta, op.Range.Revision)
+			err = p.b.meta.CheckRevision(op.Range.Revision)
 		case op.Put != nil:
 			err = p.checkPut(op.Put)
 		case op.Txn != nil:
@@ -108,7 +110,7 @@ func (p *planner) checkPut(put *command.PutRequest) error {
 		return nil
 	}
 
-	kept, exists, err := p.newest.find(put.Key, put.IgnoreValue)
+	kept, exists, err := p.newest.Find(put.Key, put.IgnoreValue)
 	switch {
 	case err != nil:
 		return err
@@ -179,16 +181,16 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 	}
 
 	if b.deleted == nil {
-		b.deleted = map[int][]span{}
+		b.deleted = map[int][]mvcc.Span{}
 	}
-	b.deleted[i] = p.deleted.add(span{lo, hi})
+	b.deleted[i] = p.deleted.Add(mvcc.Span{Lo: lo, Hi: hi})
 	if p.limits.FreePass && !d.PrevKV { // no key can reach a limit
 		return nil, p.addWork(command.SeekWork * len(b.deleted[i]))
 	}
 
 	read := p.newRead(&command.RangeRequest{CountOnly: !d.PrevKV}, plannedState{planner: p, deleting: true})
 	for _, s := range b.deleted[i] {
-		if err := read.scan(s.lo, s.hi); err != nil {
+		if err := read.scan(s.Lo, s.Hi); err != nil {
 			return nil, err
 		}
 	}
@@ -201,16 +203,15 @@ func (p *planner) noteDelete(b *branch, i int) ([]KeyValue, error) {
 
 // indexWrites makes the noted writes readable. Most transactions read nothing after a write, and never need it.
 func (p *planner) indexWrites() (err error) {
-	at := p.b.meta.revision + 1
+	at := p.b.meta.Revision + 1
 	for _, op := range p.unindexed {
-		var next pending
+		var next KeyValue
 		if op.Delete != nil {
-			next.kv = KeyValue{Key: op.Delete.Key, ModRevision: at}
-			next.hash = p.b.hash(op.Delete.Key)
-		} else if next, err = p.b.versionOf(op.Put, at); err != nil {
+			next = KeyValue{Key: op.Delete.Key, ModRevision: at}
+		} else if next, _, err = p.b.versionOf(op.Put, at); err != nil {
 			return err
 		}
-		p.written.put(next)
+		p.written.Put(next)
 	}
 
 	clear(p.unindexed)
@@ -220,5 +221,5 @@ func (p *planner) indexWrites() (err error) {
 
 // deletesAgain reports whether the planned transaction deletes a key that it puts.
 func (p *planner) deletesAgain(key []byte) bool {
-	return p.deletesPuts && (p.deleted.contains(key) || p.written.find(key, p.b.hash(key)).kv.Version == 0)
+	return p.deletesPuts && (p.deleted.Contains(key) || p.written.Find(key).Version == 0)
 }

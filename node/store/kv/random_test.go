@@ -15,9 +15,10 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
 )
 
-// small returns options with which little data rotates memtables, overflows the cache, is counted in stretches and has
+// small returns options with which little data rotates memtables, overflows the cache, has many segments and has
 // separated values.
 func small(fs vfs.FS) Options {
 	return Options{
@@ -25,7 +26,7 @@ func small(fs vfs.FS) Options {
 		MemTableBytes:            64 << 10,
 		BlockCacheBytes:          1 << 20,
 		CacheSlots:               16,
-		StretchKeys:              4,
+		SegmentKeys:              4,
 		ValueSeparationThreshold: 6,
 	}
 }
@@ -352,7 +353,6 @@ type modelTest struct {
 	model  *model
 	log    []Entry
 	want   []string // the model's result of each entry
-	known  int      // maximum number of stretches that a store has known
 }
 
 func (p *modelTest) fatalf(format string, args ...any) {
@@ -542,19 +542,18 @@ func (g *generator) writeEvent(b *strings.Builder, kv, prev KeyValue, ok bool) {
 
 func hashOf(t *testing.T, s *Store) string {
 	t.Helper()
-	hash, at, err := s.Hash()
+	hash, at, err := s.Hash(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return fmt.Sprintf("%016x at %d", hash, at)
 }
 
-// open opens a store with a random size from which values are separated and a random size of pieces, different each
-// time.
+// open opens a store with a random size from which values are separated and of partial batches, different each time.
 func (p *modelTest) open(dir string) *Store {
 	o := p.engine.options(dir)
 	o.ValueSeparationThreshold = 1 + p.gen.rng.IntN(12)
-	o.PieceBytes = []int{1, 3 * removalOverhead, 0}[p.gen.rng.IntN(3)]
+	o.PartialBatchBytes = []int{1, 3 * mvcc.RemovalBytes(nil), 0}[p.gen.rng.IntN(3)]
 	return mustOpen(p.t, dir, o)
 }
 
@@ -584,7 +583,7 @@ func (p *modelTest) reopen() {
 	}
 }
 
-// transfer replaces the state of to by that of from, by export and import.
+// transfer replaces the state of to by the state of from, by export and import.
 func transfer(t *testing.T, from, to *Store) {
 	t.Helper()
 	v := from.View()
@@ -606,7 +605,7 @@ func transfer(t *testing.T, from, to *Store) {
 	}
 }
 
-// TestAgainstModel applies random commands. Results, revisions and state must equal those of the model, regardless of
+// TestAgainstModel applies random commands. Results, revisions and state must match the model, regardless of
 // batches, flushes, restarts and snapshots, and two members must have identical states.
 func TestAgainstModel(t *testing.T) {
 	onEachEngine(t, testAgainstModel)
@@ -658,9 +657,6 @@ func testAgainstModel(t *testing.T, g testEngine) {
 			p.compare(other)
 			if a, b := hashOf(t, p.store), hashOf(t, other); a != b {
 				p.fatalf("two members differ: %s and %s", a, b)
-			}
-			if p.known < 2 {
-				p.fatalf("no more than %d stretches of keys were known", p.known)
 			}
 
 			if err := errors.Join(p.store.Close(), other.Close()); err != nil {

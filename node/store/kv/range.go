@@ -5,9 +5,11 @@ import (
 	"cmp"
 	"container/heap"
 	"errors"
+	"math"
 	"slices"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
 )
 
 // answerBytes returns about how many bytes a key takes in a response.
@@ -48,44 +50,62 @@ func (r *rangeRead) read() (*RangeResult, error) {
 }
 
 func (r *rangeRead) readKey(key []byte) error {
-	kv, exists, err := r.src.find(key, !r.CountOnly && !r.dropsValue())
+	kv, exists, err := r.src.Find(key, !r.CountOnly && !r.dropsValue())
 	if err != nil || !exists {
 		return err
 	}
 	return r.visit(&kv)
 }
 
-// scan visits the keys of a span until the result is complete, and counts the rest.
+// scan visits the keys of a span that may belong to the result, and counts the others. A write visits all keys, because
+// its work must not depend on the segments, in which members differ.
 func (r *rangeRead) scan(lo, hi []byte) error {
-	var rest *rangeCount
-	if r.CountOnly || r.endsAtLimit() {
-		rest = r.src.beginCount()
-		defer rest.end()
+	view, canCount := r.src.(viewState)
+	skip := func(lo, hi []byte) error {
+		n, err := view.Count(lo, hi)
+		r.res.Count += n
+		return err
 	}
 
-	if rest == nil || !r.CountOnly {
-		err := r.src.scan(lo, hi, func(kv KeyValue) error {
-			if err := r.visit(&kv); err != nil || rest == nil || !r.res.More {
+	switch {
+	case canCount && r.CountOnly:
+		return skip(lo, hi)
+	case canCount && r.takesLastKeys():
+		// One more key shows whether the limit cuts off any.
+		start := view.StartOfLast(lo, hi, min(r.Limit, math.MaxInt64-1)+1)
+		if !bytes.Equal(start, lo) {
+			if err := skip(lo, start); err != nil {
 				return err
 			}
-			lo = append(bytes.Clone(kv.Key), 0)
-			return errStop
-		})
-		if !errors.Is(err, errStop) {
-			return err
+			lo = start
 		}
 	}
 
-	n, err := rest.count(lo, hi)
-	r.res.Count += n
+	err := r.src.Scan(lo, hi, func(kv KeyValue) error {
+		if err := r.visit(&kv); err != nil || !canCount || !r.isComplete() {
+			return err
+		}
+		lo = append(bytes.Clone(kv.Key), 0)
+		return engine.ErrStop
+	})
+	if errors.Is(err, engine.ErrStop) {
+		return skip(lo, hi)
+	}
 	return err
+}
+
+// isComplete reports whether no later key can change the result, apart from its count.
+func (r *rangeRead) isComplete() bool { return r.res.More && r.endsAtLimit() }
+
+// takesLastKeys reports whether the result consists of the greatest keys of the range.
+func (r *rangeRead) takesLastKeys() bool {
+	return r.selects() && r.Target == command.SortByKey && !r.filtered()
 }
 
 // visit counts the next key, and adds it to the result if it belongs there. It may change kv.
 func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	r.res.Count++
-	complete := r.res.More && r.endsAtLimit()
-	if r.CountOnly || complete || !r.matches(kv) {
+	if r.CountOnly || r.isComplete() || !r.matches(kv) {
 		return nil
 	}
 
@@ -93,9 +113,9 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 	r.res.More = r.Limit > 0 && r.matched > r.Limit
 	switch {
 	case r.dropsValue():
-		*kv = kv.withoutValue()
+		*kv = kv.WithoutValue()
 	case r.Target == command.SortByValue:
-		if *kv, err = r.src.complete(*kv); err != nil {
+		if *kv, err = r.src.Complete(*kv); err != nil {
 			return err
 		}
 	}
@@ -107,7 +127,7 @@ func (r *rangeRead) visit(kv *KeyValue) (err error) {
 		return err
 	}
 	if !r.discard || r.selects() {
-		r.res.KVs = append(r.res.KVs, kv.clone())
+		r.res.KVs = append(r.res.KVs, kv.Clone())
 	}
 	return nil
 }
@@ -128,7 +148,7 @@ func (r *rangeRead) replaceLast(kv *KeyValue) error {
 	if err := r.hold(r.heldBytes(kv) - r.heldBytes(last)); err != nil {
 		return err
 	}
-	*last = kv.clone()
+	*last = kv.Clone()
 	heap.Fix(lastOnTop{r}, 0)
 	return nil
 }
@@ -163,7 +183,7 @@ func (r *rangeRead) finish() (*RangeResult, error) {
 		return &RangeResult{}, err
 	}
 
-	if err := r.src.fetchAll(kvs); err != nil {
+	if err := r.src.FetchAll(kvs); err != nil {
 		return nil, err
 	}
 	if !r.inKeyOrder() {

@@ -4,19 +4,12 @@ import (
 	"bytes"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // One command may delete any number of keys, by a range or with a lease. It finds and deletes them in portions, and the
-// batch writes its rows in pieces (pieces.go), so the memory does not depend on the number of keys.
-
-// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows and the batch.
-const (
-	removalOverhead = 1 << 10 // bytes
-	removalFactor   = 8       // times the key's length
-)
-
-// removalBytes returns about how much memory the deletion of a key takes until its rows are written.
-func removalBytes(key []byte) int { return removalOverhead + removalFactor*len(key) }
+// batch writes partial batches (package mvcc), so the memory does not depend on the number of keys.
 
 // portion contains the next keys to be deleted, in order.
 type portion struct {
@@ -28,16 +21,16 @@ type portion struct {
 // deletion is a key to be deleted, with its newest version.
 type deletion struct {
 	key      []byte
-	previous keyMeta
+	previous mvcc.Meta
 }
 
 // add adds a copy of a key. It returns errStop instead if the portion is full.
-func (p *portion) add(key []byte, previous keyMeta) error {
+func (p *portion) add(key []byte, previous mvcc.Meta) error {
 	if p.room <= 0 {
 		p.next = bytes.Clone(key)
-		return errStop
+		return engine.ErrStop
 	}
-	p.room -= removalBytes(key)
+	p.room -= mvcc.RemovalBytes(key)
 	p.deletions = append(p.deletions, deletion{bytes.Clone(key), previous})
 	return nil
 }
@@ -46,13 +39,13 @@ func (p *portion) add(key []byte, previous keyMeta) error {
 // order, and returns the error of portion.add. The search starts at first.
 func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion) error) (deleted int64, err error) {
 	for from := first; ; {
-		p := portion{room: e.s.opts.PieceBytes}
-		if err := withoutStop(find(from, &p)); err != nil {
+		p := portion{room: e.s.opts.PartialBatchBytes}
+		if err := engine.WithoutStop(find(from, &p)); err != nil {
 			return 0, err
 		}
 
 		for _, d := range p.deletions {
-			if err := e.makeRoom(d.key); err != nil {
+			if err := e.keys.BeforeDeletion(d.key); err != nil {
 				return 0, err
 			}
 			e.remove(d.key, d.previous)
@@ -67,15 +60,15 @@ func (e *txnExecution) removeAll(first []byte, find func(from []byte, p *portion
 }
 
 // remove deletes a key whose newest version is previous.
-func (e *txnExecution) remove(key []byte, previous keyMeta) {
-	e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, nil, e.hash(key), previous)
+func (e *txnExecution) remove(key []byte, previous mvcc.Meta) {
+	e.write(KeyValue{Key: key, ModRevision: e.nextRevision}, nil, previous)
 }
 
 // delete deletes a single key, or the spans that the plan has found for a range. It returns the number of keys.
-func (e *txnExecution) delete(d *command.DeleteRequest, spans []span) (deleted int64, err error) {
+func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (deleted int64, err error) {
 	if key, _, one := command.Bounds(d.Key, d.End); one {
-		previous, err := e.newestMeta(key, e.hash(key))
-		if err != nil || previous.version <= 0 {
+		previous, err := e.keys.Newest(key)
+		if err != nil || previous.Version <= 0 {
 			return 0, err
 		}
 		e.remove(key, previous)
@@ -83,12 +76,12 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []span) (deleted i
 	}
 
 	for _, s := range spans {
-		n, err := e.removeAll(s.lo, func(from []byte, p *portion) error {
-			return e.scanVersions(from, s.hi, func(kv *KeyValue) error {
+		n, err := e.removeAll(s.Lo, func(from []byte, p *portion) error {
+			return e.keys.ScanPresent(from, s.Hi, func(kv *KeyValue) error {
 				if kv.Version == 0 {
 					return nil
 				}
-				return p.add(kv.Key, kv.keyMeta())
+				return p.add(kv.Key, kv.Meta())
 			})
 		})
 		if err != nil {
@@ -102,7 +95,7 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []span) (deleted i
 // deleteAttached deletes the keys that are attached to a lease.
 func (e *txnExecution) deleteAttached(id int64) error {
 	_, err := e.removeAll(nil, func(from []byte, p *portion) error {
-		return e.scanAttached(id, from, p.add)
+		return e.keys.ScanAttached(id, from, p.add)
 	})
 	return err
 }

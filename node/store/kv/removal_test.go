@@ -10,8 +10,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // manyKeys is the number of keys of a large deletion in the tests of memory, and maxHeapGrowth how many bytes it may
@@ -56,7 +58,11 @@ func openMeasured(t *testing.T) *measuredStore {
 		BlockCacheBytes: 256 << 10,
 		Logger:          discardLogger{},
 	})
-	s.Store = mustOpen(t, "s", Options{Engine: hookedEngine{pebble, &s.committed}, CacheSlots: 16, PieceBytes: 1 << 20})
+	s.Store = mustOpen(t, "s", Options{
+		Engine:            hookedEngine{pebble, &s.committed},
+		CacheSlots:        16,
+		PartialBatchBytes: 1 << 20,
+	})
 	t.Cleanup(func() { mustClose(t, s.Store) })
 	return s
 }
@@ -197,7 +203,7 @@ func TestReplayInBoundedMemory(t *testing.T) {
 // TestPurgeOfLargeRevision: GC purges a revision of many blocks completely, also if the compaction is right after it
 // and the store is opened again between the steps.
 func TestPurgeOfLargeRevision(t *testing.T) {
-	o := inPieces(memory.New())
+	o := inPartialBatches(memory.New())
 	s := mustOpen(t, "s", o)
 	w := &entryBuilder{}
 	mustApply(t, s, w.keys(0, 10))
@@ -224,12 +230,12 @@ func TestPurgeOfLargeRevision(t *testing.T) {
 	}
 }
 
-// TestReadBeforeLargeDeletion: a read before a deletion that was written in pieces finds all keys, in a few steps for
-// each.
+// TestReadBeforeLargeDeletion: a read before a deletion that was written in partial batches finds all keys, in a few
+// steps for each.
 func TestReadBeforeLargeDeletion(t *testing.T) {
 	const keys = 300
 	var rows atomic.Int64
-	o := inPieces(nil)
+	o := inPartialBatches(nil)
 	o.Engine = rowCounter{memory.New(), &rows}
 	s := mustOpen(t, "s", o)
 	defer mustClose(t, s)
@@ -250,4 +256,44 @@ func TestReadBeforeLargeDeletion(t *testing.T) {
 	if len(kvs) != keys || !slices.Equal(kvs[keys-1].Key, numbered(keys-1)) || rows.Load() > 10*keys {
 		t.Errorf("read %d keys from %d rows", len(kvs), rows.Load())
 	}
+}
+
+// countByScan counts the keys of [lo, hi) one by one.
+func countByScan(t *testing.T, v *View, lo, hi []byte) (n int64) {
+	t.Helper()
+	must(t, mvcc.NewReader(v.Rows()).Scan(lo, hi, func(KeyValue) error { n++; return nil }))
+	return n
+}
+
+// hookedEngine calls a function after each commit, before the store publishes the new state.
+type hookedEngine struct {
+	engine.Engine
+	committed *func()
+}
+
+type hookedDB struct {
+	engine.DB
+	committed *func()
+}
+
+type hookedBatch struct {
+	engine.Batch
+	committed *func()
+}
+
+func (e hookedEngine) Open(number uint64, exists bool, damaged func(error)) (engine.DB, error) {
+	db, err := e.Engine.Open(number, exists, damaged)
+	return hookedDB{db, e.committed}, err
+}
+
+func (d hookedDB) NewBatch(size int) engine.Batch {
+	return hookedBatch{d.DB.NewBatch(size), d.committed}
+}
+
+func (b hookedBatch) Commit() error {
+	err := b.Batch.Commit()
+	if *b.committed != nil {
+		(*b.committed)()
+	}
+	return err
 }

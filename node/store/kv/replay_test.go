@@ -73,7 +73,7 @@ func (p *modelTest) comparePast(s *Store) {
 	defer mustClose(p.t, v)
 
 	must(p.t, v.Events(p.model.compacted+1, func(e Event) bool {
-		kv, err := e.KV.complete(v.snap)
+		kv, err := v.At(0).Complete(e.KV)
 		got = append(got, kv)
 		return err == nil
 	}))

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Contents is the state of another store without its history.
@@ -27,18 +28,18 @@ type Contents struct {
 // It reads no clock, so no lease expires while it works.
 //
 // It writes many batches. After an error, or a crash before Finish has returned, the store is incomplete, and the
-// caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and those of package
-// limit if it exceeds one; Census finds that out beforehand. Only the applying goroutine may use a Loader, and it
-// must call Close.
+// caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and the errors of
+// package limit if it exceeds one; Census finds that out beforehand. Only the applying goroutine may use a Loader, and
+// it must call Close.
 type Loader struct {
 	b            *batch
 	pending      []KeyValue    // the events of the next revision that are not written yet
-	pendingBytes int           // memory of the deletions among them; see removalBytes
+	pendingBytes int           // memory of the deletions among them; see mvcc.RemovalBytes
 	partial      *txnExecution // of the next revision if some of its events are written; nil otherwise
 }
 
-// loadBatchBytes is the size from which a Loader commits its batch. It is well below maxScratchBytes and the size of a
-// memtable, so that the buffers are reused and the engine keeps no batch as a memtable of its own.
+// loadBatchBytes is the size from which a Loader commits its batch. It is well below the size of a memtable,
+// so that the buffers are reused and the engine keeps no batch as a memtable of its own.
 const loadBatchBytes = 1 << 20
 
 // loadPurgeEvents is about how many events a Loader purges in one step.
@@ -75,8 +76,8 @@ func (l *Loader) writeVersions(c Contents) error {
 		}
 	}
 
-	l.b.meta.revision = c.Revision
-	l.b.meta.compacted = c.Revision
+	l.b.meta.Revision = c.Revision
+	l.b.meta.Compacted = c.Revision
 	return nil
 }
 
@@ -84,44 +85,46 @@ func (l *Loader) writeVersions(c Contents) error {
 func (l *Loader) Close() { l.b.end() }
 
 // writeVersion writes the only version of a key. It first commits a full batch, but only between revisions, because the
-// history numbers the events of a revision within one batch. Many deletions become pieces.
+// history numbers the events of a revision within one batch. Many deletions become partial batches.
 func (l *Loader) writeVersion(kv KeyValue, newest Revision) error {
 	b := l.b
-	inOrder := b.meta.revision <= kv.ModRevision && kv.ModRevision <= newest
-	if !kv.valid() || !inOrder {
-		return fmt.Errorf("%s, after revision %d of %d: %w", kv.describe(), b.meta.revision, newest, ErrMalformed)
+	inOrder := b.meta.Revision <= kv.ModRevision && kv.ModRevision <= newest
+	if !storable(&kv) || !inOrder {
+		return fmt.Errorf("%s, after revision %d of %d: %w",
+			describeVersion(&kv), b.meta.Revision, newest, ErrMalformed)
 	}
 
 	if err := command.CheckStoredKey(kv.Key); err != nil {
 		return err
 	}
 
-	beginsRevision := kv.ModRevision > b.meta.revision
+	beginsRevision := kv.ModRevision > b.meta.Revision
 	if beginsRevision && l.full() {
 		if err := l.commitBatch(); err != nil {
 			return err
 		}
 	}
 	if kv.Version == 0 {
-		if err := b.makeRoom(kv.Key); err != nil {
+		if err := b.keys.BeforeDeletion(kv.Key); err != nil {
 			return err
 		}
 	}
 
-	b.meta.revision = kv.ModRevision
-	b.separate(&kv, nil)
-	event := b.writeWithoutHistory(kv, b.hash(kv.Key), keyMeta{})
+	b.keys.Separate(&kv, nil)
+	b.meta.hashKey(&b.buf, &kv)
 
 	// A watcher may start at the newest revision, and GC finds a deletion by its event. Nothing reads the other events.
 	// They contain small values, so they would double the size of the store until GC had purged them.
-	if kv.ModRevision == newest || event.Deletion() {
-		b.history.add(&event)
+	if kv.ModRevision == newest || kv.Version == 0 {
+		b.keys.Write(kv, mvcc.Meta{})
+	} else {
+		b.keys.WriteWithoutHistory(kv, mvcc.Meta{})
 	}
 	return nil
 }
 
-// valid reports whether a store can hold the version, or the deletion.
-func (kv *KeyValue) valid() bool {
+// storable reports whether a store can hold the version, or the deletion.
+func storable(kv *KeyValue) bool {
 	if len(kv.Key) == 0 || kv.Version < 0 {
 		return false
 	}
@@ -129,18 +132,18 @@ func (kv *KeyValue) valid() bool {
 	return deletion || (1 <= kv.CreateRevision && kv.CreateRevision <= kv.ModRevision)
 }
 
-func (kv *KeyValue) describe() string {
+func describeVersion(kv *KeyValue) string {
 	return fmt.Sprintf("key %.200q has version %d, create revision %d and modification revision %d",
 		kv.Key, kv.Version, kv.CreateRevision, kv.ModRevision)
 }
 
 // full reports whether the batch must be committed before the next revision.
-func (l *Loader) full() bool { return l.b.bytes() >= loadBatchBytes || l.b.full() }
+func (l *Loader) full() bool { return l.b.keys.Bytes() >= loadBatchBytes || l.b.full() }
 
 // commitBatch commits the batch and begins the next one.
 func (l *Loader) commitBatch() error {
 	defer l.b.begin()
-	if err := l.b.awaitDiskSpace(); err != nil {
+	if err := l.b.keys.AwaitDiskSpace(); err != nil {
 		return err
 	}
 	return l.b.s.commitBatch(l.b)
@@ -151,7 +154,7 @@ func (l *Loader) Revision() Revision {
 	if l.partial != nil {
 		return l.partial.nextRevision - 1
 	}
-	return l.b.meta.revision
+	return l.b.meta.Revision
 }
 
 // Replay adds an event; a deletion has version 0. Events must come in order and without a gap in their revisions. Those
@@ -167,21 +170,21 @@ func (l *Loader) Replay(kv KeyValue) error {
 	switch {
 	case kv.ModRevision <= l.Revision():
 		return nil
-	case kv.ModRevision > l.Revision()+1 || !kv.valid():
-		return fmt.Errorf("%s, but revision %d is the next one: %w", kv.describe(), l.Revision()+1, ErrMalformed)
+	case kv.ModRevision > l.Revision()+1 || !storable(&kv):
+		return fmt.Errorf("%s, but revision %d is the next one: %w", describeVersion(&kv), l.Revision()+1, ErrMalformed)
 	}
 
 	if err := command.CheckStoredKey(kv.Key); err != nil {
 		return err
 	}
 
-	if l.pendingBytes >= l.b.s.opts.PieceBytes {
+	if l.pendingBytes >= l.b.s.opts.PartialBatchBytes {
 		if err := l.writePart(); err != nil {
 			return err
 		}
 	}
 	if kv.Version == 0 { // the puts of a revision have fit in one request
-		l.pendingBytes += removalBytes(kv.Key)
+		l.pendingBytes += mvcc.RemovalBytes(kv.Key)
 	}
 
 	l.pending = append(l.pending, kv)
@@ -250,42 +253,41 @@ func (l *Loader) writeEvents(txn *txnExecution) error {
 // replay writes an event of another store. If verify is set, the event must follow from the key's previous version.
 func (e *txnExecution) replay(kv KeyValue, verify bool) error {
 	if kv.Version == 0 {
-		if err := e.makeRoom(kv.Key); err != nil {
+		if err := e.keys.BeforeDeletion(kv.Key); err != nil {
 			return err
 		}
 	}
 
-	hash := e.hash(kv.Key)
-	previous, err := e.newestMeta(kv.Key, hash)
+	previous, err := e.keys.Newest(kv.Key)
 	if err != nil {
 		return err
 	}
 
-	if kv.Version > 0 && previous.mod == kv.ModRevision { // an earlier part of the revision has changed the key
+	if kv.Version > 0 && previous.ModRevision == kv.ModRevision { // an earlier part of the revision has changed the key
 		return fmt.Errorf("%s, and that revision also deletes it among thousands of keys: "+
-			"compact the source at a later revision, and start again: %w", kv.describe(), ErrMalformed)
+			"compact the source at a later revision, and start again: %w", describeVersion(&kv), ErrMalformed)
 	}
-	if verify && !kv.follows(previous) {
+	if verify && !follows(&kv, previous) {
 		return fmt.Errorf("%s, but its previous version is %d with create revision %d: an event is missing: %w",
-			kv.describe(), previous.version, previous.create, ErrMalformed)
+			describeVersion(&kv), previous.Version, previous.CreateRevision, ErrMalformed)
 	}
 
-	e.write(kv, nil, hash, previous)
+	e.write(kv, nil, previous)
 	return nil
 }
 
 // follows reports whether a put or a deletion of the previous version results in this event.
-func (kv *KeyValue) follows(previous keyMeta) bool {
+func follows(kv *KeyValue, previous mvcc.Meta) bool {
 	switch {
 	case kv.Version == 0:
-		return previous.version > 0
-	case previous.version == 0:
+		return previous.Version > 0
+	case previous.Version == 0:
 		return kv.Version == 1 && kv.CreateRevision == kv.ModRevision
 	}
-	return kv.Version == previous.version+1 && kv.CreateRevision == previous.create
+	return kv.Version == previous.Version+1 && kv.CreateRevision == previous.CreateRevision
 }
 
-// Commit makes all events visible to readers of the store. The last revision must be complete. Errors are those of
+// Commit makes all events visible to readers of the store. The last revision must be complete. Errors come from
 // Replay.
 func (l *Loader) Commit() error {
 	if err := l.writePending(); err != nil {
@@ -294,12 +296,12 @@ func (l *Loader) Commit() error {
 	return l.commitBatch()
 }
 
-// Compact commits, and purges the history before a revision. Errors are those of Commit, and ErrFutureRevision.
+// Compact commits, and purges the history before a revision. Errors come from Commit, and ErrFutureRevision.
 func (l *Loader) Compact(at Revision) error {
 	if err := l.writePending(); err != nil {
 		return err
 	}
-	if at > l.b.meta.compacted {
+	if at > l.b.meta.Compacted {
 		if err := l.b.compact(&command.Compaction{Revision: at}); err != nil {
 			return err
 		}
@@ -315,19 +317,19 @@ func (l *Loader) Compact(at Revision) error {
 		if err != nil || !more {
 			return err
 		}
-		if err := l.b.s.opts.MakeRoom(maxPurgeBytes); err != nil {
+		if err := l.b.s.opts.MakeRoom(mvcc.MaxPurgeBytes); err != nil {
 			return err
 		}
 	}
 }
 
-// AttachedLeases commits, and returns the IDs of the leases that have keys. Errors are those of Commit.
+// AttachedLeases commits, and returns the IDs of the leases that have keys. Errors come from Commit.
 func (l *Loader) AttachedLeases() (ids []int64, err error) {
 	if err := l.Commit(); err != nil {
 		return nil, err
 	}
 
-	err = eachAttachedKey(l.b.s.gen.db, func(id int64, _ []byte) {
+	err = mvcc.EachAttachedKey(l.b.s.gen.db, func(id int64, _ []byte) {
 		if len(ids) == 0 || ids[len(ids)-1] != id {
 			ids = append(ids, id)
 		}
@@ -343,13 +345,13 @@ type Completion struct {
 	// RaiseTo raises the revision, and compacts the store there. It has no effect unless it is above the newest
 	// revision.
 	RaiseTo Revision
-	// Ancestors become those of the store's Origin.
+	// Ancestors are recorded in the store's Origin.
 	Ancestors []uint64
 	// Open opens the store to clients.
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors are those of Commit and Census.Check, and ErrMalformed if a
+// Finish completes the store and makes it durable. Errors come from Commit and Census.Check, and ErrMalformed if a
 // key is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
@@ -386,12 +388,12 @@ func (l *Loader) Finish(c Completion) error {
 // beginCluster records the origin of a new cluster. It first raises the revision and compacts the store there, unless
 // the revision is already that high.
 func (b *batch) beginCluster(raiseTo Revision, ancestors []uint64) {
-	inherited := b.meta.revision
-	if raiseTo > b.meta.revision {
-		b.meta.revision = raiseTo
-		b.meta.compacted = raiseTo
+	inherited := b.meta.Revision
+	if raiseTo > b.meta.Revision {
+		b.meta.Revision = raiseTo
+		b.meta.Compacted = raiseTo
 	}
-	b.origin = &Origin{Revision: b.meta.revision, Inherited: inherited, Ancestors: ancestors}
+	b.origin = &Origin{Revision: b.meta.Revision, Inherited: inherited, Ancestors: ancestors}
 }
 
 // AddAncestor makes a cluster the nearest ancestor in the store's Origin, durably. It prepares Detach, and has the same
@@ -404,8 +406,8 @@ func (s *Store) AddAncestor(cluster uint64) error {
 }
 
 // Detach separates the store from its log, durably: it moves to another position, whose StateHash is ignored. raiseTo
-// is that of a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error of
-// the disk.
+// works as in a Completion. Only the applying goroutine may call Detach. It returns ErrClosed, ErrCorrupt or an error
+// of the disk.
 func (s *Store) Detach(at Applied, raiseTo Revision) error {
 	return s.changeOrigin(func(b *batch, origin Origin) {
 		at.StateHash = b.meta.StateHash

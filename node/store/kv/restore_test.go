@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -72,12 +73,12 @@ func (m *model) current() (all []KeyValue) {
 	}
 
 	slices.SortFunc(all, func(a, b KeyValue) int {
-		return versionRef{key: a.Key, revision: a.ModRevision}.compare(versionRef{key: b.Key, revision: b.ModRevision})
+		return cmp.Or(cmp.Compare(a.ModRevision, b.ModRevision), bytes.Compare(a.Key, b.Key))
 	})
 	return all
 }
 
-// TestRestore: after random commands, the current versions are those of the model, with any memory for sorting. A store
+// TestRestore: after random commands, the current versions match the model, with any memory for sorting. A store
 // that is restored from them has the same versions, also after further writes and GC.
 func TestRestore(t *testing.T) { onEachEngine(t, testRestore) }
 

@@ -9,21 +9,17 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
-	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 const (
 	// layoutVersion is the version of the rows, the only one that this program reads and writes.
-	layoutVersion = 6
+	layoutVersion = 7
 
-	prefixMeta     = 'm'
-	prefixKey      = engine.VersionedKind
-	prefixWindow   = 'w'
-	prefixHistory  = 'h'
-	prefixLease    = 'l'
-	prefixAttached = 'a'
-	prefixValue    = 'v'
-	prefixAuth     = 'u'
+	prefixMeta   = 'm'
+	prefixWindow = 'w'
+	prefixLease  = 'l'
+	prefixAuth   = 'u'
 )
 
 func rowVersion() []byte { return []byte("mv") }
@@ -33,17 +29,6 @@ func rowAuth() []byte    { return []byte{prefixAuth} }
 
 func rowLease(dst []byte, id int64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, prefixLease), uint64(id))
-}
-
-func rowAttached(dst []byte, id int64, key []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(append(dst, prefixAttached), uint64(id)), key...)
-}
-
-func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
-	if len(key) <= 9 {
-		return 0, nil, fmt.Errorf("row %x of a lease's attached key: %w", key, ErrCorrupt)
-	}
-	return int64(binary.BigEndian.Uint64(key[1:])), key[9:], nil
 }
 
 func appendLease(b []byte, l *Lease) []byte {
@@ -86,20 +71,14 @@ func checkRow(key, value []byte) error {
 		_, err = decodeMeta(value)
 	case string(key) == string(rowOrigin()):
 		_, err = decodeOrigin(value)
-	case key[0] == prefixKey:
-		err = checkVersionRow(key, value)
-	case key[0] == prefixValue && len(key) > 9:
 	case key[0] == prefixWindow:
 		_, _, err = decodeWindowRow(key, value)
-	case key[0] == prefixHistory:
-		err = checkBlock(key, value)
 	case key[0] == prefixAuth:
 		_, err = decodeAuth(key, value)
 	case key[0] == prefixLease:
 		_, err = decodeLease(key, value)
-	case key[0] == prefixAttached && len(key) > 9 && len(value) == 0:
 	default:
-		err = fmt.Errorf("row %x is not part of this layout version: %w", key, ErrMalformed)
+		err = mvcc.CheckRow(key, value)
 	}
 	return err
 }
@@ -107,35 +86,18 @@ func checkRow(key, value []byte) error {
 // meta is the applied row (m a): the store's position in the log and in time.
 type meta struct {
 	Applied
-	revision      Revision
-	historySum    uint64
+	mvcc.State
 	openToClients bool
 	alarms        []command.Alarm // immutable
-	// compacted is the oldest revision that can be read, or never before the first compaction.
-	compacted Revision
-	localMeta
 }
+
+func newMeta() meta { return meta{State: mvcc.NewState()} }
 
 // The flags of the applied row.
 const (
 	flagOpen   = 1
 	flagAlarms = 2
 )
-
-// localMeta is the part of the applied row in which members may differ.
-type localMeta struct {
-	// purged is the newest revision whose events may be incomplete, or never.
-	purged Revision
-	// swept and dropped are the positions at which the two parts of GC continue; see purgeStep.
-	swept, dropped eventPosition
-	// usedBytes is about the size of the versions, values and events that GC has not removed.
-	usedBytes int64
-}
-
-// never is the compacted revision before the first compaction: as in etcd, revision 0 can still be compacted.
-const never Revision = -1
-
-func newMeta() meta { return meta{revision: 1, compacted: never, localMeta: localMeta{purged: never}} }
 
 // hashKey adds the result of one operation on a key to the state hash: the key and its version, or zeros if the key
 // was deleted.
@@ -144,7 +106,7 @@ func (m *meta) hashKey(scratch *[]byte, kv *KeyValue) {
 	if kv.Version == 0 {
 		kv = &KeyValue{}
 	}
-	*scratch = appendMetadata(*scratch, kv)
+	*scratch = mvcc.AppendMetadata(*scratch, kv)
 
 	table := crc32.MakeTable(crc32.Castagnoli)
 	m.StateHash = crc32.Update(m.StateHash, table, *scratch)
@@ -163,20 +125,12 @@ func (m *meta) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigIndex)
-	b = binary.AppendUvarint(b, uint64(m.revision))
-	b = binary.AppendUvarint(b, uint64(m.compacted+1))
-	b = binary.AppendUvarint(b, uint64(m.purged+1))
-	for _, p := range []eventPosition{m.swept, m.dropped} {
-		b = binary.AppendUvarint(b, uint64(p.revision))
-		b = binary.AppendUvarint(b, uint64(p.sub))
-	}
-	b = binary.AppendVarint(b, m.usedBytes)
+	b = m.AppendTo(b)
 	b = append(b, codec.Flags(m.openToClients, len(m.alarms) > 0))
 	if len(m.alarms) > 0 {
 		b = command.AppendAlarms(b, m.alarms)
 	}
 	b = binary.LittleEndian.AppendUint32(b, m.StateHash)
-	b = binary.LittleEndian.AppendUint64(b, m.historySum)
 	return append(b, m.Membership...)
 }
 
@@ -186,52 +140,17 @@ func decodeMeta(b []byte) (meta, error) {
 	m.Index = d.Uvarint()
 	m.Term = d.Uvarint()
 	m.ConfigIndex = d.Uvarint()
-	m.revision = Revision(d.Uvarint())
-	m.compacted = Revision(d.Uvarint()) - 1
-	m.purged = Revision(d.Uvarint()) - 1
-	m.swept = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
-	m.dropped = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
-	m.usedBytes = d.Varint()
+	m.State = mvcc.DecodeState(&d)
 	f := d.Flags(flagOpen | flagAlarms)
 	m.openToClients = f&flagOpen != 0
 	if f&flagAlarms != 0 {
 		m.alarms = command.DecodeAlarms(&d)
 	}
 	m.StateHash = d.Uint32()
-	m.historySum = d.Uint64()
 	m.Membership = bytes.Clone(d.Rest())
 
-	ordered := never <= m.purged && m.purged <= m.compacted && m.compacted <= m.revision
-	if d.Failed() || m.revision < 1 || !ordered {
+	if d.Failed() {
 		return meta{}, fmt.Errorf("applied row of %d bytes: %w", len(b), ErrCorrupt)
 	}
 	return m, nil
-}
-
-// appendVersion appends a version of a key: its metadata, then its value.
-func appendVersion(b []byte, kv *KeyValue) []byte { return append(appendMetadata(b, kv), kv.Value...) }
-
-func appendMetadata(b []byte, kv *KeyValue) []byte {
-	b = binary.AppendUvarint(b, uint64(kv.CreateRevision))
-	b = binary.AppendUvarint(b, uint64(kv.ModRevision))
-	b = binary.AppendUvarint(b, uint64(kv.Version))
-	return binary.AppendVarint(b, kv.Lease)
-}
-
-// decodeVersion decodes the output of appendVersion. The value aliases b.
-func decodeVersion(key, b []byte) (KeyValue, error) {
-	d := codec.NewDecoder(b)
-	kv := KeyValue{
-		Key:            key,
-		CreateRevision: Revision(d.Uvarint()),
-		ModRevision:    Revision(d.Uvarint()),
-		Version:        int64(d.Uvarint()),
-		Lease:          d.Varint(),
-		Value:          d.Rest(),
-	}
-	if d.Failed() || kv.Version < 1 || kv.CreateRevision < 1 || kv.ModRevision < kv.CreateRevision {
-		return KeyValue{}, fmt.Errorf("row of key %q: %w", key, ErrCorrupt)
-	}
-
-	return kv, nil
 }

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Loss is a part of a state that a Salvager cannot provide, or cannot vouch for.
@@ -67,13 +68,13 @@ type Salvager struct {
 	inexact   bool
 	uncertain map[[2]string]bool // ranges that were reported
 
-	rows      rowWriter
+	rows      engine.Writer
 	rowsBytes int
 }
 
 // Salvage copies the readable state of the store in the directory from to a new store in to, and calls report for each
 // loss. It changes nothing in from. The caller applies the rest of the log, and then calls Finish or Close. The error
-// matches ErrCorrupt if the damaged store cannot be opened at all; other errors are those of the disks.
+// matches ErrCorrupt if the damaged store cannot be opened at all; other errors come from the disks.
 func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error) {
 	defaults := opts
 	defaults.setDefaults()
@@ -102,7 +103,7 @@ func Salvage(from, to string, opts Options, report func(Loss)) (*Salvager, error
 func (s *Salvager) Close() error { return s.store.Close() }
 
 func (s *Salvager) copyState(from *lsm.Remains) error {
-	s.rows = rowWriter{Batch: s.store.gen.db.NewBatch(0)}
+	s.rows = engine.Writer{Batch: s.store.gen.db.NewBatch(0)}
 	defer func() { s.rows.Close() }()
 
 	steps := []func(*lsm.Remains) error{s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
@@ -112,8 +113,8 @@ func (s *Salvager) copyState(from *lsm.Remains) error {
 		}
 	}
 
-	s.rows.set(rowVersion(), []byte{layoutVersion})
-	s.rows.set(rowApplied(), s.meta.append(nil))
+	s.rows.Set(rowVersion(), []byte{layoutVersion})
+	s.rows.Set(rowApplied(), s.meta.append(nil))
 	if err := s.commit(); err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (s *Salvager) copyState(from *lsm.Remains) error {
 
 // set writes a row of the new store. It is visible after commit at the latest.
 func (s *Salvager) set(key, value []byte) error {
-	s.rows.set(key, value)
+	s.rows.Set(key, value)
 	s.rowsBytes += len(key) + len(value)
 	if s.rowsBytes < loadBatchBytes {
 		return nil
@@ -131,8 +132,8 @@ func (s *Salvager) set(key, value []byte) error {
 }
 
 func (s *Salvager) commit() error {
-	err := errors.Join(s.rows.commit(), s.rows.Close())
-	s.rows = rowWriter{Batch: s.store.gen.db.NewBatch(0)}
+	err := errors.Join(s.rows.Commit(), s.rows.Close())
+	s.rows = engine.Writer{Batch: s.store.gen.db.NewBatch(0)}
 	s.rowsBytes = 0
 	return err
 }
@@ -163,12 +164,12 @@ func (s *Salvager) readMeta(from *lsm.Remains) error {
 	return err
 }
 
-// copyVersion writes a row k, unless it belongs to a piece of a batch that was not committed.
+// copyVersion writes a row k, unless it belongs to a large deletion that was not committed.
 func (s *Salvager) copyVersion(row, value []byte, at Revision) (copied bool, err error) {
-	if s.knowsPosition && at > s.meta.revision {
+	if s.knowsPosition && at > s.meta.Revision {
 		return false, nil
 	}
-	s.meta.revision = max(s.meta.revision, at)
+	s.meta.Revision = max(s.meta.Revision, at)
 	return true, s.set(row, value)
 }
 
@@ -192,12 +193,12 @@ func (s *Salvager) copyKeys(from *lsm.Remains) error {
 		}
 		open = &Loss{Kind: LostKeys}
 		if last != nil {
-			open.Key = bytes.Clone(keyOf(last))
+			open.Key = bytes.Clone(mvcc.KeyOf(last))
 		}
 	}
 
-	err := from.Rows(prefixKey, func(row, value []byte) error {
-		at, err := revisionOf(row)
+	err := from.Rows(mvcc.KindVersion, func(row, value []byte) error {
+		at, err := mvcc.RevisionOf(row)
 		beginsInGap := bytes.Compare(row[:engine.Split(row)], resumed) < 0
 		if err != nil || beginsInGap || hasLastKey(row) {
 			return err
@@ -209,7 +210,7 @@ func (s *Salvager) copyKeys(from *lsm.Remains) error {
 		}
 		last = append(last[:0], row...)
 		if open != nil {
-			open.End = bytes.Clone(keyOf(row))
+			open.End = bytes.Clone(mvcc.KeyOf(row))
 			gaps, open = append(gaps, *open), nil
 		}
 		return err
@@ -230,25 +231,25 @@ func (s *Salvager) copyKeys(from *lsm.Remains) error {
 func (s *Salvager) fillGaps(from *lsm.Remains, gaps []Loss) error {
 	var intactFrom []byte
 	noteGap := func(resume []byte) { intactFrom = bytes.Clone(resume) }
-	if err := from.Rows(prefixHistory, func(_, _ []byte) error { return nil }, noteGap); err != nil {
+	if err := from.Rows(mvcc.KindHistory, func(_, _ []byte) error { return nil }, noteGap); err != nil {
 		return err
 	}
 
 	copyEvent := func(e Event) (err error) {
 		if slices.ContainsFunc(gaps, func(gap Loss) bool { return gap.encloses(e.KV.Key) }) {
 			at := e.KV.ModRevision
-			_, err = s.copyVersion(rowKey(nil, e.KV.Key, at), appendStored(nil, &e.KV), at)
+			_, err = s.copyVersion(mvcc.VersionRow(nil, e.KV.Key, at), mvcc.AppendStored(nil, &e.KV), at)
 		}
 		return err
 	}
-	err := from.Rows(prefixHistory, func(key, block []byte) error {
+	err := from.Rows(mvcc.KindHistory, func(key, block []byte) error {
 		if bytes.Compare(key, intactFrom) < 0 {
 			return nil
 		}
-		return eachEventOf(block, copyEvent)
+		return mvcc.EachEventOf(block, copyEvent)
 	}, noteGap)
 
-	complete := s.knowsPosition && s.meta.purged < 1 && intactFrom == nil
+	complete := s.knowsPosition && s.meta.Purged < 1 && intactFrom == nil
 	if err != nil || complete {
 		return err
 	}
@@ -270,8 +271,8 @@ func (s *Salvager) copyOtherRows(from *lsm.Remains) error {
 	var usersLost bool
 	inexact := func([]byte) { s.inexact = true }
 	err := errors.Join(
-		from.Rows(prefixValue, s.set, func([]byte) {}), // Finish reports those that are needed
-		from.Rows(prefixLease, s.set, inexact),         // and so does attachKeys
+		from.Rows(mvcc.KindValue, s.set, func([]byte) {}), // Finish reports those that are needed
+		from.Rows(prefixLease, s.set, inexact),            // and so does attachKeys
 		from.Rows(prefixWindow, s.set, inexact),
 		from.Rows(prefixAuth, s.set, func([]byte) { usersLost = true }),
 	)
@@ -294,7 +295,7 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 		return err
 	}
 
-	return storedState{r: db, at: latest}.scan(nil, nil, func(kv KeyValue) error {
+	return mvcc.NewReader(db).Scan(nil, nil, func(kv KeyValue) error {
 		if kv.Lease == 0 {
 			return nil
 		}
@@ -302,10 +303,10 @@ func (s *Salvager) attachKeys(*lsm.Remains) error {
 		if _, exists := leases[kv.Lease]; !exists {
 			lease := Lease{ID: kv.Lease, TTL: salvagedTTL}
 			leases[lease.ID] = lease
-			s.rows.set(rowLease(nil, lease.ID), appendLease(nil, &lease))
+			s.rows.Set(rowLease(nil, lease.ID), appendLease(nil, &lease))
 			s.lose("the time to live of lease %016x; it is now %d s", uint64(lease.ID), lease.TTL)
 		}
-		return s.set(rowAttached(nil, kv.Lease, kv.Key), nil)
+		return s.set(mvcc.AttachedRow(nil, kv.Lease, kv.Key), nil)
 	})
 }
 
@@ -323,7 +324,7 @@ func (s *Salvager) Skip(upTo uint64) {
 }
 
 // Apply applies the next entry. If its outcome may depend on something that is lost, Apply reports all keys that it
-// may write. That holds for all later entries too, because revisions may differ from then on. Errors are those of
+// may write. That holds for all later entries too, because revisions may differ from then on. Errors come from
 // Store.Apply, except for ErrCorrupt.
 func (s *Salvager) Apply(e Entry) error {
 	results, err := s.store.Apply([]Entry{e}, 0, nil)
@@ -364,25 +365,30 @@ func (s *Salvager) doubt(key, end []byte) {
 	}
 }
 
-// Finish removes and reports the keys whose values are lost, and returns the new store. Errors are those of the disk;
+// Finish removes and reports the keys whose values are lost, and returns the new store. Errors come from the disk;
 // the caller must then call Close.
 func (s *Salvager) Finish() (*Store, error) {
 	db := s.store.gen.db
-	s.rows = rowWriter{Batch: db.NewBatch(0)}
+	s.rows = engine.Writer{Batch: db.NewBatch(0)}
 	defer func() { s.rows.Close() }()
 
-	var value []byte
-	err := storedState{r: db, at: latest}.scan(nil, nil, func(kv KeyValue) error {
-		if err := kv.fetch(db, &value); !errors.Is(err, ErrCorrupt) {
+	err := mvcc.NewReader(db).Scan(nil, nil, func(kv KeyValue) error {
+		if _, err := mvcc.NewReader(db).Complete(kv); !errors.Is(err, ErrCorrupt) {
 			return err
 		}
 
 		s.report(Loss{Kind: LostValue, Key: bytes.Clone(kv.Key)})
-		s.rows.delete(rowAttached(nil, kv.Lease, kv.Key))
+		s.rows.Delete(mvcc.AttachedRow(nil, kv.Lease, kv.Key))
 		// The row becomes a deletion. Without the row, an older version from the history would reappear.
-		return s.set(rowKey(nil, kv.Key, kv.ModRevision), nil)
+		return s.set(mvcc.VersionRow(nil, kv.Key, kv.ModRevision), nil)
 	})
-	if err := errors.Join(err, s.commit()); err != nil {
+
+	// The segments have counted the removed keys. Without their rows, the store counts again.
+	dropped := engine.EachRowOfKind(db, "the segments", mvcc.KindSegment, func(row, _ []byte) error {
+		s.rows.Delete(row)
+		return nil
+	})
+	if err := errors.Join(err, dropped, s.commit()); err != nil {
 		return nil, err
 	}
 	return s.store, s.store.adopt(s.store.gen)

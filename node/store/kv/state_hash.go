@@ -19,8 +19,8 @@ func (b *batch) recordStateHash() {
 	}
 }
 
-// TakeStateHashes returns the hashes since its last call, including that of the state at which the store was opened or
-// to which it has switched. Only the applying goroutine may call it.
+// TakeStateHashes returns the hashes since its last call, including the hash of the state at which the store was opened
+// or to which it has switched. Only the applying goroutine may call it.
 func (s *Store) TakeStateHashes() []StateHash {
 	hashes := s.stateHashes
 	s.stateHashes = nil

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/mvcc"
 )
 
 // stateHashEntries returns n entries from index 1 on: puts, deletes, and entries without a command.
@@ -123,8 +125,9 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	applyInBatches(t, sound, entries[:at], rng)
 	applyInBatches(t, wrong, entries[:at], rng)
 	rows := wrong.gen.db.NewBatch(100)
-	must(t, errors.Join(rows.Set(rowKey(nil, []byte("k58"), wrong.Revision()), nil), rows.Commit(), rows.Close()))
-	wrong.cache.clear()
+	deletion := mvcc.VersionRow(nil, []byte("k58"), wrong.Revision())
+	must(t, errors.Join(rows.Set(deletion, nil), rows.Commit(), rows.Close()))
+	must(t, wrong.adopt(wrong.gen))
 	want, got := applyInBatches(t, sound, entries[at:], rng), applyInBatches(t, wrong, entries[at:], rng)
 	if len(want) != 2 || len(got) != 2 || got[0] == want[0] || got[1] == want[1] {
 		t.Errorf("points %v and %v", got, want)

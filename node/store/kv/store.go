@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"maps"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Options configure a store.
@@ -29,7 +29,8 @@ type Options struct {
 	FS vfs.FS
 	// MemTableBytes is the size of a memtable, which is what one flush makes durable. Default 16 MiB.
 	MemTableBytes uint64
-	// BlockCacheBytes is the size of the block cache, without the memtables. Default 64 MiB.
+	// BlockCacheBytes is the size of the block cache, without the memtables. The range cache of package mvcc takes up
+	// to a quarter as much in addition. Default 64 MiB.
 	BlockCacheBytes int64
 	// OpenFiles is about how many files Pebble keeps open, at least 74; 0 is Pebble's default of 1000.
 	OpenFiles int
@@ -42,16 +43,15 @@ type Options struct {
 	// StateHashInterval is the number of entries between two state checksums (see StateHash). It must be the same on
 	// all members. Default 1024.
 	StateHashInterval uint64
-	// StretchKeys is the approximate number of keys in a stretch, a part of the key space whose keys are counted
-	// together (see the package doc). A count scans at most four times as many keys at each end of its range. A stretch
-	// takes about 80 bytes and one key of memory. No result depends on it. Default 512.
-	StretchKeys int
+	// SegmentKeys is the number of keys in a new segment, a part of the key space whose keys are counted together (see
+	// package mvcc). A segment takes about 200 bytes and one key of memory. Members may differ in it. Default 256.
+	SegmentKeys int
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
 	// differ in it. Default 512.
 	ValueSeparationThreshold int
-	// PieceBytes is about how much memory the deletions of ranges and revocations take before their rows are written as
-	// a piece (see the package doc). Members may differ in it. Default 4 MiB.
-	PieceBytes int
+	// PartialBatchBytes is about how much memory the deletions of ranges and revocations take before their rows are
+	// written as a partial batch (see package mvcc). Members may differ in it. Default 4 MiB.
+	PartialBatchBytes int
 	// RetainHistory keeps compacted history until Store.RetainAfter releases it.
 	RetainHistory bool
 	// Logger receives Pebble's log messages; nil drops them, except for fatal ones.
@@ -66,7 +66,7 @@ type Options struct {
 	// OnChange is called on the applying goroutine after each batch, and after a switch to another state, as soon as
 	// readers can see the change. It must not block. nil is no notification.
 	OnChange func(Changes)
-	// MakeRoom is called on the applying goroutine before a Loader, or a piece of a large deletion, writes about that
+	// MakeRoom is called on the applying goroutine before a Loader, or a large deletion, writes about that
 	// many bytes. No iterator holds files then, so it may call Flush and Reclaim. Its error fails the write. nil does
 	// nothing.
 	MakeRoom func(bytes int) error
@@ -83,9 +83,9 @@ func (o *Options) setDefaults() {
 	o.CacheSlots = cmp.Or(o.CacheSlots, 1<<20)
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
 	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
-	o.StretchKeys = cmp.Or(o.StretchKeys, 512)
+	o.SegmentKeys = cmp.Or(o.SegmentKeys, 256)
 	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, command.LargeValueBytes)
-	o.PieceBytes = cmp.Or(o.PieceBytes, 4<<20)
+	o.PartialBatchBytes = cmp.Or(o.PartialBatchBytes, 4<<20)
 	o.Logger = cmp.Or[pebble.Logger](o.Logger, discardLogger{})
 	if o.Hash == nil {
 		seed := maphash.MakeSeed()
@@ -108,7 +108,8 @@ func (o *Options) setDefaults() {
 type Store struct {
 	dir       string // the store's name in messages
 	opts      Options
-	published publisher // the state that readers see
+	published atomic.Pointer[published]
+	auth      atomic.Pointer[auth.State]
 	metrics   *storeMetrics
 	work      *atomic.Uint64
 
@@ -118,16 +119,14 @@ type Store struct {
 	leaseCounts leaseCounts
 	windows     map[uint64]window
 	leases      map[int64]Lease
-	cache       metaCache
+	keys        *mvcc.Store
 	batch       batch
-	uncommitted *uncommitted // nil unless the database has pieces
-	stateHashes []StateHash  // not returned by TakeStateHashes yet
+	addedEvents int         // by the last Apply
+	stateHashes []StateHash // not returned by TakeStateHashes yet
 
-	pieces         atomic.Uint64 // number of written pieces
 	lastGeneration atomic.Uint64 // highest generation number in use
 	retainedAfter  atomic.Int64  // GC keeps the events after this revision
 	purgeSteps     atomic.Int64  // commits of GC
-	pastCounts     pastCounts
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
@@ -148,19 +147,17 @@ func Open(dir string, opts Options) (*Store, error) {
 	}
 
 	s := &Store{
-		dir:       dir,
-		opts:      opts,
-		work:      work,
-		cache:     newMetaCache(opts.CacheSlots),
-		published: publisher{stretchKeys: opts.StretchKeys},
-		metrics:   newStoreMetrics(opts.Clock),
+		dir:     dir,
+		opts:    opts,
+		work:    work,
+		metrics: newStoreMetrics(opts.Clock),
 	}
 
 	if !opts.RetainHistory {
 		s.retainedAfter.Store(math.MaxInt64)
 	}
 
-	s.batch = batch{s: s, lookup: &lookup{}, windows: map[uint64]window{}}
+	s.batch = batch{s: s, windows: map[uint64]window{}}
 	number, exists, err := opts.Engine.Current()
 	if err != nil {
 		return nil, err
@@ -170,18 +167,18 @@ func Open(dir string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.begin(gen, exists); err != nil {
+	if err := s.adopt(gen); err != nil {
 		return nil, errors.Join(err, gen.release())
+	}
+	if err := s.begin(gen, exists); err != nil {
+		return nil, errors.Join(err, s.Close())
 	}
 
 	return s, nil
 }
 
-// begin adopts an opened generation, and only after that removes all others.
+// begin removes all other generations, once the current one has proved readable.
 func (s *Store) begin(gen *generation, named bool) error {
-	if err := s.adopt(gen); err != nil {
-		return err
-	}
 	if !named {
 		if err := s.opts.Engine.SetCurrent(gen.number); err != nil {
 			return fmt.Errorf("store %s: %w", s.dir, err)
@@ -195,10 +192,6 @@ func (s *Store) begin(gen *generation, named bool) error {
 func (s *Store) adopt(gen *generation) error {
 	m, err := readMeta(gen.db.NewIter)
 	if err != nil {
-		return err
-	}
-
-	if err := undoPieces(gen.db, m.revision); err != nil {
 		return err
 	}
 
@@ -217,30 +210,42 @@ func (s *Store) adopt(gen *generation) error {
 		return err
 	}
 
-	s.published.auth.Store(users)
+	keys, snapshot, err := mvcc.Open(gen.db, m.State, mvcc.Options{
+		CacheSlots:               s.opts.CacheSlots,
+		SegmentKeys:              s.opts.SegmentKeys,
+		RangeCacheBytes:          int(s.opts.BlockCacheBytes / 4),
+		ValueSeparationThreshold: s.opts.ValueSeparationThreshold,
+		PartialBatchBytes:        s.opts.PartialBatchBytes,
+		Hash:                     s.opts.Hash,
+		MakeRoom:                 s.opts.MakeRoom,
+	})
+	if err != nil {
+		return err
+	}
+
+	if s.keys != nil {
+		s.keys.Close()
+	}
+	s.auth.Store(users)
+	s.keys = keys
 	s.gen = gen
 	s.leaseCounts = countLeases(leases)
-	s.meta = m
 	s.windows = windows
 	s.leases = leases
-	s.cache.clear()
 	s.stateHashes = nil
 	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
 	}
 
-	if m.Index == 0 {
-		gen.initialKeys.Store(new(int64))
-	}
-	s.published.replace(gen, m)
-	return s.endPieces()
+	s.publish(m, snapshot)
+	return nil
 }
 
 // readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at
 // revision 1.
 func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (meta, error) {
 	rows := map[string][]byte{}
-	err := eachRow(newIter, "the applied row",
+	err := engine.EachRow(newIter, "the applied row",
 		[]byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
 			rows[string(key)] = append([]byte{}, value...)
 			return nil
@@ -278,82 +283,12 @@ func checkLayout(v []byte) error {
 
 func readWindows(r engine.Reader) (map[uint64]window, error) {
 	windows := map[uint64]window{}
-	err := eachRowOfKind(r, "the deduplication windows", prefixWindow, func(key, value []byte) error {
+	err := engine.EachRowOfKind(r, "the deduplication windows", prefixWindow, func(key, value []byte) error {
 		origin, w, err := decodeWindowRow(key, value)
 		windows[origin] = w
 		return err
 	})
 	return windows, err
-}
-
-// commitBatch writes the rows of the batch and updates what the store keeps in memory.
-func (s *Store) commitBatch(b *batch) error {
-	stored := b.history.stored()
-	rows := b.newRows(stored)
-	defer rows.Close()
-
-	authChanged := b.auth != s.Auth()
-	if authChanged {
-		rows.set(rowAuth(), b.auth.AppendTo(nil))
-		s.published.auth.Store(b.auth) // before the commit: see Auth
-	}
-	if s.meta.Index == 0 { // the first batch
-		rows.set(rowVersion(), []byte{layoutVersion})
-	}
-	if b.origin != nil {
-		rows.set(rowOrigin(), b.origin.append(nil))
-	}
-
-	b.fill(&rows, stored)
-	if err := s.commit(&rows, b.meta, &b.writes); err != nil {
-		return fmt.Errorf("commit to the store: %w", err)
-	}
-
-	maps.Copy(s.windows, b.windows)
-	s.cacheWrites(b)
-	s.applyLeases(b)
-	s.leaseCounts.apply(&b.leaseCounts)
-
-	var blocks [][]byte
-	if s.uncommitted == nil { // otherwise the first events are only in the database
-		blocks = b.history.all()
-	}
-	s.opts.OnChange(Changes{
-		Index:       s.meta.Index,
-		Term:        s.meta.Term,
-		Revision:    s.meta.revision,
-		Compacted:   s.meta.compacted,
-		Blocks:      blocks,
-		Leases:      b.leases.changes,
-		AuthChanged: authChanged,
-	})
-
-	return s.endPieces()
-}
-
-// cacheWrites records in memory the keys that the batch has written to the database. Deleted keys are not added,
-// because one large deletion would replace all keys that are in use.
-func (s *Store) cacheWrites(b *batch) {
-	for i := range b.writes.list {
-		p := &b.writes.list[i]
-		if p.kv.Version == 0 {
-			s.cache.update(p.kv.Key, p.hash, p.kv.keyMeta())
-		} else {
-			s.cache.put(p.kv.Key, p.hash, p.kv.keyMeta())
-		}
-	}
-}
-
-// commit writes rows atomically and publishes the new state to readers. writes contains the written keys; nil is none.
-func (s *Store) commit(rows *rowWriter, m meta, writes *writeSet) error {
-	s.published.seq.Add(1)
-	defer s.published.seq.Add(1)
-	if err := rows.commit(); err != nil {
-		return err
-	}
-	s.meta = m
-	s.published.update(m, writes, s.uncommitted)
-	return nil
 }
 
 // Applied returns the store's position in the log.
@@ -364,10 +299,10 @@ func (s *Store) Applied() Applied { return s.published.Load().meta.Applied }
 func (s *Store) Work() uint64 { return s.work.Load() }
 
 // Revision returns the store's revision.
-func (s *Store) Revision() Revision { return s.published.Load().meta.revision }
+func (s *Store) Revision() Revision { return s.published.Load().meta.Revision }
 
 // Compacted returns the oldest revision that can be read, or -1 before the first compaction, as in etcd.
-func (s *Store) Compacted() Revision { return s.published.Load().meta.compacted }
+func (s *Store) Compacted() Revision { return s.published.Load().meta.Compacted }
 
 // OpenToClients reports whether the cluster is open to clients.
 func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClients }
@@ -375,7 +310,7 @@ func (s *Store) OpenToClients() bool { return s.published.Load().meta.openToClie
 // DurableIndex returns the applied index that would survive a loss of power now. It reads it from the flushed data. It
 // returns ErrClosed, ErrCorrupt or an error of the disk.
 func (s *Store) DurableIndex() (uint64, error) {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return 0, err
 	}
@@ -386,7 +321,7 @@ func (s *Store) DurableIndex() (uint64, error) {
 
 // Flush makes everything applied so far durable. It returns ErrClosed or an error of the disk.
 func (s *Store) Flush() error {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return err
 	}
@@ -396,7 +331,7 @@ func (s *Store) Flush() error {
 
 // Size returns the database's size on disk in bytes, or 0 once the store is closed.
 func (s *Store) Size() int64 {
-	p, err := s.published.pin()
+	p, err := s.pin()
 	if err != nil {
 		return 0
 	}
@@ -412,13 +347,11 @@ func (s *Store) Close() error {
 		return nil
 	}
 	s.gen = nil
-	s.published.seq.Add(1)
-	s.published.replace(nil, s.meta)
-	s.published.seq.Add(1)
-	return errors.Join(s.endPieces(), gen.release())
+	s.publish(s.meta, nil)
+	return gen.release()
 }
 
-// isCommandError reports whether an error is that of a command, which has changed nothing, and not of the store.
+// isCommandError reports whether an error concerns a command, which has changed nothing, and not the store.
 func isCommandError(err error) bool {
 	all := []error{
 		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced,
@@ -437,4 +370,18 @@ func (discardLogger) Errorf(string, ...any) {}
 
 func (discardLogger) Fatalf(format string, args ...any) {
 	panic(fmt.Sprintf("store: "+format, args...))
+}
+
+// errUnfinished is the error of all writes after a large deletion has failed halfway.
+var errUnfinished = errors.New("an earlier error has interrupted a large deletion: restart the member")
+
+// checkWritable returns ErrClosed or errUnfinished unless a batch may begin.
+func (s *Store) checkWritable() error {
+	switch {
+	case s.gen == nil:
+		return ErrClosed
+	case s.keys.HasPartialBatches():
+		return errUnfinished
+	}
+	return nil
 }

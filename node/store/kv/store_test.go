@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -18,6 +19,7 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/lsm"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // puts returns the entries first to last, each with one put of value to key(i).
@@ -72,7 +74,7 @@ func testClosedStore(t *testing.T, g testEngine) {
 	_, oneErr := s.Read(t.Context(), get("a"))
 	_, allErr := s.Read(t.Context(), everything())
 	_, durableErr := s.DurableIndex()
-	_, _, hashErr := s.Hash()
+	_, _, hashErr := s.Hash(t.Context())
 	v := s.View()
 	exportErr := v.Export(func([]byte) error { return nil })
 
@@ -169,7 +171,7 @@ func testViewOutlivesSwitch(t *testing.T, g testEngine) {
 	}
 
 	n := 0
-	if err := v.scan([]byte{}, nil, func(kv KeyValue) error {
+	if err := v.At(0).Scan([]byte{}, nil, func(kv KeyValue) error {
 		n++
 		if string(kv.Value) != "old" {
 			t.Errorf("the old view shows %s=%s", kv.Key, kv.Value)
@@ -266,24 +268,28 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
-	version := string(rowKey(nil, []byte("a"), 2))
+	block := func(revision uint64) string {
+		return string(binary.BigEndian.AppendUint64([]byte("h"), revision)) + "\x00\x00\x00\x00"
+	}
+	version := string(mvcc.VersionRow(nil, []byte("a"), 2))
 	for name, chunk := range map[string][]byte{
 		"an older layout":     row("mv", string(rune(layoutVersion-1))),
 		"a newer layout":      row("mv", string(rune(layoutVersion+1))),
 		"an unknown row":      row("zz", ""),
 		"a row of the future": row("i\x00", ""),
-		"a broken block":      row(string(rowHistory(eventPosition{2, 0})), "\x02"),
-		"a block's wrong end": row(string(rowHistory(eventPosition{3, 0})),
-			string(AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))),
-		"half a block":                    row(string(rowHistory(eventPosition{2, 0})), "\x02\x01"),
-		"a later version replaced":        row(string(rowHistory(eventPosition{2, 0})), "\x02\x01a\x03\x00\x00"),
+		"a broken block":      row(block(2), "\x02"),
+		"a block's wrong end": row(block(3),
+			string(mvcc.AppendEvent(nil, 0, &Event{KV: KeyValue{Key: []byte("a"), ModRevision: 2}}))),
+		"half a block":                    row(block(2), "\x02\x01"),
+		"a later version replaced":        row(block(2), "\x02\x01a\x03\x00\x00"),
 		"two values":                      row(version, "\x00\x02\x02\x01\x00v"),
 		"a version of another revision":   row(version, "\x03\x03\x01\x00v"),
 		"a key without a revision":        row("ka", ""),
 		"a zero byte that is not escaped": row(strings.Replace(version, "a", "a\x00a", 1), ""),
 		"a value of no key":               row("v\x00\x00\x00\x00\x00\x00\x00\x02", "v"),
+		"a broken segment":                row("s", "\x01"),
 		"a broken lease":                  row("l", "\x00\x00\x00"),
-		"an attached nothing":             row(string(rowAttached(nil, 1, nil)), ""),
+		"an attached nothing":             row(string(mvcc.AttachedRow(nil, 1, nil)), ""),
 		"an empty key":                    row("", ""),
 		"a broken applied row":            row("ma", "\x01"),
 		"a broken key":                    row(version, "\x01"),
@@ -296,7 +302,7 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		}
 	}
 
-	applied := meta{Applied: Applied{Index: 5, Term: 1}, revision: 2}
+	applied := meta{Applied: Applied{Index: 5, Term: 1}, State: mvcc.State{Revision: 2}}
 	err = in.Add(append(row(version, "\x02\x02\x01\x00v"), row("ma", string(applied.append(nil)))...))
 	if err != nil {
 		t.Fatal(err)
@@ -468,7 +474,7 @@ func readDamaged(t *testing.T, disk *vfs.MemFS, want string) error {
 	s, err := Open("s", o)
 	if err == nil {
 		defer mustClose(t, s)
-		_, _, err = s.Hash()
+		_, _, err = s.Hash(t.Context())
 		notified := reported.Load()
 		if err != nil &&
 			(notified == nil || !errors.Is(*notified, ErrCorrupt) || !strings.Contains((*notified).Error(), ".sst")) {

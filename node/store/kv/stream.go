@@ -1,10 +1,13 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // Chunk is a part of the result of a range, in order. Only the last one has the number of all keys, and whether the
@@ -25,32 +28,32 @@ type Chunk struct {
 // returns it.
 //
 // Stream ignores sort orders other than by key, and limits on revisions. The caller must reject them. Other errors are
-// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and those of ctx and b.Step.
+// ErrCompacted, ErrFutureRevision, limit.ErrKeyBytes and the errors of ctx and b.Step.
 func (v *View) Stream(ctx context.Context, r *command.RangeRequest, bytes int, b Budget, f func(Chunk) error) error {
 	if err := command.CheckKeys(r.Key, r.End); err != nil {
 		return err
 	}
-	if err := checkRevision(&v.meta, r.Revision); err != nil {
+	if err := v.State.CheckRevision(r.Revision); err != nil {
 		return err
 	}
 
-	src := v.Within(ctx, b).stateFor(r)
+	src := v.Within(ctx, b).At(r.Revision)
 	lo, hi, one := command.Bounds(r.Key, r.End)
 	if one {
 		hi = append(slices.Clone(lo), 0)
 	}
 
 	s := rangeStream{r: r, maxChunkBytes: bytes, largest: bytes, hi: hi}
-	if err := b.reserve(bytes); err != nil {
+	if err := reserver(b)(bytes); err != nil {
 		return err
 	}
 	return s.run(src, lo, b, f)
 }
 
 // EachKey calls f for the keys in [key, end) in order, with the revisions of their creation. It copies nothing, so f
-// must not keep the key, and must not wait. The errors are ErrCorrupt and those of ctx and b.
+// must not keep the key, and must not wait. The errors are ErrCorrupt and the errors of ctx and b.
 func (v *View) EachKey(ctx context.Context, key, end []byte, b Budget, f func(key []byte, created Revision)) error {
-	return v.Within(ctx, b).scan(key, end, func(kv KeyValue) error {
+	return v.Within(ctx, b).At(mvcc.Latest).Scan(key, end, func(kv KeyValue) error {
 		f(kv.Key, kv.CreateRevision)
 		return nil
 	})
@@ -66,15 +69,13 @@ type rangeStream struct {
 	taken         int64
 	count         int64
 
-	next    []byte      // first key of the next chunk; nil after the last chunk
-	rest    *rangeCount // nil if every key is scanned
-	counted bool        // count includes the rest of the range
-	hi      []byte
+	next []byte // first key of the next chunk; nil after the last chunk
+	hi   []byte
 }
 
 // run reads chunk by chunk. It closes its iterators before each call that may wait for the client, because open
 // iterators keep tables in memory.
-func (s *rangeStream) run(src state, lo []byte, b Budget, f func(Chunk) error) error {
+func (s *rangeStream) run(src mvcc.Reader, lo []byte, b Budget, f func(Chunk) error) error {
 	for {
 		s.next = nil
 		largest := s.largest
@@ -93,7 +94,7 @@ func (s *rangeStream) run(src state, lo []byte, b Budget, f func(Chunk) error) e
 			s.size = 0
 		}
 		if s.largest > largest {
-			if err := b.reserve(s.largest); err != nil {
+			if err := reserver(b)(s.largest); err != nil {
 				return err
 			}
 		}
@@ -101,24 +102,19 @@ func (s *rangeStream) run(src state, lo []byte, b Budget, f func(Chunk) error) e
 	}
 }
 
-// readChunk reads the chunk that begins at lo. With the first one it counts the keys beyond the limit.
-func (s *rangeStream) readChunk(src state, lo []byte) (err error) {
-	if !s.counted && (s.r.CountOnly || s.r.Limit > 0) {
-		s.rest = src.beginCount()
-		defer s.rest.end()
-	}
-
+// readChunk reads the chunk that begins at lo. With the last one it counts the keys beyond the limit.
+func (s *rangeStream) readChunk(src mvcc.Reader, lo []byte) (err error) {
 	if s.r.CountOnly {
-		s.count, err = s.rest.count(lo, s.hi)
+		s.count, err = src.Count(lo, s.hi)
 		return err
 	}
-	return withoutStop(src.scan(lo, s.hi, func(kv KeyValue) error { return s.visit(src, kv) }))
+	return engine.WithoutStop(src.Scan(lo, s.hi, func(kv KeyValue) error { return s.visit(src, kv) }))
 }
 
 // visit adds a key to the chunk. It ends the scan at a key that is beyond the limit or belongs to the next chunk.
-func (s *rangeStream) visit(src state, kv KeyValue) error {
+func (s *rangeStream) visit(src mvcc.Reader, kv KeyValue) error {
 	if s.r.KeysOnly {
-		kv = kv.withoutValue()
+		kv = kv.WithoutValue()
 	}
 
 	cut := s.r.Limit > 0 && s.taken == s.r.Limit
@@ -126,26 +122,18 @@ func (s *rangeStream) visit(src state, kv KeyValue) error {
 	overflows := len(s.chunk) > 0 && s.size+size > s.maxChunkBytes
 	needsMoreRoom := size > s.largest
 	full := !cut && (overflows || needsMoreRoom)
-	if s.rest != nil && !s.counted && (cut || full) { // a count must not stay open during a wait for the client
-		n, err := s.rest.count(kv.Key, s.hi)
-		if err != nil {
-			return err
-		}
-		s.count += n
-		s.counted = true
-	}
 
 	switch {
 	case full:
 		s.next, s.largest = slices.Clone(kv.Key), max(s.largest, size)
-		return errStop
+		return engine.ErrStop
 	case cut:
-		return errStop
-	case !s.counted:
-		s.count++
+		rest, err := src.Count(kv.Key, s.hi)
+		s.count += rest
+		return cmp.Or(err, engine.ErrStop)
 	}
 
-	kv, err := src.complete(kv)
+	kv, err := src.Complete(kv)
 	if err != nil {
 		return err
 	}
@@ -153,5 +141,6 @@ func (s *rangeStream) visit(src state, kv KeyValue) error {
 	s.chunk = append(s.chunk, kv)
 	s.size += size
 	s.taken++
+	s.count++
 	return nil
 }

@@ -1,26 +1,18 @@
 package kv
 
-import "raftsman.dev/node/store/command"
+import (
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/mvcc"
+)
 
-// Types of the packages below that are part of the store's results.
+// Types of the packages below that are part of the store's interface.
 type (
 	Revision = command.Revision
 	Lease    = command.Lease
+	KeyValue = mvcc.KeyValue
+	Event    = mvcc.Event
+	Budget   = mvcc.Budget
 )
-
-// KeyValue is one version of one key, with etcd's metadata.
-type KeyValue struct {
-	Key            []byte
-	Value          []byte
-	CreateRevision Revision
-	ModRevision    Revision
-	Version        int64
-	Lease          int64
-
-	// ref is set if the value is stored in a row of its own. Value is then missing, except in the batch that writes it.
-	// It is never set in a result.
-	ref valueRef
-}
 
 // RangeResult is the result of a RangeRequest. Count is the number of keys in the range, regardless of the limit. More
 // is set if the limit cut off keys. Revision is the store's revision at the time of the read.

@@ -12,61 +12,17 @@ import (
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/mvcc"
 )
 
-// compareRows checks that the rows of versions and values are exactly those that the history needs, as far as GC has
-// come, and that they add up to UsedBytes.
+// compareRows checks the invariants of the store's rows.
 func (p *modelTest) compareRows(s *Store) {
 	p.t.Helper()
 	v := s.View()
 	defer mustClose(p.t, v)
 
-	removable := map[string]bool{} // the rows of versions that an event will remove
-	used := int64(0)
-	must(p.t, eachBlock(v.snap, eventPosition{}, func(_ eventPosition, block []byte) error {
-		used += blockRowBytes(block)
-		return EachEvent(block, func(e Event) bool {
-			removable[string(rowKey(nil, e.KV.Key, e.replaced.revision))] = true
-			if e.Deletion() {
-				removable[string(rowKey(nil, e.KV.Key, e.KV.ModRevision))] = true
-			}
-			return true
-		})
-	}))
-
-	values := map[string]bool{}
-	var laterKey []byte
-	must(p.t, eachRowOfKind(v.snap, "versions", prefixKey, func(row, value []byte) error {
-		at, err := revisionOf(row)
-		must(p.t, err)
-		kv, err := decodeRow(keyOf(row), at, value)
-
-		present := kv.Version > 0 && !bytes.Equal(kv.Key, laterKey)
-		if !present && !removable[string(row)] {
-			p.fatalf("no event will remove version %d of key %q", at, kv.Key)
-		}
-		if kv.separated() {
-			values[string(rowValue(nil, at, kv.Key))] = true
-		}
-
-		meta := kv.keyMeta()
-		used += meta.place().rowBytes(kv.Key)
-		laterKey = bytes.Clone(kv.Key)
-		return err
-	}))
-
-	must(p.t, eachRowOfKind(v.snap, "values", prefixValue, func(row, _ []byte) error {
-		if !values[string(row)] {
-			p.fatalf("nothing refers to value %q", row)
-		}
-		delete(values, string(row))
-		return nil
-	}))
-	if len(values) > 0 {
-		p.fatalf("values are missing: %v", values)
-	}
-	if used != v.meta.usedBytes {
-		p.fatalf("the rows take %d bytes, but the store has counted %d", used, v.meta.usedBytes)
+	if err := v.CheckInvariants(); err != nil {
+		p.fatalf("%v", err)
 	}
 }
 
@@ -96,7 +52,7 @@ func TestValueSeparation(t *testing.T) {
 
 			var got []string
 			must(t, v.rows(nil, func(key, value []byte) error {
-				if key[0] == prefixValue {
+				if key[0] == mvcc.KindValue {
 					raw, _ := command.DecompressValue(nil, value, 600)
 					got = append(got, fmt.Sprintf("%d %s=%.1s", key[8], key[9:], raw))
 				}
@@ -142,13 +98,14 @@ func TestMissingValueIsCorruption(t *testing.T) {
 
 		mustApply(t, s, []Entry{w.put("a", value("1")), w.put("b", value("2"))})
 		rows := s.gen.db.NewBatch(0)
-		must(t, errors.Join(rows.Delete(rowValue(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
+		must(t, errors.Join(rows.Delete(mvcc.ValueRow(nil, 2, []byte("a"))), rows.Commit(), rows.Close()))
+		must(t, s.adopt(s.gen))
 		v := s.View()
 		defer mustClose(t, v)
 
 		_, one := s.Read(t.Context(), get("a"))
 		_, all := s.Read(t.Context(), everything())
-		_, _, hash := s.Hash()
+		_, _, hash := s.Hash(t.Context())
 		for how, err := range map[string]error{
 			"a key":   one,
 			"a range": all,
@@ -180,7 +137,8 @@ func TestWrongValueIsCorruption(t *testing.T) {
 		"no block":       []byte("\xff"),
 	} {
 		rows := s.gen.db.NewBatch(0)
-		must(t, errors.Join(rows.Set(rowValue(nil, 2, []byte("a")), row), rows.Commit(), rows.Close()))
+		must(t, errors.Join(rows.Set(mvcc.ValueRow(nil, 2, []byte("a")), row), rows.Commit(), rows.Close()))
+		must(t, s.adopt(s.gen))
 		if _, err := s.Read(t.Context(), get("a")); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -1,47 +1,22 @@
 package kv
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/mvcc"
 )
 
-// TestRowsAreInOrder: rows sort by key and then by descending revision, whatever bytes the keys have, and the bound of
-// a key separates them.
-func TestRowsAreInOrder(t *testing.T) {
-	rng := rand.New(rand.NewPCG(1, 1))
-	random := func() ([]byte, Revision) {
-		key := make([]byte, rng.IntN(5))
-		for i := range key {
-			key[i] = "\x00\x01\x02\xff"[rng.IntN(4)]
-		}
-		return key, Revision(1 + rng.IntN(3)<<(8*rng.IntN(8)))
-	}
-
-	for range 20_000 {
-		a, aAt := random()
-		b, bAt := random()
-		row := rowKey(nil, a, aAt)
-
-		want := cmp.Or(bytes.Compare(a, b), cmp.Compare(bAt, aAt))
-		if got := bytes.Compare(row, rowKey(nil, b, bAt)); got != want {
-			t.Fatalf("%q at %d compares to %q at %d as %d", a, aAt, b, bAt, got)
-		}
-		if below := bytes.Compare(row, rowBound(nil, b)) < 0; below != (bytes.Compare(a, b) < 0) {
-			t.Fatalf("%q at %d is below the bound of %q: %t", a, aAt, b, below)
-		}
-		if at, err := revisionOf(row); err != nil || at != aAt || !bytes.Equal(keyOf(row), a) {
-			t.Fatalf("%q at %d became %q at %d: %v", a, aAt, keyOf(row), at, err)
-		}
-	}
-}
+// The sizes at which package mvcc counts the past in another way.
+const (
+	fewEvents = 256
+	pageKeys  = 1 << 14
+)
 
 // openCounted opens a store that counts the moves of its iterators.
 func openCounted(t *testing.T) *Store {
@@ -105,8 +80,8 @@ func TestPastPages(t *testing.T) {
 	}
 }
 
-// TestPastCountsOfOddRanges: a remembered count does not falsify that of a range without a first key, or of one that
-// begins after its end.
+// TestPastCountsOfOddRanges: a remembered count does not falsify the count of a range without a first key, or of one
+// that begins after its end.
 func TestPastCountsOfOddRanges(t *testing.T) {
 	w, s := &entryBuilder{}, openCounted(t)
 	defer mustClose(t, s)
@@ -185,7 +160,7 @@ func TestPurgeOfLongKeys(t *testing.T) {
 		must(t, err)
 
 		rows := 0
-		must(t, eachRowOfKind(s.gen.db, "versions", prefixKey, func(_, _ []byte) error {
+		must(t, engine.EachRowOfKind(s.gen.db, "versions", mvcc.KindVersion, func(_, _ []byte) error {
 			rows++
 			return nil
 		}))
@@ -209,36 +184,5 @@ func TestDistantPastPage(t *testing.T) {
 	res, steps := readCounted(t, s, &RangeRequest{Key: numbered(keys - 10), End: []byte{0}, Revision: at, Limit: 1})
 	if res.Count != 10 || steps > keys*3/4 {
 		t.Errorf("%d keys are counted in %d steps, want 10 in little more than %d", res.Count, steps, pageKeys)
-	}
-}
-
-// endingContext ends after a number of checks.
-type endingContext struct {
-	context.Context
-	checks int
-}
-
-func (c *endingContext) Err() error {
-	c.checks--
-	if c.checks < 0 {
-		return context.DeadlineExceeded
-	}
-	return nil
-}
-
-// TestCountContinues: a count ends with its request, and the next one does not begin anew.
-func TestCountContinues(t *testing.T) {
-	const keys = 5000
-	w, s := &entryBuilder{}, openCounted(t)
-	mustApply(t, s, w.keys(0, keys))
-
-	count := Txn{Success: []Op{{Range: &RangeRequest{Key: numbered(0), End: []byte{0}, CountOnly: true}}}}
-	if _, err := s.Read(&endingContext{t.Context(), 4000}, count); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("the first count ends with %v", err)
-	}
-
-	res, err := s.Read(&endingContext{t.Context(), 4000}, count)
-	if err != nil || res.Responses[0].Range.Count != keys {
-		t.Errorf("the second count returns %v, %v; want %d keys", res, err, keys)
 	}
 }

@@ -6,18 +6,20 @@ import (
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // A small transaction can scan many keys. No other command is applied meanwhile, and the member does the work again
 // when it replays its log. So the plan counts the keys as it passes them, and stops at Limits.Work.
 //
-// Invariant: all members count the same. A scan therefore counts only the keys whose rows every member has:
+// Invariant: all members count the same. A scan therefore counts only the keys that it passes on every member:
 //
-//	compacted at 5    a: put@2   b: put@3 delete@4   c: put@3 delete@7
-//	a scan counts     a and c. GC may have removed b on one member and not on another
+//	compacted at 5           a: put@2   b: put@3 delete@4   c: put@3 delete@7
+//	a scan of the present    counts a. It skips c or not, depending on the member's segments
+//	a scan at revision 6     counts a and c. GC may have removed b on one member and not on another
 //
-// Keys like b take time as well, even after GC, until the engine has dropped them. Only the number of passes over them
-// can be bounded. Ranges that do not overlap make up one pass, and each pass after the second has a fixed price.
+// The other keys may take time as well. Only the number of passes over them can be bounded. Ranges that do not overlap
+// make up one pass, and each pass after the second counts as command.PassWork.
 
 func (p *planner) addWork(work int) error {
 	p.work += work
@@ -28,8 +30,8 @@ func (p *planner) addWork(work int) error {
 }
 
 // addToPass adds a span to the first pass that has none of its keys, and reports whether that is a plain one.
-func (p *planner) addToPass(s span) (plain bool, err error) {
-	i := slices.IndexFunc(p.passes, func(pass coverage) bool { return !pass.overlaps(s) })
+func (p *planner) addToPass(s mvcc.Span) (plain bool, err error) {
+	i := slices.IndexFunc(p.passes, func(pass mvcc.Coverage) bool { return !pass.Overlaps(s) })
 	if i < 0 {
 		i = len(p.passes)
 		p.passes = append(p.passes, nil)
@@ -37,7 +39,7 @@ func (p *planner) addToPass(s span) (plain bool, err error) {
 			err = p.addWork(command.PassWork)
 		}
 	}
-	p.passes[i].add(s)
+	p.passes[i].Add(s)
 	return i < command.PlainPasses, err
 }
 
@@ -71,34 +73,33 @@ type plannedState struct {
 	deleting bool
 }
 
-func (s *plannedState) find(key []byte, withValue bool) (KeyValue, bool, error) {
+func (s *plannedState) Find(key []byte, withValue bool) (KeyValue, bool, error) {
 	if s.at > 0 {
 		return s.findPast(key)
 	}
-	if err := s.indexWrites(); err != nil || s.deleted.contains(key) { // no put may follow the deletion of its key
+	if err := s.indexWrites(); err != nil || s.deleted.Contains(key) { // no put may follow the deletion of its key
 		return KeyValue{}, false, err
 	}
 
-	hash := s.b.hash(key)
-	if own := s.written.find(key, hash); own != nil {
-		return own.kv, own.kv.Version > 0, nil
+	if own := s.written.Find(key); own != nil {
+		return *own, own.Version > 0, nil
 	}
 
 	// The cache answers repeated reads of a missing key. In the database each would pass all its removed versions.
-	newest, err := s.b.newestMeta(key, hash)
-	if err != nil || newest.version == 0 {
+	newest, err := s.b.keys.Newest(key)
+	if err != nil || newest.Version == 0 {
 		return KeyValue{}, false, err
 	}
 	if withValue {
-		kv, err := s.b.versionAt(key, latest)
+		kv, err := s.b.keys.VersionAt(key, mvcc.Latest)
 		return kv, err == nil, err
 	}
 	return KeyValue{
 		Key:            key,
-		CreateRevision: newest.create,
-		ModRevision:    newest.mod,
-		Version:        newest.version,
-		Lease:          newest.lease,
+		CreateRevision: newest.CreateRevision,
+		ModRevision:    newest.ModRevision,
+		Version:        newest.Version,
+		Lease:          newest.Lease,
 	}, true, nil
 }
 
@@ -107,36 +108,36 @@ func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 		return KeyValue{}, false, err
 	}
 
-	kv, err := s.b.versionAt(key, s.at)
+	kv, err := s.b.keys.VersionAt(key, s.at)
 	if err == nil && kv.Version == 0 { // the lookup may have passed all removed versions
-		_, err = s.addToPass(span{key, append(bytes.Clone(key), 0)})
+		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)})
 	}
 	return kv, kv.Version > 0, err
 }
 
-func (s *plannedState) scan(lo, hi []byte, f func(KeyValue) error) error {
-	free, err := s.beginScan(span{lo, hi})
+func (s *plannedState) Scan(lo, hi []byte, f func(KeyValue) error) error {
+	free, err := s.beginScan(mvcc.Span{Lo: lo, Hi: hi})
 	if err != nil {
 		return err
 	}
 
-	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.overlaps(span{lo, hi})
+	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
 	visit := func(newest *KeyValue) (err error) {
-		mayBePurged := newest.Version == 0 && newest.ModRevision <= s.b.meta.compacted
-		if mayBePurged {
+		deletedBefore := newest.Version == 0 && (s.at <= 0 || newest.ModRevision <= s.b.meta.Compacted)
+		if deletedBefore {
 			return nil
 		}
 
 		kv, work := *newest, command.KeyWork(len(newest.Key))
 		if s.at > 0 && kv.ModRevision > s.at {
-			kv, err = s.b.versionAt(kv.Key, s.at)
+			kv, err = s.b.keys.VersionAt(kv.Key, s.at)
 			work += command.LookupWork
 		}
 		if err == nil && !free {
 			err = s.addWork(work)
 		}
 
-		exists := kv.Version > 0 && (!hidesDeleted || !s.deleted.contains(kv.Key))
+		exists := kv.Version > 0 && (!hidesDeleted || !s.deleted.Contains(kv.Key))
 		if err != nil || !exists {
 			return err
 		}
@@ -144,16 +145,16 @@ func (s *plannedState) scan(lo, hi []byte, f func(KeyValue) error) error {
 	}
 
 	if s.at > 0 {
-		return s.b.scanVersions(lo, hi, visit)
+		return s.b.keys.ScanAll(lo, hi, visit)
 	}
 	if err := s.indexWrites(); err != nil {
 		return err
 	}
-	return s.written.scanOver(s.b.scanVersions, lo, hi, visit)
+	return s.written.ScanOver(s.b.keys.ScanPresent, lo, hi, visit)
 }
 
 // beginScan counts the beginning of a scan, and reports whether Limits.FreePass exempts its keys.
-func (s *plannedState) beginScan(keys span) (free bool, err error) {
+func (s *plannedState) beginScan(keys mvcc.Span) (free bool, err error) {
 	if err := s.addWork(command.SeekWork); err != nil || s.deleting { // the deleted spans do not overlap
 		return s.limits.FreePass, err
 	}
@@ -161,24 +162,21 @@ func (s *plannedState) beginScan(keys span) (free bool, err error) {
 	return plain && s.limits.FreePass, err
 }
 
-// complete reads a value that is compared or sorted by. No response bounds these, so they always count.
-func (s *plannedState) complete(kv KeyValue) (KeyValue, error) {
+// Complete reads a value that is compared or sorted by. No response bounds these, so they always count.
+func (s *plannedState) Complete(kv KeyValue) (KeyValue, error) {
 	if err := s.addWork(kv.ValueBytes() / command.BytesPerKey); err != nil {
 		return KeyValue{}, err
 	}
-	return s.b.stored().complete(kv)
+	return s.b.keys.Stored().Complete(kv)
 }
 
-// fetchAll reads values that only the response needs. If one is damaged, the command is applied without a response, as
+// FetchAll reads values that only the response needs. If one is damaged, the command is applied without a response, as
 // on the other members.
-func (s *plannedState) fetchAll(kvs []KeyValue) error {
-	err := s.b.stored().fetchAll(kvs)
+func (s *plannedState) FetchAll(kvs []KeyValue) error {
+	err := s.b.keys.Stored().FetchAll(kvs)
 	if err != nil && s.b.s.gen.noteDamage(err) {
 		s.noAnswer = true
 		return nil
 	}
 	return err
 }
-
-// beginCount returns nil: counts are only kept for published states.
-func (s *plannedState) beginCount() *rangeCount { return nil }

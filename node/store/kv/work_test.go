@@ -37,7 +37,7 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 		lazy := mustOpen(t, "b", Options{
 			Engine:                   memory.New(),
 			ValueSeparationThreshold: 1 << 20,
-			PieceBytes:               int(seed%2) * 5000, // with every other seed its batches write pieces
+			PartialBatchBytes:        int(seed%2) * 5000, // with every other seed it writes partial batches
 		})
 		g := newGenerator(seed)
 		counted := 0
@@ -112,25 +112,31 @@ func wantLeaseCounts(t *testing.T, s *Store) {
 	}
 }
 
-// TestFreePass: a small limit stops the first pass over present or deleted keys at once. With FreePass the same
-// transactions succeed.
+// TestFreePass: a small limit stops the first pass over the keys at once. With FreePass the same transactions succeed.
 func TestFreePass(t *testing.T) {
 	s := newLimitStore(t)
-	s.want(nil, commandOf(numberedPuts("gone", 1000, nil)...), commandOf(deleteOn("gone")))
-	s.want(nil, commandOf(numberedPuts("present", 1000, nil)...))
+	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...))
 
 	const work = 3 * command.SeekWork
-	for _, prefix := range []string{"gone", "present"} {
-		ops := []Op{{Txn: new(comparesOn(prefix, 1))}, rangeOn(prefix, 0), deleteOn(prefix)}
-		for i, op := range ops {
-			s.batch.begin()
-			got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
-			if !errors.Is(err, limit.ErrWork) || got.work != work+1 {
-				t.Errorf("operation %d on %q: %v after the work %d", i, prefix, err, got.work)
-			}
+	ops := []Op{{Txn: new(comparesOn("p", 1))}, rangeOn("p", 0), deleteOn("p")}
+	for i, op := range ops {
+		s.batch.begin()
+		got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
+		if !errors.Is(err, limit.ErrWork) || got.work != work+1 {
+			t.Errorf("operation %d: %v after the work %d", i, err, got.work)
 		}
-		s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
 	}
+	s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
+}
+
+// TestDeletedKeysCountOnlyInThePast: a lock needs no higher limit after many earlier ones.
+func TestDeletedKeysCountOnlyInThePast(t *testing.T) {
+	s := newLimitStore(t)
+	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...), commandOf(deleteOn("p")))
+
+	limits := Limits{Work: 3 * command.SeekWork}
+	s.want(nil, limited(limits, Op{Txn: new(comparesOn("p", 1))}, rangeOn("p", 0), deleteOn("p")))
+	s.want(limit.ErrWork, limited(limits, rangeOn("p", 1)))
 }
 
 // TestOverlappingPrefixes: seg/1 overlaps seg/10 to seg/19, and so on. That costs nothing.
@@ -178,15 +184,22 @@ func TestMissingKeyIsLookedUpOnce(t *testing.T) {
 	w, s := &entryBuilder{}, mustOpen(t, "s", onDisk(memory.New()))
 	defer mustClose(t, s)
 
-	lookups := 0
-	s.gen.db = finderCounter{s.gen.db, &lookups}
+	lookups := countLookups(t, s)
 	differs := Compare{Key: []byte("gone"), Target: CompareValue}
 	ops := slices.Repeat([]Op{{Txn: &Txn{Compares: []Compare{differs}}}, get("gone").Success[0]}, 50)
 	must(t, mustApply(t, s, []Entry{w.entry(ops...)})[0].Err)
 
-	if lookups != 1 {
-		t.Errorf("%d lookups", lookups)
+	if *lookups != 1 {
+		t.Errorf("%d lookups", *lookups)
 	}
+}
+
+// countLookups returns the number of batches from now on that have looked up keys in the database.
+func countLookups(t *testing.T, s *Store) *int {
+	lookups := new(int)
+	s.gen.db = finderCounter{s.gen.db, lookups}
+	must(t, s.adopt(s.gen))
+	return lookups
 }
 
 // finderCounter counts the finders of a database.
@@ -198,32 +211,6 @@ type finderCounter struct {
 func (d finderCounter) NewFinder() (engine.Finder, error) {
 	*d.finders++
 	return d.DB.NewFinder()
-}
-
-// TestCoverage compares the added parts of random spans with a set of single keys.
-func TestCoverage(t *testing.T) {
-	const keys = 12
-	rng := newGenerator(1).rng
-	for range 500 {
-		var c coverage
-		var covered [keys + 1]bool
-		for range 6 {
-			s := span{lo: []byte{byte(rng.IntN(keys))}}
-			if hi := rng.IntN(keys + 1); hi < keys {
-				s.hi = []byte{byte(hi)}
-			}
-
-			added := c.add(s)
-			for i := range covered {
-				key := []byte{byte(i)}
-				got := slices.ContainsFunc(added, func(part span) bool { return part.contains(key) })
-				if got != (!covered[i] && s.contains(key)) {
-					t.Fatalf("key %d of %v: added are %v, covered were %v", i, s, added, covered)
-				}
-				covered[i] = covered[i] || s.contains(key)
-			}
-		}
-	}
 }
 
 // TestCensus: the error names every limit that the data exceeds, and none that it only reaches.

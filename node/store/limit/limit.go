@@ -3,7 +3,7 @@
 // the same commands. A rejected command changes nothing.
 //
 // The constants are frozen like the format of commands: they decide what a log means. The limits that are settings
-// travel in the command (kv.Limits).
+// travel in the command (command.Limits).
 package limit
 
 import "fmt"

@@ -10,7 +10,7 @@ import (
 // tableBufferBytes is the size of the writes of a table.
 const tableBufferBytes = 128 << 10
 
-// bufferedFS writes tables in large pieces. Pebble's own buffer has a fixed size of 4 KiB, which makes one system call
+// bufferedFS writes tables in large chunks. Pebble's own buffer has a fixed size of 4 KiB, which makes one system call
 // for each block. Pebble writes a table from start to end, and reads it only after it has synced and closed it.
 type bufferedFS struct{ vfs.FS }
 

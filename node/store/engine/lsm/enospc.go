@@ -133,7 +133,7 @@ func (f *retryFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error)
 	}
 }
 
-// OpenDir opens a directory. Its sync is treated like that of a table, because a flush includes it.
+// OpenDir opens a directory. Its sync is treated like a table's, because a flush includes it.
 func (f *retryFS) OpenDir(name string) (vfs.File, error) {
 	dir, err := f.FS.OpenDir(name)
 	return f.wrap(dir, name, true, err)

@@ -1,5 +1,3 @@
-// Package lsm is the storage engine for production: each generation is a Pebble database without a write-ahead log, in
-// a directory of its own beside the file that names the current one. The package doc of kv specifies the files.
 package lsm
 
 import (
@@ -78,7 +76,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
-	return db{p, number, e}, nil
+	return db{p, number, e, new(closedSnapshots)}, nil
 }
 
 // options returns the Pebble options that all databases share.
@@ -170,11 +168,11 @@ type db struct {
 	*pebble.DB
 	number uint64
 	e      *Engine
+	closed *closedSnapshots
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
 type (
-	snapshot struct{ *pebble.Snapshot }
 	batch    struct{ *pebble.Batch }
 	iterator struct{ *pebble.Iterator }
 	finder   struct{ *pebble.Iterator }
@@ -223,7 +221,12 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 	return newIter(d.DB, &pebble.IterOptions{LowerBound: lo, UpperBound: hi, OnlyReadGuaranteedDurable: true})
 }
 
-func (d db) NewSnapshot() engine.Snapshot { return snapshot{d.DB.NewSnapshot()} }
+func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(), d.closed} }
+
+func (d db) Close() error {
+	d.closed.release()
+	return d.DB.Close()
+}
 
 func (d db) NewFinder() (engine.Finder, error) { return newFinder(d.DB) }
 
@@ -237,14 +240,6 @@ func (d db) NewLoader() engine.Loader { return newLoader(d.DB, d.e, d.number) }
 func (d db) Size() int64 { return int64(d.Metrics().DiskSpaceUsage()) }
 
 func (d db) Unflushed() int64 { return int64(d.Metrics().MemTable.Size) }
-
-func (s snapshot) Get(key []byte) ([]byte, io.Closer, error) { return get(s.Snapshot, key) }
-
-func (s snapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
-	return newIter(s.Snapshot, &pebble.IterOptions{LowerBound: lo, UpperBound: hi})
-}
-
-func (s snapshot) NewFinder() (engine.Finder, error) { return newFinder(s.Snapshot) }
 
 func (b batch) Set(key, value []byte) error { return b.Batch.Set(key, value, nil) }
 

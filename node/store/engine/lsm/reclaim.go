@@ -29,7 +29,8 @@ func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 }
 
 // Unmerged returns the size of level 0 and of the level into which it is compacted, unless that is the lowest one. The
-// tables of level 0 overlap each other, so one compaction may take all of them. Those of other levels take only a few.
+// tables of level 0 overlap each other, so one compaction may take all of them. Compactions of other levels take only a
+// few.
 func (d db) Unmerged() int64 {
 	levels := d.Metrics().Levels
 	for _, base := range levels[1 : len(levels)-1] {
@@ -43,6 +44,7 @@ func (d db) Unmerged() int64 {
 // Reclaim compacts all rows into the lowest level, one table's range of keys at a time. It continues after an error,
 // because the next range may free the space that was missing, and returns the first one.
 func (d db) Reclaim(ctx context.Context) error {
+	d.closed.release()
 	levels, err := d.SSTables()
 	if err != nil {
 		return err

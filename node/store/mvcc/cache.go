@@ -1,36 +1,10 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
-	"cmp"
 	"math"
 	"math/bits"
 )
-
-// keyMeta is the part of a key's newest version that a write needs. Version 0 with a modification revision is a
-// deletion. The zero value means that nothing is known of the key.
-type keyMeta struct {
-	create, mod Revision
-	version     int64
-	lease       int64
-	valueBytes  uint32 // as stored
-	separated   bool   // its value is stored in a row of its own
-}
-
-func (m *keyMeta) place() versionPlace {
-	return versionPlace{revision: m.mod, valueBytes: m.valueBytes, separated: m.separated}
-}
-
-func (kv *KeyValue) keyMeta() keyMeta {
-	return keyMeta{
-		create:     kv.CreateRevision,
-		mod:        kv.ModRevision,
-		version:    kv.Version,
-		lease:      kv.Lease,
-		valueBytes: cmp.Or(kv.ref.stored, uint32(len(kv.Value))),
-		separated:  kv.separated(),
-	}
-}
 
 // metaCache caches the newest version, without the value, of keys that were written or looked up, so that a put need
 // not read the database. A hit is always exact; a miss only costs a read. It is used by the applying goroutine alone.
@@ -52,7 +26,7 @@ type cacheShard struct {
 	maxSlots int    // maximum number of slots
 }
 
-// cacheSlot is the position of a key in the ring and the fields of its keyMeta, packed to save memory.
+// cacheSlot is the position of a key in the ring and the fields of its Meta, packed to save memory.
 type cacheSlot struct {
 	at          uint64 // beginning of the key, as a total number of bytes written
 	valueBytes  uint32
@@ -63,22 +37,22 @@ type cacheSlot struct {
 	lease       int64
 }
 
-func (s *cacheSlot) keyMeta() keyMeta {
-	return keyMeta{
-		create:     s.create,
-		mod:        s.mod,
-		version:    s.version,
-		lease:      s.lease,
-		valueBytes: s.valueBytes,
-		separated:  s.separated,
+func (s *cacheSlot) Meta() Meta {
+	return Meta{
+		CreateRevision: s.create,
+		ModRevision:    s.mod,
+		Version:        s.version,
+		Lease:          s.lease,
+		valueBytes:     s.valueBytes,
+		separated:      s.separated,
 	}
 }
 
-func (s *cacheSlot) set(p keyMeta) {
-	s.create = p.create
-	s.mod = p.mod
-	s.version = p.version
-	s.lease = p.lease
+func (s *cacheSlot) set(p Meta) {
+	s.create = p.CreateRevision
+	s.mod = p.ModRevision
+	s.version = p.Version
+	s.lease = p.Lease
 	s.valueBytes = p.valueBytes
 	s.separated = p.separated
 }
@@ -125,12 +99,12 @@ func newCacheShard(slots, limit int) cacheShard {
 
 func (c *metaCache) shard(hash uint64) *cacheShard { return &c.shards[hash>>c.shift] }
 
-func (c *metaCache) get(key []byte, hash uint64) (keyMeta, bool) { return c.shard(hash).get(key, hash) }
+func (c *metaCache) get(key []byte, hash uint64) (Meta, bool) { return c.shard(hash).get(key, hash) }
 
-func (c *metaCache) put(key []byte, hash uint64, p keyMeta) { c.shard(hash).put(key, hash, p) }
+func (c *metaCache) put(key []byte, hash uint64, p Meta) { c.shard(hash).put(key, hash, p) }
 
 // update is put for a key that is not worth the place of another one.
-func (c *metaCache) update(key []byte, hash uint64, p keyMeta) {
+func (c *metaCache) update(key []byte, hash uint64, p Meta) {
 	shard := c.shard(hash)
 	if i := shard.find(key, hash); i >= 0 {
 		shard.slots[i].set(p)
@@ -171,14 +145,14 @@ func (c *cacheShard) key(s *cacheSlot) []byte {
 	return c.ring[from : from+uint64(s.len)]
 }
 
-func (c *cacheShard) get(key []byte, hash uint64) (keyMeta, bool) {
+func (c *cacheShard) get(key []byte, hash uint64) (Meta, bool) {
 	if i := c.find(key, hash); i >= 0 {
-		return c.slots[i].keyMeta(), true
+		return c.slots[i].Meta(), true
 	}
-	return keyMeta{}, false
+	return Meta{}, false
 }
 
-func (c *cacheShard) put(key []byte, hash uint64, p keyMeta) {
+func (c *cacheShard) put(key []byte, hash uint64, p Meta) {
 	if len(key) == 0 || len(key) > min(cacheKeyBytes*c.maxSlots/4, math.MaxUint16) {
 		return
 	}
@@ -224,7 +198,7 @@ func (c *cacheShard) grow() {
 		if key := old.key(&old.slots[i]); hash != 0 && key != nil {
 			at := c.victim(hash)
 			c.enter(at, key, hash)
-			c.slots[at].set(old.slots[i].keyMeta())
+			c.slots[at].set(old.slots[i].Meta())
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import "context"
 
@@ -6,22 +6,15 @@ import "context"
 // either function stops the read and is returned.
 type Budget struct {
 	// Reserve receives the size of each part of a response before it is allocated. It must not wait, except in
-	// View.Stream.
+	// a stream of chunks.
 	Reserve func(bytes int) error
 	// Step is called on the caller's goroutine after every 0.1 to 1 ms of work, so never by a short read. It may wait:
 	// the read holds its view and an iterator meanwhile, but no lock.
 	Step func() error
 }
 
-func (b Budget) reserve(bytes int) error {
-	if b.Reserve == nil {
-		return nil
-	}
-	return b.Reserve(bytes)
-}
-
-// stepWork is the work between two calls of Budget.Step.
-const stepWork = 1024
+// StepWork is the work between two calls of Budget.Step.
+const StepWork = 1024
 
 // meter counts the work of a client's read. A nil meter counts nothing.
 type meter struct {
@@ -37,7 +30,7 @@ func (m *meter) add(work int) error {
 	}
 
 	m.work += work
-	if err := m.ctx.Err(); err != nil || m.work < stepWork || m.step == nil {
+	if err := m.ctx.Err(); err != nil || m.work < StepWork || m.step == nil {
 		return err
 	}
 	m.work = 0
@@ -45,9 +38,12 @@ func (m *meter) add(work int) error {
 }
 
 // Within returns the same state for one goroutine of a request. Its passes over keys, events and leases call b.Step,
-// and stop when ctx ends. Close either v or the result, not both.
-func (v *View) Within(ctx context.Context, b Budget) *View {
+// and stop when ctx ends.
+func (v *View) Within(ctx context.Context, b Budget) View {
 	same := *v
 	same.meter = &meter{ctx: ctx, step: b.Step}
-	return &same
+	return same
 }
+
+// AddWork counts work that the caller does on the rows. It returns the errors of Within's context and budget.
+func (v *View) AddWork(work int) error { return v.meter.add(work) }

@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
@@ -25,10 +25,10 @@ func (kv *KeyValue) fetchWork() int {
 	return work
 }
 
-// fetchAll reads the values in rounds. Only a read with a Budget.Step uses further goroutines: its caller bounds the
+// FetchAll reads the values in rounds. Only a read with a Budget.Step uses further goroutines: its caller bounds the
 // number of such reads, and no goroutine runs while Step waits.
-func (s storedState) fetchAll(kvs []KeyValue) error {
-	const roundWork = 2 * fetchers * stepWork
+func (s Reader) FetchAll(kvs []KeyValue) error {
+	const roundWork = 2 * fetchers * StepWork
 	for len(kvs) > 0 {
 		n, work := 0, 0
 		for ; n < len(kvs) && work < roundWork; n++ {
@@ -129,9 +129,9 @@ func (p *valuePass) flush() error {
 }
 
 func (p *valuePass) readRows() error {
-	it, err := p.r.NewIter([]byte{prefixValue}, []byte{prefixValue + 1})
+	it, err := p.r.NewIter([]byte{KindValue}, []byte{KindValue + 1})
 	if err != nil {
-		return readError("values", err)
+		return engine.ReadError("values", err)
 	}
 	defer it.Close()
 
@@ -143,7 +143,7 @@ func (p *valuePass) readRows() error {
 			continue
 		}
 
-		key = rowValue(key[:0], kv.ModRevision, kv.Key)
+		key = ValueRow(key[:0], kv.ModRevision, kv.Key)
 		found := it.Seek(key) && bytes.Equal(it.Key(), key) && len(it.Value()) == int(kv.ref.stored)
 		if !found {
 			return kv.valueNotFound(it.Error())

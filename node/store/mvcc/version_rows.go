@@ -1,8 +1,7 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -15,8 +14,8 @@ import (
 // version at any revision. See the package doc for the format.
 
 const (
-	// latest is a revision after all others.
-	latest Revision = math.MaxInt64
+	// Latest is a revision after all others.
+	Latest Revision = math.MaxInt64
 	// zeroEscape follows each zero byte of a key in its rows, so that no key contains engine.PrefixEnd.
 	zeroEscape = 0xff
 	// revisionBytes is the size of the revision at the end of a row's key.
@@ -25,7 +24,7 @@ const (
 
 // rowBound returns the key that follows the rows of all smaller keys and precedes the rows of key.
 func rowBound(dst, key []byte) []byte {
-	dst = append(dst, prefixKey)
+	dst = append(dst, KindVersion)
 	for {
 		zero := bytes.IndexByte(key, 0)
 		if zero < 0 {
@@ -40,14 +39,14 @@ func rowBound(dst, key []byte) []byte {
 // upperBound is rowBound for the end of a range; a nil hi is no upper bound.
 func upperBound(hi []byte) []byte {
 	if hi == nil {
-		return []byte{prefixKey + 1}
+		return []byte{KindVersion + 1}
 	}
 	return rowBound(nil, hi)
 }
 
-// rowKey returns the key of the row for a key's version at a revision. If there is no such row, the next one with the
-// same prefix is the newest version before that revision.
-func rowKey(dst, key []byte, at Revision) []byte {
+// VersionRow returns the key of the row for a key's version at a revision. If there is no such row, the next one with
+// the same prefix is the newest version before that revision.
+func VersionRow(dst, key []byte, at Revision) []byte {
 	return appendRevision(append(rowBound(dst, key), engine.PrefixEnd...), at)
 }
 
@@ -55,16 +54,16 @@ func appendRevision(prefix []byte, at Revision) []byte {
 	return binary.BigEndian.AppendUint64(prefix, ^uint64(at))
 }
 
-// revisionOf returns the revision in the key of a row k.
-func revisionOf(row []byte) (Revision, error) {
+// RevisionOf returns the revision in the key of a row k.
+func RevisionOf(row []byte) (Revision, error) {
 	if len(row) <= revisionBytes || engine.Split(row) != len(row)-revisionBytes {
-		return 0, fmt.Errorf("row %x of a version: %w", row, ErrCorrupt)
+		return 0, fmt.Errorf("row %x of a version: %w", row, engine.ErrCorrupt)
 	}
 	return Revision(^binary.BigEndian.Uint64(row[len(row)-revisionBytes:])), nil
 }
 
-// keyOf returns the key to which a row k belongs. The row must have passed revisionOf. The result may alias it.
-func keyOf(row []byte) []byte {
+// KeyOf returns the key to which a row k belongs. The row must have passed RevisionOf. The result may alias it.
+func KeyOf(row []byte) []byte {
 	key := row[1 : len(row)-revisionBytes-len(engine.PrefixEnd)]
 	if bytes.IndexByte(key, 0) < 0 {
 		return key
@@ -82,21 +81,21 @@ func decodeRow(key []byte, at Revision, row []byte) (KeyValue, error) {
 	kv, err := decodeStored(key, row)
 	if err == nil && kv.ModRevision != at {
 		return KeyValue{}, fmt.Errorf("version %d of key %q is stored at revision %d: %w",
-			kv.ModRevision, key, at, ErrCorrupt)
+			kv.ModRevision, key, at, engine.ErrCorrupt)
 	}
 	return kv, err
 }
 
 // checkVersionRow validates a received row k.
 func checkVersionRow(row, value []byte) error {
-	at, err := revisionOf(row)
+	at, err := RevisionOf(row)
 	if err != nil {
 		return err
 	}
 
-	key := keyOf(row)
-	if at < 1 || !bytes.Equal(rowKey(nil, key, at), row) {
-		return fmt.Errorf("row %x of a version: %w", row, ErrCorrupt)
+	key := KeyOf(row)
+	if at < 1 || !bytes.Equal(VersionRow(nil, key, at), row) {
+		return fmt.Errorf("row %x of a version: %w", row, engine.ErrCorrupt)
 	}
 	_, err = decodeRow(key, at, value)
 	return err
@@ -105,16 +104,16 @@ func checkVersionRow(row, value []byte) error {
 // findVersion returns a key's version at a revision, which may be a deletion, or the zero value if there is none. It is
 // valid until the finder's next call. row is scratch memory.
 func findVersion(f engine.Finder, row *[]byte, key []byte, at Revision) (KeyValue, error) {
-	*row = rowKey((*row)[:0], key, at)
+	*row = VersionRow((*row)[:0], key, at)
 	found, value, err := f.Find(*row)
 	if err != nil {
-		return KeyValue{}, readError(fmt.Sprintf("key %q", key), err)
+		return KeyValue{}, engine.ReadError(fmt.Sprintf("key %q", key), err)
 	}
 	if found == nil {
 		return KeyValue{}, nil
 	}
 
-	mod, err := revisionOf(found)
+	mod, err := RevisionOf(found)
 	if err != nil {
 		return KeyValue{}, err
 	}
@@ -138,19 +137,24 @@ type versionIter struct {
 func newVersionIter(r engine.Reader, lo, hi []byte, at Revision) (*versionIter, error) {
 	rows, err := r.NewIter(rowBound(nil, lo), upperBound(hi))
 	if err != nil {
-		return nil, readError("a range", err)
+		return nil, engine.ReadError("a range", err)
 	}
 	return &versionIter{rows: rows, at: at}, nil
 }
 
-// first, next and seek report whether they have found a key. seek moves to the first one at or after a key.
+// first and next report whether they have found a key.
 func (it *versionIter) first() bool { return it.settle(it.rows.First()) }
 
 func (it *versionIter) next() bool { return it.settle(it.rows.NextPrefix()) }
 
-func (it *versionIter) seek(key []byte) bool {
-	it.row = rowBound(it.row[:0], key)
-	return it.settle(it.rows.Seek(it.row))
+// each calls f for all keys within the bounds, until f returns an error, which it returns.
+func (it *versionIter) each(f func(*KeyValue) error) error {
+	for ok := it.first(); ok; ok = it.next() {
+		if err := f(&it.kv); err != nil {
+			return err
+		}
+	}
+	return it.err
 }
 
 // settle moves from a key's newest row to the first row that is not later than the iterator's revision.
@@ -161,7 +165,7 @@ func (it *versionIter) settle(found bool) bool {
 			return false
 		}
 
-		mod, err := revisionOf(row)
+		mod, err := RevisionOf(row)
 		if err == nil && mod > it.at {
 			it.row = appendRevision(append(it.row[:0], row[:len(row)-revisionBytes]...), it.at)
 			found = it.rows.Seek(it.row)
@@ -169,111 +173,15 @@ func (it *versionIter) settle(found bool) bool {
 		}
 
 		if err == nil {
-			it.kv, err = decodeRow(keyOf(row), mod, it.rows.Value())
+			it.kv, err = decodeRow(KeyOf(row), mod, it.rows.Value())
 		}
 		it.err = err
 		return err == nil
 	}
 
-	it.err = readError("a range", it.rows.Error())
+	it.err = engine.ReadError("a range", it.rows.Error())
 	return false
 }
 
 // close releases the iterator. The error of Close is ignored, because the moves have already reported it.
 func (it *versionIter) close() { _ = it.rows.Close() }
-
-// storedState is the state of the database at a revision, which must not be older than the compacted one.
-type storedState struct {
-	r     engine.Reader
-	at    Revision
-	view  *View // nil within a batch
-	meter *meter
-}
-
-// find returns a key's version without a separated value. The caller owns the result.
-func (s storedState) find(key []byte, _ bool) (KeyValue, bool, error) {
-	if err := s.meter.add(command.LookupWork); err != nil {
-		return KeyValue{}, false, err
-	}
-
-	finder, err := s.r.NewFinder()
-	if err != nil {
-		return KeyValue{}, false, readError(fmt.Sprintf("key %q", key), err)
-	}
-
-	row := make([]byte, 0, len(key)+16)
-	kv, err := findVersion(finder, &row, key, s.at)
-	exists := kv.Version > 0
-	if exists {
-		own := append(append(make([]byte, 0, len(key)+len(kv.Value)), key...), kv.Value...) // one allocation for both
-		kv.Key = own[:len(key):len(key)]
-		kv.Value = own[len(key):]
-	}
-
-	if err := cmp.Or(err, finder.Close()); err != nil || !exists {
-		return KeyValue{}, false, err
-	}
-	return kv, true, nil
-}
-
-// get is find with the value. charge, unless it is nil, receives the size first and may return an error.
-func (s storedState) get(key []byte, charge func(bytes int) error) (KeyValue, bool, error) {
-	kv, ok, err := s.find(key, true)
-	if ok && charge != nil {
-		err = charge(answerBytes(&kv))
-	}
-	if ok && err == nil {
-		err = kv.fetch(s.r, nil)
-	}
-	return kv, ok && err == nil, err
-}
-
-func (s storedState) scan(lo, hi []byte, f func(KeyValue) error) error {
-	return s.scanVersions(lo, hi, func(kv *KeyValue) error {
-		if kv.Version == 0 {
-			return nil
-		}
-		return f(*kv)
-	})
-}
-
-func (s storedState) complete(kv KeyValue) (KeyValue, error) {
-	if err := s.meter.add(kv.fetchWork()); err != nil {
-		return KeyValue{}, err
-	}
-	return kv.complete(s.r)
-}
-
-// scanVersions is scan with the deletions.
-func (s storedState) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
-	if err := s.meter.add(command.SeekWork); err != nil {
-		return err
-	}
-
-	it, err := newVersionIter(s.r, lo, hi, s.at)
-	if err != nil {
-		return err
-	}
-	defer it.close()
-
-	it.meter = s.meter
-	for ok := it.first(); ok; ok = it.next() {
-		if err := f(&it.kv); err != nil {
-			return err
-		}
-	}
-	return it.err
-}
-
-// beginCount begins a count of the newest state, from which that of an earlier one is derived.
-func (s storedState) beginCount() *rangeCount {
-	if s.view == nil {
-		return nil
-	}
-
-	c := s.view.beginCount()
-	if s.at < s.view.meta.revision {
-		c.past = &s
-	}
-	return c
-}

@@ -9,12 +9,13 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/mvcc"
 )
 
-// inPieces returns options with which every deleted key is a piece.
-func inPieces(d *memory.Disk) Options {
+// inPartialBatches returns options with which every deleted key is a partial batch.
+func inPartialBatches(d *memory.Disk) Options {
 	o := onDisk(d)
-	o.PieceBytes = 1
+	o.PartialBatchBytes = 1
 	return o
 }
 
@@ -28,7 +29,7 @@ func applyUpTo(s *Store, log []Entry, last int) error {
 	return nil
 }
 
-// hashesByIndex returns the hash of the state after each entry, on a store that writes no pieces.
+// hashesByIndex returns the hash of the state after each entry, on a store that writes no partial batches.
 func hashesByIndex(t *testing.T, log []Entry) []string {
 	s := mustOpen(t, "s", onDisk(memory.New()))
 	defer mustClose(t, s)
@@ -38,17 +39,14 @@ func hashesByIndex(t *testing.T, log []Entry) []string {
 		mustApply(t, s, log[i:i+1])
 		hashes = append(hashes, hashOf(t, s))
 	}
-	if s.pieces.Load() > 0 {
-		t.Fatalf("the reference has written %d pieces", s.pieces.Load())
-	}
 	return hashes
 }
 
-// TestCrashBetweenPieces stops a random log at every commit, with all earlier pieces durable. Readers must still see
-// the last complete batch, and so must the store when it is opened again, although every attempt to undo the pieces is
-// interrupted too. The rest of the log must lead to the state, the state hash and the history sum of a store that
-// writes no pieces.
-func TestCrashBetweenPieces(t *testing.T) {
+// TestCrashBetweenPartialBatches stops a random log at every commit, with all earlier partial batches durable. Readers
+// must still see the last complete batch, and so must the store when it is opened again, although every attempt to undo
+// the partial batches is interrupted too. The rest of the log must lead to the state, the state hash and the history
+// sum of a store that writes no partial batches.
+func TestCrashBetweenPartialBatches(t *testing.T) {
 	const batch = 25
 	for _, seed := range seeds.Of(t, 3) {
 		p := &modelTest{t: t, seed: seed, gen: newGenerator(seed), model: newModel()}
@@ -60,7 +58,7 @@ func TestCrashBetweenPieces(t *testing.T) {
 		for last := batch; last <= len(p.log); last += batch {
 			for cut := 0; ; cut++ {
 				disk := base.Clone()
-				s := mustOpen(t, "s", inPieces(disk))
+				s := mustOpen(t, "s", inPartialBatches(disk))
 				disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Err: errPowerLoss})
 				err := applyUpTo(s, p.log, last)
 				disk.Set()
@@ -83,7 +81,7 @@ func TestCrashBetweenPieces(t *testing.T) {
 				must(t, errors.Join(s.Flush(), s.Close()))
 
 				interruptedUndos += interruptUndo(t, disk)
-				s = mustOpen(t, "s", inPieces(disk))
+				s = mustOpen(t, "s", inPartialBatches(disk))
 				check("after the crash", applied)
 				must(t, applyUpTo(s, p.log, last))
 				check("after the replay", uint64(last))
@@ -97,7 +95,7 @@ func TestCrashBetweenPieces(t *testing.T) {
 	}
 }
 
-// interruptUndo undoes the pieces on a disk. It loses power after each commit, and returns how often.
+// interruptUndo undoes the partial batches on a disk. It loses power after each commit, and returns how often.
 func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	for ; ; interruptions++ {
 		db, err := disk.Open(1, true, func(error) {})
@@ -106,7 +104,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 		must(t, err)
 
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})
-		err = undoPieces(db, m.revision)
+		_, _, err = mvcc.Open(db, m.State, mvcc.Options{SegmentKeys: 4, Hash: memory.Hash})
 		disk.Set()
 		if err == nil { // the last commit is lost, and left to Open
 			mustClose(t, db)
@@ -119,9 +117,9 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	}
 }
 
-// TestPiecesAfterPurge: a revision puts a key whose event is purged, and deletes it in a later piece. The earlier
-// version must come back if the revision is undone.
-func TestPiecesAfterPurge(t *testing.T) {
+// TestPartialBatchesAfterPurge: a revision puts a key whose event is purged, and deletes it in a later partial batch.
+// The earlier version must come back if the revision is undone.
+func TestPartialBatchesAfterPurge(t *testing.T) {
 	w := &entryBuilder{}
 	log := slices.Concat(w.keys(0, 5), []Entry{w.put("z", "1"), w.put("z", "2"), w.compact(8)})
 	rewrite := []Op{
@@ -133,7 +131,7 @@ func TestPiecesAfterPurge(t *testing.T) {
 
 	for cut := 0; ; cut++ {
 		disk := memory.New()
-		s := mustOpen(t, "s", inPieces(disk))
+		s := mustOpen(t, "s", inPartialBatches(disk))
 		for i := range log[:8] {
 			mustApply(t, s, log[i:i+1])
 		}
@@ -143,12 +141,12 @@ func TestPiecesAfterPurge(t *testing.T) {
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: cut, Times: 1, Err: errPowerLoss})
 		failed := applyUpTo(s, log, len(log)) != nil
 		if _, err := s.GC(1); failed && cut > 0 && !errors.Is(err, errUnfinished) {
-			t.Errorf("cut %d: a write on top of the pieces returned %v", cut, err)
+			t.Errorf("cut %d: a write on top of the partial batches returned %v", cut, err)
 		}
 		disk.Set()
 		must(t, errors.Join(s.Flush(), s.Close()))
 
-		s = mustOpen(t, "s", inPieces(disk))
+		s = mustOpen(t, "s", inPartialBatches(disk))
 		if got, want := hashOf(t, s), hashes[s.Applied().Index]; got != want {
 			t.Errorf("cut %d: %s, want %s", cut, got, want)
 		}
@@ -163,11 +161,17 @@ func deleteRangeOf(key, end string) Op {
 	return Op{Delete: &DeleteRequest{Key: []byte(key), End: []byte(end)}}
 }
 
-// TestReadersSeeNoPieces: while keys are put and deleted in pieces, every read sees all of them or none.
-func TestReadersSeeNoPieces(t *testing.T) {
+// TestReadersSeeNoPartialBatches: while keys are put and deleted in partial batches, every read sees all of them or
+// none.
+func TestReadersSeeNoPartialBatches(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, g testEngine) {
 		o := g.options("s")
-		o.PieceBytes = 2 * removalOverhead
+		o.PartialBatchBytes = 2 * mvcc.RemovalBytes(nil)
+		partial := 0
+		o.MakeRoom = func(int) error {
+			partial++
+			return nil
+		}
 		s := mustOpen(t, "s", o)
 		defer mustClose(t, s)
 
@@ -200,8 +204,8 @@ func TestReadersSeeNoPieces(t *testing.T) {
 			mustApply(t, s, []Entry{w.entry(puts...)})
 			mustApply(t, s, []Entry{w.entry(deleteRangeOf("k", "l"))})
 		}
-		if s.pieces.Load() == 0 {
-			t.Error("no piece was written")
+		if partial == 0 {
+			t.Error("no partial batch was written")
 		}
 	})
 }
@@ -209,7 +213,7 @@ func TestReadersSeeNoPieces(t *testing.T) {
 // TestLoaderRejectsPutAfterWrittenDeletion: the history cannot hold a deletion and a later put in one revision, and a
 // deletion that is already written cannot be left out.
 func TestLoaderRejectsPutAfterWrittenDeletion(t *testing.T) {
-	s := mustOpen(t, "s", inPieces(memory.New()))
+	s := mustOpen(t, "s", inPartialBatches(memory.New()))
 	defer mustClose(t, s)
 
 	created := func(at Revision) KeyValue {

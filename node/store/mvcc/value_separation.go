@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
@@ -52,9 +52,9 @@ type separatedValue struct {
 	stored   []byte
 }
 
-// separate separates the value of a new version if it is large. compressed is the value as a block of S2, or nil if it
+// Separate separates the value of a new version if it is large. compressed is the value as a block of S2, or nil if it
 // has not been compressed yet.
-func (b *batch) separate(kv *KeyValue, compressed []byte) {
+func (b *Batch) Separate(kv *KeyValue, compressed []byte) {
 	if len(kv.Value) < b.s.opts.ValueSeparationThreshold {
 		return
 	}
@@ -76,22 +76,22 @@ func (b *batch) separate(kv *KeyValue, compressed []byte) {
 	b.valueBytes += len(kv.Value)
 }
 
-// rowValue returns the key of a separated value's row.
-func rowValue(dst []byte, at Revision, key []byte) []byte {
-	return append(binary.BigEndian.AppendUint64(append(dst, prefixValue), uint64(at)), key...)
+// ValueRow returns the key of a separated value's row.
+func ValueRow(dst []byte, at Revision, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(append(dst, KindValue), uint64(at)), key...)
 }
 
-// appendStored appends a version in its stored form: nothing for a deletion; a zero byte and the version with a
-// reference in place of a separated value; and otherwise the same as appendVersion.
-func appendStored(b []byte, kv *KeyValue) []byte {
+// AppendStored appends a version in its stored form: nothing for a deletion; a zero byte and the version with a
+// reference in place of a separated value; and otherwise the same as AppendVersion.
+func AppendStored(b []byte, kv *KeyValue) []byte {
 	switch {
 	case kv.Version == 0:
 		return b
 	case !kv.separated():
-		return appendVersion(b, kv)
+		return AppendVersion(b, kv)
 	}
 
-	b = appendMetadata(append(b, 0), kv)
+	b = AppendMetadata(append(b, 0), kv)
 	b = binary.AppendUvarint(b, uint64(kv.ref.bytes))
 	b = binary.AppendUvarint(b, uint64(kv.ref.stored))
 	return binary.LittleEndian.AppendUint64(b, kv.ref.sum)
@@ -113,7 +113,7 @@ func decodeStored(key, b []byte) (KeyValue, error) {
 	kv.Value = nil
 	kv.ref = valueRef{bytes: uint32(size), stored: uint32(stored), sum: d.Uint64()}
 	if !d.Done() || stored == 0 || stored > size || size > math.MaxInt32 {
-		return KeyValue{}, fmt.Errorf("row of key %q has an invalid reference to its value: %w", key, ErrCorrupt)
+		return KeyValue{}, fmt.Errorf("row of key %q has an invalid reference to its value: %w", key, engine.ErrCorrupt)
 	}
 	return kv, nil
 }
@@ -126,7 +126,7 @@ func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
 	}
 
 	var name [128]byte
-	stored, closer, err := r.Get(rowValue(name[:0], kv.ModRevision, kv.Key))
+	stored, closer, err := r.Get(ValueRow(name[:0], kv.ModRevision, kv.Key))
 	if closer == nil {
 		return kv.valueNotFound(err)
 	}
@@ -137,14 +137,14 @@ func (kv *KeyValue) fetch(r engine.Reader, buf *[]byte) error {
 	return cmp.Or(kv.setValue(stored, buf), closer.Close())
 }
 
-// valueNotFound returns the error for a lookup of a separated value that has found no row. err is that of the engine,
+// valueNotFound returns the error for a lookup of a separated value that has found no row. err comes from the engine,
 // and may be nil.
 func (kv *KeyValue) valueNotFound(err error) error {
 	what := fmt.Sprintf("the value of key %q of revision %d", kv.Key, kv.ModRevision)
 	if err != nil {
-		return readError(what, err)
+		return engine.ReadError(what, err)
 	}
-	return fmt.Errorf("%s is not in the store: %w", what, ErrCorrupt)
+	return fmt.Errorf("%s is not in the store: %w", what, engine.ErrCorrupt)
 }
 
 // setValue sets a separated value from its row, using buf as fetch does.
@@ -157,7 +157,7 @@ func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
 	}
 	if !ok || xxhash.Sum64(*buf) != kv.ref.sum {
 		return fmt.Errorf("the value of key %q of revision %d does not match its checksum: %w",
-			kv.Key, kv.ModRevision, ErrCorrupt)
+			kv.Key, kv.ModRevision, engine.ErrCorrupt)
 	}
 
 	kv.Value = slices.Clip(*buf)
@@ -167,13 +167,13 @@ func (kv *KeyValue) setValue(stored []byte, buf *[]byte) error {
 
 // complete returns a copy of a scanned version, with its value. The caller owns it.
 func (kv KeyValue) complete(r engine.Reader) (KeyValue, error) {
-	kv = kv.clone()
+	kv = kv.Clone()
 	err := kv.fetch(r, nil)
 	return kv, err
 }
 
-// clone returns a copy of a scanned version, which the caller owns. If the value is missing, it still refers to it.
-func (kv KeyValue) clone() KeyValue {
+// Clone returns a copy of a scanned version, which the caller owns. If the value is missing, it still refers to it.
+func (kv KeyValue) Clone() KeyValue {
 	kv.Key = bytes.Clone(kv.Key)
 	kv.Value = bytes.Clone(kv.Value)
 	if len(kv.Value) > 0 { // a batch has the separated values of its own writes
@@ -182,8 +182,8 @@ func (kv KeyValue) clone() KeyValue {
 	return kv
 }
 
-// withoutValue returns a version with an empty value.
-func (kv KeyValue) withoutValue() KeyValue {
+// WithoutValue returns a version with an empty value.
+func (kv KeyValue) WithoutValue() KeyValue {
 	kv.Value = nil
 	kv.ref = valueRef{}
 	return kv

@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"fmt"
@@ -10,9 +10,8 @@ import (
 type lookup struct {
 	db       engine.DB
 	finder   engine.Finder // nil until the first use
-	attached attachedIter
+	attached AttachedIter
 	row      []byte // scratch: the key of a row
-	count    int    // number of keys that were read
 }
 
 // open selects the database to read.
@@ -22,18 +21,17 @@ func (l *lookup) open(db engine.DB) {
 }
 
 // newestMeta returns a key's newest version, or the revision of its deletion.
-func (l *lookup) newestMeta(key []byte) (keyMeta, error) {
-	kv, err := l.find(key, latest)
-	return kv.keyMeta(), err
+func (l *lookup) newestMeta(key []byte) (Meta, error) {
+	kv, err := l.find(key, Latest)
+	return kv.Meta(), err
 }
 
 // find is findVersion on the database.
 func (l *lookup) find(key []byte, at Revision) (KeyValue, error) {
-	l.count++
 	if l.finder == nil {
 		finder, err := l.db.NewFinder()
 		if err != nil {
-			return KeyValue{}, readError(fmt.Sprintf("key %q", key), err)
+			return KeyValue{}, engine.ReadError(fmt.Sprintf("key %q", key), err)
 		}
 		l.finder = finder
 	}
@@ -47,5 +45,5 @@ func (l *lookup) close() {
 		_ = l.finder.Close()
 		l.finder = nil
 	}
-	l.attached.close()
+	l.attached.Close()
 }

@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
@@ -6,11 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/engine"
 )
-
-// Auth returns the users and roles of the view's state.
-func (v *View) Auth() (*auth.State, error) { return readAuth(v.snap) }
 
 // Current calls f for what a store keeps after a compaction at the view's revision: the newest version of every key,
 // and the deletions of that revision, which have version 0. Large values are left out: see KeyValue.ValueBytes and
@@ -20,7 +17,7 @@ func (v *View) Current(f func(KeyValue) error) error {
 	if err := v.scan(nil, nil, f); err != nil {
 		return err
 	}
-	return eachEvent(v.snap, v.meta.revision, func(e Event) error {
+	return EachStoredEvent(v.snap, v.State.Revision, func(e Event) error {
 		if !e.Deletion() {
 			return nil
 		}
@@ -31,9 +28,9 @@ func (v *View) Current(f func(KeyValue) error) error {
 // CurrentFrom calls f for the newest versions of the keys from a key on, in order, until f returns false. f must not
 // keep its argument.
 func (v *View) CurrentFrom(key []byte, f func(KeyValue) bool) error {
-	return withoutStop(v.scan(key, nil, v.withValues(func(kv KeyValue) error {
+	return engine.WithoutStop(v.scan(key, nil, v.withValues(func(kv KeyValue) error {
 		if !f(kv) {
-			return errStop
+			return engine.ErrStop
 		}
 		return nil
 	})))
@@ -105,12 +102,12 @@ func (v *View) resolve(r versionRef) (KeyValue, error) {
 		return decodeRow(r.key, r.revision, r.row)
 	}
 
-	row, closer, err := v.snap.Get(rowKey(nil, r.key, r.revision))
+	row, closer, err := v.snap.Get(VersionRow(nil, r.key, r.revision))
 	switch {
 	case err != nil:
-		return KeyValue{}, readError(fmt.Sprintf("key %q", r.key), err)
+		return KeyValue{}, engine.ReadError(fmt.Sprintf("key %q", r.key), err)
 	case closer == nil:
-		return KeyValue{}, fmt.Errorf("a scan finds key %q, but a lookup does not: %w", r.key, ErrCorrupt)
+		return KeyValue{}, fmt.Errorf("a scan finds key %q, but a lookup does not: %w", r.key, engine.ErrCorrupt)
 	}
 
 	kv, err := decodeRow(r.key, r.revision, bytes.Clone(row))
@@ -139,7 +136,7 @@ func (s *selection) offer(kv KeyValue) {
 
 	ref.key = bytes.Clone(ref.key)
 	if len(kv.Value) <= maxHeldValueBytes {
-		ref.row = appendStored(nil, &kv)
+		ref.row = AppendStored(nil, &kv)
 		ref.complete = true
 	}
 	s.refs = append(s.refs, ref)

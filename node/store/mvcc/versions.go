@@ -1,6 +1,10 @@
-package kv
+package mvcc
 
-import "bytes"
+import (
+	"bytes"
+
+	"raftsman.dev/node/store/engine"
+)
 
 // Versions calls f once for every version and every deletion that can still be read, of the keys with a prefix, in the
 // order of the keys. newest is set for the present version of a key. Large values are left out: see
@@ -13,23 +17,23 @@ func (v *View) Versions(prefix []byte, pace func() error, f func(kv KeyValue, ne
 	var key []byte
 
 	first := rowBound(nil, prefix)
-	return withoutStop(eachRow(v.snap.NewIter, "the versions", first, upperBound(nil), func(row, value []byte) error {
+	err := engine.EachRow(v.snap.NewIter, "the versions", first, upperBound(nil), func(row, value []byte) error {
 		if !bytes.HasPrefix(row, first) {
-			return errStop
+			return engine.ErrStop
 		}
-		mod, err := revisionOf(row)
+		mod, err := RevisionOf(row)
 		if err != nil {
 			return err
 		}
-		kv, err := decodeRow(keyOf(row), mod, value)
+		kv, err := decodeRow(KeyOf(row), mod, value)
 		if err != nil {
 			return err
 		}
 
 		replaced := later.Key != nil && bytes.Equal(later.Key, kv.Key)
 		switch {
-		case replaced && later.ModRevision <= v.meta.compacted:
-		case kv.Version == 0 && mod <= v.meta.compacted:
+		case replaced && later.ModRevision <= v.State.Compacted:
+		case kv.Version == 0 && mod <= v.State.Compacted:
 		default:
 			f(kv, !replaced && kv.Version > 0)
 		}
@@ -37,5 +41,6 @@ func (v *View) Versions(prefix []byte, pace func() error, f func(kv KeyValue, ne
 		key = append(key[:0], kv.Key...)
 		later = KeyValue{Key: key, ModRevision: mod}
 		return pace()
-	}))
+	})
+	return engine.WithoutStop(err)
 }

@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
 )
 
 // Every page of a list at an earlier revision returns the number of all remaining keys at that revision. It is the
@@ -16,41 +17,37 @@ import (
 const fewEvents = 256
 
 // countPast returns the number of keys in a span at the past revision.
-func (c *rangeCount) countPast(keys span) (int64, error) {
-	if !keys.endsAfter(keys.lo) {
-		return 0, nil
-	}
-
-	if n, ok, err := c.countByEvents(keys, fewEvents); ok || err != nil {
+func (s Reader) countPast(keys Span) (int64, error) {
+	if n, ok, err := s.countByEvents(keys, fewEvents); ok || err != nil {
 		return n, err
 	}
 
-	n, err := c.countDistantPast(keys)
+	n, err := s.countDistantPast(keys)
 	if err == nil {
-		c.view.s.pastCounts.add(c.past.at, keys, n)
+		s.store.pastCounts.add(s.at, keys, n)
 	}
 	return n, err
 }
 
 // countDistantPast is countPast after many events. If they are more than the keys, it scans the keys instead.
-func (c *rangeCount) countDistantPast(keys span) (int64, error) {
-	if earlier, ok := c.view.s.pastCounts.nearest(c.past.at, keys); ok {
-		if bytes.Equal(earlier.lo, keys.lo) { // also if both are nil, which would be no upper bound
+func (s Reader) countDistantPast(keys Span) (int64, error) {
+	if earlier, ok := s.store.pastCounts.nearest(s.at, keys); ok {
+		if bytes.Equal(earlier.Lo, keys.Lo) { // also if both are nil, which would be no upper bound
 			return earlier.n, nil
 		}
-		return c.countAfter(earlier, keys)
+		return s.countAfter(earlier, keys)
 	}
 
-	now, err := c.countView(keys.lo, keys.hi)
+	now, err := s.countPresent(keys)
 	if err != nil {
 		return 0, err
 	}
-	lost, ok, err := c.past.lostKeys(keys, now)
+	lost, ok, err := s.lostKeys(keys, now)
 	if ok || err != nil {
 		return now + lost, err
 	}
 
-	n, _, err := c.past.countKeys(keys, math.MaxInt64)
+	n, _, err := s.countKeys(keys, math.MaxInt64)
 	return n, err
 }
 
@@ -59,61 +56,61 @@ const pageKeys = 1 << 14
 
 // countAfter counts a span that is the end of an earlier one. It reads the keys between their beginnings or the events
 // since the revision, whichever are fewer. Neither number is known, so it tries both with a growing limit.
-func (c *rangeCount) countAfter(earlier pastCount, keys span) (int64, error) {
+func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 	for most := int64(pageKeys); ; most *= 2 {
-		passed, ok, err := c.past.countKeys(span{earlier.lo, keys.lo}, most)
+		passed, ok, err := s.countKeys(Span{earlier.Lo, keys.Lo}, most)
 		if ok || err != nil {
 			return earlier.n - passed, err
 		}
 
-		if n, ok, err := c.countByEvents(keys, most); ok || err != nil {
+		if n, ok, err := s.countByEvents(keys, most); ok || err != nil {
 			return n, err
 		}
 	}
 }
 
-// countByEvents corrects the present count by the events since the revision. ok is that of lostKeys.
-func (c *rangeCount) countByEvents(keys span, maxEvents int64) (n int64, ok bool, err error) {
-	lost, ok, err := c.past.lostKeys(keys, maxEvents)
+// countByEvents corrects the present count by the events since the revision. ok is as in lostKeys.
+func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err error) {
+	lost, ok, err := s.lostKeys(keys, maxEvents)
 	if !ok {
 		return 0, false, err
 	}
 
-	now, err := c.countView(keys.lo, keys.hi)
+	now, err := s.countPresent(keys)
 	return now + lost, true, err
 }
 
 // lostKeys returns how many more keys of a span were deleted than created after the state's revision. ok is false if
 // there are more than maxEvents since then.
-func (s storedState) lostKeys(keys span, maxEvents int64) (n int64, ok bool, err error) {
+func (s Reader) lostKeys(keys Span, maxEvents int64) (n int64, ok bool, err error) {
 	events := int64(0)
-	err = eachEvent(s.r, s.at+1, func(e Event) error {
+	err = EachStoredEvent(s.r, s.at+1, func(e Event) error {
 		events++
 		switch {
 		case events > maxEvents:
-			return errStop
+			return engine.ErrStop
 		case !keys.contains(e.KV.Key):
 		case e.Deletion():
 			n++
-		case e.replaced.revision == 0: // a replayed put of version 1 may replace a version; see Loader.writeEvents
+		case e.replaced.revision == 0: // a replayed put of version 1 may replace a version
 			n--
 		}
 
 		return s.meter.add(command.KeyWork(len(e.KV.Key)))
 	})
-	return n, err == nil, withoutStop(err)
+	return n, err == nil, engine.WithoutStop(err)
 }
 
 // countKeys counts the keys of a span by a scan. ok is false if there are more than maxKeys.
-func (s storedState) countKeys(keys span, maxKeys int64) (n int64, ok bool, err error) {
-	err = s.scan(keys.lo, keys.hi, func(KeyValue) error {
+func (s Reader) countKeys(keys Span, maxKeys int64) (n int64, ok bool, err error) {
+	err = s.Scan(keys.Lo, keys.Hi, func(KeyValue) error {
 		n++
 		if n > maxKeys {
-			return errStop
+			return engine.ErrStop
 		}
 		return nil
 	})
-	return n, err == nil, withoutStop(err)
+	return n, err == nil, engine.WithoutStop(err)
 }
 
 const (
@@ -125,7 +122,7 @@ const (
 
 // pastCount is the number of keys in a span at a revision. It never changes.
 type pastCount struct {
-	span
+	Span
 	at Revision
 	n  int64
 }
@@ -138,14 +135,14 @@ type pastCounts struct {
 }
 
 // nearest returns the count at a revision of the smallest span that contains keys and has the same end.
-func (p *pastCounts) nearest(at Revision, keys span) (best pastCount, ok bool) {
+func (p *pastCounts) nearest(at Revision, keys Span) (best pastCount, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for i := range p.counts {
 		c := &p.counts[i]
-		usable := c.at == at && bytes.Equal(c.hi, keys.hi) && bytes.Compare(c.lo, keys.lo) <= 0
-		if usable && (!ok || bytes.Compare(c.lo, best.lo) > 0) {
+		usable := c.at == at && bytes.Equal(c.Hi, keys.Hi) && bytes.Compare(c.Lo, keys.Lo) <= 0
+		if usable && (!ok || bytes.Compare(c.Lo, best.Lo) > 0) {
 			best, ok = *c, true
 		}
 	}
@@ -153,14 +150,14 @@ func (p *pastCounts) nearest(at Revision, keys span) (best pastCount, ok bool) {
 }
 
 // add remembers a count in place of the oldest one.
-func (p *pastCounts) add(at Revision, keys span, n int64) {
-	if len(keys.lo)+len(keys.hi) > maxPastCountBytes {
+func (p *pastCounts) add(at Revision, keys Span, n int64) {
+	if len(keys.Lo)+len(keys.Hi) > maxPastCountBytes {
 		return
 	}
-	keys = span{bytes.Clone(keys.lo), bytes.Clone(keys.hi)}
+	keys = Span{bytes.Clone(keys.Lo), bytes.Clone(keys.Hi)}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.counts[p.next] = pastCount{span: keys, at: at, n: n}
+	p.counts[p.next] = pastCount{Span: keys, at: at, n: n}
 	p.next = (p.next + 1) % keptPastCounts
 }

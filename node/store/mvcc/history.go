@@ -1,4 +1,4 @@
-package kv
+package mvcc
 
 import (
 	"bytes"
@@ -30,13 +30,13 @@ func rowHistory(p eventPosition) []byte {
 }
 
 func (p eventPosition) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint64(append(b, prefixHistory), uint64(p.revision))
+	b = binary.BigEndian.AppendUint64(append(b, KindHistory), uint64(p.revision))
 	return binary.BigEndian.AppendUint32(b, p.sub)
 }
 
 func decodeHistoryKey(key []byte) (eventPosition, error) {
-	if len(key) != 13 || key[0] != prefixHistory {
-		return eventPosition{}, fmt.Errorf("history row %x: %w", key, ErrCorrupt)
+	if len(key) != 13 || key[0] != KindHistory {
+		return eventPosition{}, fmt.Errorf("history row %x: %w", key, engine.ErrCorrupt)
 	}
 	return eventPosition{Revision(binary.BigEndian.Uint64(key[1:])), binary.BigEndian.Uint32(key[9:])}, nil
 }
@@ -56,9 +56,9 @@ func AppendEvent(block []byte, last Revision, e *Event) []byte {
 
 	var room [64]byte
 	if e.Deletion() || e.KV.separated() {
-		return codec.AppendBytes(block, appendStored(room[:0], &e.KV))
+		return codec.AppendBytes(block, AppendStored(room[:0], &e.KV))
 	}
-	metadata := appendMetadata(room[:0], &e.KV)
+	metadata := AppendMetadata(room[:0], &e.KV)
 	block = binary.AppendUvarint(block, uint64(len(metadata)+len(e.KV.Value)))
 	return append(append(block, metadata...), e.KV.Value...)
 }
@@ -78,7 +78,7 @@ func decodeEvent(d *codec.Decoder, last Revision) (e Event, err error) {
 	row := d.Bytes()
 	inOrder := revision >= max(last, 1) && 0 <= e.replaced.revision && e.replaced.revision < revision
 	if d.Failed() || !inOrder {
-		return Event{}, fmt.Errorf("history block: event after revision %d: %w", last, ErrCorrupt)
+		return Event{}, fmt.Errorf("history block: event after revision %d: %w", last, engine.ErrCorrupt)
 	}
 
 	e.KV, err = decodeRow(key, revision, row)
@@ -115,7 +115,7 @@ func checkBlock(key, value []byte) error {
 		return err
 	}
 	if newest != last.revision {
-		return fmt.Errorf("history row %x ends at revision %d: %w", key, newest, ErrCorrupt)
+		return fmt.Errorf("history row %x ends at revision %d: %w", key, newest, engine.ErrCorrupt)
 	}
 
 	return nil
@@ -126,7 +126,7 @@ func checkBlock(key, value []byte) error {
 func eachBlock(r engine.Reader, from eventPosition, f func(last eventPosition, block []byte) error) error {
 	from.revision = max(from.revision, 0)
 	first := rowHistory(from)
-	return eachRow(r.NewIter, "history", first, []byte{prefixHistory + 1}, func(key, block []byte) error {
+	return engine.EachRow(r.NewIter, "history", first, []byte{KindHistory + 1}, func(key, block []byte) error {
 		last, err := decodeHistoryKey(key)
 		if err != nil {
 			return err
@@ -135,11 +135,11 @@ func eachBlock(r engine.Reader, from eventPosition, f func(last eventPosition, b
 	})
 }
 
-// eachEvent calls f for every event at or after revision from, in order, until f returns an error, which it returns.
-// Separated values are missing. f must not keep its argument.
-func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
+// EachStoredEvent calls f for every event at or after revision from, in order, until f returns an error, which it
+// returns. Separated values are missing. f must not keep its argument.
+func EachStoredEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	return eachBlock(r, eventPosition{revision: from}, func(_ eventPosition, block []byte) error {
-		return eachEventOf(block, func(e Event) error {
+		return EachEventOf(block, func(e Event) error {
 			if e.KV.ModRevision < from {
 				return nil
 			}
@@ -148,8 +148,8 @@ func eachEvent(r engine.Reader, from Revision, f func(Event) error) error {
 	})
 }
 
-// eachEventOf is EachEvent until f returns an error, which it returns.
-func eachEventOf(block []byte, f func(Event) error) error {
+// EachEventOf is EachEvent until f returns an error, which it returns.
+func EachEventOf(block []byte, f func(Event) error) error {
 	var stop error
 	err := EachEvent(block, func(e Event) bool {
 		stop = f(e)
@@ -163,7 +163,7 @@ func eachEventOf(block []byte, f func(Event) error) error {
 func readBlock(r engine.Reader, from eventPosition) (last eventPosition, block []byte, err error) {
 	err = eachBlock(r, from, func(at eventPosition, found []byte) error {
 		last, block = at, bytes.Clone(found)
-		return errStop
+		return engine.ErrStop
 	})
-	return last, block, withoutStop(err)
+	return last, block, engine.WithoutStop(err)
 }

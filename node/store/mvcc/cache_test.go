@@ -1,0 +1,121 @@
+package mvcc
+
+import (
+	"bytes"
+	"fmt"
+	"hash/maphash"
+	"math/rand/v2"
+	"testing"
+
+	"raftsman.dev/hack/seeds"
+)
+
+// TestCacheIsExactAndBounded: a hit always returns the key's newest version, also if keys have equal hashes, overwrite
+// each other or are too long; and the cache does not exceed its size.
+func TestCacheIsExactAndBounded(t *testing.T) {
+	for _, seed := range seeds.Of(t, 20) {
+		rng := rand.New(rand.NewPCG(seed, 9))
+		c := newMetaCache(1 << rng.IntN(8))
+		limit := c.shards[0].maxSlots
+		ring := cacheKeyBytes * limit
+		newest := map[string]Meta{}
+		hits := 0
+
+		for step := range 20_000 {
+			key := bytes.Repeat([]byte{byte(rng.IntN(200))}, rng.IntN(40))
+			if rng.IntN(50) == 0 {
+				key = bytes.Repeat([]byte{byte(rng.IntN(3))}, rng.IntN(2*ring))
+			}
+
+			hash := uint64(len(key)) * 0x9e3779b97f4a7c15 >> 60 // few hashes with many keys each
+			if len(key) > 0 {
+				hash += uint64(key[0])
+			}
+
+			if rng.IntN(2) == 0 {
+				p := Meta{Version: int64(rng.IntN(3)), ModRevision: Revision(step)}
+				c.put(key, hash, p)
+				newest[string(key)] = p
+			} else if got, ok := c.get(key, hash); ok {
+				hits++
+				if want, known := newest[string(key)]; !known || got != want {
+					t.Fatalf("seed %d, step %d: key of %d bytes: %+v, want %+v", seed, step, len(key), got, want)
+				}
+			}
+
+			if rng.IntN(5000) == 0 {
+				c.clear()
+				clear(newest)
+			}
+		}
+
+		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {
+			t.Fatalf("seed %d: %d hits, %d slots of %d, ring of %d bytes", seed, hits, s.size(), limit, len(s.ring))
+		}
+	}
+}
+
+// TestCacheCapacity: a cache filled to three quarters has lost few keys, and a cache with few keys is small.
+func TestCacheCapacity(t *testing.T) {
+	const slots = 1 << 14
+	c := newMetaCache(slots)
+	seed := maphash.MakeSeed()
+	key := func(i int) ([]byte, uint64) {
+		k := fmt.Appendf(nil, "/registry/leases/node-%05d", i)
+		return k, maphash.Bytes(seed, k)
+	}
+
+	size := func() (n int) {
+		for i := range c.shards {
+			n += c.shards[i].size()
+		}
+		return n
+	}
+
+	for i := range slots * 3 / 4 {
+		k, hash := key(i)
+		c.put(k, hash, Meta{Version: int64(i + 1)})
+		if i == slots/64 && size() > slots/2 {
+			t.Fatalf("for %d keys there are %d slots", i, size())
+		}
+	}
+
+	if size() != slots {
+		t.Fatalf("it has grown to %d slots, want %d", size(), slots)
+	}
+
+	missing := 0
+	for i := range slots * 3 / 4 {
+		k, hash := key(i)
+		if p, ok := c.get(k, hash); !ok || p.Version != int64(i+1) {
+			missing++
+		}
+	}
+
+	if missing > slots*3/4/8 { // lost where eight consecutive slots are full before the shard grows
+		t.Fatalf("%d of %d keys are missing", missing, slots*3/4)
+	}
+}
+
+// TestCacheKeepsKeysThatFit: a cache that has grown to 95 % of its limit has lost few keys on the way. Each lost key
+// costs a put a read of the database.
+func TestCacheKeepsKeysThatFit(t *testing.T) {
+	const slots, keys = 1 << 18, 250_000
+	c := newMetaCache(slots)
+	hashes := rand.New(rand.NewPCG(1, 2))
+	for i := range keys {
+		c.put(numbered(i), hashes.Uint64(), Meta{Version: 1})
+	}
+
+	hashes, lost := rand.New(rand.NewPCG(1, 2)), 0
+	for i := range keys {
+		if _, ok := c.get(numbered(i), hashes.Uint64()); !ok {
+			lost++
+		}
+	}
+
+	t.Logf("lost %d of %d keys", lost, keys)
+	if lost > keys/25 {
+		t.Error("the cache has lost more than 4 % of the keys")
+	}
+}

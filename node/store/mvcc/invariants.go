@@ -1,0 +1,196 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"raftsman.dev/node/store/engine"
+)
+
+// ErrInvariant matches the errors of CheckInvariants, except for failed reads.
+var ErrInvariant = errors.New("the rows of the store are inconsistent")
+
+func violated(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrInvariant, fmt.Sprintf(format, args...))
+}
+
+// CheckInvariants checks the invariants of gc.go, partial.go, segment.go and range_cache.go. It reads all rows, and its
+// memory grows with their number.
+func (v *View) CheckInvariants() error {
+	c := rowCheck{View: v, removable: map[string]bool{}, needed: map[string]bool{}}
+	for _, step := range []func() error{c.events, c.versions, c.references, v.checkSegments} {
+		if err := step(); err != nil {
+			return err
+		}
+	}
+
+	if c.usedBytes != v.State.UsedBytes {
+		return violated("the rows take %d bytes, but %d are counted", c.usedBytes, v.State.UsedBytes)
+	}
+	return nil
+}
+
+// checkIfSmall is CheckInvariants for a store that can afford it often. It leaves failed reads to the real readers.
+func (s *Snapshot) checkIfSmall() error {
+	if s.state.UsedBytes > 256<<10 {
+		return nil
+	}
+
+	v := s.View()
+	if err := v.CheckInvariants(); errors.Is(err, ErrInvariant) {
+		return err
+	}
+	return nil
+}
+
+// rowCheck compares the kinds of rows with each other. Its maps have the keys of rows.
+type rowCheck struct {
+	*View
+	removable map[string]bool // versions that a stored event will remove
+	needed    map[string]bool // values and attachments to which a version refers
+	usedBytes int64
+}
+
+func (c *rowCheck) events() error {
+	return eachBlock(c.snap, eventPosition{}, func(last eventPosition, block []byte) error {
+		if last.revision > c.State.Revision {
+			return violated("an event of revision %d is visible at revision %d", last.revision, c.State.Revision)
+		}
+
+		c.usedBytes += blockRowBytes(block)
+		return EachEvent(block, func(e Event) bool {
+			c.removable[string(VersionRow(nil, e.KV.Key, e.replaced.revision))] = true
+			if e.Deletion() {
+				c.removable[string(VersionRow(nil, e.KV.Key, e.KV.ModRevision))] = true
+			}
+			return true
+		})
+	})
+}
+
+func (c *rowCheck) versions() error {
+	var laterKey []byte
+	return engine.EachRowOfKind(c.snap, "the versions", KindVersion, func(row, value []byte) error {
+		at, err := RevisionOf(row)
+		if err != nil {
+			return err
+		}
+		kv, err := decodeRow(KeyOf(row), at, value)
+		if err != nil {
+			return err
+		}
+
+		present := kv.Version > 0 && (laterKey == nil || !bytes.Equal(kv.Key, laterKey))
+		switch {
+		case at > c.State.Revision:
+			return violated("version %d of key %q is visible at revision %d", at, kv.Key, c.State.Revision)
+		case !present && !c.removable[string(row)]:
+			return violated("no event will remove version %d of key %q", at, kv.Key)
+		}
+
+		if kv.separated() {
+			c.needed[string(ValueRow(nil, at, kv.Key))] = true
+		}
+		if present && kv.Lease != 0 {
+			c.needed[string(AttachedRow(nil, kv.Lease, kv.Key))] = true
+		}
+
+		meta := kv.Meta()
+		c.usedBytes += meta.place().rowBytes(kv.Key)
+		laterKey = bytes.Clone(kv.Key)
+		return nil
+	})
+}
+
+func (c *rowCheck) references() error {
+	for _, kind := range []byte{KindAttached, KindValue} {
+		err := engine.EachRowOfKind(c.snap, "values and attachments", kind, func(row, _ []byte) error {
+			if !c.needed[string(row)] {
+				return violated("no version refers to row %q", row)
+			}
+			delete(c.needed, string(row))
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+
+	if len(c.needed) > 0 {
+		return violated("rows are missing: %q", slices.Sorted(maps.Keys(c.needed)))
+	}
+	return nil
+}
+
+// checkSegments compares the rows s with the tree, the range cache and the keys.
+func (v *View) checkSegments() error {
+	stored, err := readSegments(v.snap)
+	if err != nil {
+		return err
+	}
+	if len(stored) == 0 { // no key was ever written
+		stored = []*segment{{}}
+	}
+
+	total := int64(0)
+	for _, want := range stored {
+		seg, before := v.index.locate(want.Lo)
+		sameKeys := bytes.Equal(seg.Lo, want.Lo) && bytes.Equal(seg.Hi, want.Hi)
+		if !sameKeys || seg.live != want.live || seg.deleted != want.deleted || before != total {
+			return violated("segment %v after %d keys is stored as %v after %d", *seg, before, *want, total)
+		}
+		if err := v.checkKeysOf(seg); err != nil {
+			return err
+		}
+		total += seg.live
+	}
+	return nil
+}
+
+func (v *View) checkKeysOf(seg *segment) error {
+	var found rangeEntry
+	err := NewReader(v.snap).scanVersions(seg.Lo, seg.Hi, func(kv *KeyValue) error {
+		found.add(kv)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if int64(len(found.kvs)) != seg.live {
+		return violated("segment %q has %d keys, but %d are counted", seg.Lo, len(found.kvs), seg.live)
+	}
+
+	// A key and a revision identify a value.
+	same := func(a, b *KeyValue) bool { return bytes.Equal(a.Key, b.Key) && a.Meta() == b.Meta() }
+	entry := seg.slot.entry.Load()
+	if entry != nil && entry.since <= v.State.Revision && !slices.EqualFunc(entry.kvs, found.kvs, same) {
+		return violated("segment %q has other keys in the range cache", seg.Lo)
+	}
+	return nil
+}
+
+// checkRangeCacheLocked checks the range cache against the newest segments, without a read.
+func (s *Store) checkRangeCacheLocked() error {
+	total := 0
+	for element := s.ranges.slots.Front(); element != nil; element = element.Next() {
+		slot := element.Value.(*rangeSlot)
+		entry := slot.entry.Load()
+		total += entry.bytes
+		if len(entry.kvs) == 0 {
+			continue
+		}
+
+		seg := s.newest.index.find(entry.kvs[0].Key)
+		if seg.slot != slot || seg.live != int64(len(entry.kvs)) {
+			return violated("the range cache has an outdated entry for segment %q", seg.Lo)
+		}
+	}
+
+	if total != s.ranges.bytes || total > s.ranges.maxBytes {
+		return violated("the range cache has %d bytes, and counts %d of %d", total, s.ranges.bytes, s.ranges.maxBytes)
+	}
+	return nil
+}

@@ -1,0 +1,216 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+)
+
+// The keys of a lease are its rows a. They are never held in memory, because a lease may have very many.
+
+// AttachedIter iterates over the keys of one lease at a time. Moving it to another lease is far cheaper than a new
+// iterator, which matters because leases expire by the thousand. It must be closed.
+type AttachedIter struct {
+	r     engine.Reader
+	meter *meter
+	it    engine.Iterator // nil until the first use
+	lease []byte          // the common beginning of the lease's rows
+}
+
+// First moves to the first key of a lease at or after a key, and returns it. The key is nil if there is none, and is
+// valid until the next move.
+func (a *AttachedIter) First(id int64, from []byte) ([]byte, error) {
+	// Without exact bounds, a move would pass the deleted rows of all the revoked leases that follow.
+	a.lease = AttachedRow(a.lease[:0], id, nil)
+	end := AttachedRow(nil, id+1, nil)
+	if id == -1 { // the highest ID as an unsigned number
+		end = []byte{KindAttached + 1}
+	}
+
+	if a.it == nil {
+		it, err := a.r.NewIter(nil, nil)
+		if err != nil {
+			return nil, engine.ReadError("the keys of a lease", err)
+		}
+		a.it = it
+	}
+	a.it.SetBounds(a.lease, end)
+	return a.Seek(from)
+}
+
+// Seek is First within the same lease.
+func (a *AttachedIter) Seek(from []byte) ([]byte, error) {
+	return a.key(a.it.Seek(slices.Concat(a.lease, from)))
+}
+
+// Next is Seek for the key after the current one.
+func (a *AttachedIter) Next() ([]byte, error) { return a.key(a.it.Next()) }
+
+func (a *AttachedIter) key(found bool) ([]byte, error) {
+	if err := a.meter.add(command.LookupWork); err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, engine.ReadError("the keys of a lease", a.it.Error())
+	}
+	return a.it.Key()[len(a.lease):], nil
+}
+
+// Each calls f for the keys of a lease from a key on, in order, until f returns an error, which it returns. f must not
+// keep the key.
+func (a *AttachedIter) Each(id int64, from []byte, f func(key []byte) error) error {
+	key, err := a.First(id, from)
+	for ; key != nil; key, err = a.Next() {
+		if err := f(key); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
+// Close releases the state. The error of Close is ignored, because the moves have already reported it.
+func (a *AttachedIter) Close() {
+	if a.it != nil {
+		_ = a.it.Close()
+		a.it = nil
+	}
+}
+
+// LeaseKeys calls f for the keys attached to a lease, in order, until f returns false. f must not keep the key.
+func (v *View) LeaseKeys(id int64, f func(key []byte) bool) error {
+	keys := v.NewAttachedIter()
+	defer keys.Close()
+
+	return engine.WithoutStop(keys.Each(id, nil, func(key []byte) error {
+		if !f(key) {
+			return engine.ErrStop
+		}
+		return nil
+	}))
+}
+
+// ScanAttached calls f for the keys of a lease from a key on, in order, with their newest versions. It includes the
+// batch's own writes. It stops at the first error of f and returns it. f must not keep the key, and must not write.
+func (b *Batch) ScanAttached(id int64, from []byte, f func(key []byte, newest Meta) error) error {
+	visit := func(key []byte) (err error) {
+		newest, known := b.knownMeta(key, b.s.opts.Hash(key))
+		if !known { // it is about to be deleted, so it is not cached
+			newest, err = b.lookup.newestMeta(key)
+		}
+		if err != nil || newest.Lease != id { // detached or deleted by now
+			return err
+		}
+		return f(key, newest)
+	}
+
+	own := b.AttachedTo(id)
+	own = slices.DeleteFunc(own, func(key []byte) bool { return bytes.Compare(key, from) < 0 })
+	slices.SortFunc(own, bytes.Compare)
+	own = slices.CompactFunc(own, bytes.Equal)
+	visitOwn := func(before []byte) error { // the batch's own keys before a key, or all remaining ones if it is nil
+		for ; len(own) > 0 && (before == nil || bytes.Compare(own[0], before) < 0); own = own[1:] {
+			if err := visit(own[0]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+
+	err := b.lookup.attached.Each(id, from, func(key []byte) error {
+		if err := visitOwn(key); err != nil {
+			return err
+		}
+		attachedAgain := len(own) > 0 && bytes.Equal(own[0], key)
+		if attachedAgain {
+			return nil
+		}
+		return visit(key)
+	})
+	if err != nil {
+		return err
+	}
+
+	return visitOwn(nil)
+}
+
+// NewAttachedIter returns an iterator over the keys of the view's leases.
+func (v *View) NewAttachedIter() *AttachedIter { return &AttachedIter{r: v.snap, meter: v.meter} }
+
+// AttachedIter returns the batch's iterator over the keys of leases in the database. The caller must not close it.
+func (b *Batch) AttachedIter() *AttachedIter { return &b.lookup.attached }
+
+// attachedKeys are the keys that a batch has attached to leases, including keys that it has detached again.
+type attachedKeys struct {
+	list []attachedKey
+	last map[int64]int32 // by lease: index of its newest key in list, plus 1
+}
+
+type attachedKey struct {
+	key    []byte
+	before int32 // index of the lease's previous key, plus 1; 0 is none
+}
+
+func (a *attachedKeys) add(id int64, key []byte) {
+	a.list = append(a.list, attachedKey{key, a.last[id]})
+	a.last[id] = int32(len(a.list))
+}
+
+func (a *attachedKeys) clear() {
+	if a.last == nil || len(a.list) > maxReused {
+		*a = attachedKeys{last: map[int64]int32{}}
+	}
+	clear(a.last)
+	clear(a.list)
+	a.list = a.list[:0]
+}
+
+// AttachedTo returns the keys that the batch has attached to a lease, even if it has detached them again.
+func (b *Batch) AttachedTo(id int64) (keys [][]byte) {
+	for i := b.attached.last[id]; i > 0; i = b.attached.list[i-1].before {
+		keys = append(keys, b.attached.list[i-1].key)
+	}
+	return keys
+}
+
+// fillAttached converts the changes of the leases' keys to rows. order contains the written keys in order.
+func (b *Batch) fillAttached(rows *engine.Writer, order []int32) {
+	for _, i := range order {
+		p := &b.writes.list[i]
+		if from := p.before.Lease; from != 0 && from != p.kv.Lease {
+			b.buf = AttachedRow(b.buf[:0], from, p.kv.Key)
+			rows.Delete(b.buf)
+		}
+		if to := p.kv.Lease; to != 0 && to != p.before.Lease {
+			b.buf = AttachedRow(b.buf[:0], to, p.kv.Key)
+			rows.Set(b.buf, nil)
+		}
+	}
+}
+
+// EachAttachedKey calls f for every key that is attached to a lease, ordered by lease. f must not keep the key.
+func EachAttachedKey(r engine.Reader, f func(lease int64, key []byte)) error {
+	return engine.EachRowOfKind(r, "the keys of the leases", KindAttached, func(row, _ []byte) error {
+		lease, key, err := decodeAttached(row)
+		if err != nil {
+			return err
+		}
+		f(lease, key)
+		return nil
+	})
+}
+
+// AttachedRow appends the key of the row that attaches a key to a lease.
+func AttachedRow(dst []byte, id int64, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(append(dst, KindAttached), uint64(id)), key...)
+}
+
+func decodeAttached(key []byte) (lease int64, attached []byte, err error) {
+	if len(key) <= 9 {
+		return 0, nil, fmt.Errorf("row %x of a lease's attached key: %w", key, engine.ErrCorrupt)
+	}
+	return int64(binary.BigEndian.Uint64(key[1:])), key[9:], nil
+}

@@ -1,0 +1,16 @@
+package mvcc
+
+import "testing"
+
+// TestPassCountsKeys: long keys count towards the memory of a pass.
+func TestPassCountsKeys(t *testing.T) {
+	s := newTestStore(t, 4)
+	pass := valuePass{r: s.db, visit: func(KeyValue) error { return nil }, maxBytes: 16_000}
+	for range 10 {
+		must(t, pass.add(KeyValue{Key: make([]byte, 8000)}))
+	}
+
+	if len(pass.versions) > 2 {
+		t.Errorf("the pass holds %d keys of 8000 bytes, with a limit of %d", len(pass.versions), pass.maxBytes)
+	}
+}

@@ -1,0 +1,116 @@
+package mvcc
+
+import (
+	"fmt"
+
+	"raftsman.dev/node/store/engine"
+)
+
+// One command may delete more keys than fit into memory. Its batch then writes partial batches to the database before
+// it commits. Readers stay on the snapshot from before them. With room for two deletions, at revision 7:
+//
+//	step             rows in the database             stored revision  readers see
+//	before           a@2 b@3 c@4                      6                a b c
+//	partial batch    + deletions a@7 b@7, their block 6                a b c
+//	commit           + deletion c@7, its block        7                nothing
+//
+// A crash may leave the middle state on disk. It needs no mark: its block is later than the stored revision. Open
+// removes that block and the rows of its events, and the log applies the command again.
+//
+// Invariants:
+//   - No snapshot has an event or a version after its revision.
+//   - A partial batch writes each version together with its event. Otherwise Open could not find the version.
+//   - Only the commit writes rows of segments, so Open has none to undo.
+
+// Memory to delete one key, measured with keys of 40 to 1000 bytes. It is used by the event, the rows and the batch.
+const (
+	removalOverhead = 1 << 10 // bytes
+	removalFactor   = 8       // times the key's length
+)
+
+// RemovalBytes returns about how much memory the deletion of a key takes until its rows are written.
+func RemovalBytes(key []byte) int { return removalOverhead + removalFactor*len(key) }
+
+// BeforeDeletion precedes each deletion whose number no request bounds. It writes a partial batch once these have
+// filled the memory.
+func (b *Batch) BeforeDeletion(key []byte) error {
+	if b.deletionBytes >= b.s.opts.PartialBatchBytes {
+		if err := b.writePartial(); err != nil {
+			return err
+		}
+	}
+	b.deletionBytes += RemovalBytes(key)
+	return nil
+}
+
+// writePartial moves the keys and events of the batch to the database, where only the batch itself sees them.
+func (b *Batch) writePartial() error {
+	if err := b.AwaitDiskSpace(); err != nil {
+		return err
+	}
+
+	b.s.mu.Lock()
+	defer b.s.mu.Unlock()
+
+	b.s.partial = true
+	if err := b.writeRowsLocked(func(*engine.Writer) {}); err != nil {
+		return fmt.Errorf("write a part of revision %d to the store: %w", b.state.Revision, err)
+	}
+	b.dropWrites()
+	return nil
+}
+
+// HasPartialBatches reports whether the database has writes of a batch that is not committed.
+func (s *Store) HasPartialBatches() bool { return s.partial }
+
+// undoPartialBatches removes all writes after the committed revision. Each block is undone in one commit, so the work
+// can be interrupted and repeated.
+func undoPartialBatches(db engine.DB, committed Revision) error {
+	for from := (eventPosition{revision: committed + 1}); ; from.sub++ {
+		var block []byte
+		var err error
+		if from, block, err = readBlock(db, from); err != nil || block == nil {
+			return err
+		}
+		if err := undoBlock(db, committed, from, block); err != nil {
+			return fmt.Errorf("undo the unfinished revision %d: %w", from.revision, err)
+		}
+	}
+}
+
+// undoBlock removes a block with the versions of its events, and attaches their keys to the leases that they had at the
+// committed revision.
+func undoBlock(db engine.DB, committed Revision, last eventPosition, block []byte) error {
+	finder, err := db.NewFinder()
+	if err != nil {
+		return err
+	}
+	defer finder.Close()
+
+	rows := engine.Writer{Batch: db.NewBatch(2 * len(block))}
+	defer rows.Close()
+
+	var row []byte
+	err = EachEventOf(block, func(e Event) error {
+		key := e.KV.Key
+		rows.Delete(VersionRow(row[:0], key, e.KV.ModRevision))
+		if e.KV.separated() {
+			rows.Delete(ValueRow(row[:0], e.KV.ModRevision, key))
+		}
+		if e.KV.Lease != 0 {
+			rows.Delete(AttachedRow(row[:0], e.KV.Lease, key))
+		}
+
+		before, err := findVersion(finder, &row, key, committed)
+		if before.Lease != 0 {
+			rows.Set(AttachedRow(row[:0], before.Lease, key), nil)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+
+	rows.Delete(rowHistory(last))
+	return rows.Commit()
+}

@@ -1,0 +1,148 @@
+package mvcc
+
+import (
+	"cmp"
+	"fmt"
+
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+)
+
+// Reader reads the keys at one revision, which must not be older than the compacted one.
+type Reader struct {
+	r     engine.Reader
+	at    Revision
+	meter *meter
+
+	// Without these, a scan passes all deleted keys and leaves the range cache alone.
+	store    *Store
+	index    *segmentTree
+	revision Revision // the newest one in r
+}
+
+// NewReader returns a reader of the newest versions in a database that need not have segments.
+func NewReader(r engine.Reader) Reader { return Reader{r: r, at: Latest} }
+
+// Find returns a key's version without a separated value. The caller owns the result.
+func (s Reader) Find(key []byte) (KeyValue, bool, error) {
+	if err := s.meter.add(command.LookupWork); err != nil {
+		return KeyValue{}, false, err
+	}
+
+	finder, err := s.r.NewFinder()
+	if err != nil {
+		return KeyValue{}, false, engine.ReadError(fmt.Sprintf("key %q", key), err)
+	}
+
+	row := make([]byte, 0, len(key)+16)
+	kv, err := findVersion(finder, &row, key, s.at)
+	exists := kv.Version > 0
+	if exists {
+		own := append(append(make([]byte, 0, len(key)+len(kv.Value)), key...), kv.Value...) // one allocation for both
+		kv.Key = own[:len(key):len(key)]
+		kv.Value = own[len(key):]
+	}
+
+	if err := cmp.Or(err, finder.Close()); err != nil || !exists {
+		return KeyValue{}, false, err
+	}
+	return kv, true, nil
+}
+
+// Complete returns a copy of a version that was found, with its value. The caller owns it.
+func (s Reader) Complete(kv KeyValue) (KeyValue, error) {
+	if err := s.meter.add(kv.fetchWork()); err != nil {
+		return KeyValue{}, err
+	}
+	return kv.complete(s.r)
+}
+
+// Scan calls f for every key in [lo, hi) in order, until f returns an error, which it returns. A nil hi is no upper
+// bound. f must neither keep nor change the key and the value. Separated values are missing.
+func (s Reader) Scan(lo, hi []byte, f func(KeyValue) error) error {
+	return s.scanLive(lo, hi, func(kv *KeyValue) error { return f(*kv) })
+}
+
+// scanLive is Scan with a version that f must not change.
+func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
+	visitLive := func(kv *KeyValue) error {
+		if kv.Version == 0 {
+			return nil
+		}
+		return f(kv)
+	}
+
+	if s.at != Latest || s.index == nil {
+		return s.scanVersions(lo, hi, visitLive)
+	}
+	if err := s.meter.add(command.SeekWork); err != nil {
+		return err
+	}
+	return s.scanSegments(Span{lo, hi}, visitLive)
+}
+
+// scanSegments visits the segments that have live keys. f also receives some deletions.
+func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
+	var it *versionIter
+	defer func() {
+		if it != nil {
+			it.close()
+		}
+	}()
+
+	_, passed := s.index.locate(keys.Lo)
+	for err == nil {
+		seg := s.index.holding(passed)
+		if seg == nil {
+			break
+		}
+		part := keys.intersect(seg.Span)
+		if part.empty() {
+			break
+		}
+		passed += seg.live
+
+		if entry := s.store.cached(seg, s.revision); entry != nil {
+			err = s.visitCached(entry.within(part), f)
+			continue
+		}
+
+		// With a later upper bound, the last move would pass the tombstones of all empty segments that follow.
+		if it != nil {
+			it.rows.SetBounds(rowBound(nil, part.Lo), upperBound(part.Hi))
+		} else if it, err = newVersionIter(s.r, part.Lo, part.Hi, Latest); err != nil {
+			break
+		}
+		it.meter = s.meter
+		err = it.each(f)
+	}
+	return err
+}
+
+func (s Reader) visitCached(kvs []*KeyValue, f func(*KeyValue) error) error {
+	for _, kv := range kvs {
+		if err := s.meter.add(command.KeyWork(len(kv.Key))); err != nil {
+			return err
+		}
+		if err := f(kv); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanVersions is Scan on the rows alone, with all deletions.
+func (s Reader) scanVersions(lo, hi []byte, f func(*KeyValue) error) error {
+	if err := s.meter.add(command.SeekWork); err != nil {
+		return err
+	}
+
+	it, err := newVersionIter(s.r, lo, hi, s.at)
+	if err != nil {
+		return err
+	}
+	defer it.close()
+
+	it.meter = s.meter
+	return it.each(f)
+}

@@ -1,0 +1,253 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/engine"
+)
+
+// A range returns the number of all its keys, even with a limit of 1. And the rows of deleted keys stay until a
+// compaction, often thousands for each live key. So the key space is divided into segments, whose numbers of keys are
+// stored with each commit. This is a queue with segments of four keys; consumed keys are in parentheses:
+//
+//	segment   ["",e)            [e,i)             [i,m)         [m,q)     [q,end)
+//	keys      (a) (b) (c) (d)   (e) (f) (g) (h)   (i) (j) k l   m n o p   q r
+//	live      0                 0                 2             4         2
+//
+// A scan of [a,r) begins at i. A count of [a,r) takes 0+0+2+4 from the tree, and scans only [q,r).
+//
+// A segment is split once it has splitFactor times its initial number of keys, live or deleted. So one live key costs
+// at most that many deleted ones. When GC has removed the deletions, small neighbours are merged: here the first three.
+//
+// Invariants:
+//   - The segments cover all keys without a gap or an overlap.
+//   - A segment's number of live keys is exact in every snapshot.
+//   - The rows s of a snapshot are exactly its tree.
+const splitFactor = 4
+
+// segment is immutable.
+type segment struct {
+	Span
+	live int64
+	// deleted is about how many deletions GC has yet to remove. It only decides about splits and merges.
+	deleted int64
+	// slot is shared by all states of the segment, until it is split or merged.
+	slot *rangeSlot
+}
+
+func newSegment(keys Span) *segment { return &segment{Span: keys, slot: new(rangeSlot)} }
+
+func (s *segment) storedKeys() int64 { return s.live + s.deleted }
+
+// decodeSegment decodes a row s. The end of the segment is the beginning of the next one, and is not set.
+func decodeSegment(key, value []byte) (*segment, error) {
+	d := codec.NewDecoder(value)
+	s := newSegment(Span{Lo: bytes.Clone(key[1:])})
+	s.live = int64(d.Uvarint())
+	s.deleted = int64(d.Uvarint())
+	if !d.Done() || min(s.live, s.deleted) < 0 {
+		return nil, fmt.Errorf("row %x of a segment: %w", key, engine.ErrCorrupt)
+	}
+	return s, nil
+}
+
+// readSegments returns the stored segments in order.
+func readSegments(r engine.Reader) (all []*segment, err error) {
+	err = engine.EachRowOfKind(r, "the segments", KindSegment, func(key, value []byte) error {
+		s, err := decodeSegment(key, value)
+		switch {
+		case err != nil:
+			return err
+		case len(all) > 0:
+			all[len(all)-1].Hi = s.Lo
+		case len(s.Lo) > 0:
+			return fmt.Errorf("the first segment begins at key %q: %w", s.Lo, engine.ErrCorrupt)
+		}
+		all = append(all, s)
+		return nil
+	})
+	return all, err
+}
+
+// loadIndex reads the segments. A new or salvaged database has none; then it counts all keys and stores the result.
+func (s *Store) loadIndex() (*segmentTree, error) {
+	stored, err := readSegments(s.db)
+	if err != nil {
+		return nil, err
+	}
+
+	edit := indexEdit{opts: &s.opts}
+	for _, segment := range stored {
+		edit.put(segment)
+	}
+	if len(stored) > 0 {
+		return edit.root, nil
+	}
+
+	if err := edit.split(Span{}, NewReader(s.db).scanVersions); err != nil || edit.root.segment.storedKeys() == 0 {
+		return edit.root, err
+	}
+	rows := engine.Writer{Batch: s.db.NewBatch(0)}
+	defer rows.Close()
+
+	edit.fill(&rows)
+	return edit.root, rows.Commit()
+}
+
+// indexEdit changes the segments for one commit.
+type indexEdit struct {
+	opts    *Options
+	root    *segmentTree
+	changed [][]byte // the beginnings of the segments that were put or removed
+}
+
+func (s *Store) editIndex() indexEdit { return indexEdit{opts: &s.opts, root: s.newest.index} }
+
+func (e *indexEdit) put(s *segment) {
+	e.root = e.root.put(s, e.opts.Hash(s.Lo))
+	e.changed = append(e.changed, s.Lo)
+}
+
+// fill converts the changes to rows.
+func (e *indexEdit) fill(rows *engine.Writer) {
+	slices.SortFunc(e.changed, bytes.Compare)
+
+	var row []byte
+	for _, lo := range slices.CompactFunc(e.changed, bytes.Equal) {
+		s := e.root.find(lo)
+		row = append(append(row[:0], KindSegment), lo...)
+		keyBytes := len(row)
+		row = binary.AppendUvarint(row, uint64(s.live))
+		row = binary.AppendUvarint(row, uint64(s.deleted))
+		rows.SetOrDelete(row[:keyBytes], row[keyBytes:], bytes.Equal(s.Lo, lo))
+	}
+	e.changed = nil
+}
+
+// segmentWrites are the writes of a batch to one segment.
+type segmentWrites struct {
+	before *segment
+	writes []int32 // indexes into WriteSet.list, in key order
+	split  bool
+}
+
+// addWrites counts the keys that a batch creates and deletes, and splits the segments that become too large. scan reads
+// the state with these writes.
+func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]segmentWrites, error) {
+	rest := w.inOrder()
+	touched := make([]segmentWrites, 0, len(rest))
+	for len(rest) > 0 {
+		before := e.root.find(w.key(rest[0]))
+		after := *before
+
+		n := 0
+		for ; n < len(rest) && before.endsAfter(w.key(rest[n])); n++ {
+			p := &w.list[rest[n]]
+			if p.before.Version > 0 {
+				after.live--
+			}
+			after.count(&p.kv)
+		}
+		if after.live != before.live || after.deleted != before.deleted {
+			e.put(new(after))
+		}
+
+		tooLarge := after.storedKeys() > splitFactor*int64(e.opts.SegmentKeys)
+		if tooLarge {
+			// Damage in the rows of other keys must not fail this write. The segment then stays large.
+			if err := e.split(before.Span, scan); err != nil && !errors.Is(err, engine.ErrCorrupt) {
+				return nil, err
+			}
+		}
+
+		touched = append(touched, segmentWrites{before: before, writes: rest[:n], split: tooLarge})
+		rest = rest[n:]
+	}
+	return touched, nil
+}
+
+// count adds a key's newest version to a segment that is not in a tree yet.
+func (s *segment) count(kv *KeyValue) {
+	if kv.Version == 0 {
+		s.deleted++
+	} else {
+		s.live++
+	}
+}
+
+// split counts the keys of a segment anew, and replaces it by segments of the initial size. An error changes nothing.
+func (e *indexEdit) split(keys Span, scan versionScan) error {
+	last := newSegment(keys)
+	parts := []*segment{last}
+	err := scan(keys.Lo, keys.Hi, func(kv *KeyValue) error {
+		if last.storedKeys() == int64(e.opts.SegmentKeys) {
+			last.Hi = bytes.Clone(kv.Key)
+			last = newSegment(Span{last.Hi, keys.Hi})
+			parts = append(parts, last)
+		}
+		last.count(kv)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+
+	for _, part := range parts {
+		e.put(part)
+	}
+	return nil
+}
+
+// removeDeletions subtracts one deletion for each element of from, and merges the segments that become small with their
+// neighbours. It returns the slots of the merged segments.
+func (e *indexEdit) removeDeletions(from []*segment) (merged []*rangeSlot) {
+	removed := map[*segment]int64{}
+	var touched []*segment
+	for _, s := range from {
+		if removed[s] == 0 {
+			touched = append(touched, s)
+		}
+		removed[s]++
+	}
+
+	for _, s := range touched {
+		after := *s
+		after.deleted = max(s.deleted-removed[s], 0)
+		e.put(&after)
+	}
+
+	for _, s := range touched {
+		s = e.root.find(s.Lo)
+		if s.Hi != nil {
+			merged = append(merged, e.mergeIfSmall(s, e.root.find(s.Hi))...)
+		}
+		if previous := e.root.previous(s); previous != nil {
+			merged = append(merged, e.mergeIfSmall(previous, e.root.find(s.Lo))...)
+		}
+	}
+	return merged
+}
+
+// mergeIfSmall merges two neighbours that together do not exceed a new segment, and then returns their slots.
+func (e *indexEdit) mergeIfSmall(first, second *segment) []*rangeSlot {
+	if first.storedKeys()+second.storedKeys() > int64(e.opts.SegmentKeys) {
+		return nil
+	}
+
+	both := newSegment(Span{first.Lo, second.Hi})
+	both.live = first.live + second.live
+	both.deleted = first.deleted + second.deleted
+
+	// The engine's own tombstones stay until it compacts them, and no count shows them. Only one scan should pass them.
+	both.slot.scans.Store(hotScans)
+
+	e.root = e.root.remove(second.Lo)
+	e.changed = append(e.changed, second.Lo)
+	e.put(both)
+	return []*rangeSlot{first.slot, second.slot}
+}

@@ -1,0 +1,158 @@
+package mvcc
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"raftsman.dev/hack/seeds"
+)
+
+func keysOf(from, to int) (keys [][]byte) {
+	for i := from; i < to; i++ {
+		keys = append(keys, numbered(i))
+	}
+	return keys
+}
+
+// scanned returns the versions of a range, with their values.
+func scanned(t *testing.T, r Reader, lo, hi []byte) (all []string) {
+	t.Helper()
+	must(t, r.Scan(lo, hi, func(kv KeyValue) error {
+		kv, err := r.Complete(kv)
+		all = append(all, fmt.Sprintf("%s@%d=%s", kv.Key, kv.ModRevision, kv.Value))
+		return err
+	}))
+	return all
+}
+
+// wantScan scans all keys, and checks their number and the cost.
+func (s *testStore) wantScan(keys, maxMoves int) {
+	s.t.Helper()
+	s.moves = 0
+	if got := scanned(s.t, s.view().At(0), nil, nil); len(got) != keys || s.moves > maxMoves {
+		s.t.Fatalf("%d keys in %d moves, want %d in at most %d", len(got), s.moves, keys, maxMoves)
+	}
+}
+
+// TestScansCostTheirLiveKeys: among many deleted keys, the first scan after a start passes one segment for each live
+// key. Repeated scans read nothing, also while keys come and go.
+func TestScansCostTheirLiveKeys(t *testing.T) {
+	const size = 16
+	s := newTestStore(t, size)
+	s.write("v", keysOf(0, 5000)...)
+	s.write("", keysOf(0, 5000)...)
+	s.write("v", numbered(1000), numbered(4000))
+
+	s.reopen()
+	for range hotScans {
+		s.wantScan(2, 2*splitFactor*size)
+	}
+	for i := 7; i < 5000; i += 100 {
+		s.write("v", numbered(i), numbered(1000))
+		s.wantScan(3, 0)
+		s.write("", numbered(i))
+	}
+}
+
+// TestUnreadEntryIsDropped: writes do not update the range cache for ever after the last scan.
+func TestUnreadEntryIsDropped(t *testing.T) {
+	s := newTestStore(t, 16)
+	s.write("v", keysOf(0, 10)...)
+	for range hotScans {
+		s.wantScan(10, 10)
+	}
+
+	for range 2 * coldCommits {
+		s.write("v", numbered(1))
+		s.wantScan(10, 0)
+	}
+	for range coldCommits + 1 {
+		s.write("v", numbered(1))
+	}
+	if s.ranges.bytes != 0 {
+		t.Errorf("the range cache has %d bytes", s.ranges.bytes)
+	}
+}
+
+// TestQueueLeavesNoSegments: the number of segments follows the stored keys, not all keys that ever existed.
+func TestQueueLeavesNoSegments(t *testing.T) {
+	const size = 8
+	const length, step = 200, 25
+	s := newTestStore(t, size)
+	s.write("v", keysOf(0, length)...)
+	for at := 0; at < 3000; at += step {
+		s.write("", keysOf(at, at+step)...)
+		s.write("v", keysOf(at+length, at+length+step)...)
+		s.compact(s.state.Revision)
+	}
+
+	if all, err := readSegments(s.db); err != nil || len(all) > 2*length/size {
+		t.Errorf("%d segments for %d keys: %v", len(all), length, err)
+	}
+}
+
+// TestSegmentsAgainstRows compares scans and counts of new and old snapshots with plain scans of their rows, while
+// segments are split, merged, cached and evicted.
+func TestSegmentsAgainstRows(t *testing.T) {
+	for _, seed := range seeds.Of(t, 8) {
+		rng := rand.New(rand.NewPCG(seed, 1))
+		s := newTestStore(t, 2+rng.IntN(6))
+		s.opts.RangeCacheBytes = 1 << (12 + rng.IntN(4))
+		s.opts.PartialBatchBytes = RemovalBytes(nil) << rng.IntN(6)
+
+		var views []*View
+		read := func() {
+			for range 8 {
+				compareWithRows(t, rng, views[len(views)-1-rng.IntN(min(len(views), 3))])
+			}
+		}
+		s.opts.MakeRoom = func(int) error { // between partial batches
+			read()
+			return nil
+		}
+		s.reopen()
+
+		for step := range 300 {
+			views = append(views, s.view())
+			read()
+
+			from := rng.IntN(100)
+			n := rng.IntN(50)
+			switch {
+			case n == 0:
+				s.reopen()
+			case n < 4:
+				s.compact(s.state.Revision)
+			default:
+				s.write([]string{"", "v", "large value"}[n%3], keysOf(from, from+1<<rng.IntN(6))...)
+			}
+
+			if err := errors.Join(s.view().CheckInvariants(), s.checkRangeCacheLocked()); err != nil {
+				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+			}
+		}
+	}
+}
+
+func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
+	lo, hi := numbered(rng.IntN(130)), numbered(rng.IntN(130))
+	if rng.IntN(4) == 0 {
+		hi = nil
+	}
+
+	want := scanned(t, NewReader(v.Rows()), lo, hi)
+	got := scanned(t, v.At(0), lo, hi)
+	n, err := v.At(0).Count(lo, hi)
+	if err != nil || !slices.Equal(got, want) || n != int64(len(want)) {
+		t.Fatalf("[%s, %s) at revision %d has %d keys %v, want %v: %v", lo, hi, v.Revision(), n, got, want, err)
+	}
+
+	last := 1 + rng.IntN(10)
+	start := v.At(0).StartOfLast(lo, hi, int64(last))
+	if found := len(scanned(t, v.At(0), start, hi)); found < min(last, len(want)) || found > len(want) {
+		t.Fatalf("the last %d keys of %v do not follow %s", last, want, start)
+	}
+}

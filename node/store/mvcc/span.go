@@ -1,0 +1,81 @@
+package mvcc
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+)
+
+// Span is the keys [Lo, Hi); a nil Hi is no upper bound.
+type Span struct{ Lo, Hi []byte }
+
+// endsAfter reports whether a key is below the span's upper bound.
+func (s Span) endsAfter(key []byte) bool { return s.Hi == nil || bytes.Compare(key, s.Hi) < 0 }
+
+func (s Span) contains(key []byte) bool { return bytes.Compare(s.Lo, key) <= 0 && s.endsAfter(key) }
+
+func (s Span) empty() bool { return !s.endsAfter(s.Lo) }
+
+// intersect returns the keys that are in both spans.
+func (s Span) intersect(other Span) Span {
+	if bytes.Compare(other.Lo, s.Lo) > 0 {
+		s.Lo = other.Lo
+	}
+	if other.Hi != nil && s.endsAfter(other.Hi) {
+		s.Hi = other.Hi
+	}
+	return s
+}
+
+// Coverage is a set of keys, as sorted spans that are not empty and do not overlap.
+type Coverage []Span
+
+// search returns the index of the first span that ends after a key.
+func (c Coverage) search(key []byte) int {
+	return sort.Search(len(c), func(i int) bool { return c[i].endsAfter(key) })
+}
+
+// Contains reports whether the set has a key.
+func (c Coverage) Contains(key []byte) bool {
+	i := c.search(key)
+	return i < len(c) && c[i].contains(key)
+}
+
+// Overlaps reports whether the set has any key of a span.
+func (c Coverage) Overlaps(s Span) bool {
+	i := c.search(s.Lo)
+	return i < len(c) && s.endsAfter(c[i].Lo)
+}
+
+// Add adds a span to the set, and returns the parts of it that are new, in order.
+func (c *Coverage) Add(s Span) (added []Span) {
+	if s.empty() {
+		return nil
+	}
+
+	all := *c
+	from := all.search(s.Lo)
+	to, union := from, s
+	rest, hasRest := s, true
+	for ; to < len(all) && s.endsAfter(all[to].Lo); to++ {
+		old := all[to]
+		switch bytes.Compare(old.Lo, rest.Lo) {
+		case -1:
+			union.Lo = old.Lo
+		case 1:
+			added = append(added, Span{rest.Lo, old.Lo})
+		}
+
+		rest.Lo = old.Hi
+		hasRest = old.Hi != nil && s.endsAfter(old.Hi)
+		if !hasRest {
+			union.Hi = old.Hi
+		}
+	}
+
+	*c = slices.Replace(all, from, to, union)
+	if hasRest {
+		added = append(added, rest)
+	}
+	return added
+}

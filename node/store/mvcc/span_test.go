@@ -1,0 +1,33 @@
+package mvcc
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// TestCoverage compares the added parts of random spans with a set of single keys.
+func TestCoverage(t *testing.T) {
+	const keys = 12
+	rng := rand.New(rand.NewPCG(1, 7))
+	for range 500 {
+		var c Coverage
+		var covered [keys + 1]bool
+		for range 6 {
+			s := Span{Lo: []byte{byte(rng.IntN(keys))}}
+			if hi := rng.IntN(keys + 1); hi < keys {
+				s.Hi = []byte{byte(hi)}
+			}
+
+			added := c.Add(s)
+			for i := range covered {
+				key := []byte{byte(i)}
+				got := slices.ContainsFunc(added, func(part Span) bool { return part.contains(key) })
+				if got != (!covered[i] && s.contains(key)) {
+					t.Fatalf("key %d of %v: added are %v, covered were %v", i, s, added, covered)
+				}
+				covered[i] = covered[i] || s.contains(key)
+			}
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package mvcc
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"raftsman.dev/node/raft/codec"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
+)
+
+// The kinds of this package's rows: the first bytes of their keys.
+const (
+	KindAttached = 'a'
+	KindHistory  = 'h'
+	KindVersion  = engine.VersionedKind
+	KindSegment  = 's'
+	KindValue    = 'v'
+)
+
+// CheckRow validates a received row. The error matches command.ErrMalformed or engine.ErrCorrupt.
+func CheckRow(key, value []byte) error {
+	var err error
+	switch {
+	case key[0] == KindVersion:
+		err = checkVersionRow(key, value)
+	case key[0] == KindHistory:
+		err = checkBlock(key, value)
+	case key[0] == KindSegment:
+		_, err = decodeSegment(key, value)
+	case key[0] == KindValue && len(key) > 9:
+	case key[0] == KindAttached && len(key) > 9 && len(value) == 0:
+	default:
+		err = fmt.Errorf("row %x is not part of this layout version: %w", key, command.ErrMalformed)
+	}
+	return err
+}
+
+// State holds the numbers that describe the rows. The caller stores it with every commit.
+type State struct {
+	Revision Revision
+	// Compacted is the oldest revision that can be read, or -1 before the first compaction.
+	Compacted Revision
+	// HistorySum is the sum of EventSum over all events.
+	HistorySum uint64
+	Local
+}
+
+// Local is the part of a state in which members may differ.
+type Local struct {
+	// Purged is the newest revision whose events may be incomplete, or -1.
+	Purged Revision
+	// UsedBytes is about the size of the versions, values and events that GC has not removed.
+	UsedBytes int64
+
+	swept, dropped eventPosition // where the two parts of GC continue
+}
+
+// never is the compacted revision before the first compaction: as in etcd, revision 0 can still be compacted.
+const never Revision = -1
+
+// NewState returns the state of an empty store.
+func NewState() State { return State{Revision: 1, Compacted: never, Local: Local{Purged: never}} }
+
+// CheckRevision returns ErrFutureRevision or ErrCompacted if a revision cannot be read; 0 and less are the newest one.
+func (s *State) CheckRevision(r Revision) error {
+	switch {
+	case r > s.Revision:
+		return ErrFutureRevision
+	case r > 0 && r < s.Compacted:
+		return ErrCompacted
+	}
+	return nil
+}
+
+// AppendTo appends the encoded state.
+func (s *State) AppendTo(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(s.Revision))
+	b = binary.AppendUvarint(b, uint64(s.Compacted+1))
+	b = binary.AppendUvarint(b, uint64(s.Purged+1))
+	for _, p := range []eventPosition{s.swept, s.dropped} {
+		b = binary.AppendUvarint(b, uint64(p.revision))
+		b = binary.AppendUvarint(b, uint64(p.sub))
+	}
+	b = binary.AppendVarint(b, s.UsedBytes)
+	return binary.LittleEndian.AppendUint64(b, s.HistorySum)
+}
+
+// DecodeState decodes the output of State.AppendTo. An invalid state makes the decoder fail.
+func DecodeState(d *codec.Decoder) (s State) {
+	s.Revision = Revision(d.Uvarint())
+	s.Compacted = Revision(d.Uvarint()) - 1
+	s.Purged = Revision(d.Uvarint()) - 1
+	s.swept = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
+	s.dropped = eventPosition{Revision(d.Uvarint()), uint32(d.Uvarint())}
+	s.UsedBytes = d.Varint()
+	s.HistorySum = d.Uint64()
+
+	ordered := never <= s.Purged && s.Purged <= s.Compacted && s.Compacted <= s.Revision
+	d.Require(s.Revision >= 1 && ordered)
+	return s
+}

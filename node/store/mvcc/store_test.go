@@ -1,0 +1,178 @@
+package mvcc
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/engine/memory"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func numbered(i int) []byte { return fmt.Appendf(nil, "key-%06d", i) }
+
+// testStore is a store in memory, whose snapshots need not be closed.
+type testStore struct {
+	*Store
+	t     *testing.T
+	state State
+	moves int // of the iterators over snapshots, from one key to the next
+}
+
+func newTestStore(t *testing.T, segmentKeys int) *testStore {
+	db, err := memory.New().Open(1, false, func(error) {})
+	must(t, err)
+
+	s := &testStore{t: t, state: NewState()}
+	s.Store, _, err = Open(countedDB{db, &s.moves}, s.state, Options{
+		CacheSlots:               16,
+		SegmentKeys:              segmentKeys,
+		RangeCacheBytes:          1 << 20,
+		ValueSeparationThreshold: 6,
+		PartialBatchBytes:        1 << 30,
+		Hash:                     memory.Hash,
+		MakeRoom:                 func(int) error { return nil },
+	})
+	must(t, err)
+	return s
+}
+
+// reopen forgets everything that is only in memory.
+func (s *testStore) reopen() {
+	var err error
+	s.Store, _, err = Open(s.db, s.state, s.opts)
+	must(s.t, err)
+}
+
+func (s *testStore) view() *View { return new(s.newest.View()) }
+
+// write puts the keys at one revision, or deletes them if the value is empty.
+func (s *testStore) write(value string, keys ...[]byte) {
+	b := s.Begin(&s.state)
+	defer b.End()
+
+	at := s.state.Revision + 1
+	for _, key := range keys {
+		before, err := b.Newest(key)
+		must(s.t, err)
+
+		kv := KeyValue{Key: key, ModRevision: at}
+		switch {
+		case value != "":
+			kv.Value = []byte(value)
+			kv.Version = before.Version + 1
+			kv.CreateRevision = cmp.Or(before.CreateRevision, at)
+			b.Separate(&kv, nil)
+		case before.Version == 0:
+			continue
+		default:
+			must(s.t, b.BeforeDeletion(key))
+		}
+		b.Write(kv, before)
+	}
+
+	_, err := b.Commit(func(*engine.Writer) {})
+	must(s.t, err)
+}
+
+// compact compacts at a revision, and runs GC to its end.
+func (s *testStore) compact(at Revision) {
+	s.state.Compacted = at
+	s.state.Purged = at - 1
+	for !s.state.IsPurged(at - 1) {
+		_, err := s.Purge(&s.state, 100, func(*engine.Writer) {})
+		must(s.t, err)
+	}
+}
+
+type countedDB struct {
+	engine.DB
+	moves *int
+}
+
+type countedSnapshot struct {
+	engine.Snapshot
+	moves *int
+}
+
+type countedIterator struct {
+	engine.Iterator
+	moves *int
+}
+
+func (d countedDB) NewSnapshot() engine.Snapshot { return countedSnapshot{d.DB.NewSnapshot(), d.moves} }
+
+func (s countedSnapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	it, err := s.Snapshot.NewIter(lo, hi)
+	return countedIterator{it, s.moves}, err
+}
+
+func (i countedIterator) NextPrefix() bool {
+	*i.moves++
+	return i.Iterator.NextPrefix()
+}
+
+// TestExampleOfGC is the example of the package doc.
+func TestExampleOfGC(t *testing.T) {
+	s := newTestStore(t, 4)
+	a, b := []byte("a"), []byte("b")
+	s.write("large value", a)
+	s.write("x", b)
+	s.write("y", a)
+	s.write("", b)
+	s.write("z", a)
+
+	for i, want := range []string{
+		"h3 h4 h5 h6 a@6 a@4 a@2 b@5 b@3 v2",
+		"h4 h5 h6 a@6 a@4 b@5 b@3",
+		"h5 h6 a@6 a@4 b@5",
+		"h6 a@6",
+	} {
+		s.compact(Revision(3 + i))
+
+		var rows []string
+		must(t, engine.EachRow(s.db.NewIter, "all", nil, nil, func(row, _ []byte) error {
+			switch row[0] {
+			case KindHistory, KindValue:
+				rows = append(rows, fmt.Sprintf("%c%d", row[0], row[8]))
+			case KindVersion:
+				at, _ := RevisionOf(row)
+				rows = append(rows, fmt.Sprintf("%s@%d", KeyOf(row), at))
+			}
+			return nil
+		}))
+		if got := strings.Join(rows, " "); got != want {
+			t.Errorf("compacted at %d: %s, want %s", 3+i, got, want)
+		}
+	}
+}
+
+// TestInvariantsFindMissingRows: the check notices the loss of any single row.
+func TestInvariantsFindMissingRows(t *testing.T) {
+	for _, row := range [][]byte{
+		VersionRow(nil, numbered(1), 2),
+		ValueRow(nil, 2, numbered(1)),
+		rowHistory(eventPosition{revision: 3}),
+		append([]byte{KindSegment}, numbered(4)...),
+	} {
+		s := newTestStore(t, 4)
+		s.write("large value", keysOf(0, 20)...)
+		s.write("", numbered(0))
+		must(t, s.view().CheckInvariants())
+
+		_, err := s.Begin(&s.state).Commit(func(rows *engine.Writer) { rows.Delete(row) })
+		must(t, err)
+		if err := s.view().CheckInvariants(); !errors.Is(err, ErrInvariant) {
+			t.Errorf("without row %q: %v", row, err)
+		}
+	}
+}
