@@ -206,3 +206,34 @@ func BenchmarkRevoke(b *testing.B) {
 		b.Fatalf("%d leases are left", len(s.leases))
 	}
 }
+
+// BenchmarkLargeValues puts and lists values of 10 KB that do not compress, and that do not fit into the block cache.
+func BenchmarkLargeValues(b *testing.B) {
+	const keys = 10_000
+	w, s := &entryBuilder{}, mustOpen(b, b.TempDir(), Options{})
+	defer mustClose(b, s)
+
+	value := noise(10_000)
+	put := func(i int) { mustApply(b, s, []Entry{w.entry(Op{Put: &PutRequest{Key: numbered(i), Value: value}})}) }
+	for i := range keys {
+		put(i)
+	}
+
+	rng := rand.New(rand.NewPCG(1, 2))
+	measure := func(name string, op func(key int)) {
+		b.Run(name, func(b *testing.B) {
+			cpu := cpuTime(b)
+			for range b.N {
+				op(rng.IntN(keys))
+			}
+			b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.N), "cpu-ns/op")
+		})
+	}
+
+	measure("put", put)
+	measure("list=30", func(i int) {
+		list := Op{Range: &RangeRequest{Key: numbered(i), End: numbered(i + 30)}}
+		_, err := s.Read(b.Context(), Txn{Success: []Op{list}})
+		must(b, err)
+	})
+}
