@@ -5,6 +5,7 @@
 //   - wal is the Raft log: segments with checksums. It tells a torn write from damage, and reports lost entries.
 //   - vfs is the file system below both: that of the operating system, one in memory that can lose power, and one that
 //     injects errors.
+//   - extsort sorts more records than fit in memory, in disk space that the member can take back at any time.
 //
 // The package docs of datadir and wal specify their formats. The layer imports only the types of package raft. Package
 // replication decides what is written, and when.

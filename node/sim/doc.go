@@ -22,6 +22,7 @@
 //	disk/wal                    runs, on a simulated disk
 //	disk/datadir                runs
 //	disk/vfs                    its disk in memory runs, which loses power and injects errors
+//	disk/extsort                none: it sorts only for backups and imports
 //
 //	store                       the layer of the replicated state
 //	store/kv                    runs, with its state hashes

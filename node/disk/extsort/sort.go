@@ -1,0 +1,212 @@
+package extsort
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/logging"
+)
+
+// Resources are what a sort may use.
+type Resources struct {
+	// MemoryBytes bounds the memory, apart from a few records and blocks.
+	MemoryBytes int
+	// Scratch holds the records that exceed the memory. If it is nil, the source is scanned repeatedly instead.
+	Scratch *Scratch
+}
+
+// Visitor receives a record. It must not keep or change its arguments.
+type Visitor func(key, value []byte) error
+
+// errScratch marks the failures of the scratch file, after which the sort continues with smaller windows.
+var errScratch = errors.New("scratch file")
+
+func scratchError(cause error) error { return fmt.Errorf("%w: %w", errScratch, cause) }
+
+// Sort calls visit for the records of a source, in the order of their keys. Keys must be distinct and not empty.
+//
+// scan passes all records to add. It may be called repeatedly, and must pass the same records each time. visit is never
+// called during a scan. pace is called regularly in the phases that call neither, and may end the sort with an error.
+//
+// Errors are those of scan, pace and visit, or report a duplicate key. A failure of the disk only slows the sort down.
+func Sort(r Resources, scan func(add func(key, value []byte)) error, pace func() error, visit Visitor) error {
+	s := sorter{Resources: r, scan: scan, pace: pace, visit: visit}
+	return s.sortUpTo(nil)
+}
+
+// sorter is the state of a sort that lasts from one window to the next.
+type sorter struct {
+	Resources
+	scan  func(add func(key, value []byte)) error
+	pace  func() error
+	visit Visitor
+
+	last   []byte // the key that was visited last
+	buffer buffer
+	warned bool
+}
+
+// sortUpTo visits the remaining records up to and including a key, or all of them if end is nil.
+func (s *sorter) sortUpTo(end []byte) error {
+	if end != nil && bytes.Compare(end, s.last) <= 0 {
+		return nil
+	}
+
+	ends, err := s.tryUpTo(end)
+	if err != nil {
+		return err
+	}
+	for _, end := range ends {
+		if err := s.sortUpTo(end); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// tryUpTo is sortUpTo with one scan. If the scratch file fails, it returns the ends of smaller windows.
+func (s *sorter) tryUpTo(end []byte) (ends [][]byte, err error) {
+	s.buffer.reset(s.MemoryBytes)
+	w := window{
+		sorter: s,
+		end:    end,
+		runs:   runFile{scratch: s.Scratch},
+		sample: sample{maxBytes: s.MemoryBytes / 16, stride: 1},
+	}
+	defer w.runs.close()
+
+	if err := s.scan(w.add); err != nil {
+		return nil, err
+	}
+	err = w.finish()
+	if !errors.Is(err, errScratch) {
+		return nil, err
+	}
+
+	if s.Scratch != nil && !s.warned {
+		s.warned = true
+		logging.Warn(s.Scratch.Logger, "cannot sort all keys of a snapshot on disk: it continues more slowly",
+			"error", err.Error())
+	}
+
+	// The parts aim at two thirds of what has fitted, because the sample is not exact.
+	ends, err = w.sample.divide(int(w.bytes*3/(w.heldBytes*2)) + 1)
+	return append(ends, end), err
+}
+
+// emit visits the next record.
+func (s *sorter) emit(key, value []byte) error {
+	if bytes.Compare(key, s.last) <= 0 {
+		return orderError(key)
+	}
+	s.last = append(s.last[:0], key...)
+	return s.visit(key, value)
+}
+
+func orderError(key []byte) error {
+	return fmt.Errorf("sort: key %.200q is a duplicate or out of order", key)
+}
+
+// window collects the records after sorter.last, up to and including end.
+type window struct {
+	*sorter
+	end    []byte // nil for no bound
+	runs   runFile
+	sample sample
+
+	failure   error // of the scratch file; the rest of the scan only measures and samples
+	bytes     int64 // of all records
+	heldBytes int64 // of the records before the failure
+}
+
+func (w *window) add(key, value []byte) {
+	visited := bytes.Compare(key, w.last) <= 0
+	leftForLater := w.end != nil && bytes.Compare(key, w.end) > 0
+	if visited || leftForLater {
+		return
+	}
+
+	size := len(key) + len(value)
+	w.bytes += int64(size)
+	w.sample.offer(key)
+
+	if w.failure == nil && !w.buffer.fits(size) {
+		w.failure = w.runs.write(w.buffer.drain)
+	}
+	if w.failure == nil {
+		w.buffer.add(key, value)
+		w.heldBytes = w.bytes
+	}
+}
+
+// finish visits the collected records.
+func (w *window) finish() error {
+	if w.failure != nil {
+		return w.failure
+	}
+	if w.runs.empty() {
+		return w.buffer.drain(w.emit)
+	}
+
+	if err := w.runs.write(w.buffer.drain); err != nil {
+		return err
+	}
+	w.buffer = buffer{} // the merge needs its memory
+	return w.runs.mergeAll(w.MemoryBytes/8*7, w.pace, w.emit)
+}
+
+// sample keeps every stride-th key of a scan. Once two keys were offered, it has at least two.
+type sample struct {
+	maxBytes int
+	stride   int
+
+	offered int
+	keys    [][]byte
+	bytes   int
+}
+
+// sampleOverhead is about how much memory a sampled key takes besides its bytes.
+const sampleOverhead = 48
+
+func (s *sample) offer(key []byte) {
+	selected := s.offered%s.stride == 0
+	s.offered++
+	if !selected {
+		return
+	}
+
+	s.keys = append(s.keys, bytes.Clone(key))
+	s.bytes += sampleOverhead + len(key)
+	if s.bytes > s.maxBytes && len(s.keys) > 2 {
+		s.halve()
+	}
+}
+
+func (s *sample) halve() {
+	var kept [][]byte
+	s.bytes = 0
+	for pair := range slices.Chunk(s.keys, 2) {
+		kept = append(kept, pair[0])
+		s.bytes += sampleOverhead + len(pair[0])
+	}
+	s.keys = kept
+	s.stride *= 2
+}
+
+// divide divides the keys into at most that many parts of about equal numbers. It returns the last key of each part
+// except the last part.
+func (s *sample) divide(parts int) (ends [][]byte, err error) {
+	slices.SortFunc(s.keys, bytes.Compare)
+	parts = min(parts, len(s.keys))
+
+	for part := 1; part < parts; part++ {
+		next := part * len(s.keys) / parts
+		if bytes.Equal(s.keys[next-1], s.keys[next]) { // the part might be the whole window, again and again
+			return nil, orderError(s.keys[next])
+		}
+		ends = append(ends, s.keys[next-1])
+	}
+	return ends, nil
+}

@@ -1,0 +1,210 @@
+package extsort
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+)
+
+const (
+	valueBytes   = 100
+	reserveBytes = 1 << 20
+	plenty       = 1 << 30
+)
+
+// volume has room for some bytes of scratch files above its reserve.
+type volume struct {
+	vfs.FS
+	t       *testing.T
+	scratch *Scratch
+	room    int64
+}
+
+func (v volume) Free(string) (free, size int64, err error) {
+	used := v.scratch.Bytes()
+	if used > v.room {
+		v.t.Errorf("the scratch files take %d bytes of %d", used, v.room)
+	}
+	return reserveBytes + v.room - used, 8 * reserveBytes, nil
+}
+
+// newScratch returns a Scratch that must be empty at the end of the test.
+func newScratch(t *testing.T, room int64) *Scratch {
+	s := &Scratch{Dir: t.TempDir()}
+	s.FS = volume{FS: vfs.OS(), t: t, scratch: s, room: room}
+	t.Cleanup(func() {
+		if names, _ := s.FS.List(s.Dir); len(names) > 0 || s.Bytes() > 0 {
+			t.Errorf("the sort leaves %d bytes and the files %q", s.Bytes(), names)
+		}
+	})
+	return s
+}
+
+// recordOf returns the record with a number. Its value cannot be compressed.
+func recordOf(n int) (key, value []byte) {
+	random := rand.NewPCG(1, uint64(n))
+	value = make([]byte, valueBytes)
+	for i := range value {
+		value[i] = byte(random.Uint64())
+	}
+	return fmt.Appendf(nil, "%010d", n), value
+}
+
+func shuffled(count int) []int { return rand.New(rand.NewPCG(1, 2)).Perm(count) }
+
+// source yields the records with some numbers, and counts its scans.
+type source struct {
+	numbers []int
+	scans   int
+}
+
+func (s *source) scan(add func(key, value []byte)) error {
+	s.scans++
+	for _, n := range s.numbers {
+		add(recordOf(n))
+	}
+	return nil
+}
+
+// checkSort sorts a permutation, and returns the number of scans. It calls halfway in the middle of the result.
+func checkSort(t *testing.T, r Resources, numbers []int, halfway func()) (scans int) {
+	t.Helper()
+	in := source{numbers: numbers}
+	visited := 0
+	err := Sort(r, in.scan, t.Context().Err, func(key, value []byte) error {
+		wantKey, wantValue := recordOf(visited)
+		if !bytes.Equal(key, wantKey) || !bytes.Equal(value, wantValue) {
+			return fmt.Errorf("unexpected record %q: %x", key, value)
+		}
+		visited++
+		if halfway != nil && visited == len(numbers)/2 {
+			halfway()
+		}
+		return nil
+	})
+	if err != nil || visited != len(numbers) {
+		t.Fatalf("%d of %d records were visited: %v", visited, len(numbers), err)
+	}
+	return in.scans
+}
+
+// TestScans: a sort scans once if it has room, and otherwise in proportion to the lack.
+func TestScans(t *testing.T) {
+	for _, test := range []struct {
+		name     string
+		records  int
+		memory   int
+		room     int64
+		maxScans int
+	}{
+		{"no records", 0, 0, 0, 1},
+		{"in memory", 1000, 256 << 10, 0, 1},
+		{"one merge", 10_000, 256 << 10, plenty, 1},
+		{"several levels of merges", 5000, 8 << 10, plenty, 1},
+		{"records larger than the memory", 50, 1, plenty, 1},
+		{"room for half", 20_000, 256 << 10, 1100 << 10, 5},
+		{"room for the runs but not for their merges", 5000, 64 << 10, 600 << 10, 3},
+		{"a full volume", 10_000, 256 << 10, 0, 14},
+		{"no room and no memory", 50, 1, 0, 99},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			random := shuffled(test.records)
+			ascending := slices.Sorted(slices.Values(random))
+			descending := slices.Clone(ascending)
+			slices.Reverse(descending)
+
+			r := Resources{MemoryBytes: test.memory, Scratch: newScratch(t, test.room)}
+			for i, numbers := range [][]int{random, ascending, descending} {
+				if scans := checkSort(t, r, numbers, nil); scans > test.maxScans {
+					t.Errorf("order %d takes %d scans, want at most %d", i, scans, test.maxScans)
+				}
+			}
+		})
+	}
+}
+
+func TestWithoutAFile(t *testing.T) {
+	unwritable := &Scratch{FS: vfs.NewMem(), Dir: "missing"}
+	for _, scratch := range []*Scratch{nil, unwritable} {
+		checkSort(t, Resources{MemoryBytes: 32 << 10, Scratch: scratch}, shuffled(1000), nil)
+	}
+}
+
+// TestFailureDuringTheMerge: the result continues after the last record that was visited.
+func TestFailureDuringTheMerge(t *testing.T) {
+	scratch := newScratch(t, plenty)
+	damage := func() {
+		for key := range scratch.files.Range {
+			f := key.(*scratchFile)
+			if _, err := f.WriteAt([]byte("damage"), f.size.Load()-10); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+
+	for name, fail := range map[string]func(){"eviction": scratch.Evict, "damage": damage} {
+		scans := checkSort(t, Resources{MemoryBytes: 256 << 10, Scratch: scratch}, shuffled(10_000), fail)
+		if scans < 2 || scans > 3 {
+			t.Errorf("%d scans after %s, want 2 or 3", scans, name)
+		}
+	}
+}
+
+func TestMemoryIsBounded(t *testing.T) {
+	const memory = 512 << 10
+	liveBytes := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // pools are emptied in two steps
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+
+	in := source{numbers: shuffled(150_000)} // more runs than one merge can take
+	before := liveBytes()
+	check := func(phase string) {
+		if used := liveBytes() - before; used > memory*5/4 {
+			t.Errorf("the %s holds %d bytes, with a limit of %d", phase, used, memory)
+		}
+	}
+	scan := func(add func(key, value []byte)) error {
+		defer check("scan")
+		return in.scan(add)
+	}
+
+	stop := errors.New("stop")
+	r := Resources{MemoryBytes: memory, Scratch: newScratch(t, plenty)}
+	err := Sort(r, scan, t.Context().Err, func(_, _ []byte) error {
+		check("merge")
+		return stop
+	})
+	if !errors.Is(err, stop) {
+		t.Errorf("got %v, want the error of visit", err)
+	}
+}
+
+func TestPaceEndsAMerge(t *testing.T) {
+	in := source{numbers: shuffled(1000)}
+	r := Resources{MemoryBytes: 8 << 10, Scratch: newScratch(t, plenty)}
+	err := Sort(r, in.scan, func() error { return context.Canceled }, func(_, _ []byte) error { return nil })
+	if !errors.Is(err, context.Canceled) || in.scans != 1 {
+		t.Errorf("got %v after %d scans", err, in.scans)
+	}
+}
+
+func TestDuplicateKeys(t *testing.T) {
+	for _, memory := range []int{1, 1 << 20} {
+		in := source{numbers: []int{2, 1, 2, 3}}
+		r := Resources{MemoryBytes: memory}
+		if Sort(r, in.scan, t.Context().Err, func(_, _ []byte) error { return nil }) == nil {
+			t.Errorf("a duplicate is accepted with %d bytes of memory", memory)
+		}
+	}
+}
