@@ -20,6 +20,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Purge:        m.runner.Purge,
 		RetainBytes:  m.disk.Space.Spare,
 		Reserve:      m.reserveForBackup,
+		Scratch:      m.disk.Space.Scratch(),
 		Barrier:      m.runner.Barrier,
 		Throttle:     m.runner.Throttle,
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },

@@ -14,6 +14,8 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -212,6 +214,7 @@ func (o *createOptions) createFromDirectory(
 		Cluster:   member.Identity.Cluster.String(),
 		Member:    o.dataDir,
 		SortBytes: stoppedSortBytes,
+		Scratch:   &extsort.Scratch{FS: vfs.OS(), Dir: os.TempDir()},
 		StoppedAt: member.LastWrite,
 	}
 	created, err := r.Create(ctx, o.request)

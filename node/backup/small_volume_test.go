@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -97,7 +98,7 @@ func (m *smallMember) backUp() { m.repository.MustCreate(m.cluster.BackupRequest
 func keysSumOf(t *testing.T, member *nodetest.Member) etcdfile.KeysSum {
 	view := member.Disk.Store.View()
 	defer view.Close()
-	export, err := etcdfile.NewExport(view, 0, func(int) error { return nil })
+	export, err := etcdfile.NewExport(view, extsort.Resources{}, func(int) error { return nil })
 	nodetest.NoError(t, err)
 	return export.KeysSum()
 }

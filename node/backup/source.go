@@ -16,6 +16,7 @@ import (
 
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -153,8 +154,9 @@ type StoreSource struct {
 	Store *kv.Store
 	// Cluster is the ID of its cluster, and Member its name for messages.
 	Cluster, Member string
-	// SortBytes is that of etcdfile.NewExport.
+	// SortBytes is the memory for sorting the keys, and Scratch the disk space; see extsort.Resources.
 	SortBytes int
+	Scratch   *extsort.Scratch
 	// Barrier returns once the store has everything that was committed before the call. A stopped member has none, and
 	// sets StoppedAt instead.
 	Barrier   func(context.Context) error
@@ -175,7 +177,8 @@ func (s StoreSource) Open(ctx context.Context, earlier []int64) (*Snapshot, erro
 	}
 
 	view := s.Store.View()
-	export, err := etcdfile.NewExport(view, s.SortBytes, func(int) error { return ctx.Err() })
+	sorting := extsort.Resources{MemoryBytes: s.SortBytes, Scratch: s.Scratch}
+	export, err := etcdfile.NewExport(view, sorting, func(int) error { return ctx.Err() })
 	if err != nil {
 		view.Close()
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -130,7 +131,7 @@ func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
 	view := store.View()
 	defer view.Close()
 
-	restored, err := etcdfile.NewExport(view, 0, func(int) error { return ctx.Err() })
+	restored, err := etcdfile.NewExport(view, extsort.Resources{}, func(int) error { return ctx.Err() })
 	if err != nil {
 		return err
 	}

@@ -25,6 +25,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
 )
@@ -52,6 +53,8 @@ type Member struct {
 	RetainBytes func() int64
 	// Reserve reserves the memory for a backup. It returns how much of it may be used for sorting.
 	Reserve func(context.Context) (sortBytes int, release func(), err error)
+	// Scratch is the disk space for sorting. It may be nil.
+	Scratch *extsort.Scratch
 
 	// Barrier returns once the store has everything that was committed before the call.
 	Barrier func(context.Context) error

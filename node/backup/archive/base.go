@@ -118,6 +118,7 @@ func (a *Archiver) takeBackup(ctx context.Context, repository backup.Repository)
 			Cluster:   m.Cluster(),
 			Member:    m.Name,
 			SortBytes: sortBytes,
+			Scratch:   m.Scratch,
 			Barrier:   m.Barrier,
 		},
 		Name:     name,

@@ -29,7 +29,7 @@
 // The file member/snap/db in the data directory of etcd is the same database without the checksum; see
 // OpenWithoutChecksum. Unpack extracts either from the compressed files that other tools write.
 //
-// # Writing without a temporary file
+// # Writing as a stream
 //
 // bbolt's library writes only to files, so this package lays out the pages itself (pages.go). Pages have 4096 bytes,
 // and their integers are little-endian. A node is a leaf or a branch of a tree, on one or more consecutive pages.
@@ -47,6 +47,9 @@
 // the order of all keys, which may not fit into memory. So a first scan adds up the sizes, and the file gets as many
 // pages as keys of that size can need in any order. The buckets follow, then zeros, and the root on the last page.
 // bbolt treats the zeros as free pages. They are up to 3 % of a large file.
+//
+// A second scan sorts the keys by revision (package extsort). The branches follow all leaves, so the writer remembers
+// the first key of each leaf: about 0.5 MiB for each GiB of the file.
 //
 // # Reading without a temporary file
 //

@@ -16,6 +16,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
@@ -109,7 +110,7 @@ func export(t testing.TB, s state) []byte {
 	v := store.View()
 	defer v.Close()
 
-	e, err := NewExport(v, 64<<10, func(int) error { return nil })
+	e, err := NewExport(v, extsort.Resources{MemoryBytes: 64 << 10}, func(int) error { return nil })
 	must(t, err)
 	var file bytes.Buffer
 	sum, err := e.Write(&file)

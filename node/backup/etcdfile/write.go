@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -40,11 +41,11 @@ type bucket struct {
 }
 
 // NewExport measures the file of a view, for which it reads all keys but no large value. The view must stay open until
-// the file is written. sortBytes bounds the memory for sorting the keys; less of it means more scans. Measuring and
-// writing call pace for every key, with its cost in bytes. pace may pause them briefly, or end them with an error.
+// the file is written. Only Write uses sorting. Measuring and writing call pace for every key and lease, with its cost
+// in bytes. pace may pause them briefly, or end them with an error.
 //
 // Errors are those of pace and of the store.
-func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, error) {
+func NewExport(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (*Export, error) {
 	state, err := v.Auth()
 	if err != nil {
 		return nil, err
@@ -53,11 +54,11 @@ func NewExport(v *kv.View, sortBytes int, pace func(bytes int) error) (*Export, 
 	if err != nil {
 		return nil, err
 	}
-	keys, sum, err := keyBucket(v, sortBytes, pace)
+	keys, sum, err := keyBucket(v, sorting, pace)
 	if err != nil {
 		return nil, err
 	}
-	leases, err := leaseBucket(v)
+	leases, err := leaseBucket(v, sorting, pace)
 	if err != nil {
 		return nil, err
 	}
@@ -105,19 +106,14 @@ func (e *Export) Write(out io.Writer) (sum []byte, err error) {
 
 // bucketOf returns a bucket of records that are in memory, and sorted.
 func bucketOf(name string, records ...record) bucket {
-	return bucketFrom(name, records, func(r record) record { return r })
-}
-
-// bucketFrom returns a bucket with one record for each of the sorted items.
-func bucketFrom[T any](name string, items []T, encode func(T) record) bucket {
 	var size extent
-	for _, item := range items {
-		size.add(encode(item))
+	for _, r := range records {
+		size.add(r)
 	}
 
 	each := func(add func(record) error) error {
-		for _, item := range items {
-			if err := add(encode(item)); err != nil {
+		for _, r := range records {
+			if err := add(r); err != nil {
 				return err
 			}
 		}
@@ -126,17 +122,31 @@ func bucketFrom[T any](name string, items []T, encode func(T) record) bucket {
 	return bucket{name: name, size: size, each: each}
 }
 
-// leaseBucket reads all leases at once, so that no iterator stays open while the receiver of the file is slow.
-func leaseBucket(v *kv.View) (bucket, error) {
-	var all []kv.Lease
-	err := v.Leases(func(l kv.Lease) bool {
-		all = append(all, l)
-		return true
-	})
-	if err != nil {
+// leaseBucket measures the leases, and returns the bucket that reads them again.
+func leaseBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (bucket, error) {
+	paceScan := func() error { return pace(keyCost / scanSpeed) }
+	scan := func(add func(key, value []byte)) error {
+		var stopped error
+		err := v.Leases(func(l kv.Lease) bool {
+			r := encodeLease(l)
+			add(r.key, r.value)
+			stopped = paceScan()
+			return stopped == nil
+		})
+		return cmp.Or(err, stopped)
+	}
+
+	var size extent
+	if err := scan(func(key, value []byte) { size.add(record{key, value}) }); err != nil {
 		return bucket{}, err
 	}
-	return bucketFrom(bucketLeases, all, encodeLease), nil
+
+	// The leases are already in order. The sort holds them within its memory, so that no iterator stays open while the
+	// receiver of the file is slow.
+	each := func(add func(record) error) error {
+		return extsort.Sort(sorting, scan, paceScan, func(key, value []byte) error { return add(record{key, value}) })
+	}
+	return bucket{name: bucketLeases, size: size, each: each}, nil
 }
 
 // authBuckets returns the buckets of users and roles. They do not contain the key for tokens.
@@ -173,7 +183,7 @@ func authBuckets(s *auth.State) ([]bucket, error) {
 }
 
 const (
-	// keyCost is the cost of looking up a key, as the number of bytes that could be sent instead.
+	// keyCost is the cost of sorting and encoding a key, as the number of bytes that could be sent instead.
 	keyCost = 256
 	// scanSpeed is how many times as fast a scan may be, because it sends nothing.
 	scanSpeed = 4
@@ -183,13 +193,13 @@ const (
 
 // keyBucket measures the current versions, and returns the bucket that reads them again in the order of their
 // revisions.
-func keyBucket(v *kv.View, sortBytes int, pace func(bytes int) error) (bucket, KeysSum, error) {
+func keyBucket(v *kv.View, sorting extsort.Resources, pace func(bytes int) error) (bucket, KeysSum, error) {
 	size, sum, err := measureKeys(v, pace)
 	if err != nil {
 		return bucket{}, KeysSum{}, err
 	}
 
-	each := func(add func(record) error) error { return eachKey(v, sortBytes, pace, add) }
+	each := func(add func(record) error) error { return eachKey(v, sorting, pace, add) }
 	return bucket{name: bucketKeys, size: size, each: each}, sum, nil
 }
 
@@ -224,15 +234,15 @@ func measureKeys(v *kv.View, pace func(bytes int) error) (size extent, sum KeysS
 
 // eachKey passes the records of the current versions to add, in the order of their revisions.
 //
-// etcdutl raises the revision from that of the last record. If no version has the revision of the view, as after an
+// etcdutl raises the revision starting from the last record. If no version has the revision of the view, as after an
 // import that raised it, the records therefore end with a revisionMark.
-func eachKey(v *kv.View, sortBytes int, pace func(bytes int) error, add func(record) error) error {
+func eachKey(v *kv.View, sorting extsort.Resources, pace func(bytes int) error, add func(record) error) error {
 	encoder := versionEncoder{
-		revision: 1, // that of an empty store
+		revision: 1, // the revision of an empty store
 		add:      func(r record) error { return cmp.Or(add(r), pace(keyCost+len(r.value))) },
 	}
 	paceScan := func() error { return pace(keyCost / scanSpeed) }
-	if err := v.CurrentByRevision(sortBytes, paceScan, encoder.encode); err != nil {
+	if err := v.CurrentByRevision(sorting, paceScan, encoder.encode); err != nil {
 		return err
 	}
 
@@ -245,7 +255,7 @@ func eachKey(v *kv.View, sortBytes int, pace func(bytes int) error, add func(rec
 // revisionMark returns an empty record for a revision, like the one that etcdutl itself adds.
 func revisionMark(revision kv.Revision) record { return record{key: encodeRevision(revision, 0)} }
 
-// versionEncoder converts versions to records, and numbers those of one revision.
+// versionEncoder converts versions to records, and numbers the records of one revision.
 type versionEncoder struct {
 	add      func(record) error // must not keep the value
 	revision kv.Revision        // of the last version

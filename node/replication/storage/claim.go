@@ -97,7 +97,7 @@ func (d *Disk) measureDeletion(
 ) (bytes, room int64, err error) {
 	// Earlier deletions may have been applied since the last measurement, and may not be flushed yet.
 	stored, unflushed := d.Store.Size(), d.Store.Unflushed()
-	free, _, err := d.cfg.FS.Free(d.cfg.Path)
+	free, _, err := d.Space.readFree()
 	if err != nil {
 		free = d.Space.Free() // the periodic measurement reports the error
 	}

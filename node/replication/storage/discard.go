@@ -13,7 +13,7 @@ var ErrOutdated = errors.New("the outdated store must make room for a snapshot")
 // SnapshotRoom returns how many bytes a received snapshot may take now. It is negative if the volume is nearly full.
 // It returns the error of the file system.
 func (d *Disk) SnapshotRoom() (int64, error) {
-	free, _, err := d.cfg.FS.Free(d.cfg.Path)
+	free, _, err := d.Space.readFree()
 	if err != nil {
 		return 0, fmt.Errorf("read the free disk space of %s: %w", d.cfg.Path, err)
 	}

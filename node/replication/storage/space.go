@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
@@ -33,7 +34,8 @@ func SegmentBytes(size int64) int64 { return min(max(size/64, 1<<20), 64<<20) }
 // Space is the free space of the data directory's volume. One goroutine calls Measure; everything else is safe for
 // concurrent use.
 type Space struct {
-	cfg Config // of its Disk
+	cfg     Config // of its Disk
+	scratch *extsort.Scratch
 
 	free, size       atomic.Int64
 	low, out         atomic.Bool
@@ -47,14 +49,43 @@ type Space struct {
 
 // NewSpace returns the space of a volume that was not measured yet. Open does so for its Disk.
 func NewSpace(cfg Config) *Space {
-	return &Space{cfg: cfg, measureRequested: make(chan struct{}, 1)}
+	scratch := &extsort.Scratch{
+		FS:      cfg.FS,
+		Dir:     cfg.Path,
+		Reserve: func(size int64) int64 { return cfg.Bounds.low(size) / 2 * 3 },
+		Logger:  cfg.Logger,
+	}
+	return &Space{cfg: cfg, scratch: scratch, measureRequested: make(chan struct{}, 1)}
+}
+
+// Scratch returns the space in which snapshots sort their keys. They only borrow it, so it counts as free, and no write
+// is rejected because of it. On a volume of 1 GiB:
+//
+//	below 192 MiB   scratch files stop growing
+//	below 160 MiB   they are evicted
+//	below 128 MiB   the volume is low on space
+func (s *Space) Scratch() *extsort.Scratch { return s.scratch }
+
+// readFree returns the free bytes, including scratch files, and the size of the volume. It evicts the scratch files if
+// the member is about to need their space.
+func (s *Space) readFree() (free, size int64, err error) {
+	free, size, err = s.cfg.FS.Free(s.cfg.Path)
+	if err != nil {
+		return 0, 0, err
+	}
+
+	borrowed := s.scratch.Bytes()
+	if free < s.cfg.Bounds.low(size)/4*5 {
+		s.scratch.Evict()
+	}
+	return free + borrowed, size, nil
 }
 
 // Measure reads the free space and returns the new state. If the file system returns an error, it returns that and the
 // last state.
 func (s *Space) Measure() (raft.Space, error) {
 	before := s.State()
-	free, size, err := s.cfg.FS.Free(s.cfg.Path)
+	free, size, err := s.readFree()
 	if err != nil {
 		return before, fmt.Errorf("read the free disk space of %s: %w", s.cfg.Path, err)
 	}

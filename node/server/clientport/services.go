@@ -63,6 +63,7 @@ func (b Backend) services() etcdapi.Services {
 		Maintenance:  b,
 		Auth:         b,
 		Logins:       b.Logins,
+		Scratch:      b.Disk.Space.Scratch(),
 		ClientScheme: b.Certs.ClientScheme,
 	}
 }

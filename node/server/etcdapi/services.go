@@ -7,6 +7,7 @@ import (
 	"net"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/login"
@@ -64,6 +65,8 @@ type Services struct {
 	Watch  *watch.Hub
 	Logins *login.Service
 	Audit  *Audit
+	// Scratch is the disk space in which snapshots sort their keys. It may be nil.
+	Scratch *extsort.Scratch
 	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or
 	// returns "", the URLs are listed as advertised.
 	ClientScheme func(secure bool) string

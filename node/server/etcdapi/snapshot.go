@@ -12,13 +12,13 @@ import (
 
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/store/kv"
 )
 
-// maxSortBytes is the most memory that one snapshot uses to sort keys: enough for a few hundred thousand keys in each
-// scan.
+// maxSortBytes is the most memory that one snapshot uses to sort keys. Further keys are sorted on disk.
 const maxSortBytes = 64 << 20
 
 // snapshotChunk is the size of a snapshot's blobs, in bytes. With its header a message stays below 32 KiB. For a larger
@@ -51,7 +51,8 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, out pb.Maintenance_S
 	v := s.services.View()
 	defer v.Close()
 
-	export, err := etcdfile.NewExport(v, sortBytes, throttle(ctx))
+	sorting := extsort.Resources{MemoryBytes: sortBytes, Scratch: s.services.Scratch}
+	export, err := etcdfile.NewExport(v, sorting, throttle(ctx))
 	if err != nil {
 		return err
 	}

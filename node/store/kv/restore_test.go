@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/auth"
 )
 
@@ -45,9 +46,8 @@ func contentsOf(t *testing.T, s *Store, sortBytes int) (Contents, []KeyValue) {
 	var all []KeyValue
 	c := Contents{Revision: v.Revision(), Auth: s.Auth()}
 	err := errors.Join(
-		v.CurrentByRevision(sortBytes, t.Context().Err, func(kv KeyValue) error {
-			kv.Value = bytes.Clone(kv.Value)
-			all = append(all, kv)
+		v.CurrentByRevision(extsort.Resources{MemoryBytes: sortBytes}, t.Context().Err, func(kv KeyValue) error {
+			all = append(all, kv.Clone())
 			return nil
 		}),
 		v.Leases(func(l Lease) bool { l.Granted = 0; c.Leases = append(c.Leases, l); return true }),

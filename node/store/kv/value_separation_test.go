@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/mvcc"
@@ -111,7 +112,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 			"a range": all,
 			"events":  v.Events(0, func(Event) bool { return true }),
 			"hash":    hash,
-			"backup":  v.CurrentByRevision(1<<20, t.Context().Err, func(KeyValue) error { return nil }),
+			"backup":  v.CurrentByRevision(extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil }),
 		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {
 				t.Errorf("%s: %v", how, err)

@@ -91,10 +91,14 @@ type valuePass struct {
 	value    []byte // scratch
 }
 
-// add takes over a version. The caller calls flush after the last one.
+// add adds a version, and does not keep its argument. The caller calls flush after the last one.
 func (p *valuePass) add(kv KeyValue) error {
+	if len(p.versions) == 0 && !kv.separated() { // it is complete, and no earlier version waits
+		return p.visit(kv)
+	}
+
 	const overhead = 128
-	p.versions = append(p.versions, kv)
+	p.versions = append(p.versions, kv.Clone())
 	p.bytes += overhead + len(kv.Key) + len(kv.Value) + int(kv.ref.stored)
 	if p.bytes < p.maxBytes {
 		return nil

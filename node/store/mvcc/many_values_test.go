@@ -6,6 +6,7 @@ import "testing"
 func TestPassCountsKeys(t *testing.T) {
 	s := newTestStore(t, 4)
 	pass := valuePass{r: s.db, visit: func(KeyValue) error { return nil }, maxBytes: 16_000}
+	pass.versions = []KeyValue{{}} // the next versions must wait behind this one
 	for range 10 {
 		must(t, pass.add(KeyValue{Key: make([]byte, 8000)}))
 	}

@@ -1,0 +1,55 @@
+package storage
+
+import (
+	"testing"
+
+	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/disk/vfs"
+)
+
+// sharedVolume is a volume of 1 GiB whose free space shrinks by its scratch files.
+type sharedVolume struct {
+	vfs.FS
+	scratch *extsort.Scratch
+	free    int64 // without scratch files
+}
+
+func (v *sharedVolume) Free(string) (free, size int64, err error) {
+	return v.free - v.scratch.Bytes(), 1 << 30, nil
+}
+
+// TestScratchYieldsToWrites: a sort whose client has stalled keeps its file until writes need the space, and never
+// makes the volume low on space.
+func TestScratchYieldsToWrites(t *testing.T) {
+	volume := &sharedVolume{FS: vfs.OS(), free: 200 << 20}
+	space := NewSpace(Config{FS: volume, Path: t.TempDir()})
+	volume.scratch = space.Scratch()
+
+	measure := func(free int64, wantKept bool) {
+		volume.free = free
+		state, err := space.Measure()
+		kept := space.Scratch().Bytes() > 0
+		if err != nil || state.Low || space.Free() != free || kept != wantKept {
+			t.Errorf("%d bytes free: %v, %d reported, file kept: %v, %v", free, state, space.Free(), kept, err)
+		}
+	}
+	scan := func(add func(key, value []byte)) error {
+		for _, key := range []string{"c", "a", "b"} {
+			add([]byte(key), make([]byte, 64<<10))
+		}
+		return nil
+	}
+
+	sorted := ""
+	err := extsort.Sort(extsort.Resources{Scratch: space.Scratch()}, scan, t.Context().Err, func(key, _ []byte) error {
+		if sorted == "" {
+			measure(170<<20, true)
+			measure(space.LowBound(), false)
+		}
+		sorted += string(key)
+		return nil
+	})
+	if err != nil || sorted != "abc" {
+		t.Errorf("the sort yields %q, %v", sorted, err)
+	}
+}

@@ -1,0 +1,88 @@
+package kv_test
+
+import (
+	"bytes"
+	"fmt"
+	"testing"
+
+	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/kv"
+)
+
+// scatteredVersion returns the version of a revision. The order of the keys is unrelated to their revisions, and some
+// values are large enough to be separated.
+func scatteredVersion(at kv.Revision) kv.KeyValue {
+	return kv.KeyValue{
+		Key:            fmt.Appendf(nil, "%x", uint32(at)*2654435761),
+		Value:          bytes.Repeat([]byte{byte(at)}, int(at*37%600)),
+		CreateRevision: at,
+		ModRevision:    at,
+		Version:        1,
+	}
+}
+
+// scatteredView returns a view with a scatteredVersion for each revision up to newest.
+func scatteredView(t *testing.T, newest kv.Revision) *kv.View {
+	store, err := kv.Open("s", kv.Options{Engine: memory.New()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { store.Close() })
+
+	versions := func(yield func(kv.KeyValue, error) bool) {
+		for at := range newest {
+			if !yield(scatteredVersion(at+1), nil) {
+				return
+			}
+		}
+	}
+	loader, err := store.Load(kv.Contents{Revision: newest, Versions: versions}, kv.Applied{Index: 1, Term: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer loader.Close()
+	if err := loader.Commit(); err != nil {
+		t.Fatal(err)
+	}
+
+	view := store.View()
+	t.Cleanup(func() { view.Close() })
+	return view
+}
+
+// TestCurrentByRevisionScansOnce: a store of many times the memory takes one scan, unless there is no disk space.
+func TestCurrentByRevisionScansOnce(t *testing.T) {
+	const keys = 5000
+	view := scatteredView(t, keys)
+
+	for _, full := range []bool{false, true} {
+		scratch := &extsort.Scratch{FS: vfs.OS(), Dir: t.TempDir(), Reserve: func(int64) int64 { return 0 }}
+		if full {
+			scratch.Reserve = func(volumeBytes int64) int64 { return volumeBytes }
+		}
+
+		steps := 0
+		pace := func() error {
+			steps++
+			return nil
+		}
+
+		var at kv.Revision
+		sorting := extsort.Resources{MemoryBytes: 128 << 10, Scratch: scratch}
+		err := view.CurrentByRevision(sorting, pace, func(got kv.KeyValue) error {
+			at++
+			want := scatteredVersion(at)
+			if got.ModRevision != at || !bytes.Equal(got.Key, want.Key) || !bytes.Equal(got.Value, want.Value) {
+				return fmt.Errorf("unexpected version %+v", got)
+			}
+			return nil
+		})
+
+		scans := steps / keys
+		if err != nil || at != keys || (scans > 1) != full {
+			t.Errorf("full volume: %v: %d versions in %d scans, %v", full, at, scans, err)
+		}
+	}
+}
