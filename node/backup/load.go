@@ -134,7 +134,7 @@ func (r Repository) openPacked(ctx context.Context, path, scratch string, skipHa
 	if skipHashCheck {
 		open = etcdfile.OpenWithoutChecksum
 	}
-	file, err := open(plain)
+	file, err := open(ctx, plain, scratch)
 	if errors.Is(err, etcdfile.ErrNoChecksum) {
 		return nil, fmt.Errorf("%w; such a file may lack the last writes: "+
 			"to use it nevertheless, set --skip-hash-check, or restore.skipHashCheck", err)

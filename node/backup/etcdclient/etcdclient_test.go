@@ -156,7 +156,7 @@ func TestSnapshotAsRoot(t *testing.T) {
 
 	path := filepath.Join(t.TempDir(), "snapshot")
 	nodetest.NoError(t, os.WriteFile(path, content, 0o600))
-	file, err := etcdfile.Open(path)
+	file, err := etcdfile.Open(t.Context(), path, t.TempDir())
 	nodetest.NoError(t, err)
 	defer file.Close()
 	if file.Keys != 3 {

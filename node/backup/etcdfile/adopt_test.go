@@ -159,7 +159,7 @@ func TestLongKey(t *testing.T) {
 		v := kv.KeyValue{Key: make([]byte, size), CreateRevision: 2, ModRevision: kv.Revision(8 + i), Version: 1}
 		records = append(records, storedVersion(t, v))
 	}
-	f, err := Open(save(t, withRecords(t, export(t, sample(t, 0, 1)), records...)))
+	f, err := Open(t.Context(), save(t, withRecords(t, export(t, sample(t, 0, 1)), records...)), t.TempDir())
 	must(t, err)
 	defer f.Close()
 

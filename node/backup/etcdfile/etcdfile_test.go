@@ -156,7 +156,7 @@ func edit(t *testing.T, file []byte, change func(*bbolt.Tx) error) []byte {
 
 func read(t *testing.T, file []byte) (*File, []kv.KeyValue) {
 	t.Helper()
-	f, err := Open(save(t, file))
+	f, err := Open(t.Context(), save(t, file), t.TempDir())
 	must(t, err)
 	defer f.Close()
 	var all []kv.KeyValue
@@ -313,7 +313,8 @@ func TestInvalidFiles(t *testing.T) {
 		"invalid switch":   {with(bucketAuth, []byte(keyAuthEnabled), "\x02"), "bucket auth is damaged"},
 		"invalid user":     {with(bucketUsers, []byte("x"), "\xff"), "bucket authUsers is damaged"},
 	} {
-		if _, err := Open(save(t, test.file)); err == nil || !strings.Contains(err.Error(), test.want) {
+		_, err := Open(t.Context(), save(t, test.file), t.TempDir())
+		if err == nil || !strings.Contains(err.Error(), test.want) {
 			t.Errorf("%s: %v, want %q", name, err, test.want)
 		}
 	}

@@ -41,7 +41,7 @@ func FuzzOpen(f *testing.F) {
 		damaged := slices.Clone(database)
 		copy(damaged[nodes[int(node)%len(nodes)]+int(offset):], patch)
 
-		file, err := OpenWithHistory(save(t, withSum(damaged)))
+		file, err := OpenWithHistory(t.Context(), save(t, withSum(damaged)), t.TempDir())
 		if err != nil {
 			if len(patch) == 0 {
 				t.Errorf("the intact file is rejected: %v", err)
@@ -66,7 +66,7 @@ func TestCycleOfPages(t *testing.T) {
 		child := damaged[branch+headerBytes+element*elementBytes+8:]
 		binary.LittleEndian.PutUint64(child, uint64(branch/pageBytes))
 
-		if _, err := Open(save(t, withSum(damaged))); !errors.Is(err, ErrInvalid) {
+		if _, err := Open(t.Context(), save(t, withSum(damaged)), t.TempDir()); !errors.Is(err, ErrInvalid) {
 			t.Errorf("child %d is the branch itself: %v", element, err)
 		}
 	}
@@ -88,7 +88,7 @@ func TestCycleInASmallBucket(t *testing.T) {
 	node[8] = flagBranch
 	binary.LittleEndian.PutUint64(node[headerBytes+8:], 0)
 
-	if _, err := Open(save(t, withSum(database))); !errors.Is(err, ErrInvalid) {
+	if _, err := Open(t.Context(), save(t, withSum(database)), t.TempDir()); !errors.Is(err, ErrInvalid) {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -47,7 +47,7 @@ func TestOpenWithHistory(t *testing.T) {
 		return tx.DeleteBucket([]byte(bucketLeases))
 	})
 
-	f, err := OpenWithHistory(save(t, file))
+	f, err := OpenWithHistory(t.Context(), save(t, file), t.TempDir())
 	must(t, err)
 	defer f.Close()
 

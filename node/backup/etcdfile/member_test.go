@@ -3,6 +3,7 @@
 package etcdfile_test
 
 import (
+	"context"
 	"crypto/sha256"
 	"errors"
 	"os"
@@ -50,13 +51,14 @@ func startEtcd(t *testing.T) (path string, stop func()) {
 func TestDatabaseOfAMember(t *testing.T) {
 	t.Parallel()
 	path, stop := startEtcd(t)
-	_, err := etcdfile.OpenWithoutChecksum(path)
+	_, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())
 	if err == nil || errors.Is(err, etcdfile.ErrInvalid) || !strings.Contains(err.Error(), "a running etcd") {
 		t.Errorf("the database of a running etcd: %v", err)
 	}
 
 	stop()
-	if _, err := etcdfile.Open(path); !errors.Is(err, etcdfile.ErrNoChecksum) || errors.Is(err, etcdfile.ErrInvalid) {
+	_, err = etcdfile.Open(t.Context(), path, t.TempDir())
+	if !errors.Is(err, etcdfile.ErrNoChecksum) || errors.Is(err, etcdfile.ErrInvalid) {
 		t.Errorf("Open: %v", err)
 	}
 	wantKey(t, path, true)
@@ -77,8 +79,10 @@ func TestDatabaseOfAMember(t *testing.T) {
 		"empty":             nil,
 	} {
 		nodetest.WriteFile(t, other, content)
-		for _, open := range []func(string) (*etcdfile.File, error){etcdfile.Open, etcdfile.OpenWithoutChecksum} {
-			if _, err := open(other); !errors.Is(err, etcdfile.ErrInvalid) || errors.Is(err, etcdfile.ErrNoChecksum) {
+		type opener func(ctx context.Context, path, scratch string) (*etcdfile.File, error)
+		for _, open := range []opener{etcdfile.Open, etcdfile.OpenWithoutChecksum} {
+			_, err := open(t.Context(), other, t.TempDir())
+			if !errors.Is(err, etcdfile.ErrInvalid) || errors.Is(err, etcdfile.ErrNoChecksum) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -88,7 +92,7 @@ func TestDatabaseOfAMember(t *testing.T) {
 // wantKey checks that a file has what startEtcd has written.
 func wantKey(t *testing.T, path string, noChecksum bool) {
 	t.Helper()
-	file, err := etcdfile.OpenWithoutChecksum(path)
+	file, err := etcdfile.OpenWithoutChecksum(t.Context(), path, t.TempDir())
 	nodetest.NoError(t, err)
 	defer file.Close()
 

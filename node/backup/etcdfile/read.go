@@ -2,6 +2,8 @@ package etcdfile
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -22,6 +24,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
@@ -40,8 +43,8 @@ var ErrTooNew = errors.New("use a snapshot of etcd 3.7 or older, or a newer vers
 // readableVersions are the storage versions that are known to have this format. Files of etcd 3.5 and older name none.
 var readableVersions = []string{"", "3.6", "3.7"}
 
-// File is an open snapshot file that has been checked. Unless Scan has returned it, it holds all keys in memory,
-// without their values.
+// File is an open snapshot file that has been checked. Unless Scan has returned it, it holds one bit in memory for
+// each version in the file.
 type File struct {
 	// Contents is the state in the file. If authentication is enabled, it has a new random key for tokens. Its versions
 	// can be read until Close.
@@ -50,7 +53,7 @@ type File struct {
 	// forever, so Contents has them without a lease.
 	Keys, Detached int
 
-	// Head is the revision of the file. It is that of Contents, unless the file was opened with its history.
+	// Head is the revision of the file. Contents has the same one, unless the file was opened with its history.
 	Head kv.Revision
 	// NoChecksum says that the file has no checksum. Damage within a value is then not detected. If the file is from a
 	// data directory, it may lack the last writes, which etcd had only in its log.
@@ -62,30 +65,38 @@ type File struct {
 
 	history bool
 	db      *bbolt.DB
-	newest  map[string]int // by key: the number of its last record, counted from 1
+	events  iter.Seq2[kv.KeyValue, error]
+	records int       // in the bucket of the keys
+	newest  recordSet // the last record of each key in Contents, counted from 1
 	leases  map[int64]bool
 	census  kv.Census
 }
 
-// Open verifies the checksum of a snapshot file and reads it. It does not change the file.
+// Open verifies the checksum of a snapshot file and reads it. It does not change the file. It sorts the keys in the
+// directory scratch, or more slowly in memory if there is no space. Once ctx has ended, Open and all reads of the
+// versions fail with its error.
 //
 // The error matches ErrInvalid if the file is damaged, incomplete or not a snapshot, and ErrNoChecksum if it lacks only
 // the checksum. Other errors say that it cannot be read, that a running etcd has locked it, that its storage version is
 // too new, or that its users and roles take too much space.
-func Open(path string) (*File, error) { return open(path, openOptions{}) }
+func Open(ctx context.Context, path, scratch string) (*File, error) {
+	return open(ctx, path, scratch, openOptions{})
+}
 
 // OpenWithHistory is Open for a caller that replays Events. The versions of Contents are those at the file's compacted
 // revision, and keep their leases. Its leases, users and roles are those at Head.
-func OpenWithHistory(path string) (*File, error) {
-	return open(path, openOptions{history: true, keepLeases: true})
+func OpenWithHistory(ctx context.Context, path, scratch string) (*File, error) {
+	return open(ctx, path, scratch, openOptions{history: true, keepLeases: true})
 }
 
 // OpenAtHead is OpenWithHistory as if the file were compacted at Head, for a file whose history cannot be replayed.
-func OpenAtHead(path string) (*File, error) { return open(path, openOptions{keepLeases: true}) }
+func OpenAtHead(ctx context.Context, path, scratch string) (*File, error) {
+	return open(ctx, path, scratch, openOptions{keepLeases: true})
+}
 
 // OpenWithoutChecksum is Open, but also accepts a file without a checksum. It verifies a checksum that is present.
-func OpenWithoutChecksum(path string) (*File, error) {
-	return open(path, openOptions{optionalChecksum: true})
+func OpenWithoutChecksum(ctx context.Context, path, scratch string) (*File, error) {
+	return open(ctx, path, scratch, openOptions{optionalChecksum: true})
 }
 
 type openOptions struct {
@@ -94,13 +105,13 @@ type openOptions struct {
 	optionalChecksum bool
 }
 
-func open(path string, options openOptions) (*File, error) {
-	hasSum, err := verifySum(path)
+func open(ctx context.Context, path, scratch string, options openOptions) (*File, error) {
+	hasSum, err := verifySum(ctx, path)
 	if err != nil {
 		return nil, fmt.Errorf("snapshot %s: %w", path, err)
 	}
 
-	f := &File{NoChecksum: !hasSum, history: options.history, newest: map[string]int{}, leases: map[int64]bool{}}
+	f := &File{NoChecksum: !hasSum, history: options.history, leases: map[int64]bool{}}
 	f.keepsLeases = options.keepLeases
 	err = catchDamage(func() error {
 		if err := f.openDatabase(path); err != nil {
@@ -109,7 +120,7 @@ func open(path string, options openOptions) (*File, error) {
 		if f.NoChecksum && !options.optionalChecksum {
 			return ErrNoChecksum
 		}
-		return f.read(path)
+		return f.read(ctx, path, sortingIn(scratch))
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("snapshot %s: %w", path, err), f.Close())
@@ -118,7 +129,7 @@ func open(path string, options openOptions) (*File, error) {
 }
 
 // CheckLimits returns an error if a member cannot hold the file's data, because it exceeds fixed limits (package
-// limit). It names each of them. Those of users and roles are checked when the file is opened.
+// limit). It names each of them. Open has checked the limits of users and roles.
 func (f *File) CheckLimits() error {
 	err := f.census.Check(len(f.Contents.Leases))
 	if err == nil {
@@ -141,7 +152,7 @@ func (f *File) Close() error {
 }
 
 // verifySum checks that a file ends with the SHA-256 of its other bytes, unless it consists only of whole pages.
-func verifySum(path string) (present bool, err error) {
+func verifySum(ctx context.Context, path string) (present bool, err error) {
 	file, err := os.Open(path)
 	if err != nil {
 		return false, err
@@ -164,15 +175,22 @@ func verifySum(path string) (present bool, err error) {
 	if rest == 0 {
 		return false, nil
 	}
-	return true, compareSum(file, info.Size()-sha256.Size)
+	return true, compareSum(ctx, file, info.Size()-sha256.Size)
 }
 
 // compareSum checks that the rest of a stream is the SHA-256 of its first bytes.
-func compareSum(stream io.Reader, size int64) error {
+func compareSum(ctx context.Context, stream io.Reader, size int64) error {
 	hash := sha256.New()
-	if _, err := io.CopyN(hash, stream, size); err != nil {
-		return err
+	const stepBytes = 4 << 20
+	for ; size > 0; size -= stepBytes {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if _, err := io.CopyN(hash, stream, min(size, stepBytes)); err != nil {
+			return err
+		}
 	}
+
 	sum, err := io.ReadAll(stream)
 	if err != nil {
 		return err
@@ -219,33 +237,35 @@ func (f *File) openDatabase(path string) (err error) {
 	})
 }
 
-// read checks all records of the database, and keeps everything but the values.
-func (f *File) read(path string) error {
+// read checks all records of the database, and keeps everything but the versions.
+func (f *File) read(ctx context.Context, path string, sorting extsort.Resources) error {
 	pages, err := os.Open(path)
 	if err != nil {
 		return err
 	}
 	defer pages.Close()
-	if err := f.db.View(func(tx *bbolt.Tx) error { return checkTrees(tx, pages) }); err != nil {
+	if err := f.db.View(func(tx *bbolt.Tx) error { return checkTrees(ctx, tx, pages) }); err != nil {
 		return err
 	}
 
 	versions := func(tx buckets, visit func(kv.KeyValue) error) error {
 		return f.eachCurrent(tx, func(v kv.KeyValue, _ bool) error { return visit(v) })
 	}
-	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(versions)}
-	return f.db.View(f.readBuckets)
+	f.Contents = kv.Contents{Revision: 1, Versions: f.sequence(ctx, versions)}
+	f.events = f.sequence(ctx, f.eachEvent)
+	return f.db.View(func(tx *bbolt.Tx) error { return f.readBuckets(ctx, tx, sorting) })
 }
 
-func (f *File) readBuckets(tx *bbolt.Tx) error {
+func (f *File) readBuckets(ctx context.Context, tx *bbolt.Tx, sorting extsort.Resources) error {
 	if tx.Bucket([]byte(bucketKeys)) == nil || tx.Bucket([]byte(bucketMeta)) == nil {
 		return fmt.Errorf("the database is not one of etcd: %w", ErrInvalid)
 	}
 
 	// The keys come last, because they depend on the compacted revision and on the leases.
-	steps := []func(buckets) error{f.readMeta, f.readLeases, f.readAuth, f.findNewest, f.countKeys}
+	findNewest := func(tx buckets) error { return f.findNewest(ctx, tx, sorting) }
+	steps := []func(buckets) error{f.readMeta, f.readLeases, f.readAuth, f.findHead, findNewest, f.countKeys}
 	for _, step := range steps {
-		if err := step(bucketsOf(tx)); err != nil {
+		if err := step(bucketsOf(ctx, tx)); err != nil {
 			return err
 		}
 	}
@@ -255,12 +275,13 @@ func (f *File) readBuckets(tx *bbolt.Tx) error {
 // buckets calls visit for the records of a bucket, which may be missing.
 type buckets func(name string, visit func(key, value []byte) error) error
 
-func bucketsOf(tx *bbolt.Tx) buckets {
+func bucketsOf(ctx context.Context, tx *bbolt.Tx) buckets {
 	return func(name string, visit func(key, value []byte) error) error {
-		if b := tx.Bucket([]byte(name)); b != nil {
-			return b.ForEach(visit)
+		b := tx.Bucket([]byte(name))
+		if b == nil {
+			return nil
 		}
-		return nil
+		return b.ForEach(func(key, value []byte) error { return cmp.Or(visit(key, value), ctx.Err()) })
 	}
 }
 
@@ -300,18 +321,18 @@ func (f *File) readMeta(tx buckets) error {
 	})
 }
 
-func (f *File) readLeases(tx buckets) error {
-	return eachRecord(tx, bucketLeases, func(r record) error {
-		l, ok := decodeLease(r.value)
-		if !ok || f.leases[l.ID] {
-			return invalidRecord(bucketLeases, r.key)
-		}
-		l = f.adoptLease(l)
+func (f *File) readLeases(tx buckets) error { return eachRecord(tx, bucketLeases, f.addLease) }
 
-		f.leases[l.ID] = true
-		f.Contents.Leases = append(f.Contents.Leases, l)
-		return nil
-	})
+func (f *File) addLease(r record) error {
+	l, ok := decodeLease(r.value)
+	if !ok || f.leases[l.ID] {
+		return invalidRecord(bucketLeases, r.key)
+	}
+	l = f.adoptLease(l)
+
+	f.leases[l.ID] = true
+	f.Contents.Leases = append(f.Contents.Leases, l)
+	return nil
 }
 
 func (f *File) readAuth(tx buckets) error {
@@ -404,8 +425,8 @@ func decodeVersion(r record, message *mvccpb.KeyValue) (v kv.KeyValue, ok bool) 
 	return v, v.ModRevision == revision
 }
 
-// cutValue splits an encoded mvccpb.KeyValue into its value, which it does not copy, and its other fields. Two of the
-// three passes over a file do not need the values.
+// cutValue splits an encoded mvccpb.KeyValue into its value, which it does not copy, and its other fields. Only the
+// last pass over a file needs the values.
 func cutValue(encoded []byte) (value, others []byte, ok bool) {
 	others = make([]byte, 0, 128)
 	for len(encoded) > 0 {
@@ -425,18 +446,17 @@ func cutValue(encoded []byte) (value, others []byte, ok bool) {
 	return value, others, true
 }
 
-// findNewest finds the revision of the file, and for each key its record in Contents.
-func (f *File) findNewest(tx buckets) error {
+// findHead finds the revision of the file, and counts its records.
+func (f *File) findHead(tx buckets) error {
 	f.Head = f.Contents.Revision
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
+		f.records = number
 		f.Head = max(f.Head, v.ModRevision)
 		if !f.history {
 			f.Contents.Revision = f.Head
 		}
 
-		if len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision {
-			f.newest[string(v.Key)] = number
-		} else {
+		if !f.inContents(v) {
 			f.census.AddKey(v.Key) // one of Events
 		}
 		f.countOddities(v)
@@ -447,7 +467,7 @@ func (f *File) findNewest(tx buckets) error {
 // eachCurrent calls visit for the versions of Contents. detached says that the version has lost its lease.
 func (f *File) eachCurrent(tx buckets, visit func(v kv.KeyValue, detached bool) error) error {
 	return eachVersion(tx, func(number int, v kv.KeyValue) error {
-		superseded := f.newest[string(v.Key)] != number
+		superseded := !f.newest.has(number)
 		deletedEarlier := v.Version == 0 && v.ModRevision < f.Contents.Revision
 		// The deletion of a key that cannot be stored must not prevent the import: it is the remedy for that key.
 		isSkipped := len(v.Key) > limit.KeyBytes && (v.Version == 0 || f.skipsLongKeys)
@@ -483,21 +503,23 @@ func (f *File) countKeys(tx buckets) error {
 }
 
 // Events yields the events after the revision of Contents, up to Head. The caller owns them.
-func (f *File) Events() iter.Seq2[kv.KeyValue, error] {
-	return f.sequence(func(tx buckets, visit func(kv.KeyValue) error) error {
-		return eachVersion(tx, func(_ int, v kv.KeyValue) error {
-			if v.ModRevision <= f.Contents.Revision {
-				return nil
-			}
-			return visit(v)
-		})
+func (f *File) Events() iter.Seq2[kv.KeyValue, error] { return f.events }
+
+func (f *File) eachEvent(tx buckets, visit func(kv.KeyValue) error) error {
+	return eachVersion(tx, func(_ int, v kv.KeyValue) error {
+		if v.ModRevision <= f.Contents.Revision {
+			return nil
+		}
+		return visit(v)
 	})
 }
 
 // sequence yields what each visits. Open has read the same pages, apart from the values.
-func (f *File) sequence(each func(buckets, func(kv.KeyValue) error) error) iter.Seq2[kv.KeyValue, error] {
+func (f *File) sequence(
+	ctx context.Context, each func(buckets, func(kv.KeyValue) error) error,
+) iter.Seq2[kv.KeyValue, error] {
 	return sequence(func(visit func(kv.KeyValue) error) error {
-		return f.db.View(func(tx *bbolt.Tx) error { return each(bucketsOf(tx), visit) })
+		return f.db.View(func(tx *bbolt.Tx) error { return each(bucketsOf(ctx, tx), visit) })
 	})
 }
 

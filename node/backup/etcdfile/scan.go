@@ -80,7 +80,7 @@ func (f *File) rescan(stream io.Reader, want []byte, visit func(kv.KeyValue) err
 type survey struct {
 	*File
 	message mvccpb.KeyValue
-	// others are the records of all buckets but that of the keys.
+	// others are the records of all buckets except the keys and the leases.
 	others      map[string][]record
 	keysOfLease map[int64]int
 	keptBytes   int
@@ -100,6 +100,9 @@ func (s *survey) add(bucket string, r record) error {
 	}
 	if bucket != bucketKeys {
 		s.keptBytes += keptOverhead + len(r.key) + len(r.value)
+		if bucket == bucketLeases {
+			return s.addLease(r)
+		}
 		s.others[bucket] = append(s.others[bucket], record{key: bytes.Clone(r.key), value: bytes.Clone(r.value)})
 		return nil
 	}
@@ -131,7 +134,7 @@ func (s *survey) finish() error {
 	}
 
 	s.Contents.Revision = max(s.Head, 1)
-	for _, step := range []func(buckets) error{s.readMeta, s.readLeases, s.readAuth} {
+	for _, step := range []func(buckets) error{s.readMeta, s.readAuth} {
 		if err := step(others); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package etcdfile
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -10,11 +11,11 @@ import (
 
 // checkTrees returns an error unless bbolt reaches a leaf on every path through the buckets that this package reads.
 // bbolt follows a cycle of pages until the memory is exhausted, and catchDamage cannot recover from that.
-func checkTrees(tx *bbolt.Tx, file io.ReaderAt) error {
+func checkTrees(ctx context.Context, tx *bbolt.Tx, file io.ReaderAt) error {
 	c := treeChecker{file: file, pageBytes: int64(tx.DB().Info().PageSize), branches: map[uint64]bool{}}
 
 	// The list of buckets comes first, because it is needed to find the others.
-	if err := c.checkBucket(tx.Cursor().Bucket()); err != nil {
+	if err := c.checkBucket(ctx, tx.Cursor().Bucket()); err != nil {
 		return err
 	}
 	for _, name := range writtenBuckets {
@@ -22,7 +23,7 @@ func checkTrees(tx *bbolt.Tx, file io.ReaderAt) error {
 		if b == nil {
 			continue
 		}
-		if err := c.checkBucket(b); err != nil {
+		if err := c.checkBucket(ctx, b); err != nil {
 			return err
 		}
 	}
@@ -37,7 +38,7 @@ type treeChecker struct {
 	branches map[uint64]bool
 }
 
-func (c treeChecker) checkBucket(b *bbolt.Bucket) error {
+func (c treeChecker) checkBucket(ctx context.Context, b *bbolt.Bucket) error {
 	// A small bucket has no page, but one leaf inside its value. Stats counts its bytes only if it is a leaf.
 	if b.Root() == 0 {
 		if b.Stats().InlineBucketInuse == 0 {
@@ -47,7 +48,7 @@ func (c treeChecker) checkBucket(b *bbolt.Bucket) error {
 	}
 
 	pending := []uint64{uint64(b.Root())}
-	for len(pending) > 0 {
+	for len(pending) > 0 && ctx.Err() == nil {
 		last := len(pending) - 1
 		children, err := c.children(pending[last])
 		if err != nil {
@@ -55,7 +56,7 @@ func (c treeChecker) checkBucket(b *bbolt.Bucket) error {
 		}
 		pending = append(pending[:last], children...)
 	}
-	return nil
+	return ctx.Err()
 }
 
 // children returns the pages below a branch, and none for a leaf.

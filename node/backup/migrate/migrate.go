@@ -278,7 +278,7 @@ func (m *migration) withSnapshot(ctx context.Context, use func(*etcdfile.File) e
 	if m.withoutHistory {
 		open = etcdfile.OpenAtHead
 	}
-	file, err := open(path)
+	file, err := open(ctx, path, m.in.Scratch)
 	if err != nil {
 		return err
 	}

@@ -38,7 +38,7 @@ func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
 
 	path := filepath.Join(t.TempDir(), "snapshot")
 	nodetest.WriteFile(t, path, file)
-	f, err := etcdfile.Open(path)
+	f, err := etcdfile.Open(t.Context(), path, t.TempDir())
 	nodetest.NoError(t, err)
 	t.Cleanup(func() { f.Close() })
 

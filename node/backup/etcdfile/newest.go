@@ -1,0 +1,72 @@
+package etcdfile
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"runtime/debug"
+
+	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/store/kv"
+)
+
+// A file of etcd has all versions of its history, in the order of their revisions. An import needs the last one of each
+// key. A map of all keys may not fit in memory, so the records are sorted by key, and only one bit is kept for each:
+//
+//	file     1:b 2:a 3:b 4:c 5:a
+//	sorted   a:5 a:2 b:3 b:1 c:4    the numbers of a key descend
+//	newest   3 4 5                  the first number of each key
+
+// recordSet is a set of the numbers of records.
+type recordSet []uint64
+
+func newRecordSet(greatest int) recordSet { return make(recordSet, greatest/64+1) }
+
+func (s recordSet) add(number int) { s[number/64] |= 1 << (number % 64) }
+
+func (s recordSet) has(number int) bool { return s[number/64]&(1<<(number%64)) != 0 }
+
+// sortingIn returns the resources for sorting the keys of a file: a directory, and a 16th of the memory limit.
+func sortingIn(dir string) extsort.Resources {
+	const minBytes, maxBytes = 4 << 20, 64 << 20
+	return extsort.Resources{
+		MemoryBytes: int(min(max(debug.SetMemoryLimit(-1)/16, minBytes), maxBytes)),
+		Scratch:     &extsort.Scratch{FS: vfs.OS(), Dir: dir},
+	}
+}
+
+// inContents reports whether a record is a version of a key up to the revision of Contents.
+func (f *File) inContents(v kv.KeyValue) bool {
+	return len(v.Key) > 0 && v.ModRevision <= f.Contents.Revision
+}
+
+// findNewest finds for each key its record in Contents.
+func (f *File) findNewest(ctx context.Context, tx buckets, sorting extsort.Resources) error {
+	scan := func(add func(key, value []byte)) error {
+		var sortKey []byte
+		return eachVersion(tx, func(number int, v kv.KeyValue) error {
+			if !f.inContents(v) {
+				return nil
+			}
+
+			// Without the size, a longer key with the same beginning could come between the records of a key.
+			sortKey = binary.AppendUvarint(sortKey[:0], uint64(len(v.Key)))
+			sortKey = append(sortKey, v.Key...)
+			sortKey = binary.BigEndian.AppendUint64(sortKey, ^uint64(number))
+			add(sortKey, nil)
+			return nil
+		})
+	}
+
+	f.newest = newRecordSet(f.records)
+	var previous []byte
+	return extsort.Sort(sorting, scan, ctx.Err, func(sortKey, _ []byte) error {
+		key := sortKey[:len(sortKey)-8]
+		if !bytes.Equal(key, previous) {
+			f.newest.add(int(^binary.BigEndian.Uint64(sortKey[len(key):])))
+			previous = append(previous[:0], key...)
+		}
+		return nil
+	})
+}

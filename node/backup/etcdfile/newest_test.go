@@ -1,0 +1,50 @@
+package etcdfile
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"testing"
+)
+
+func TestOpenKeepsNoKeys(t *testing.T) {
+	const keys = 20_000
+	path := save(t, export(t, sample(t, keys, 1)))
+	liveBytes := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // pools are emptied in two steps
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+
+	before := liveBytes()
+	f, err := Open(t.Context(), path, t.TempDir())
+	must(t, err)
+	defer f.Close()
+
+	if held := liveBytes() - before; held > 8*keys {
+		t.Errorf("an open file of %d keys holds %d bytes", f.Keys, held)
+	}
+}
+
+func TestReadsEndWithTheirContext(t *testing.T) {
+	path := save(t, export(t, sample(t, 10, 1)))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	f, err := Open(ctx, path, t.TempDir())
+	must(t, err)
+	defer f.Close()
+
+	var last error
+	for _, last = range f.Contents.Versions {
+		cancel()
+	}
+	if !errors.Is(last, context.Canceled) {
+		t.Errorf("the versions end with %v", last)
+	}
+
+	if _, err := Open(ctx, path, t.TempDir()); !errors.Is(err, context.Canceled) || errors.Is(err, ErrInvalid) {
+		t.Errorf("Open returns %v", err)
+	}
+}
