@@ -294,6 +294,10 @@ bench-growth: build
 	cd hack/e2e && go build -o $(BIN)/bench ./bench
 	$(BIN)/bench growth --raftsman $(BIN)/raftsman $(GROWTH_FLAGS)
 
+.PHONY: bench-keys
+bench-keys:
+	go test ./node -run '^$$' -bench ManyKeys -benchtime 1x -timeout 0 -args -keys 500000,$(or $(KEYS),10000000)
+
 .PHONY: scale-test
 scale-test:
 	$(GO_TEST_MAIN) -tags integration ./controllers/integration -count=1 -v -timeout 0 -run 'TestManyClusters$$' \
