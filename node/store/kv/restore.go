@@ -366,6 +366,12 @@ func (l *Loader) Finish(c Completion) error {
 	for _, lease := range c.Leases {
 		lease.Granted = b.meta.Index
 		b.setLease(lease, false)
+		if len(b.leases.changes) < maxReusedLeases {
+			continue
+		}
+		if err := l.commitBatch(); err != nil {
+			return err
+		}
 	}
 	for _, id := range attached {
 		if _, exists := b.lease(id); !exists {
