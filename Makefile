@@ -125,7 +125,8 @@ test: ## run the tests that need only Go
 test-integration: build programs ## run the tests that need other programs: Kubernetes, Helm, etcd, S3
 	$(GO_TEST_MAIN) -tags integration -timeout 30m -skip '^($(SIGNER_TESTS))$$' $(call tagged,integration)
 	cd hack/devcluster && $(GO_TEST) ./...
-	cd hack/e2e && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
+	cd hack/stress && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
+	cd hack/e2e && $(GO_TEST) -count=1 ./...
 	$(MAKE) clients
 
 .PHONY: test-e2e
@@ -170,14 +171,14 @@ page-test: build
 
 .PHONY: torture
 torture: build
-	cd hack/e2e && RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 60m -run 'TestTorture/$(RUN)' \
+	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 60m -run 'TestTorture/$(RUN)' \
 		-torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
 
 .PHONY: partial-failures
 partial-failures: build $(BIN)/devcluster
 	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
-	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e && \
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
 		-partial.etcd "$$etcd" -partial.rows '$(value RUN)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
@@ -232,9 +233,9 @@ mutants:
 
 .PHONY: diff
 diff: build $(BIN)/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
-	cd hack/e2e && go build -o $(BIN)/diff ./diff
+	cd hack/stress && go build -o $(BIN)/diff ./diff
 	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/diff/testdata \
+		$(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
 		$(if $(SEED),--seed $(SEED)) $(if $(OPS),--ops $(OPS)) $(DIFF_FLAGS)
 
 .PHONY: snapshots
@@ -261,37 +262,37 @@ kubestore-tenants: build
 
 .PHONY: hostile
 hostile: build
-	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
+	cd hack/stress && go build -o $(BIN)/hostile ./hostile
 	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
 		$(if $(RUN),--verbose --only '$(RUN)')
 
 .PHONY: capacity
 capacity: build
-	cd hack/e2e && go build -o $(BIN)/capacity ./capacity
+	cd hack/stress && go build -o $(BIN)/capacity ./capacity
 	$(BIN)/capacity --raftsman $(BIN)/raftsman --rows '$(RUN)' $(CAPACITY_FLAGS)
 
 .PHONY: bench
 bench: build $(BIN)/devcluster ## compare throughput, latency and CPU time with etcd
-	cd hack/e2e && go build -o $(BIN)/bench ./bench
+	cd hack/stress && go build -o $(BIN)/bench ./bench
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/bench --raftsman $(BIN)/raftsman --etcd $$etcd $(if $(SMOKE),--quick) $(BENCH_FLAGS)
 
 .PHONY: bench-leases
 bench-leases: build $(BIN)/devcluster
-	cd hack/e2e && go build -o $(BIN)/bench ./bench
+	cd hack/stress && go build -o $(BIN)/bench ./bench
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/bench leases --raftsman $(BIN)/raftsman --etcd $$etcd $(LEASES_FLAGS)
 
 .PHONY: bench-kube
 bench-kube: build $(BIN)/devcluster
-	cd hack/e2e && go build -o $(BIN)/bench ./bench
+	cd hack/stress && go build -o $(BIN)/bench ./bench
 	programs=$$(for p in etcd etcdctl etcdutl; do echo --$$p=$$($(BIN)/devcluster tool $$p); done) && \
 		$(BIN)/bench kube --raftsman $(BIN)/raftsman $$programs --plots $(BIN)/plots \
 			--size $(or $(SIZE),full) $(KUBE_FLAGS)
 
 .PHONY: bench-growth
 bench-growth: build
-	cd hack/e2e && go build -o $(BIN)/bench ./bench
+	cd hack/stress && go build -o $(BIN)/bench ./bench
 	$(BIN)/bench growth --raftsman $(BIN)/raftsman $(GROWTH_FLAGS)
 
 .PHONY: bench-keys

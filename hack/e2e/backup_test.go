@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/e2e/internal/history"
-	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/stress/history"
+	"raftsman.dev/hack/stress/load"
 	"raftsman.dev/node/backup"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/stress/load"
 )
 
 // clientPod returns the Pod in which the clients of most scenarios run.

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/stress/load"
 )
 
 // install installs the operator with the Helm chart, creates the sample cluster and waits until it is Ready.

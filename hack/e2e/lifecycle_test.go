@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/stress/load"
 )
 
 // badImage sets an image that does not exist. This stops one member and no more, and the cluster recovers once the

@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/e2e/internal/history"
+	"raftsman.dev/hack/stress/history"
 )
 
 // recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three

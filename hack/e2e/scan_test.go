@@ -20,8 +20,8 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/hack/e2e/internal/scan"
+	"raftsman.dev/hack/stress/load"
 )
 
 // The ports of members and operator besides clientPort.

@@ -12,7 +12,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/e2e/internal/load"
+	"raftsman.dev/hack/stress/load"
 )
 
 // directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other

@@ -205,7 +205,7 @@ func TestLayersAreDrawn(t *testing.T) {
 // TestPlainTestsNeedOnlyGo: in the main module, only tests with the build tag integration use other programs.
 func TestPlainTestsNeedOnlyGo(t *testing.T) {
 	for _, file := range sources(t) {
-		if within(file.path, "hack/e2e", "hack/devcluster") {
+		if within(file.path, "hack/e2e", "hack/devcluster", "hack/stress") {
 			continue
 		}
 

@@ -18,7 +18,7 @@ tool golangci-lint fmt --diff || {
   status=1
 }
 
-for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen; do
+for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen hack/stress; do
   step "module $module"
   (cd "$module" && tool golangci-lint run) || status=1
 done

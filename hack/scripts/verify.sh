@@ -13,7 +13,7 @@ done
 step linters
 hack/scripts/lint.sh
 
-for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen; do
+for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen hack/stress; do
   step "tidy $module"
   (cd "$module" && go mod tidy -diff)
 done

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/server/certs"
 )

@@ -17,7 +17,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/etcdapi"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"
 )
 

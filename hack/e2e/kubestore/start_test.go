@@ -21,7 +21,7 @@ import (
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
 	coreclient "k8s.io/client-go/kubernetes/typed/core/v1"
 
-	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/stress/members"
 )
 
 const (

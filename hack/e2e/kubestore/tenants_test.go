@@ -28,8 +28,8 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/hack/recipes"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"
 )
 

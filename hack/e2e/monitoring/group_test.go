@@ -21,8 +21,8 @@ import (
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/e2e/internal/members"
 	"raftsman.dev/hack/e2e/internal/prometheus"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/certs"
 )

@@ -18,7 +18,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/internal/members"
+	"raftsman.dev/hack/stress/members"
 )
 
 // Environment variables that hack/scripts/page.sh sets.

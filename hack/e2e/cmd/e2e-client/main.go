@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
-	"raftsman.dev/hack/e2e/internal/load"
 	"raftsman.dev/hack/e2e/internal/scan"
+	"raftsman.dev/hack/stress/load"
 )
 
 func run(ctx context.Context, address string) error {

@@ -1,0 +1,256 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/hack/stress/members"
+)
+
+// figure identifies a measured quantity.
+type figure struct {
+	Workload string `json:"workload"`
+	Quantity string `json:"quantity"`
+	Unit     string `json:"unit"`
+	// digits is the number of decimal places in the table.
+	digits int
+	// bar is the limit for the ratio to etcd's figure.
+	bar bar
+}
+
+// measurement holds the figures of one run of one system, in the order in which they were measured.
+type measurement struct {
+	order  []figure
+	values map[figure]float64
+	// curves are the courses of quantities, for plots.
+	curves map[chart]curve
+	// failures are the errors of rows without figures.
+	failures []error
+}
+
+func (m *measurement) add(f figure, v float64) {
+	if m.values == nil {
+		m.values = map[figure]float64{}
+	}
+	m.order = append(m.order, f)
+	m.values[f] = v
+}
+
+func (m *measurement) addCurve(c chart, points curve) {
+	if m.curves == nil {
+		m.curves = map[chart]curve{}
+	}
+	m.curves[c] = points
+}
+
+// peakAnonymous is the largest anonymous memory of the members in a run.
+var peakAnonymous = figure{"all", "peak anonymous", "MiB", 0, bar{}}
+
+// plan is the configuration of every run.
+type plan struct {
+	place
+	keys     keys
+	clients  int
+	warm     time.Duration
+	measured time.Duration
+	settling time.Duration // maximum time to wait until the members are idle after loading
+	filter   filter
+}
+
+// million is the smallest number of keys for which there is a bar for peak memory. Current memory always has one.
+const million = 1_000_000
+
+// rowPatience is how much longer than its measured time a row may take before it fails.
+const rowPatience = 2 * time.Minute
+
+// trial is one run of one system.
+type trial struct {
+	*plan
+	measurement
+	group  *group
+	cgroup *members.Cgroup // of the members; nil if its memory is not measured
+	memory *atomic.Uint64  // largest anonymous memory until now, in bytes
+	seed   uint64
+}
+
+// measure runs all rows on one system once, starting with an empty disk.
+func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measurement, err error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	cgroup, cerr := members.NewCgroup(fmt.Sprintf("raftsman-bench-%d", os.Getpid()))
+	if cerr != nil {
+		p.progress("    !!! the peak memory of the control group is NOT MEASURED: %v", cerr)
+	} else {
+		defer func() { err = errors.Join(err, cgroup.Remove()) }()
+	}
+
+	g, err := p.start(ctx, s, cgroup)
+	if err != nil {
+		return m, err
+	}
+	defer func() { err = g.stop(ctx, err) }()
+
+	if s.observed {
+		stop := g.observe(ctx)
+		defer func() { err = errors.Join(err, stop()) }()
+	}
+
+	t := trial{
+		plan:   p,
+		group:  g,
+		cgroup: cgroup,
+		memory: g.watchMemory(ctx),
+		seed:   seed,
+	}
+
+	if err := t.load(ctx); err != nil {
+		return t.measurement, fmt.Errorf("%s: %w", s.Name, err)
+	}
+
+	for _, wl := range distinct(workloads(p.keys, p.clients)) {
+		if !p.filter.takes(wl.name) {
+			continue
+		}
+		if err := t.row(ctx, wl); err != nil {
+			err = fmt.Errorf("%s: %s: %w", s.Name, wl.name, err)
+			if over := errors.Join(ctx.Err(), g.Ended()); over != nil {
+				return t.measurement, errors.Join(err, over)
+			}
+			// The other rows continue if one fails, because loading the keys takes long.
+			p.progress("    !!! %v", err)
+			t.failures = append(t.failures, err)
+		}
+	}
+
+	resident, _, err := g.Memory()
+	t.add(figure{"all", "peak resident", "MiB", 0, bar{}}, mebibytes(resident))
+	t.add(peakAnonymous, mebibytes(t.memory.Load()))
+	t.add(figure{"all", "cgroup peak", "MiB", 0, bar{}}, t.cgroupPeak())
+	return t.measurement, errors.Join(err, g.Ended())
+}
+
+// load loads the keys and records the time and the memory that this takes. This is the row loadName.
+func (t *trial) load(ctx context.Context) error {
+	loaded, err := t.group.metered(ctx, "load", t.measured, func() (tally, error) { return t.fill(ctx) })
+	if err != nil {
+		return err
+	}
+
+	peak := t.memory.Load()
+	settled, err := t.group.settle(ctx, time.Second, t.settling)
+	if err != nil {
+		return err
+	}
+
+	t.progress("    %s", settled)
+	_, rest, err := t.group.Memory()
+	if err != nil || !t.filter.takes(loadName(t.keys)) {
+		return err
+	}
+
+	asked := bar{}
+	if t.keys >= million {
+		asked = atMost(1)
+	}
+
+	wl := workload{name: loadName(t.keys), writes: true}
+	t.record(wl, loaded)
+	t.add(figure{wl.name, "peak anonymous", "MiB", 0, asked}, mebibytes(peak))
+	t.add(figure{wl.name, "anonymous at rest", "MiB", 0, asked}, mebibytes(rest))
+	t.add(figure{wl.name, "cgroup peak", "MiB", 0, asked}, t.cgroupPeak())
+	return nil
+}
+
+// steps returns the numbers of keys at which memory is compared. The small ones matter because most clusters are small.
+func (k keys) steps() []keys {
+	return append(slices.DeleteFunc([]keys{10_000, 100_000}, func(few keys) bool { return few >= k }), k)
+}
+
+// fill loads all keys and records the members' memory at each step.
+func (t *trial) fill(ctx context.Context) (sum tally, err error) {
+	first := keys(0)
+	for _, k := range t.keys.steps() {
+		part, err := t.group.fill(ctx, first, k, valueBytes, t.seed, (*worker).refresh)
+		if err != nil {
+			return sum, err
+		}
+
+		sum.merge(part)
+		first = k
+		_, anonymous, err := t.group.Memory()
+		if err != nil {
+			return sum, err
+		}
+		if t.filter.takes(loadName(t.keys)) {
+			t.add(figure{loadName(k), "anonymous", "MiB", 0, atMost(1)}, mebibytes(anonymous))
+		}
+	}
+	return sum, nil
+}
+
+// row runs one workload and records its figures.
+func (t *trial) row(ctx context.Context, wl workload) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, t.warm+t.measured+rowPatience)
+	defer cancel()
+
+	if wl.prepare != nil {
+		if wl.do, err = wl.prepare(ctx, t.group.clients); err != nil {
+			return err
+		}
+	}
+
+	got, err := t.group.run(ctx, wl, t.seed, t.warm, t.measured)
+	switch {
+	case err != nil:
+		return errors.Join(err, got.lastError)
+	case len(got.latencies) == 0:
+		return errors.Join(fmt.Errorf("no operation succeeded within %v", t.measured), got.lastError)
+	case got.errors > 0:
+		t.progress("    %s: %s: %d errors, the last: %v", t.group.system.Name, wl.name, got.errors, got.lastError)
+	}
+
+	t.record(wl, got)
+	return nil
+}
+
+// record adds the figures of a row and prints the most important ones.
+func (t *trial) record(wl workload, got tally) {
+	p50, p99 := percentile(got.latencies, 0.50), percentile(got.latencies, 0.99)
+	us := func(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
+	t.add(figure{wl.name, "rate", "/s", 0, atLeast(1)}, got.perSecond())
+	t.add(figure{wl.name, "p50", "us", 0, bar{}}, us(p50))
+	t.add(figure{wl.name, "p99", "us", 0, atMost(1)}, us(p99))
+	t.add(figure{wl.name, "server CPU each", "us", 1, wl.cpu}, got.cpu())
+	t.add(figure{wl.name, "log fsyncs", "/s", 0, bar{}}, got.used.syncs/got.elapsed.Seconds())
+	if wl.writes {
+		t.add(figure{wl.name, "entries a sync", "", 1, bar{}}, ratio(got.used.entries, got.used.syncs))
+	}
+
+	if got.errors > 0 {
+		t.add(figure{wl.name, "errors", "", 0, bar{}}, float64(got.errors))
+	}
+
+	t.progress("    %-9s %-30s %9.0f/s  p50 %v  p99 %v  CPU %.0f us", t.group.system.Name, wl.name, got.perSecond(),
+		p50.Round(time.Microsecond), p99.Round(time.Microsecond), got.cpu())
+}
+
+func mebibytes(n uint64) float64 { return float64(n) / (1 << 20) }
+
+// cgroupPeak returns the peak memory use of the control group in MiB, or NaN if it was not measured.
+func (t *trial) cgroupPeak() float64 {
+	if t.cgroup == nil {
+		return math.NaN()
+	}
+	n, err := t.cgroup.Peak()
+	if err != nil {
+		return math.NaN()
+	}
+	return mebibytes(n)
+}

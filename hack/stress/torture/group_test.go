@@ -1,0 +1,286 @@
+//go:build linux
+
+package torture
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/raftsman/launch"
+	"raftsman.dev/hack/stress/members"
+)
+
+// The size of the group and the time limits.
+const (
+	size     = members.Size
+	patience = 30 * time.Second // for any condition
+)
+
+// group is a group of three members. The test starts and kills their processes.
+type group struct {
+	t       *testing.T
+	dir     string
+	ports   *members.Ports
+	members []*member
+	layout  []launch.Member
+	flags   []string // for every member
+	admin   admin.Client
+	loads   int // number of loads started so far
+	// heals end faults of disks, and unmounts unmount them after the members have exited.
+	heals    []func()
+	unmounts []func() error
+}
+
+// member is one member of the group.
+type member struct {
+	launch.Member
+	g      *group
+	memory *members.Cgroup // control group of its process; nil for that of the test
+	files  int             // its limit of open files; 0 for that of the test
+
+	mu struct {
+		sync.Mutex
+		process *launch.Process
+		killed  bool // by the test
+	}
+}
+
+// newGroup forms a cluster of three members with `raftsman local`, stops it, and returns it. The members are killed
+// when the test ends.
+func newGroup(t *testing.T, flags ...string) *group {
+	t.Helper()
+	g := &group{t: t, dir: t.TempDir(), flags: flags, admin: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
+	ports, err := members.Reserve(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	g.ports = ports
+	g.layout = ports.Members(g.dir)
+	for _, m := range g.layout {
+		g.members = append(g.members, &member{g: g, Member: m})
+	}
+
+	if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
+		g.tails()
+		t.Fatal(errors.Join(err, ports.Release()))
+	}
+
+	t.Cleanup(g.close)
+	return g
+}
+
+// close kills the members and unmounts their disks. It first ends the faults of the disks, because a process does not
+// exit while its fsync hangs.
+func (g *group) close() {
+	for _, m := range g.members {
+		m.signal(syscall.SIGKILL)
+	}
+
+	for _, heal := range g.heals {
+		heal()
+	}
+
+	for _, m := range g.members {
+		m.await()
+	}
+
+	for _, unmount := range g.unmounts {
+		if err := unmount(); err != nil {
+			g.t.Error(err)
+		}
+	}
+
+	if err := g.ports.Release(); err != nil {
+		g.t.Error(err)
+	}
+	if g.t.Failed() {
+		g.tails()
+	}
+}
+
+func (g *group) endpoints() []string {
+	var all []string
+	for _, m := range g.members {
+		all = append(all, "http://"+m.Client)
+	}
+	return all
+}
+
+func (g *group) others(than *member) []*member {
+	return slices.DeleteFunc(slices.Clone(g.members), func(m *member) bool { return m == than })
+}
+
+// start starts the given members, which must not be running.
+func (g *group) start(members ...*member) {
+	g.t.Helper()
+	for _, m := range members {
+		command := slices.Concat([]string{os.Getenv(envBinary)}, m.Args(g.layout), g.flags)
+		if m.files > 0 {
+			command = append([]string{
+				"/bin/sh",
+				"-c",
+				fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, m.files),
+			}, command...)
+		}
+
+		started, err := launch.Start(m.Log, m.memory.Command(command)...)
+		if err != nil {
+			g.t.Fatal(err)
+		}
+
+		m.mu.Lock()
+		m.mu.process, m.mu.killed = started, false
+		m.mu.Unlock()
+	}
+}
+
+// kill sends SIGKILL to all given members and then waits until they have exited.
+func (g *group) kill(members ...*member) {
+	for _, m := range members {
+		m.signal(syscall.SIGKILL)
+	}
+	for _, m := range members {
+		m.await()
+	}
+}
+
+// signal sends a signal that ends the process. It is a test error if the process has already exited by itself.
+func (m *member) signal(s syscall.Signal) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if m.mu.process == nil || m.mu.killed {
+		return
+	}
+	if state, done := m.mu.process.State(); done {
+		m.g.t.Errorf("%s exited unexpectedly: %s; the end of its log:\n%s", m.Name, state, m.Tail(2000))
+		m.mu.killed = true
+		return
+	}
+
+	m.mu.killed = true
+	if err := m.mu.process.Signal(s); err != nil {
+		m.g.t.Errorf("%s: %v", m.Name, err)
+	}
+}
+
+// await waits until the process, if there is one, has exited.
+func (m *member) await() {
+	m.mu.Lock()
+	process := m.mu.process
+	m.mu.Unlock()
+	if process == nil {
+		return
+	}
+	select {
+	case <-process.Ended():
+	case <-time.After(patience):
+		m.g.t.Errorf("%s does not exit", m.Name)
+	}
+}
+
+// gone reports whether the process has exited by itself, and how.
+func (m *member) gone() (state string, gone bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	state, done := m.mu.process.State()
+	return state, done && !m.mu.killed
+}
+
+// expectExit marks an exit of the process as expected.
+func (m *member) expectExit() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.mu.killed = true
+}
+
+func (g *group) tails() {
+	for _, m := range g.members {
+		g.t.Logf("the end of the log of %s:\n%s", m.Name, m.Tail(3000))
+	}
+}
+
+// until polls a condition until it returns nil. It fails the test after 30 s.
+func (g *group) until(what string, is func(context.Context) error) {
+	g.t.Helper()
+	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	defer cancel()
+	if err := members.Poll(ctx, 0, is); err != nil {
+		g.t.Fatalf("timeout after %v: %s: %v", patience, what, err)
+	}
+}
+
+// pause waits for the duration d.
+func (g *group) pause(d time.Duration) { pause(g.t.Context(), d) }
+
+// pause waits for the duration d or until ctx ends.
+func pause(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// status returns the status of a member.
+func (m *member) status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {
+	return m.g.admin.Status(ctx, "http://"+m.Admin, options)
+}
+
+// ready waits until the given members serve clients.
+func (g *group) ready(members ...*member) {
+	g.t.Helper()
+	for _, m := range members {
+		g.until(m.Name+" is ready", func(ctx context.Context) error {
+			if state, gone := m.gone(); gone {
+				m.expectExit()
+				g.t.Fatalf("%s exited unexpectedly: %s; the end of its log:\n%s", m.Name, state, m.Tail(2000))
+			}
+			s, err := m.status(ctx, admin.StatusOptions{Quorum: true})
+			if err == nil && !(s.Ready && s.Quorate) {
+				err = fmt.Errorf("state=%s role=%s problem=%q ready=%v", s.State, s.Role, s.Problem, s.Ready)
+			}
+			return err
+		})
+	}
+}
+
+// equal waits until all members have applied the same index, and checks that their states are equal.
+func (g *group) equal() {
+	g.t.Helper()
+	var all []admin.Status
+
+	g.until("all members have applied the same index", func(ctx context.Context) error {
+		all = nil
+		for _, m := range g.members {
+			s, err := m.status(ctx, admin.StatusOptions{Hash: true})
+			if err != nil {
+				return fmt.Errorf("%s: %w", m.Name, err)
+			}
+			all = append(all, s)
+		}
+
+		if slices.ContainsFunc(all, func(s admin.Status) bool { return s.HashIndex != all[0].HashIndex }) {
+			return fmt.Errorf("the indexes are %d, %d and %d", all[0].HashIndex, all[1].HashIndex, all[2].HashIndex)
+		}
+		return nil
+	})
+
+	for _, s := range all {
+		if s.StateHash == "" || s.StateHash != all[0].StateHash || s.Revision != all[0].Revision {
+			g.t.Errorf("at index %d %s has state %s at revision %d, %s has %s at %d",
+				s.HashIndex, s.Name, s.StateHash, s.Revision, all[0].Name, all[0].StateHash, all[0].Revision)
+		}
+	}
+}

@@ -1,0 +1,135 @@
+//go:build linux
+
+package torture
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"raftsman.dev/hack/stress/members"
+)
+
+var partialFlags = struct {
+	enabled  *bool
+	etcd     *string
+	rows     *string
+	system   *string
+	parallel *int
+}{
+	enabled:  flag.Bool("partial", false, "run the table of partial failures"),
+	etcd:     flag.String("partial.etcd", "etcd", "the etcd binary"),
+	rows:     flag.String("partial.rows", "", "only the rows whose names match this regular expression"),
+	system:   flag.String("partial.system", "", "only raftsman or only etcd"),
+	parallel: flag.Int("partial.parallel", 12, "number of clusters that run at the same time, except in heavy rows"),
+}
+
+// startInterval separates the starts of two clusters. A start needs much more CPU time than the rest of a light row.
+const startInterval = time.Second
+
+// TestPartialFailures runs each row on a new cluster of each system, and prints the table. It fails if Raftsman misses
+// a bound, or if a row cannot be measured.
+func TestPartialFailures(t *testing.T) {
+	if !*partialFlags.enabled || os.Getenv(envInner) == "" {
+		t.Skip("NOT RUN: this test needs root, Linux and etcd: run `make partial-failures`")
+	}
+	t.Setenv("NO_PROXY", "*")
+
+	// On a shared disk, the fsyncs of one cluster would delay all others. The mount ends with this process.
+	if err := syscall.Mount("torture", os.Getenv(envInner), "tmpfs", 0, "mode=0700"); err != nil {
+		t.Fatal(err)
+	}
+
+	out, err := filepath.Abs(kept(filepath.Base(os.Getenv(envInner))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.MkdirAll(out, 0o755); err != nil {
+		t.Fatal(err)
+	}
+
+	trials := selectTrials(t, out)
+	var light errgroup.Group
+	light.SetLimit(max(*partialFlags.parallel, 1))
+	for _, x := range trials {
+		if !x.row.heavy {
+			light.Go(func() error {
+				x.report(t)
+				return nil
+			})
+			pause(t.Context(), startInterval)
+		}
+	}
+	_ = light.Wait() // failures are reported to t
+
+	for _, x := range trials {
+		if x.row.heavy {
+			x.report(t)
+		}
+	}
+
+	table := markdownTable(trials)
+	file := filepath.Join(out, "partial-failures.md")
+	if err := os.WriteFile(file, []byte(table), 0o644); err != nil {
+		t.Error(err)
+	}
+	fmt.Printf("\n%s\nThis table is in %s\n", table, file)
+}
+
+// selectTrials returns a trial for each row and system that the flags select.
+func selectTrials(t *testing.T, out string) (trials []*trial) {
+	pattern, err := regexp.Compile(*partialFlags.rows)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	systems := []members.System{
+		members.Raftsman([]string{os.Getenv(envBinary)}, "--insecure"), // only the metrics port is in plain text
+		members.Etcd(size, []string{*partialFlags.etcd}, "--log-level=warn"),
+	}
+	if only := *partialFlags.system; only != "" {
+		systems = slices.DeleteFunc(systems, func(s members.System) bool { return s.Name != only })
+	}
+
+	for _, r := range slices.Concat(namedRows(), systematicRows()) {
+		if !pattern.MatchString(r.name) {
+			continue
+		}
+		for _, system := range systems {
+			system.TLS = true
+			name := regexp.MustCompile(`\W+`).ReplaceAllString(system.Name+" "+r.name, "-")
+			trials = append(trials, &trial{
+				row:    r,
+				system: system,
+				number: uint8(len(trials)),
+				logDir: filepath.Join(out, name),
+			})
+		}
+	}
+
+	if len(trials) == 0 {
+		t.Fatal("nothing to run: RUN must match the name of a row, and SYSTEM must be raftsman or etcd")
+	}
+	return trials
+}
+
+// report runs the trial and prints its figures.
+func (x *trial) report(t *testing.T) {
+	began := time.Now()
+	x.run(t.Context())
+	say("%s (%.0f s)", x.tableLine(x.row.name, nil), time.Since(began).Seconds())
+	if x.failed() {
+		t.Errorf("%s: %s failed; the logs are in %s", x.row.name, x.system.Name, x.logDir)
+	}
+	if x.err != nil {
+		t.Log(x.err)
+	}
+}

@@ -1,0 +1,420 @@
+//go:build linux
+
+package torture
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/cmd/raftsman/launch"
+	"raftsman.dev/hack/stress/members"
+)
+
+const (
+	trialTimeout = 3 * time.Minute
+	warmUp       = time.Second
+	// afterFault is the shortest time for which clients continue after a fault. A member that returns can disturb too.
+	afterFault = 3 * time.Second
+)
+
+// trial is one row on one system.
+type trial struct {
+	row    row
+	system members.System
+	number uint8
+	logDir string // receives the logs if the trial fails
+
+	group    *members.Limited
+	network  *members.Network
+	links    members.Faults
+	disks    []*disk
+	ids      [size]uint64
+	leader   int   // the index of L
+	heals    steps // end the fault
+	removals steps // run after the members have exited
+
+	service      service
+	firstClient  time.Time
+	clients      []*clientv3.Client
+	witnesses    []*witness
+	sending      context.Context // ends when the witnesses begin no more requests
+	requests     sync.WaitGroup
+	work         sync.WaitGroup // watches and probes
+	acknowledged atomic.Int64   // the revision of a recent successful put
+	events       journal
+
+	period
+	figures figures
+	err     error // why the trial could not be measured
+
+	mu struct {
+		sync.Mutex
+		leases []heldLease
+		misses []string // the bounds that the system has missed
+		notes  []string
+	}
+}
+
+// period is the time that the figures cover.
+type period struct {
+	began   time.Time // the fault
+	healed  time.Time
+	stopped time.Time // the witnesses
+}
+
+// steps undo something, in reverse order and only once.
+type steps []func() error
+
+func (s *steps) add(step func() error) { *s = append(*s, step) }
+
+func (s *steps) run() (err error) {
+	for _, step := range slices.Backward(*s) {
+		err = errors.Join(err, step())
+	}
+	*s = nil
+	return err
+}
+
+// journal records what clients and probes have seen, to be read beside the logs of the members.
+type journal struct {
+	mu   sync.Mutex
+	text []byte
+}
+
+func (j *journal) add(format string, args ...any) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	j.text = fmt.Appendln(j.text, time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+}
+
+func (j *journal) save(file string) error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return os.WriteFile(file, j.text, 0o644)
+}
+
+// index returns the index of the member with a role.
+func (x *trial) index(r role) int { return (x.leader + int(r)) % size }
+
+// miss records that the system has missed a bound.
+func (x *trial) miss(what string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !slices.Contains(x.mu.misses, what) {
+		x.mu.misses = append(x.mu.misses, what)
+	}
+}
+
+// note adds a remark to the table.
+func (x *trial) note(format string, args ...any) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.notes = append(x.mu.notes, fmt.Sprintf(format, args...))
+}
+
+func (x *trial) isEtcd() bool { return x.system.Name == "etcd" }
+
+// failed reports whether a finished trial fails the test. The bounds that etcd misses only appear in the table.
+func (x *trial) failed() bool { return x.err != nil || (!x.isEtcd() && len(x.mu.misses) > 0) }
+
+// run starts a cluster, measures the fault, and removes the cluster.
+func (x *trial) run(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+
+	if err := x.startMembers(ctx); err != nil {
+		x.err = errors.Join(err, x.removals.run())
+		return
+	}
+
+	// The fault ends before the members are killed, because a process does not exit while its disk hangs.
+	x.err = errors.Join(x.measure(ctx), x.heals.run())
+	cancel()
+	for _, c := range x.clients {
+		_ = c.Close() // reports the canceled context
+	}
+	x.requests.Wait()
+	x.work.Wait()
+	x.clients, x.mu.leases = nil, nil // their memory would burden the later trials
+
+	if x.failed() {
+		x.err = errors.Join(x.err, x.keepLogs())
+	}
+	x.err = errors.Join(x.err, x.group.Kill(), x.removals.run(), x.group.Close())
+}
+
+func (x *trial) startMembers(ctx context.Context) (err error) {
+	root := os.Getenv(envInner)
+	if x.network, err = members.NewNetwork(root, x.number); err != nil {
+		return err
+	}
+	x.removals.add(x.network.Close)
+
+	limits := members.Limits{Memory: x.row.memory, Hosts: x.network.Hosts}
+	if x.row.fault.needsDisks {
+		limits.Prepare = x.addDisk
+	}
+	x.group, err = members.StartLimited(ctx, x.system, root, limits)
+	return err
+}
+
+func (x *trial) addDisk(m launch.Member) error {
+	d, err := newDisk(m.Dir)
+	if err != nil {
+		return err
+	}
+
+	x.disks = append(x.disks, d)
+	x.removals.add(d.server.Unmount)
+	return nil
+}
+
+// measure runs the clients before, during and after the fault, and judges what they have seen.
+func (x *trial) measure(ctx context.Context) error {
+	sending, stopSending := context.WithCancel(ctx)
+	defer stopSending()
+	x.sending = sending
+
+	load, err := x.startClients(ctx)
+	if err != nil {
+		return err
+	}
+	before := x.connections()
+
+	if err := x.runFault(ctx, load); err != nil {
+		return err
+	}
+
+	pause(ctx, afterFault)
+	x.awaitWitnesses(ctx, "not served after the fault", func(w *witness) bool { return w.servedSince(x.healed) })
+	x.stopped = time.Now()
+	stopSending()
+	x.requests.Wait()
+	last := x.acknowledged.Load()
+	x.awaitWitnesses(ctx, "a watch does not catch up", func(w *witness) bool { return w.hasWatched(last) })
+
+	after := x.connections()
+
+	x.figures = x.summarize(x.witnesses, time.Now())
+	x.figures.reconnections = after - before
+	if err := x.countLeases(ctx); err != nil {
+		return err
+	}
+
+	for _, what := range x.figures.misses(x.row) {
+		x.miss(what)
+	}
+	return nil
+}
+
+// startClients starts the probes and the witnesses, and prepares the load of the row.
+func (x *trial) startClients(ctx context.Context) (load func(), err error) {
+	x.firstClient = time.Now()
+	urls := x.group.URLs()
+	x.service.members = x.group.Members
+	for i, m := range x.group.Members {
+		x.work.Go(func() { x.service.probe(ctx, i, &x.events) })
+		err := x.addWitness(ctx, "client of "+m.Name, urls[i:i+1], grpc.WithContextDialer(x.service.dialer()))
+		if err != nil {
+			return nil, err
+		}
+		pause(ctx, requestInterval/(size+1)) // spreads the requests
+	}
+	if err := x.addWitness(ctx, allEndpoints, urls); err != nil {
+		return nil, err
+	}
+
+	pause(ctx, warmUp)
+	if err := x.group.Await(ctx, x.findLeader); err != nil || x.row.load == nil {
+		return nil, err
+	}
+	return x.row.load(ctx, x)
+}
+
+// findLeader reads the ID of each member, and which one leads.
+func (x *trial) findLeader(ctx context.Context) error {
+	var leader uint64
+	for i := range size {
+		status, err := x.witnesses[i].status(ctx)
+		if err != nil {
+			return err
+		}
+		x.ids[i] = status.Header.MemberId
+		leader = status.Leader
+	}
+
+	if x.leader = slices.Index(x.ids[:], leader); x.leader < 0 {
+		return errors.New("no leader")
+	}
+	return nil
+}
+
+// runFault begins the fault and the load, makes the checks that need the fault, and ends it.
+func (x *trial) runFault(ctx context.Context, load func()) error {
+	logsBefore := x.logs()
+	x.began = time.Now()
+	x.events.add("the fault begins: L is m%d, F is m%d", x.index(roleL), x.index(roleF))
+	for _, r := range x.row.on {
+		if err := x.row.fault.begin(ctx, x, x.index(r)); err != nil {
+			return err
+		}
+	}
+	if load != nil {
+		x.requests.Go(load)
+	}
+
+	duration := cmp.Or(x.row.duration, faultDuration)
+	if x.row.expect.lacksMajority() {
+		pause(ctx, duration-requestTimeout)
+		x.checkLocalReads(ctx)
+	}
+	pause(ctx, time.Until(x.began.Add(duration)))
+	if x.row.warns && !x.hasWarned(logsBefore) {
+		x.miss("no warning names the member")
+	}
+
+	x.healed = time.Now()
+	x.events.add("the fault ends")
+	return x.heals.run()
+}
+
+// checkLocalReads checks that L still serves its status and its data at its own address. Through the Service it may
+// not: a member without contact must assume that the others serve, and disconnects its clients once.
+func (x *trial) checkLocalReads(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	reads.Go(func() {
+		if _, err := x.witnesses[x.index(roleL)].status(ctx); err != nil {
+			x.note("no status through the Service")
+		}
+	})
+
+	url := x.group.URLs()[x.index(roleL)]
+	c, err := x.connect([]string{url})
+	if err != nil {
+		x.miss("no connection")
+		return
+	}
+	reads.Go(func() {
+		if _, err := c.Status(ctx, url); err != nil {
+			x.miss("no status")
+		}
+	})
+	if _, err := c.Get(ctx, witnessPrefix, clientv3.WithSerializable()); err != nil {
+		x.miss("no serializable read")
+	}
+}
+
+// awaitWitnesses waits until a condition holds for all witnesses, and records a miss if that takes too long.
+func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*witness) bool) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+
+	for range ticks(ctx, 100*time.Millisecond) {
+		if !slices.ContainsFunc(x.witnesses, func(w *witness) bool { return !holds(w) }) {
+			return
+		}
+	}
+	x.miss(miss)
+}
+
+// connections returns how many connections the witnesses have opened.
+func (x *trial) connections() (n int) {
+	for _, w := range x.witnesses {
+		n += int(w.connections.Load())
+	}
+	return n
+}
+
+// countLeases counts a lease as lost if its client has given it up, or if the cluster no longer has it.
+func (x *trial) countLeases(ctx context.Context) error {
+	exists := map[clientv3.LeaseID]bool{}
+	err := members.Poll(ctx, requestTimeout, func(ctx context.Context) error {
+		list, err := x.witnesses[size].client.Leases(ctx)
+		if err != nil {
+			return fmt.Errorf("list the leases: %w", err)
+		}
+		for _, l := range list.Leases {
+			exists[l.ID] = true
+		}
+		return nil
+	})
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.figures.leases = len(x.mu.leases)
+	for _, l := range x.mu.leases {
+		if l.givenUp() || !exists[l.id] {
+			x.figures.lostLeases++
+		}
+	}
+	return err
+}
+
+func (x *trial) logs() (all [size]string) {
+	for i, m := range x.group.Members {
+		all[i] = m.Tail(math.MaxInt)
+	}
+	return all
+}
+
+// hasWarned reports whether a log has a new warning that names an affected member. etcd names members by their IDs.
+func (x *trial) hasWarned(before [size]string) bool {
+	for i, log := range x.logs() {
+		for _, r := range x.row.on {
+			name := x.group.Members[x.index(r)].Name
+			if x.isEtcd() {
+				name = fmt.Sprintf("%x", x.ids[x.index(r)])
+			}
+			if hasWarning(strings.TrimPrefix(log, before[i]), name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasWarning reports whether a JSON log has a warning or an error that contains a word. A line about a slow request
+// does not count: it has the name of its member, but not the fault.
+func hasWarning(log, word string) bool {
+	pattern := regexp.MustCompile(`\b` + regexp.QuoteMeta(word) + `\b`)
+	for line := range strings.Lines(log) {
+		var entry struct{ Level, Msg string }
+		if json.Unmarshal([]byte(line), &entry) != nil || entry.Msg == "slow request" {
+			continue
+		}
+
+		warns := slices.Contains([]string{"warn", "warning", "error"}, strings.ToLower(entry.Level))
+		if warns && pattern.MatchString(line) {
+			return true
+		}
+	}
+	return false
+}
+
+func (x *trial) keepLogs() error {
+	err := errors.Join(os.MkdirAll(x.logDir, 0o755), x.events.save(filepath.Join(x.logDir, "clients.log")))
+	for i, log := range x.logs() {
+		file := filepath.Join(x.logDir, x.group.Members[i].Name+".log")
+		err = errors.Join(err, os.WriteFile(file, []byte(log), 0o644))
+	}
+	return err
+}
