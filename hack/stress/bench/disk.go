@@ -61,7 +61,11 @@ func allocated(path string) (bytes float64) {
 // cache for a write to any part of it, and would leave out the journal.
 func deviceWrites(dir string) float64 {
 	syscall.Sync()
+	return completedWrites(dir)
+}
 
+// completedWrites is deviceWrites without the sync, which would disturb a running load.
+func completedWrites(dir string) float64 {
 	var s unix.Stat_t
 	if err := unix.Stat(dir, &s); err != nil {
 		return math.NaN()

@@ -7,9 +7,10 @@
 //
 // # How to run
 //
-//	make bench                                  builds everything; five pairs of all rows, about half an hour
-//	make bench SMOKE=1                          one short pair with few keys, about a minute: checks that it works
+//	make bench                                  builds everything; five pairs of all rows, about 45 minutes
+//	make bench SMOKE=1                          one short pair with few keys, about 90 s: checks that it works
 //	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
+//	make bench BENCH_FLAGS='--parts mutex,list --pairs 1 --measure 2s'
 //	make bench BENCH_FLAGS='--json figures.json'
 //	make bench BENCH_FLAGS=--observed           with the requests of an open live page and of Prometheus
 //	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
@@ -19,7 +20,9 @@
 //
 //	go run . --etcd $(go run -C ../../devcluster . tool etcd)
 //
-// --list prints the names of the rows. --rows selects rows by a regular expression, --only a single row by its name.
+// --list prints the names of the parts and their rows. --parts selects parts, --rows rows by a regular expression, and
+// --only a single row by its name.
+//
 // --etcd and --raftsman may be commands with arguments ("kube etcd"). --system raftsman runs only Raftsman. --profiles
 // DIR writes CPU profiles of the members. --before FILE also compares with another build of Raftsman; --etcd= leaves
 // etcd out. --data-dir selects the disk; a file system in memory is rejected. Ctrl-C stops the members and removes
@@ -30,9 +33,11 @@
 //
 // # What is measured
 //
-// Each run first loads a set of keys, 64 in a transaction, and waits until the members are idle (at most --settle).
-// Then it measures the rows of the table in workloads.go, each after a warm-up. Every client waits for a response
+// A run consists of parts, each on a new cluster. Each row begins with a warm-up. Every client waits for a response
 // before it sends its next request.
+//
+// The part small first loads a set of keys, 64 in a transaction, and waits until the members are idle (at most
+// --settle). Its rows are:
 //
 //	load, N keys                    keys/s, latency of a transaction, and memory with that many keys; also the memory
 //	                                with 10,000 and 100,000 keys on the way
@@ -48,7 +53,16 @@
 //	lease keep-alive                256 clients, each with its own lease and stream
 //	put 1 KiB, 1, 64, 1000 clients  a separate set of keys
 //
-// --clients sets the number that is 256 here. The clients share --conns clientv3 clients. They call the methods of
+// The other parts write their data in the same way. Three of them measure what history costs a read of the present,
+// with 8 clients. Two have random values, which compress as little as encrypted ones.
+//
+//	mutex  Lock and Unlock of one concurrency.Mutex: fresh, and among the deleted keys of 50,000 earlier sessions
+//	queue  the first of 100 keys: fresh, after 50,000 keys were consumed, and 15 s after a physical compaction
+//	list   1,000 keys with values of 100 bytes: fresh, and after 100 updates of each
+//	10kb   10,000 keys: updates and random gets by 64 clients, then lists of 30 adjacent keys by 8 clients
+//	500kb  puts to 100 keys by 8 clients
+//
+// --clients sets the number that is 256 above. The clients share --conns clientv3 clients. They call the methods of
 // clientv3 or, for watches and keep-alive, the generated gRPC stubs on the same connections. The balancer of each
 // clientv3 client distributes its requests over all three members, so that two thirds of them go to a follower. The
 // load generator runs on the same cores as the members.
@@ -57,6 +71,7 @@
 //	server CPU each  user and system time of the three members (/proc/PID/stat) per operation
 //	log fsyncs       fsyncs of the three members' logs per second, as they count them; without those of the store
 //	entries a sync   log entries per fsync for Raftsman; for etcd, committed proposals per fsync of the log
+//	written to disk  bytes per operation that the whole disk counts, so nothing else should write to it
 //	anonymous        memory (RssAnon) of the three members with that many keys; peak: the largest sum;
 //	                 at rest: after the members are idle
 //	resident         sum of the members' peaks (VmHWM)
@@ -70,7 +85,7 @@
 // by that of etcd in the same pair. The last column shows the bar for the ratio, and whether it is met. The bars
 // are: at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client);
 // at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
-// memory. A missed bar is not an error.
+// memory. A row with history must also reach half of Raftsman's own fresh rate. A missed bar is not an error.
 //
 // # The work of a kube-apiserver
 //

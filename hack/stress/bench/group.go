@@ -145,6 +145,7 @@ func (g *group) stop(ctx context.Context, err error) error {
 type usage struct {
 	cpu            time.Duration
 	syncs, entries float64 // fsyncs of the log, and entries in it
+	written        float64 // bytes written to the whole disk
 }
 
 func (g *group) usage(ctx context.Context) (sum usage, err error) {
@@ -155,6 +156,7 @@ func (g *group) usage(ctx context.Context) (sum usage, err error) {
 		}
 		sum.syncs, sum.entries = sum.syncs+values[0], sum.entries+values[1]
 	}
+	sum.written = completedWrites(g.Dir)
 	sum.cpu, err = g.CPU()
 	return sum, err
 }
@@ -174,7 +176,12 @@ func (g *group) metered(
 	written := g.profile(ctx, workload, d)
 	t, err := do()
 	after, failed := g.usage(ctx)
-	t.used = usage{after.cpu - before.cpu, after.syncs - before.syncs, after.entries - before.entries}
+	t.used = usage{
+		cpu:     after.cpu - before.cpu,
+		syncs:   after.syncs - before.syncs,
+		entries: after.entries - before.entries,
+		written: after.written - before.written,
+	}
 	return t, errors.Join(err, failed, written())
 }
 

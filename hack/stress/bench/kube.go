@@ -49,9 +49,6 @@ var kubeParts = []kubePart{
 	{"fixed", (*kubeTrial).fixedRate},
 }
 
-// smallPart is the part that measures memory with small keys, on clusters of its own.
-const smallPart = "small"
-
 func kubePartNames() (names []string) {
 	for _, p := range kubeParts {
 		names = append(names, p.name)

@@ -72,7 +72,7 @@ func parse(args []string) (options, error) {
 	f.IntVar(&o.pairs, "pairs", 5, "number of runs of each system")
 	f.BoolVar(&o.quick, "quick", false, "run one short pair, only to check that everything works")
 	f.StringVar(&o.json, "json", "", "file for the figures of every run in the last table")
-	f.IntVar((*int)(&o.keys), "keys", million, "number of keys to load first")
+	f.IntVar((*int)(&o.keys), "keys", million, "number of keys that the part small loads first")
 	f.IntVar(&o.clients, "clients", 256, "number of clients in the workloads with many clients")
 	f.IntVar(&o.conns, "conns", 16,
 		"number of clientv3 clients that they share, each with a connection to every member")
@@ -81,22 +81,28 @@ func parse(args []string) (options, error) {
 	f.DurationVar(&o.settling, "settle", 30*time.Second,
 		"maximum time to wait until the members are idle after the keys are loaded")
 
+	f.Func("parts", "run only these comma-separated parts; see --list", func(text string) error {
+		o.filter.parts = strings.Split(text, ",")
+		return nil
+	})
 	f.Func(
 		"rows", "run only the rows that match this regular expression, such as \"put|watch\"; "+
-			"the keys are always loaded", func(text string) (err error) {
+			"their keys are always loaded", func(text string) (err error) {
 			o.filter.rows, err = regexp.Compile(text)
 			return err
 		})
 
 	f.StringVar(&o.filter.only, "only", "", "run this one row, such as \"put, 1 client\"")
-	f.BoolVar(&o.list, "list", false, "print the names of the rows and exit")
+	f.BoolVar(&o.list, "list", false, "print the names of the parts and rows, and exit")
 	f.StringVar(&o.profiles, "profiles", "",
 		"existing directory for CPU profiles of every member during every workload; profiling slows the members down")
 	if err := o.place.parse(f, args); err != nil {
 		return o, err
 	}
 
+	o.sizes = fullSizes
 	if o.quick {
+		o.sizes = quickSizes
 		o.pairs = 1
 		o.keys = min(o.keys, 2000)
 		o.warm = 200 * time.Millisecond
@@ -108,6 +114,12 @@ func parse(args []string) (options, error) {
 }
 
 func (o *options) validate() error {
+	for _, name := range o.filter.parts {
+		if !slices.ContainsFunc(o.allParts(), func(pt part) bool { return pt.name == name }) {
+			return fmt.Errorf("--parts has the unknown part %q: see --list", name)
+		}
+	}
+
 	switch {
 	case o.list:
 		return nil
@@ -124,8 +136,8 @@ func (o *options) validate() error {
 		return errors.New("--raftsman is missing: set it to a raftsman program, built with make build")
 	case o.pairs < 1 || o.keys < 1 || o.clients < 1 || o.conns < 1 || o.measured <= 0:
 		return errors.New("--pairs, --keys, --clients, --conns and --measure must be positive")
-	case !slices.ContainsFunc(names(o.keys, o.clients), o.filter.takes):
-		return errors.New("--only and --rows match no row: see --list")
+	case len(o.selectedParts()) == 0:
+		return errors.New("--parts, --only and --rows match no row: see --list")
 	}
 	return nil
 }
@@ -155,7 +167,9 @@ func bench(ctx context.Context, args []string) (err error) {
 		return err
 	}
 	if o.list {
-		fmt.Println(strings.Join(names(o.keys, o.clients), "\n"))
+		for _, pt := range o.allParts() {
+			fmt.Printf("%s\n  %s\n", pt.name, strings.Join(o.rowNames(pt), "\n  "))
+		}
 		return nil
 	}
 

@@ -49,8 +49,11 @@ func (m *measurement) addCurve(c chart, points curve) {
 	m.curves[c] = points
 }
 
-// peakAnonymous is the largest anonymous memory of the members in a run.
-var peakAnonymous = figure{"all", "peak anonymous", "MiB", 0, bar{}}
+// allSmall names the figures that cover all rows of smallPart.
+const allSmall = "all small values"
+
+// peakAnonymous is the largest anonymous memory of the members in smallPart.
+var peakAnonymous = figure{allSmall, "peak anonymous", "MiB", 0, bar{}}
 
 // plan is the configuration of every run.
 type plan struct {
@@ -60,6 +63,7 @@ type plan struct {
 	warm     time.Duration
 	measured time.Duration
 	settling time.Duration // maximum time to wait until the members are idle after loading
+	sizes    dataSizes
 	filter   filter
 }
 
@@ -69,18 +73,28 @@ const million = 1_000_000
 // rowPatience is how much longer than its measured time a row may take before it fails.
 const rowPatience = 2 * time.Minute
 
-// trial is one run of one system.
+// trial is one run of one part on one system.
 type trial struct {
 	*plan
-	measurement
+	*measurement
 	group  *group
 	cgroup *members.Cgroup // of the members; nil if its memory is not measured
 	memory *atomic.Uint64  // largest anonymous memory until now, in bytes
 	seed   uint64
 }
 
-// measure runs all rows on one system once, starting with an empty disk.
+// measure runs the selected rows on one system once.
 func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measurement, err error) {
+	for _, pt := range p.selectedParts() {
+		if err := p.measurePart(ctx, s, seed, pt, &m); err != nil {
+			return m, fmt.Errorf("%s: %w", s.Name, err)
+		}
+	}
+	return m, nil
+}
+
+// measurePart runs one part, starting with an empty disk, and adds its figures to m.
+func (p *plan) measurePart(ctx context.Context, s system, seed uint64, pt part, m *measurement) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
@@ -93,7 +107,7 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 
 	g, err := p.start(ctx, s, cgroup)
 	if err != nil {
-		return m, err
+		return err
 	}
 	defer func() { err = g.stop(ctx, err) }()
 
@@ -103,37 +117,74 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 	}
 
 	t := trial{
-		plan:   p,
-		group:  g,
-		cgroup: cgroup,
-		memory: g.watchMemory(ctx),
-		seed:   seed,
+		plan:        p,
+		measurement: m,
+		group:       g,
+		cgroup:      cgroup,
+		memory:      g.watchMemory(ctx),
+		seed:        seed,
+	}
+
+	if pt.name != smallPart {
+		return t.runRows(ctx, pt.rows)
 	}
 
 	if err := t.load(ctx); err != nil {
-		return t.measurement, fmt.Errorf("%s: %w", s.Name, err)
+		return err
 	}
-
-	for _, wl := range distinct(workloads(p.keys, p.clients)) {
-		if !p.filter.takes(wl.name) {
-			continue
-		}
-		if err := t.row(ctx, wl); err != nil {
-			err = fmt.Errorf("%s: %s: %w", s.Name, wl.name, err)
-			if over := errors.Join(ctx.Err(), g.Ended()); over != nil {
-				return t.measurement, errors.Join(err, over)
-			}
-			// The other rows continue if one fails, because loading the keys takes long.
-			p.progress("    !!! %v", err)
-			t.failures = append(t.failures, err)
-		}
+	if err := t.runRows(ctx, pt.rows); err != nil {
+		return err
 	}
 
 	resident, _, err := g.Memory()
-	t.add(figure{"all", "peak resident", "MiB", 0, bar{}}, mebibytes(resident))
+	t.add(figure{allSmall, "peak resident", "MiB", 0, bar{}}, mebibytes(resident))
 	t.add(peakAnonymous, mebibytes(t.memory.Load()))
-	t.add(figure{"all", "cgroup peak", "MiB", 0, bar{}}, t.cgroupPeak())
-	return t.measurement, errors.Join(err, g.Ended())
+	t.add(figure{allSmall, "cgroup peak", "MiB", 0, bar{}}, t.cgroupPeak())
+	return err
+}
+
+// runRows sets up all given rows, and measures the selected ones.
+func (t *trial) runRows(ctx context.Context, rows []workload) error {
+	for _, wl := range rows {
+		if err := t.setUp(ctx, wl); err != nil {
+			return fmt.Errorf("set up %s: %w", wl.name, err)
+		}
+		if !t.filter.takes(wl.name) {
+			continue
+		}
+
+		if err := t.row(ctx, wl); err != nil {
+			err = fmt.Errorf("%s: %w", wl.name, err)
+			if over := errors.Join(ctx.Err(), t.group.Ended()); over != nil {
+				return errors.Join(err, over)
+			}
+
+			// The other rows continue if one fails, because loading the keys takes long.
+			t.progress("    !!! %v", err)
+			t.failures = append(t.failures, fmt.Errorf("%s: %w", t.group.system.Name, err))
+		}
+	}
+	return t.group.Ended()
+}
+
+// setUp writes the data of a row, and waits until the members are idle.
+func (t *trial) setUp(ctx context.Context, wl workload) error {
+	if wl.setUp == nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, rowPatience+t.settling)
+	defer cancel()
+
+	if err := wl.setUp(ctx, t); err != nil || wl.skipSettle {
+		return err
+	}
+
+	settled, err := t.group.settle(ctx, 500*time.Millisecond, t.settling)
+	if err == nil {
+		t.progress("    %s", settled)
+	}
+	return err
 }
 
 // load loads the keys and records the time and the memory that this takes. This is the row loadName.
@@ -224,13 +275,20 @@ func (t *trial) row(ctx context.Context, wl workload) (err error) {
 func (t *trial) record(wl workload, got tally) {
 	p50, p99 := percentile(got.latencies, 0.50), percentile(got.latencies, 0.99)
 	us := func(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-	t.add(figure{wl.name, "rate", "/s", 0, atLeast(1)}, got.perSecond())
+	t.add(rateOf(wl.name), got.perSecond())
+	if fresh, ok := t.values[rateOf(wl.baseline)]; ok {
+		t.add(figure{wl.name, "rate / fresh rate", "", 2, ownAtLeast(0.5)}, got.perSecond()/fresh)
+	}
+
 	t.add(figure{wl.name, "p50", "us", 0, bar{}}, us(p50))
 	t.add(figure{wl.name, "p99", "us", 0, atMost(1)}, us(p99))
 	t.add(figure{wl.name, "server CPU each", "us", 1, wl.cpu}, got.cpu())
 	t.add(figure{wl.name, "log fsyncs", "/s", 0, bar{}}, got.used.syncs/got.elapsed.Seconds())
 	if wl.writes {
 		t.add(figure{wl.name, "entries a sync", "", 1, bar{}}, ratio(got.used.entries, got.used.syncs))
+	}
+	if wl.size > kibibyte {
+		t.add(figure{wl.name, "written to disk each", "KB", 0, bar{}}, got.used.written/1e3/float64(got.succeeded()))
 	}
 
 	if got.errors > 0 {
@@ -240,6 +298,8 @@ func (t *trial) record(wl workload, got tally) {
 	t.progress("    %-9s %-30s %9.0f/s  p50 %v  p99 %v  CPU %.0f us", t.group.system.Name, wl.name, got.perSecond(),
 		p50.Round(time.Microsecond), p99.Round(time.Microsecond), got.cpu())
 }
+
+func rateOf(row string) figure { return figure{row, "rate", "/s", 0, atLeast(1)} }
 
 func mebibytes(n uint64) float64 { return float64(n) / (1 << 20) }
 

@@ -42,13 +42,21 @@ func put(k keys, prefix string) operation {
 // get reads the chosen key and checks the size of its value.
 func get(choose func(*worker) string, options ...clientv3.OpOption) operation {
 	return func(ctx context.Context, c *clientv3.Client, w *worker) error {
-		key := choose(w)
-		r, err := c.Get(ctx, key, options...)
-		if err == nil && (len(r.Kvs) != 1 || len(r.Kvs[0].Value) != valueBytes) {
-			err = fmt.Errorf("key %s does not have the loaded value: %d results", key, len(r.Kvs))
-		}
+		return readKeys(ctx, c, clientv3.OpGet(choose(w), options...), 1, valueBytes)
+	}
+}
+
+// readKeys sends a read, and checks that it returns count keys and that the first value has size bytes.
+func readKeys(ctx context.Context, c *clientv3.Client, read clientv3.Op, count, size int) error {
+	r, err := c.Do(ctx, read)
+	if err != nil {
 		return err
 	}
+
+	if kvs := r.Get().Kvs; len(kvs) != count || len(kvs[0].Value) != size {
+		return fmt.Errorf("read of %s: %d keys, want %d with %d bytes each", read.KeyBytes(), len(kvs), count, size)
+	}
+	return nil
 }
 
 // mixed sends four linearizable reads for each put, all of random keys.

@@ -25,9 +25,22 @@ type workload struct {
 	do  operation
 	// prepare, if not nil, sets up what the clients need until ctx ends, and returns the operation.
 	prepare func(ctx context.Context, clients []*clientv3.Client) (operation, error)
+	// setUp, if not nil, writes the data for this row and the later rows of its part.
+	setUp func(context.Context, *trial) error
+	// skipSettle starts the row right after setUp, even if the members are not idle.
+	skipSettle bool
+	// baseline is the name of the row that does the same without history, if there is one.
+	baseline string
 }
 
-// workloads returns all rows except the first, loadName. many is the number of clients in most rows. Rows that write
+// withHistory returns a copy of the row that has the original as its baseline.
+func (wl workload) withHistory(name string) workload {
+	wl.baseline = wl.name
+	wl.name = name
+	return wl
+}
+
+// workloads returns the rows of smallPart after loadName. many is the number of clients in most rows. Rows that write
 // values of another size come last, because reads check the size of the loaded values.
 func workloads(k keys, many int) []workload {
 	return []workload{
@@ -63,15 +76,6 @@ const (
 // loadName returns the name of the row for loading k keys.
 func loadName(k keys) string { return fmt.Sprintf("load, %d keys", k) }
 
-// names returns the names of all rows in order, without duplicates.
-func names(k keys, many int) []string {
-	all := []string{loadName(k)}
-	for _, wl := range distinct(workloads(k, many)) {
-		all = append(all, wl.name)
-	}
-	return all
-}
-
 // distinct removes duplicate rows: --clients may be a number that is measured anyway.
 func distinct(all []workload) []workload {
 	seen := map[string]bool{}
@@ -87,8 +91,9 @@ func distinct(all []workload) []workload {
 
 // filter selects rows by name.
 type filter struct {
-	only string         // name of the only row; empty for all
-	rows *regexp.Regexp // pattern for names; nil for all
+	parts []string       // names of parts; nil for all
+	only  string         // name of the only row; empty for all
+	rows  *regexp.Regexp // pattern for names; nil for all
 }
 
 func (f filter) takes(name string) bool {

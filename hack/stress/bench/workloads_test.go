@@ -5,6 +5,7 @@ import (
 	"errors"
 	"regexp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -16,8 +17,14 @@ import (
 
 // TestTable: every row has a unique name, at least one client, and either do or prepare.
 func TestTable(t *testing.T) {
+	p := plan{keys: 10, clients: 256, sizes: fullSizes}
+	var rows []workload
+	for _, pt := range p.allParts() {
+		rows = append(rows, pt.rows...)
+	}
+
 	seen := map[string]bool{}
-	for _, wl := range workloads(10, 256) {
+	for _, wl := range rows {
 		if seen[wl.name] || wl.name == "" {
 			t.Errorf("row %q has no name or a duplicate one", wl.name)
 		}
@@ -34,8 +41,32 @@ func TestTable(t *testing.T) {
 		}
 	}
 
-	if n := names(10, 64); len(n) != len(seen) || !slices.Contains(n, "load, 10 keys") {
-		t.Errorf("with 64 clients twice, and the load, the rows are %q", n)
+	if n := len(distinct(workloads(10, 64))); n != len(workloads(10, 256))-1 {
+		t.Errorf("%d rows with --clients=64, want one row less than with 256", n)
+	}
+}
+
+// TestSelectedParts: a selected row keeps the earlier rows of its part for their set-up, and starts no other part.
+func TestSelectedParts(t *testing.T) {
+	for flags, want := range map[string][]string{
+		"--rows=consumed":           {"queue, fresh", "queue, 50000 consumed"},
+		"--rows=load":               {"load, 1000000 keys"},
+		"--parts=mutex,500kb":       {"mutex, fresh", "mutex, 50000 earlier keys", "500 KB, puts"},
+		"--parts=list --rows=fresh": {"list of 1000, fresh"},
+		"--parts=list --rows=put":   nil,
+		"--parts=list,unknown":      nil,
+	} {
+		o, err := parse(strings.Fields("--system=raftsman " + flags))
+
+		var got []string
+		if err == nil {
+			for _, pt := range o.selectedParts() {
+				got = append(got, o.rowNames(pt)...)
+			}
+		}
+		if !slices.Equal(got, want) || (err != nil) != (want == nil) {
+			t.Errorf("%s selects %q, want %q; error: %v", flags, got, want, err)
+		}
 	}
 }
 
