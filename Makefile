@@ -288,7 +288,7 @@ bench-kube: build $(BIN)/devcluster
 	cd hack/stress && go build -o $(BIN)/bench ./bench
 	programs=$$(for p in etcd etcdctl etcdutl; do echo --$$p=$$($(BIN)/devcluster tool $$p); done) && \
 		$(BIN)/bench kube --raftsman $(BIN)/raftsman $$programs --plots $(BIN)/plots \
-			--size $(or $(SIZE),full) $(KUBE_FLAGS)
+			--size $(or $(SIZE),full) $(if $(ENCRYPTED),--encrypted) $(KUBE_FLAGS)
 
 .PHONY: bench-growth
 bench-growth: build

@@ -92,6 +92,8 @@
 //	make bench-kube                  three pairs with ten minutes at the highest rate; about 90 minutes
 //	make bench-kube SIZE=short       one pair with one minute at the highest rate; about 9 minutes
 //	make bench-kube SIZE=smoke       1,000 Pods and a few seconds for each part: checks that it works
+//	make bench-kube ENCRYPTED=yes    values that do not compress; the bars stay the same
+//	make bench-kube SIZE=short KUBE_FLAGS='--before FILE --etcd='
 //	make bench-kube SIZE=short KUBE_FLAGS='--system raftsman --parts highest --profiles DIR'
 //
 // docs/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags. --parts

@@ -25,6 +25,8 @@ import (
 // system is one of the two programs to compare.
 type system struct {
 	members.System
+	// program is the executable, possibly followed by arguments.
+	program string
 	// pages returns the address (host:port) of a member's profiles. profiled is the flag that enables profiles.
 	pages    func(launch.Member) string
 	profiled string

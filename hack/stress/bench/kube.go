@@ -18,6 +18,7 @@ type kubeOptions struct {
 	etcdctl, etcdutl string
 	plots            string
 	parts            []string
+	encrypted        bool
 
 	pods                    int
 	highest, fixed          time.Duration
@@ -96,6 +97,7 @@ func parseKube(args []string) (*kubeOptions, error) {
 func (o *kubeOptions) declare(f *flag.FlagSet) {
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program")
 	f.StringVar(&o.etcd, "etcd", "", "the etcd program")
+	f.StringVar(&o.before, "before", "", beforeUsage)
 	f.StringVar(&o.etcdctl, "etcdctl", "", "the etcdctl program")
 	f.StringVar(&o.etcdutl, "etcdutl", "", "the etcdutl program")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
@@ -103,8 +105,9 @@ func (o *kubeOptions) declare(f *flag.FlagSet) {
 	f.StringVar(&o.root, "data-dir", "", dataDirUsage)
 	f.StringVar(&o.plots, "plots", "", "directory for the plots")
 	f.StringVar(&o.profiles, "profiles", "",
-		"with --system raftsman: existing directory for CPU profiles of every member in every part")
+		"without etcd: existing directory for CPU profiles of every member in every part")
 
+	f.BoolVar(&o.encrypted, "encrypted", false, "write values that do not compress, as with encryption at rest")
 	f.IntVar(&o.pods, "pods", 60_000, "number of Pods")
 	f.IntVar(&o.clients, "writers", 64, "number of writes that can be in flight")
 	f.DurationVar(&o.highest, "highest", 10*time.Minute, "duration of the writes at the highest rate")
@@ -130,16 +133,19 @@ func (o *kubeOptions) check() error {
 	}
 
 	counts := []int{o.pairs, o.clients, o.updates, o.rewrites, o.missedMegabytes, o.kills}
-	withEtcd := o.system != "raftsman"
+	onlyBuilds := o.before != "" && o.etcd == ""
+	withEtcd := o.system != "raftsman" && !onlyBuilds
 	switch {
 	case !slices.Contains([]string{"both", "raftsman", "etcd"}, o.system):
 		return fmt.Errorf("--system is %q: it must be both, raftsman or etcd", o.system)
+	case o.before != "" && o.system != "both":
+		return errors.New("--before cannot be combined with --system: --etcd= leaves etcd out")
 	case withEtcd && o.etcd == "":
 		return errors.New("--etcd is missing: run make bench-kube, or add --system raftsman")
 	case o.takes("snapshot") && (o.etcdctl == "" || (withEtcd && o.etcdutl == "")):
 		return errors.New("the part snapshot needs --etcdctl, and for etcd --etcdutl: run make bench-kube")
 	case withEtcd && o.profiles != "":
-		return errors.New("--profiles needs --system raftsman")
+		return errors.New("--profiles needs --system raftsman, or --before without --etcd")
 	case o.takes("fixed") && !o.takes("highest") && o.rate <= 0:
 		return errors.New("the part fixed needs the part highest or --rate")
 	case slices.Min(counts) < 1 || o.pods < o.clients:
@@ -190,6 +196,14 @@ func kube(ctx context.Context, args []string) (err error) {
 	}
 
 	fmt.Printf("\n%v; %v\n\n", host, o)
+	if o.before != "" {
+		err = errors.Join(err, printTable(os.Stdout, "before", compare(results["raftsman"], results["before"], false)))
+		if o.etcd == "" {
+			return err
+		}
+		fmt.Println()
+	}
+
 	table := compare(results["raftsman"], results["etcd"], o.system == "both")
 	err = errors.Join(err, printTable(os.Stdout, "etcd", table))
 	fmt.Printf("\n%s\n", verdicts(table))
@@ -199,8 +213,8 @@ func kube(ctx context.Context, args []string) (err error) {
 // String describes the settings.
 func (o *kubeOptions) String() string {
 	return fmt.Sprintf("%d pairs, %d Pods, %d writers, TLS; %v at the highest rate, %v at %.0f writes of Pods/s; "+
-		"a compaction every %v, a full read every %v",
-		o.pairs, o.pods, o.clients, o.highest, o.fixed, o.rate, o.compactEvery, o.readEvery)
+		"a compaction every %v, a full read every %v; encrypted values: %v",
+		o.pairs, o.pods, o.clients, o.highest, o.fixed, o.rate, o.compactEvery, o.readEvery, o.encrypted)
 }
 
 // measureKube runs the selected parts on one system once. It returns an error only if ctx has ended; other errors are

@@ -206,7 +206,7 @@ func (t *kubeTrial) readRewritten(ctx context.Context, conn *grpc.ClientConn) er
 	var version atomic.Int64
 	err := together(ctx, t.writers, func(ctx context.Context, w *writer) (err error) {
 		for n := version.Add(1); n <= int64(t.rewrites) && err == nil; n = version.Add(1) {
-			key, value := t.api.leases.Object(&w.buffer, lease.serial, n)
+			key, value := w.encode(t.api.leases, lease.serial, n)
 			_, err = pb.NewKVClient(w.to.leases).Txn(ctx, guardedTxn(key, pb.Compare_GREATER, 0, putOp(key, value, 0)))
 		}
 		return err

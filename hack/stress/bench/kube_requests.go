@@ -40,6 +40,8 @@ const (
 // apiServer is the state that all writers share.
 type apiServer struct {
 	kinds
+	encrypted bool
+
 	serials atomic.Int64 // the last one that an object has got
 	retries atomic.Int64 // attempts of writes that have failed
 
@@ -182,9 +184,19 @@ func (w *writer) put(
 	o *object,
 	lease int64,
 ) (written, error) {
-	key, value := kind.Object(&w.buffer, o.serial, o.revision)
+	key, value := w.encode(kind, o.serial, o.revision)
 	err := w.commit(ctx, conn, key, o, putOp(key, value, lease))
 	return written{revision: o.revision, bytes: len(value), isPod: kind == w.api.pods}, err
+}
+
+// encode returns the key and the value of an object, which are valid until the next call. To a store, an encrypted
+// value is random bytes, and a new nonce makes every version unrelated to the previous one.
+func (w *writer) encode(kind *kubeobjects.Kind, serial int, version int64) (key, value []byte) {
+	key, value = kind.Object(&w.buffer, serial, version)
+	if w.api.encrypted {
+		fillRandom(value, w.random)
+	}
+	return key, value
 }
 
 // commit applies the operation if the key still has the object's revision, and updates that revision.

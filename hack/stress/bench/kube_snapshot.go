@@ -51,7 +51,7 @@ func (t *kubeTrial) snapshot(ctx context.Context) (err error) {
 	if !t.isEtcd() {
 		backup = filepath.Join(dir, "backups")
 		args := append([]string{"backup", "create", "--to=" + backup}, access...)
-		if took, err = t.timeCommand(ctx, "backup", t.raftsman, args); err != nil {
+		if took, err = t.timeCommand(ctx, "backup", t.subject.program, args); err != nil {
 			return err
 		}
 	}
@@ -84,9 +84,9 @@ func (t *kubeTrial) restore(ctx context.Context, backup, dir string) (err error)
 
 	alone := ports.Members(dir)[:1]
 	m := alone[0]
-	program := t.raftsman
+	program := t.subject.program
 	args := []string{"restore", "--from=" + backup, "--initial-advertise-peer-urls=http://" + m.Peer}
-	node := slices.Concat(strings.Fields(t.raftsman), m.Args(alone))
+	node := slices.Concat(strings.Fields(t.subject.program), m.Args(alone))
 	if t.isEtcd() {
 		peer := "http://" + m.Peer
 		program = t.etcdutl

@@ -200,7 +200,7 @@ func newWriters(api *apiServer, n, pods int, seed uint64) []*writer {
 
 // loadObjects creates the Pods and the Lease objects, each with a transaction of its own.
 func (t *kubeTrial) loadObjects(ctx context.Context) error {
-	t.api = &apiServer{kinds: t.kinds}
+	t.api = &apiServer{kinds: t.kinds, encrypted: t.encrypted}
 	t.writers = newWriters(t.api, t.clients, t.pods, t.seed)
 	if err := t.connectWriters(writePatience, 0, 1, 2); err != nil {
 		return err

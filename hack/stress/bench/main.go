@@ -56,14 +56,15 @@ type options struct {
 	plan
 }
 
+const beforeUsage = "another raftsman program to compare with; with --etcd as well, there are two tables"
+
 func parse(args []string) (options, error) {
 	var o options
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program")
 	f.StringVar(&o.etcd, "etcd", "",
 		"the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
-	f.StringVar(&o.before, "before", "",
-		"another raftsman program to compare with; with --etcd as well, there are two tables")
+	f.StringVar(&o.before, "before", "", beforeUsage)
 	f.BoolVar(&o.observed, "observed", false,
 		"ask Raftsman's members what an open live page and Prometheus ask, during the whole run")
 	f.BoolVar(&o.tls, "tls", false, "use mutual TLS on the peer and client ports of all systems")
@@ -278,6 +279,7 @@ func (o *options) systems() ([]system, error) {
 		}
 		s := x.make(program)
 		s.Name, s.TLS = x.name, o.tls && x.name != "plain"
+		s.program = x.command
 		s.observed = o.observed && x.name == "raftsman"
 		all = append(all, s)
 	}
