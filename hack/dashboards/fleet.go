@@ -6,7 +6,8 @@ import (
 )
 
 const (
-	// allMembers selects the series of the members in the chosen namespaces, and allClusters those of the operator.
+	// allMembers selects the series of the members in the chosen namespaces, and allClusters the series of the
+	// operator.
 	allMembers  selector = `job=~"etcd/.+/.+", namespace=~"$namespace"`
 	allClusters selector = `namespace=~"$namespace"`
 

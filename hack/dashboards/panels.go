@@ -90,7 +90,7 @@ func problems(title, description, color, expr string) panel {
 	return figure(title, description, units.Short, "count("+expr+") or vector(0)").Thresholds(colors("green", color))
 }
 
-// colors returns the colors of the values up to 0, of 1, and so on. The last one is also that of higher values.
+// colors returns the colors of the values up to 0, of 1, and so on. The last one is also the color of higher values.
 func colors(names ...string) *dashboard.ThresholdsConfigBuilder {
 	steps := []dashboard.Threshold{{Color: names[0]}}
 	for i, name := range names[1:] {

@@ -90,7 +90,7 @@ func networkCommands(o *options) []*cobra.Command {
 		{
 			Use:   "partition NODE OTHER…",
 			Short: "Drop all traffic between a node and other nodes, Pods included",
-			Long: `Partition drops all traffic between a node and other nodes, including that of their Pods and of
+			Long: `Partition drops all traffic between a node and other nodes, including traffic of their Pods and of
 open connections, until heal. To separate the node from the control plane too, name node 0 among the others. No
 process is stopped.`,
 			Args: cobra.MinimumNArgs(2),
@@ -111,7 +111,7 @@ process is stopped.`,
 		onPod(o, (*cluster.Cluster).Isolate, &cobra.Command{
 			Use:   "isolate POD",
 			Short: "Drop all traffic of a Pod",
-			Long: `Isolate drops all traffic from and to a Pod, including that of open connections. Its own node
+			Long: `Isolate drops all traffic from and to a Pod, including the traffic of open connections. Its own node
 still reaches it, so the kubelet's probes pass and kubectl exec and port-forward work. The isolation ends with rejoin
 or with the Pod; it survives restarts of the containers.`,
 		}),

@@ -75,11 +75,11 @@ func (s *suite) access(t *testing.T) {
 	})
 
 	s.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, api.AnnotationRotateRoots+"=1")
-	s.until(t, "the trust bundle has the old and the new root", func(ctx context.Context) error {
+	s.until(t, "the trust bundle has the old and the new CA", func(ctx context.Context) error {
 		text, err := s.k.Run(ctx, s.k.Kubectl, "get", "clustertrustbundle", bundle, "-o",
 			"jsonpath={.spec.trustBundle}")
 		if n := strings.Count(text, "BEGIN CERTIFICATE"); err == nil && n != 2 {
-			err = fmt.Errorf("it has %d roots", n)
+			err = fmt.Errorf("it has %d CAs", n)
 		}
 		return err
 	})

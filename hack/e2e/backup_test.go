@@ -303,8 +303,8 @@ func (r running) watchSteal() (stop func() []history.Gap) {
 	}
 }
 
-// compareLatency compares the p99 of all busy periods with that of all idle ones. It leaves out the stolen seconds of
-// both: a few of them decide the p99, and would let the comparison pass or fail by chance.
+// compareLatency compares the p99 of all busy periods with the p99 of all idle ones. It leaves out the stolen seconds
+// of both: a few of them decide the p99, and would let the comparison pass or fail by chance.
 func (c cluster) compareLatency(t *testing.T, all history.History, idle, busy, stolen []history.Gap) {
 	t.Helper()
 	compare := func(what string, h history.History, busy []history.Gap) float64 {

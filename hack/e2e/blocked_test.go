@@ -10,8 +10,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// userIDs are policies like those of OpenShift: they assign user IDs to the Pods of a namespace, and reject Pods with
-// other ones.
+// userIDs are policies like the policies of OpenShift: they assign user IDs to the Pods of a namespace, and reject Pods
+// with other ones.
 const userIDs = `
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy

@@ -75,7 +75,7 @@ func (c cluster) documented(t *testing.T, s section, replace ...string) string {
 	// The limit is for kubectl wait, whose own one is meant for real amounts of data.
 	setup := fmt.Sprintf(
 		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",
-		patience.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
+		waitLimit.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
 	out, err := c.k.Run(t.Context(), "bash", "-euc", setup+commands)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, c.describeData(t))
@@ -84,7 +84,8 @@ func (c cluster) documented(t *testing.T, s section, replace ...string) string {
 	return out
 }
 
-// describeData returns the state of the namespace, for a failure: the suite prints only that of the sample cluster.
+// describeData returns the state of the namespace, for a failure: the suite prints only the state of the sample
+// cluster.
 func (c cluster) describeData(t *testing.T) string {
 	objects, _ := c.k.Run(
 		t.Context(), c.k.Kubectl, "get", "-n", c.namespace, "raftclusters,raftbackups,raftbackupschedules", "-o",

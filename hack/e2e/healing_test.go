@@ -9,7 +9,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// provisioner is that of the development cluster.
+// provisioner is the provisioner of the development cluster.
 const provisioner = "raftsman.dev/devcluster"
 
 func (s *suite) nodeOffForGood(t *testing.T) { s.loseNode(t, "node-off", false) }

@@ -61,7 +61,7 @@ func (c cluster) load(t *testing.T) running {
 		Readers:         6,
 		WritesPerSecond: 200,
 		Timeout:         opLimit,
-		Patience:        retryUntilDone,
+		RetryFor:        retryUntilDone,
 		Redial:          redial,
 		Registers:       8,
 		Seed:            uint64(time.Now().UnixNano()),

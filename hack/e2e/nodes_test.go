@@ -220,8 +220,8 @@ func (s *suite) whilePartitioned(t *testing.T, node int, others []int, during fu
 	during()
 }
 
-// partition separates the leader's node from that of one follower. Both still reach the third node, so the leader keeps
-// its quorum, and the follower must not depose it although it receives no heartbeats.
+// partition separates the leader's node from the node of one follower. Both still reach the third node, so the leader
+// keeps its quorum, and the follower must not depose it although it receives no heartbeats.
 func (s *suite) partition(t *testing.T) {
 	const long = 20 * time.Second
 	c := s.demo()

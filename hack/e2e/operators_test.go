@@ -48,7 +48,7 @@ func (s *suite) statusLost(t *testing.T) {
 	c.oneCluster(t, 5, id)
 }
 
-// upgrade runs helm upgrade with the given values and without those of earlier upgrades.
+// upgrade runs helm upgrade with the given values and without the values of earlier upgrades.
 func (s *suite) upgrade(t *testing.T, values ...string) {
 	t.Helper()
 	args := s.release("upgrade", s.chart())

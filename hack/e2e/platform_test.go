@@ -10,7 +10,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// sidecarPolicy puts a container before that of the member in every Pod of a namespace, as Istio does.
+// sidecarPolicy puts a container before the container of the member in every Pod of a namespace, as Istio does.
 const sidecarPolicy = `
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy

@@ -93,7 +93,7 @@ func (p plugin) status(t *testing.T, args []string, code int, patterns ...string
 // start starts a command that runs until it is stopped. The returned function reads its output up to the next match.
 func (p plugin) start(t *testing.T, verb string, args ...string) (await func(pattern string) string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	cmd := p.command(ctx, verb, args...)
 	cmd.Stderr = p.out
 

@@ -22,7 +22,7 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// productionNamespace is that of labelPolicy.
+// productionNamespace is the namespace of labelPolicy.
 const productionNamespace = "production"
 
 // labelPolicy demands the label team on everything that the chart and the operator create. The exceptions are the

@@ -176,7 +176,7 @@ func checkRecovered(t *testing.T, h history.History, final map[string]string, on
 	return held, lost
 }
 
-// checkEarlierRounds checks that the keys of earlier rounds still exist, and adds those of this one.
+// checkEarlierRounds checks that the keys of earlier rounds still exist, and adds the keys of this one.
 func (c cluster) checkEarlierRounds(t *testing.T, kept map[string]bool, final map[string]string) {
 	t.Helper()
 	keys := c.keys(t, "run-")

@@ -53,7 +53,7 @@ func (s *suite) backdate(t *testing.T) builtRelease {
 	c.ready(t, 3)
 	c.patch(t, `{"spec":{"paused":true}}`)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 		defer cancel()
 		_, err := s.k.Run(ctx, s.k.Helm, s.release("upgrade", s.chart(), "--install")...)
 		if err == nil {

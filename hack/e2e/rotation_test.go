@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/hack/stress/load"
 )
 
-// rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its roots, and goes
+// rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its CAs, and goes
 // back to Allow, all under load. It rotates once, or repeatedly for the duration in RAFTSMAN_E2E_ROTATE.
 func (s *suite) rotation(t *testing.T) {
 	long, err := time.ParseDuration(cmp.Or(os.Getenv("RAFTSMAN_E2E_ROTATE"), "0s"))
@@ -41,7 +41,7 @@ func (s *suite) rotation(t *testing.T) {
 	r.during(planned, "Allow to Require", func() { c.setClientMode(t, api.TLSRequire) })
 	c.inPlainText().refuses(t)
 	for n, began := 1, time.Now(); n == 1 || time.Since(began) < long; n++ {
-		r.during(planned, fmt.Sprintf("rotation %d of both roots", n), func() { c.rotateRoots(t, fmt.Sprint(n)) })
+		r.during(planned, fmt.Sprintf("rotation %d of both CAs", n), func() { c.rotateCAs(t, fmt.Sprint(n)) })
 	}
 	r.during(planned, "Require to Allow", func() { c.setClientMode(t, api.TLSAllow) })
 	c.inPlainText().put(t, "plain", "again")
@@ -109,16 +109,16 @@ func (c cluster) followCredentials(t *testing.T) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// rotateRoots requests new roots and waits until no Secret contains an old certificate. The load keeps its connections,
+// rotateCAs requests new CAs and waits until no Secret contains an old certificate. The load keeps its connections,
 // so it would not notice a bad certificate: meanwhile new connections are made to all members, and each must work.
-func (c cluster) rotateRoots(t *testing.T, request string) {
+func (c cluster) rotateCAs(t *testing.T, request string) {
 	t.Helper()
 	before, paths := c.certificates(t), c.credentials(t)
 	c.kubectl(t, "annotate", "raftcluster", "-n", c.namespace, c.name, "--overwrite",
 		api.AnnotationRotateRoots+"="+request)
 	connections := 0
 
-	c.until(t, "the roots are replaced", func(context.Context) error {
+	c.until(t, "the CAs are replaced", func(context.Context) error {
 		at := c.own(connections % 3)
 		connections++
 

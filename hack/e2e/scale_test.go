@@ -67,7 +67,7 @@ func (c cluster) lead(t *testing.T, ordinal int) {
 	})
 }
 
-// volumes waits until the given number of volumes is left. Those of removed members are deleted.
+// volumes waits until the given number of volumes is left. The volumes of removed members are deleted.
 func (c cluster) volumes(t *testing.T, want int) {
 	t.Helper()
 	c.until(t, fmt.Sprintf("%d volumes are left", want), func(ctx context.Context) error {

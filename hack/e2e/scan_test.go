@@ -38,7 +38,7 @@ const (
 const (
 	// forAll are the probes of the kubelet, which has no certificate. They reveal only the verdict.
 	forAll = `(2381|8081) GET /(livez|healthz|readyz)(\?verbose)?: 200 OK: ok$`
-	// forCertified is what every certificate of the cluster's client root allows, even if it names no user.
+	// forCertified is what every certificate of the cluster's client CA allows, even if it names no user.
 	forCertified = `(2379|2381) GET /(metrics|version|health|livez|readyz)|2381 GET /v1/(status|activity)|` +
 		`2379 (gRPC /grpc.health|gRPC /etcdserverpb.Auth/AuthStatus|POST /v3/auth/status)`
 )

@@ -32,7 +32,7 @@ const (
 	release    = "raftsman"
 	repository = "localhost/raftsman"
 	clientTag  = "localhost/e2e-client:1"
-	patience   = 4 * time.Minute // for every action of the operator; test machines are often busy
+	waitLimit  = 4 * time.Minute // for every action of the operator; test machines are often busy
 	clientPort = 2379
 	orderPort  = 8080
 )
@@ -234,7 +234,7 @@ func (s *suite) needKubernetes(t *testing.T, least, feature string) {
 	}
 }
 
-// images builds Raftsman's image and that of the clients, and loads both on every node.
+// images builds Raftsman's image and the image of the clients, and loads both on every node.
 func (s *suite) images(ctx context.Context) error {
 	client := filepath.Join(s.dir, "e2e-client")
 	etcdctl, err := s.dev.Run(ctx, "tool", "etcdctl")
@@ -294,7 +294,7 @@ func (s *suite) apply(t *testing.T, yaml string, args ...string) {
 // until polls check until it returns nil. For changes of a RaftCluster, use reaches, which watches it.
 func (s *suite) until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	if err := kube.Until(t.Context(), patience, s.out, what, check); err != nil {
+	if err := kube.Until(t.Context(), waitLimit, s.out, what, check); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -333,7 +333,7 @@ func (c cluster) get(t *testing.T) *api.RaftCluster {
 // reaches watches the RaftCluster until check returns nil.
 func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster) error) *api.RaftCluster {
 	t.Helper()
-	limit := time.NewTimer(patience)
+	limit := time.NewTimer(waitLimit)
 	defer limit.Stop()
 
 	progress := time.NewTicker(15 * time.Second)
@@ -354,7 +354,7 @@ func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster)
 			c.say("  waiting for %ds: %s (%v): %s", int(time.Since(began).Seconds()), what, err, kube.Brief(live))
 		case <-limit.C:
 			t.Fatalf("%s/%s: %s: still waiting after %v: %v\n%s",
-				c.namespace, c.name, what, patience, err, kube.Brief(live))
+				c.namespace, c.name, what, waitLimit, err, kube.Brief(live))
 		case <-t.Context().Done():
 			t.Fatal(t.Context().Err())
 		}

@@ -221,7 +221,7 @@ func (s *suite) stoppedLong(t *testing.T) {
 		for i := range most {
 			first := c.logStart(t, leader.Name)
 			if first > before.Last+inFlight+1 {
-				c.say("  the leader's log begins at index %d, that of %s ends at %d",
+				c.say("  the leader's log begins at index %d, the log of %s ends at %d",
 					first, c.pod(victim).Name, before.Last)
 				return
 			}

@@ -123,7 +123,7 @@ func layer(stack []string, folder string) int {
 	return -1
 }
 
-// TestImportsRunOneWay holds the rules for all code of the product. Tests may import any layer, except that those of
+// TestImportsRunOneWay holds the rules for all code of the product. Tests may import any layer, except that tests of
 // the operator know a member only by its contracts in api.
 func TestImportsRunOneWay(t *testing.T) {
 	for _, file := range sources(t) {

@@ -130,7 +130,7 @@ func (p pattern) find(file source) []token.Position {
 }
 
 // TestOneStatementOneLine rejects the patterns in all modules, tests included. With -v it prints their numbers, and
-// that of long lines, which the linter lll rejects unless they cannot be broken.
+// the number of long lines, which the linter lll rejects unless they cannot be broken.
 func TestOneStatementOneLine(t *testing.T) {
 	files := sources(t)
 

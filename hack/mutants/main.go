@@ -2,7 +2,7 @@
 // overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE (FAILURE) in
 // N s" or "MISSED NAME".
 //
-// A planted bug consists of pieces of source and their replacements (see parseBugs). Each piece must occur exactly
+// A planted bug consists of snippets of source and their replacements (see parseBugs). Each snippet must occur exactly
 // once. If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs
 // and compiles them.
 package main
@@ -25,20 +25,20 @@ import (
 
 // options are the command's flags.
 type options struct {
-	only     string
-	patience time.Duration
-	simOnly  bool
-	all      bool
-	check    bool
+	only    string
+	timeout time.Duration
+	simOnly bool
+	all     bool
+	check   bool
 }
 
 func main() {
 	var o options
 	flag.StringVar(&o.only, "only", "", "plant only bugs whose name or file contains this, for instance controllers/")
-	flag.DurationVar(&o.patience, "patience", 5*time.Minute, "time limit of the simulator for each bug")
+	flag.DurationVar(&o.timeout, "timeout", 5*time.Minute, "time limit of the simulator for each bug")
 	flag.BoolVar(&o.simOnly, "sim-only", false, "run only the simulator")
 	flag.BoolVar(&o.all, "all", false, "run every suite, even after one has caught the bug")
-	flag.BoolVar(&o.check, "check", false, "only plant and compile: checks that the pieces still match the source")
+	flag.BoolVar(&o.check, "check", false, "only plant and compile: checks that the snippets still match the source")
 	flag.Parse()
 	if err := run(o); err != nil {
 		fmt.Fprintln(os.Stderr, "mutants:", err)
@@ -52,15 +52,15 @@ type suite struct {
 	args []string // of go test
 }
 
-// suites returns the suites in the order in which they run: the tests of the changed package, those of its
+// suites returns the suites in the order in which they run: the tests of the changed package, the tests of its
 // importers, and the simulator. For bugs of the operator, its tests on a real API server follow instead. The simulator
 // runs neither node/server nor node/backup. Bugs in the latter get the tests of backups and the archive.
 func suites(o options, b bug) []suite {
 	sim := suite{
 		"node/sim",
 		[]string{
-			"./node/sim", "-run", "TestSim", "-timeout", (o.patience + time.Minute).String(), "-sim.for",
-			o.patience.String(),
+			"./node/sim", "-run", "TestSim", "-timeout", (o.timeout + time.Minute).String(), "-sim.for",
+			o.timeout.String(),
 		},
 	}
 	if o.simOnly {
@@ -70,7 +70,7 @@ func suites(o options, b bug) []suite {
 	unit := func(name string, pkgs ...string) suite {
 		return suite{name, append([]string{"-failfast", "-timeout", "5m"}, pkgs...)}
 	}
-	home := filepath.Dir(b.pieces[0].file)
+	home := filepath.Dir(b.snippets[0].file)
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
 			unit(home, "./"+home),
@@ -127,7 +127,7 @@ func run(o options) error {
 	missed := 0
 	var problems []error
 	for _, b := range bugs {
-		if !strings.Contains(b.name+"\n"+b.pieces[0].file, o.only) {
+		if !strings.Contains(b.name+"\n"+b.snippets[0].file, o.only) {
 			continue
 		}
 		caught, err := tryBug(b, o)
@@ -219,7 +219,7 @@ func plant(b bug, dir string) (overlay string, err error) {
 	}
 
 	replace := map[string]string{} // original to changed file
-	for _, p := range b.pieces {
+	for _, p := range b.snippets {
 		original := filepath.Join(root, p.file)
 		text, err := os.ReadFile(cmp.Or(replace[original], original))
 		if err != nil {
@@ -228,7 +228,7 @@ func plant(b bug, dir string) (overlay string, err error) {
 
 		source := string(text)
 		if n := strings.Count(source, p.from); n != 1 {
-			return "", fmt.Errorf("%s contains the piece to be replaced %d times, want once: "+
+			return "", fmt.Errorf("%s contains the snippet to be replaced %d times, want once: "+
 				"the code has changed, adapt the planted bug:\n%s", p.file, n, p.from)
 		}
 

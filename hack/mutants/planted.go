@@ -13,12 +13,12 @@ var bugFiles embed.FS
 
 // bug is a planted bug. Each has occurred in a real system.
 type bug struct {
-	name   string
-	pieces []piece
+	name     string
+	snippets []snippet
 }
 
-// piece is a piece of source and its replacement.
-type piece struct {
+// snippet is a snippet of source and its replacement.
+type snippet struct {
 	file     string
 	from, to string
 }
@@ -26,7 +26,7 @@ type piece struct {
 // packages returns the packages that the bug changes.
 func (b bug) packages() []string {
 	var packages []string
-	for _, p := range b.pieces {
+	for _, p := range b.snippets {
 		packages = append(packages, "./"+filepath.Dir(p.file))
 	}
 	return packages
@@ -59,10 +59,10 @@ func planted() ([]bug, error) {
 //
 //	bug: NAME
 //	in: FILE
-//	-a piece of source, which may begin and end within a line
+//	-a snippet of source, which may begin and end within a line
 //	+its replacement, if it is not just deleted
 //
-// A piece and its replacement may have several lines. A bug may have several pieces, each with its line "in:".
+// A snippet and its replacement may have several lines. A bug may have several snippets, each with its line "in:".
 func parseBugs(text string) ([]bug, error) {
 	sections := strings.Split("\n"+text, "\nbug: ")
 	if _, _, err := parseLines(sections[0]); err != nil {
@@ -87,7 +87,7 @@ func parseBugs(text string) ([]bug, error) {
 			if from == "" {
 				return nil, fmt.Errorf("bug %q: nothing to replace in %s: add a line that begins with -", name, file)
 			}
-			b.pieces = append(b.pieces, piece{file: file, from: from, to: to})
+			b.snippets = append(b.snippets, snippet{file: file, from: from, to: to})
 		}
 		bugs = append(bugs, b)
 	}

@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestPiecesFitTheSource: each bug can be planted into the current source, and the result is valid Go syntax. Use
+// TestSnippetsFitTheSource: each bug can be planted into the current source, and the result is valid Go syntax. Use
 // -check to compile them as well.
-func TestPiecesFitTheSource(t *testing.T) {
+func TestSnippetsFitTheSource(t *testing.T) {
 	t.Chdir("../..")
 	bugs, err := planted()
 	if err != nil || len(bugs) == 0 {
@@ -32,7 +32,7 @@ func TestPiecesFitTheSource(t *testing.T) {
 			continue
 		}
 
-		for _, p := range b.pieces {
+		for _, p := range b.snippets {
 			at := filepath.Join(dir, strings.ReplaceAll(p.file, "/", "_"))
 			text, err := os.ReadFile(at)
 			if err != nil {
@@ -47,7 +47,7 @@ func TestPiecesFitTheSource(t *testing.T) {
 
 func TestParseBugs(t *testing.T) {
 	got, err := parseBugs("# comment\n\nbug: one\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
-	want := []bug{{"one", []piece{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}}}
+	want := []bug{{"one", []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}

@@ -65,7 +65,7 @@ func fromDevcluster(ctx context.Context, name string) (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// devclusterDir searches upwards from the working directory, which for a test is that of its package.
+// devclusterDir searches upwards from the working directory, which for a test is the directory of its package.
 func devclusterDir() (string, error) {
 	dir, err := os.Getwd()
 	if err != nil {

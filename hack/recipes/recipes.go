@@ -21,8 +21,8 @@ import (
 // manifest matches a code block with a RaftCluster.
 var manifest = regexp.MustCompile("(?s)```yaml\n(apiVersion: raftsman.dev/.*?)```")
 
-// Manifests returns the RaftCluster of each recipe by its heading. root is that of the repository. It fails if the page
-// cannot be read, has no recipe, or has a section without exactly one RaftCluster.
+// Manifests returns the RaftCluster of each recipe by its heading. root is the root of the repository. It fails if the
+// page cannot be read, has no recipe, or has a section without exactly one RaftCluster.
 func Manifests(root string) (map[string][]byte, error) {
 	page, err := os.ReadFile(filepath.Join(root, "docs", "recipes.md"))
 	if err != nil {
@@ -61,7 +61,7 @@ func Cluster(root, heading string) (*api.RaftCluster, error) {
 }
 
 // Grant does for running members what the operator does for the spec.access of a RaftCluster, as if all its Secrets
-// held one password. url is that of a member's admin port. It returns the errors of bcrypt and of the member.
+// held one password. url is the URL of a member's admin port. It returns the errors of bcrypt and of the member.
 func Grant(ctx context.Context, member admin.Client, url string, c *api.RaftCluster, password string) error {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
 	if err != nil {

@@ -25,7 +25,7 @@ type jsonRequest map[string]any
 // send returns the decoder for the responses to a request, which must have a status.
 func (a *apisix) send(path string, body jsonRequest, wantStatus int) *json.Decoder {
 	a.t.Helper()
-	ctx, cancel := context.WithTimeout(a.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(a.t.Context(), waitLimit)
 	a.t.Cleanup(cancel)
 
 	text, err := json.Marshal(body)

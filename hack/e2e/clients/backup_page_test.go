@@ -235,7 +235,7 @@ func (p *backupPage) checkLocal() {
 	_, port, _ := strings.Cut(m.Client, ":")
 	process, err := launch.Start(m.Log, p.shell(p.block("raftsman local")+" --base-port="+port)...)
 	must(p.t, err)
-	defer func() { must(p.t, launch.Stop(patience, process)) }()
+	defer func() { must(p.t, launch.Stop(waitLimit, process)) }()
 
 	base, err := strconv.Atoi(port)
 	must(p.t, err)

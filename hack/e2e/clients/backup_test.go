@@ -115,7 +115,7 @@ func (b *backupTest) restore(target *store, flags ...string) []string {
 
 // execute runs raftsman. It gets no credentials from the environment of the test.
 func (b *backupTest) execute(args []string) (string, error) {
-	ctx, cancel := context.WithTimeout(b.Context(), patience)
+	ctx, cancel := context.WithTimeout(b.Context(), waitLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, b.programs.path(raftsman), args...)
 	// A machine's identity is requested from this address, which refuses connections.
@@ -413,7 +413,7 @@ func testVanishedBucket(b *backupTest) {
 	b.fails(b.create(location, "a"), "s3://vanished-bucket/shop/", "/data/a-", "create the bucket")
 }
 
-// useOwnServer replaces the shared server by a new one. wrapper is that of newS3Server.
+// useOwnServer replaces the shared server by a new one. wrapper is passed to newS3Server.
 func (b *backupTest) useOwnServer(wrapper ...string) {
 	b.s3 = newS3Server(b.T, b.programs, wrapper...)
 	must(b.T, b.s3.client.MakeBucket(b.Context(), b.bucket, minio.MakeBucketOptions{}))
@@ -458,7 +458,7 @@ func testStopped(b *backupTest) {
 	})
 
 	cmd := exec.CommandContext(ctx, b.programs.path(raftsman), b.create(location, "a")...)
-	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, patience
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, waitLimit
 	out, _ := cmd.CombinedOutput() // the output shows the failure
 	wantTexts(b.T, string(out), "raftsman backup create was stopped by a signal", "run it again")
 	b.wantBackups()

@@ -32,7 +32,7 @@ type flags struct {
 
 var asked = flags{
 	perf: flag.Bool("clients.perf", false, "also run `etcdctl check perf`, for a minute on each system"),
-	keys: flag.Int("clients.keys", 5000, "number of keys in snapshots, besides those of the random history"),
+	keys: flag.Int("clients.keys", 5000, "number of keys in snapshots, besides the keys of the random history"),
 	seed: flag.Uint64("clients.seed", 0, "seed of the random history in snapshots; 0 is a random one"),
 }
 

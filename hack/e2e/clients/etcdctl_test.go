@@ -137,7 +137,7 @@ func compare(t *testing.T, s *step, theirs, ours *terminal) {
 
 // run runs one command together with its additional lines.
 func (c *terminal) run(ctx context.Context, s *step) outcome {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 
 	cmd, err := c.command(ctx, s.command)
@@ -164,7 +164,7 @@ func (c *terminal) run(ctx context.Context, s *step) outcome {
 
 	failed := cmd.Wait() != nil && !s.waits()
 	if ctx.Err() != nil {
-		err = errors.Join(err, fmt.Errorf("%s: the command did not exit within %v", c.g.system, patience))
+		err = errors.Join(err, fmt.Errorf("%s: the command did not exit within %v", c.g.system, waitLimit))
 	}
 
 	raw := out.text()

@@ -70,7 +70,7 @@ func normalJSON(s string) string {
 // request sends one line of the file and returns the response as text. For a stream, it returns the given number of
 // lines.
 func request(ctx context.Context, address, line string, lines int) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 
 	path, body, post := strings.Cut(line, " ")

@@ -49,7 +49,7 @@ func TestGo(t *testing.T) {
 				{"recipes", (*session).recipes},
 			} {
 				t.Run(part.name, func(t *testing.T) {
-					ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+					ctx, cancel := context.WithTimeout(t.Context(), 2*waitLimit)
 					defer cancel()
 					c := g.dial(g.members...)
 					defer c.Close()

@@ -23,9 +23,9 @@ import (
 
 // The size of the group and the time limits.
 const (
-	size     = members.Size
-	patience = time.Minute     // for any condition
-	each     = 3 * time.Second // for one attempt
+	size      = members.Size
+	waitLimit = time.Minute     // for any condition
+	each      = 3 * time.Second // for one attempt
 )
 
 // group is a group of three members of etcd or Raftsman. The test starts and kills their processes. After newGroup,
@@ -207,7 +207,7 @@ func (g *group) kill(members ...*member) {
 
 		select {
 		case <-m.process.Ended():
-		case <-time.After(patience):
+		case <-time.After(waitLimit):
 			g.t.Errorf("%s does not exit", m.Name)
 		}
 
@@ -232,9 +232,9 @@ func (g *group) close(ports *members.Ports) {
 // until polls is until it returns nil. It fails the test after a minute.
 func (g *group) until(what string, is func(context.Context) error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitLimit)
 	defer cancel()
 	if err := members.Poll(ctx, each, is); err != nil {
-		g.t.Fatalf("%s: timeout after %v: %s: %v", g.system, patience, what, err)
+		g.t.Fatalf("%s: timeout after %v: %s: %v", g.system, waitLimit, what, err)
 	}
 }

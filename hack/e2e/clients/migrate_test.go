@@ -50,8 +50,8 @@ func migrationPage(t *testing.T) map[string][]string {
 	return page
 }
 
-// TestMigrationPage fails if docs/migration.md has a command that no test runs. Package kubestore runs those of the
-// example and of the way back, and the end-to-end tests cover the operator.
+// TestMigrationPage fails if docs/migration.md has a command that no test runs. Package kubestore runs the commands of
+// the example and of the way back, and the end-to-end tests cover the operator.
 func TestMigrationPage(t *testing.T) {
 	got := map[string]int{}
 	for section, commands := range migrationPage(t) {
@@ -392,7 +392,7 @@ func (s *store) expect(want string, revision int64, password string) {
 // history returns the events of a watch up to a revision.
 func (s *store) history(watch clientv3.WatchChan, last int64) (events []string) {
 	s.t.Helper()
-	limit := time.After(patience)
+	limit := time.After(waitLimit)
 	for revision := int64(0); revision < last; {
 		select {
 		case r, open := <-watch:
@@ -581,7 +581,7 @@ func (m *migration) cutOver() {
 }
 
 func (m *migration) wait() error {
-	limit := time.AfterFunc(patience, func() { _ = m.cmd.Process.Kill() }) // Wait reports the signal
+	limit := time.AfterFunc(waitLimit, func() { _ = m.cmd.Process.Kill() }) // Wait reports the signal
 	defer limit.Stop()
 	return m.cmd.Wait()
 }

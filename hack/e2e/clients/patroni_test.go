@@ -136,7 +136,7 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 	}
 
 	holder := pki.Leaf{CommonName: g.followRecipe("Patroni"), Client: true}
-	places := ports.Members("")
+	reserved := ports.Members("")
 	var all [2]*server
 	for i := range all {
 		// The user postgres cannot access the directories that testing creates.
@@ -152,8 +152,8 @@ func newServers(t *testing.T, g *group, ports *members.Ports) [2]*server {
 			t:        t,
 			name:     fmt.Sprintf("pg%d", i),
 			dir:      dir,
-			postgres: places[i].Client,
-			patroni:  places[i].Peer,
+			postgres: reserved[i].Client,
+			patroni:  reserved[i].Peer,
 			as:       as,
 		}
 
@@ -239,7 +239,7 @@ func (s *server) kill() {
 
 	// SIGQUIT is PostgreSQL's immediate shutdown. The next start runs crash recovery, and no shared memory remains.
 	_ = syscall.Kill(pid, syscall.SIGQUIT)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 
 	err = members.Poll(ctx, each, func(context.Context) error {

@@ -41,10 +41,10 @@ func TestRabbitMQ(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	places := ports.Members("")
+	reserved := ports.Members("")
 
 	// Erlang would start its port mapper as a daemon, which would outlive the test.
-	mapperPort := portOf(places[2].Client)
+	mapperPort := portOf(reserved[2].Client)
 	startProcessGroup(t, exec.Command("epmd", "-address", "127.0.0.1", "-port", mapperPort), t.TempDir())
 	g.until("the port mapper listens", func(ctx context.Context) error {
 		return exec.CommandContext(ctx, "epmd", "-port", mapperPort, "-names").Run()
@@ -55,7 +55,7 @@ func TestRabbitMQ(t *testing.T) {
 		b := broker{
 			name:       fmt.Sprintf("rabbit%d@localhost", i),
 			dir:        t.TempDir(),
-			port:       portOf(places[i].Peer),
+			port:       portOf(reserved[i].Peer),
 			mapperPort: mapperPort,
 		}
 		b.start(t, "localhost:"+portOf(g.members[i].Client), files) // RabbitMQ verifies only host names

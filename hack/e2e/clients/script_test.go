@@ -113,33 +113,33 @@ func words(text string) ([]string, error) {
 	for text = strings.TrimLeft(text, " "); text != ""; text = strings.TrimLeft(text, " ") {
 		word := ""
 		for text != "" && text[0] != ' ' {
-			piece, rest, err := quoted(text)
+			part, rest, err := quoted(text)
 			if err != nil {
 				return nil, err
 			}
-			word, text = word+piece, rest
+			word, text = word+part, rest
 		}
 		all = append(all, word)
 	}
 	return all, nil
 }
 
-// quoted returns the next piece of a word and the remaining text.
-func quoted(text string) (piece, rest string, err error) {
+// quoted returns the next part of a word and the remaining text.
+func quoted(text string) (part, rest string, err error) {
 	switch text[0] {
 	case '\'':
-		piece, rest, ok := strings.Cut(text[1:], "'")
+		part, rest, ok := strings.Cut(text[1:], "'")
 		if !ok {
 			return "", "", fmt.Errorf("missing closing quote: %s", text)
 		}
-		return piece, rest, nil
+		return part, rest, nil
 	case '"':
 		prefix, err := strconv.QuotedPrefix(text)
 		if err != nil {
 			return "", "", fmt.Errorf("missing closing quote: %s", text)
 		}
-		piece, err = strconv.Unquote(prefix)
-		return piece, text[len(prefix):], err
+		part, err = strconv.Unquote(prefix)
+		return part, text[len(prefix):], err
 	}
 	if i := strings.IndexAny(text, ` '"`); i >= 0 {
 		return text[:i], text[i:], nil

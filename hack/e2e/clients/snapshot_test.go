@@ -23,7 +23,7 @@ import (
 	"raftsman.dev/hack/stress/members"
 )
 
-// rootPassword is that of the user root in the stores of TestSnapshots.
+// rootPassword is the password of the user root in the stores of TestSnapshots.
 const rootPassword = "secret"
 
 // TestSnapshots moves a random history from each system to the other and back, with the commands of docs/backup.md.
@@ -113,7 +113,7 @@ func (s *store) connect(user, password string) {
 		Endpoints:   addresses(s.members),
 		Username:    user,
 		Password:    password,
-		DialTimeout: patience,
+		DialTimeout: waitLimit,
 		Logger:      zap.NewNop(),
 	})
 	s.must(err)
@@ -161,7 +161,7 @@ func (s *store) restore(file string, bump int64) {
 	s.run(rootPassword)
 }
 
-// fill writes keys of 100 bytes, in an order that differs from that of their revisions.
+// fill writes keys of 100 bytes, in an order that differs from the order of their revisions.
 func (s *store) fill(keys int) {
 	s.t.Helper()
 	const batch = 100
@@ -312,7 +312,7 @@ func (s *store) digest() (text string, revision int64) {
 // eventsAt returns the events of a watcher that starts at a revision, which must have some.
 func (s *store) eventsAt(revision int64) (text string) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), waitLimit)
 	defer cancel()
 	r := <-s.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(revision))
 	s.must(errors.Join(r.Err(), ctx.Err()))

@@ -35,7 +35,7 @@ const askedFor = "RAFTSMAN_KUBESTORE"
 
 const (
 	namespace = "kubestore"
-	patience  = time.Minute // for any condition
+	waitLimit = time.Minute // for any condition
 	// compactEvery is the interval at which the API server compacts the store, short enough to happen during the test.
 	// As with any etcd, watches and paged lists cannot continue at a compacted revision.
 	compactEvery = 20 * time.Second
@@ -104,7 +104,7 @@ func TestKubeStore(t *testing.T) {
 
 	s.leases(t)
 	s.compacted(t)
-	s.claims(t)
+	s.checkMetrics(t)
 	s.ready(t)
 	s.equal(t)
 	s.say("in %v the leader was killed %d times; longest time without an acknowledgement: %v",
@@ -219,7 +219,7 @@ func (s *stage) ready(t *testing.T) {
 
 func (s *stage) until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	if err := kube.Until(t.Context(), patience, s.out, what, check); err != nil {
+	if err := kube.Until(t.Context(), waitLimit, s.out, what, check); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -256,14 +256,14 @@ func (s *stage) compacted(t *testing.T) {
 	}
 }
 
-// claims checks the API server's metrics.
-func (s *stage) claims(t *testing.T) {
+// checkMetrics checks the API server's metrics.
+func (s *stage) checkMetrics(t *testing.T) {
 	t.Helper()
 	m, err := scrape(t.Context(), s.web, s.url+"/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range claims(m, s.consistent, s.raw) {
+	for _, c := range expectations(m, s.consistent, s.raw) {
 		s.say("the API server's metrics: %s: %v", c.says, c.value)
 		if c.value < c.atLeast || c.value > c.atMost {
 			t.Errorf("the API server's metrics: %s: %v, want %v to %v", c.says, c.value, c.atLeast, c.atMost)

@@ -168,8 +168,8 @@ func (l *ledger) delays(acked map[string]time.Time, deleted bool) []time.Duratio
 	return all
 }
 
-// strangers returns the number of known objects that the test has not created.
-func (l *ledger) strangers(made map[string]bool) int {
+// unexpected returns the number of known objects that the test has not created.
+func (l *ledger) unexpected(made map[string]bool) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	n := 0
@@ -241,7 +241,7 @@ func TestLedgerCounts(t *testing.T) {
 	if !slices.Equal(d, []time.Duration{0, 3 * time.Millisecond}) {
 		t.Errorf("delays %v", d)
 	}
-	if n := l.strangers(map[string]bool{"a": true}); n != 1 {
-		t.Errorf("%d strangers, want b alone", n)
+	if n := l.unexpected(map[string]bool{"a": true}); n != 1 {
+		t.Errorf("%d unexpected objects, want b alone", n)
 	}
 }

@@ -89,16 +89,16 @@ func get(ctx context.Context, web *http.Client, url string) (string, error) {
 	return string(text), err
 }
 
-// claim is a range in which a metric of the API server must be.
-type claim struct {
+// expectation is a range in which a metric of the API server must be.
+type expectation struct {
 	says    string
 	value   float64
 	atLeast float64
 	atMost  float64
 }
 
-// claims returns the conditions that prove that the API server uses Raftsman as it uses etcd 3.7. lists is the number
-// of consistent lists of the cached kind, direct that of the direct kind.
+// expectations returns the conditions that prove that the API server uses Raftsman as it uses etcd 3.7. lists is the
+// number of consistent lists of the cached kind, direct the number for the direct kind.
 //
 // Streamed ranges are counted in three places: by the gRPC client (method RangeStream, by code), by the storage layer
 // as the operation listStream, and as lists with streamed="true". A single Unimplemented error would disable streaming
@@ -108,7 +108,7 @@ type claim struct {
 // bookmarks. Periodic bookmarks start only after ten minutes, so the first ones must be responses. The API server sends
 // progress requests only if the Status.version of every endpoint is one that supports them. It serves a consistent list
 // from its cache (consistent_read_total without fallback) only if the response arrived in time.
-func claims(m metrics, lists, direct int) []claim {
+func expectations(m metrics, lists, direct int) []expectation {
 	const (
 		handled = "grpc_client_handled_total"
 		listed  = "apiserver_storage_list_duration_seconds_count"
@@ -122,7 +122,7 @@ func claims(m metrics, lists, direct int) []claim {
 	unbounded := 1e18
 	range1 := `grpc_method="RangeStream"`
 
-	return []claim{
+	return []expectation{
 		{"successful streamed ranges", m.sum(handled, range1, `grpc_code="OK"`), float64(direct), unbounded},
 		{"streamed ranges with the error Unimplemented", m.sum(handled, range1, `grpc_code="Unimplemented"`), 0, 0},
 		{"lists by stream", m.sum(asked, `operation="listStream"`), float64(direct), unbounded},

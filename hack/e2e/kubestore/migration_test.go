@@ -372,7 +372,7 @@ func (p *process) await(pattern string) (match []string) {
 // wait waits until the command has exited, and fails the test unless it has succeeded.
 func (p *process) wait() {
 	p.m.t.Helper()
-	limit := time.AfterFunc(patience, func() { _ = p.cmd.Process.Kill() }) // Wait reports the signal
+	limit := time.AfterFunc(waitLimit, func() { _ = p.cmd.Process.Kill() }) // Wait reports the signal
 	defer limit.Stop()
 	p.m.must(p.cmd.Wait())
 }

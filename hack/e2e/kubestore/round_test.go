@@ -78,7 +78,7 @@ func (s *stage) account(t *testing.T, what string, w *work, totals *figures) {
 func (s *stage) heard(t *testing.T, names map[string][]string, w *work, deleted bool) {
 	t.Helper()
 	for _, i := range s.informers {
-		limit := time.NewTimer(patience)
+		limit := time.NewTimer(waitLimit)
 		defer limit.Stop()
 
 		for {
@@ -92,7 +92,7 @@ func (s *stage) heard(t *testing.T, names map[string][]string, w *work, deleted 
 				continue
 			case <-limit.C:
 				t.Errorf("the watch of %s lacks events of %d objects after %v (deleted: %v), such as %s",
-					i.kind.name, n, patience, deleted, example)
+					i.kind.name, n, waitLimit, deleted, example)
 			}
 
 			break

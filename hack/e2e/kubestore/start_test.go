@@ -32,9 +32,9 @@ const (
 	startCRDs   = 100
 	startPods   = 20_000
 	podBytes    = 10_000
-	// startPatience is the time limit of each step. Decoding the Pods alone takes the API server many seconds.
-	startPatience = 3 * time.Minute
-	crdGroup      = "kubestore.example.com"
+	// startTimeout is the time limit of each step. Decoding the Pods alone takes the API server many seconds.
+	startTimeout = 3 * time.Minute
+	crdGroup     = "kubestore.example.com"
 )
 
 // largeStart is the state of TestLargeStart.
@@ -92,7 +92,7 @@ func (s *largeStart) must(err error) {
 // await polls a condition. It fails the test at once if a member exits.
 func (s *largeStart) await(what string, check func(context.Context) error) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), startPatience)
+	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
 	defer cancel()
 
 	tick := time.NewTicker(250 * time.Millisecond)
@@ -102,7 +102,7 @@ func (s *largeStart) await(what string, check func(context.Context) error) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			s.t.Fatalf("timeout after %v: %s: %v", startPatience, what, err)
+			s.t.Fatalf("timeout after %v: %s: %v", startTimeout, what, err)
 		}
 	}
 	s.must(s.group.Ended())
@@ -159,7 +159,7 @@ func (s *largeStart) storeObjects() {
 }
 
 func (s *largeStart) put(ctx context.Context, key string, value []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 	_, err := s.kv.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
 	return err
@@ -271,7 +271,7 @@ func (s *largeStart) checkMetrics() {
 	pods := m.sum(cacheStarts, `group=""`, `resource="pods"`)
 	custom := m.sum(cacheStarts, fmt.Sprintf("group=%q", crdGroup))
 	if pods != 1 || custom != startCRDs {
-		s.t.Errorf("the cache of Pods was filled %v times, and those of the CRDs %v times; want 1 and %d",
+		s.t.Errorf("the cache of Pods was filled %v times, and the caches of the CRDs %v times; want 1 and %d",
 			pods, custom, startCRDs)
 	}
 

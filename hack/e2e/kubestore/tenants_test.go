@@ -36,7 +36,7 @@ import (
 // envTenants names the Raftsman binary, and enables TestTenants.
 const envTenants = "RAFTSMAN_KUBESTORE_TENANTS"
 
-// kamaji makes the calls of Kamaji's driver for etcd. It has nothing but the Secret with the shared root.
+// kamaji makes the calls of Kamaji's driver for etcd. It has nothing but the Secret with the shared CA.
 type kamaji struct {
 	t      *testing.T
 	group  *members.Group
@@ -54,7 +54,7 @@ type tenant struct {
 
 func (x tenant) prefix() string { return "/" + x.name + "/" }
 
-// TestTenants runs two API servers on one cluster, and removes one. The name of one begins with that of the other.
+// TestTenants runs two API servers on one cluster, and removes one. The name of one begins with the name of the other.
 func TestTenants(t *testing.T) {
 	binary := os.Getenv(envTenants)
 	if binary == "" {
@@ -127,7 +127,7 @@ func newKamaji(t *testing.T, binary string) *kamaji {
 
 func (k *kamaji) await(what string, check func(context.Context) error) {
 	k.t.Helper()
-	ctx, cancel := context.WithTimeout(k.t.Context(), startPatience)
+	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
 	defer cancel()
 	if err := k.group.Await(ctx, check); err != nil {
 		k.t.Fatalf("%s: %v", what, err)
@@ -252,7 +252,7 @@ func (k *kamaji) createAndList(x tenant, name, want string) {
 
 // checkDenied checks that the certificate of a tenant gives no access to a prefix, to all keys, or to the users.
 func (k *kamaji) checkDenied(x tenant, prefix string) {
-	ctx, cancel := context.WithTimeout(k.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(k.t.Context(), waitLimit)
 	defer cancel()
 
 	denied := k.expect(rpctypes.ErrPermissionDenied)

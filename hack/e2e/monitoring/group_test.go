@@ -31,7 +31,7 @@ const (
 	namespace   = "shop"
 	clusterName = "demo"
 	diskBytes   = 256 << 20
-	patience    = 90 * time.Second
+	waitLimit   = 90 * time.Second
 )
 
 // group is a cluster of three processes with TLS on all ports, small disks, and an archive.
@@ -198,7 +198,7 @@ func (g *group) job() prometheus.Job {
 
 func (g *group) until(what string, check func(context.Context) error) {
 	g.t.Helper()
-	if err := kube.Until(g.t.Context(), patience, g.t.Output(), what, check); err != nil {
+	if err := kube.Until(g.t.Context(), waitLimit, g.t.Output(), what, check); err != nil {
 		g.t.Fatal(err)
 	}
 }

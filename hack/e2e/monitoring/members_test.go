@@ -69,7 +69,7 @@ func (m monitored) answerQueries() {
 	queries = append(queries, etcdQueries()...)
 	m.until("all queries have an answer", func(ctx context.Context) error { return m.prometheus.Answers(ctx, queries) })
 
-	// Those of the runbooks may be empty while all is well.
+	// The queries of the runbooks may be empty while all is well.
 	runbooks, err := docpage.Scripts("../../../docs/runbooks.md")
 	nodetest.NoError(m.t, err)
 	for heading, script := range runbooks {
@@ -83,8 +83,8 @@ func (m monitored) answerQueries() {
 	}
 }
 
-// etcdQueries are of the kinds that dashboards and alerts for etcd use. Those of alerts ask for the healthy side of the
-// threshold.
+// etcdQueries are of the kinds that dashboards and alerts for etcd use. The queries of alerts ask for the healthy side
+// of the threshold.
 func etcdQueries() []string {
 	const job = `job=~".*etcd.*"`
 	const watch = `grpc_service="etcdserverpb.Watch", grpc_type="bidi_stream"`

@@ -65,7 +65,7 @@ func openBrowser(t *testing.T, url string) *browser {
 
 func run[T any](b *browser, action chromedp.Action[T]) T {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, patience)
+	ctx, cancel := context.WithTimeout(b.ctx, waitLimit)
 	defer cancel()
 
 	result, err := chromedp.Run(ctx, action)

@@ -28,8 +28,8 @@ const (
 	envScreenshots = "RAFTSMAN_PAGE_SCREENSHOTS" // the directory for the pictures
 )
 
-// patience bounds every wait.
-const patience = 90 * time.Second
+// waitLimit bounds every wait.
+const waitLimit = 90 * time.Second
 
 // cluster is a running `raftsman local`.
 type cluster struct {
@@ -105,7 +105,7 @@ func reservePorts(t *testing.T) (base int) {
 	return base
 }
 
-func (c *cluster) stop() { must(c.t, launch.Stop(patience, c.process)) }
+func (c *cluster) stop() { must(c.t, launch.Stop(waitLimit, c.process)) }
 
 // status asks a member itself, without the page.
 func (c *cluster) status(name string) (admin.Status, error) {
@@ -158,10 +158,10 @@ func keepWriting(ctx context.Context, client *clientv3.Client) {
 
 func eventually(t *testing.T, what string, condition func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
 
-	if err := members.Poll(ctx, patience, condition); err != nil {
+	if err := members.Poll(ctx, waitLimit, condition); err != nil {
 		t.Fatalf("%s: %v", what, err)
 	}
 }

@@ -49,7 +49,7 @@
 //	mixed, 4 gets to 1 put          random keys
 //	watch, put to event             64 keys with one watcher each; from the start of the put until its event
 //	watch, fan-out to 1000          four clients put below a prefix with 1000 watchers on 100 streams, and wait
-//	                                until all have the event; rate and latency are those of events
+//	                                until all have the event; rate and latency refer to events
 //	lease keep-alive                256 clients, each with its own lease and stream
 //	put 1 KiB, 1, 64, 1000 clients  a separate set of keys
 //
@@ -69,7 +69,7 @@
 //
 //	rate             successful operations per second
 //	server CPU each  user and system time of the three members (/proc/PID/stat) per operation
-//	log fsyncs       fsyncs of the three members' logs per second, as they count them; without those of the store
+//	log fsyncs       fsyncs of the three members' logs per second, as they count them; without the fsyncs of the store
 //	entries a sync   log entries per fsync for Raftsman; for etcd, committed proposals per fsync of the log
 //	written to disk  bytes per operation that the whole disk counts, so nothing else should write to it
 //	anonymous        memory (RssAnon) of the three members with that many keys; peak: the largest sum;
@@ -82,7 +82,7 @@
 // # The table
 //
 // Figures are the medians of the pairs, with the minimum and maximum next to them. A ratio is Raftsman's figure divided
-// by that of etcd in the same pair. The last column shows the bar for the ratio, and whether it is met. The bars
+// by the figure of etcd in the same pair. The last column shows the bar for the ratio, and whether it is met. The bars
 // are: at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client);
 // at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
 // memory. A row with history must also reach half of Raftsman's own fresh rate. A missed bar is not an error.
@@ -100,7 +100,8 @@
 // selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others still
 // run. Without etcd, the fixed rate is half of Raftsman's highest rate, unless --rate sets it. The plots are written to
 // bin/plots, or to --plots. The command does not start with too little free space (15 GB for 60,000 Pods), and ends a
-// run when less than 2 GB are left. The bytes written are those of the whole disk, so nothing else should write to it.
+// run when less than 2 GB are left. The bytes written are counted for the whole disk, so nothing else should write to
+// it.
 //
 // # Growth
 //
@@ -116,7 +117,7 @@
 // # Leases that expire together
 //
 //	make bench-leases                                Raftsman five times, etcd once; about a quarter of an hour
-//	make bench-leases LEASES_FLAGS='--runs 1 --leases 2000 --quiet 3s --capacity 2s --etcd='
+//	make bench-leases LEASES_FLAGS='--runs 1 --leases 2000 --baseline 3s --capacity 2s --etcd='
 //
 // This measures the capacity in puts per second and grants 100,000 leases with one key each. Their TTLs are chosen so
 // that all expire within the same second, apart from the delays of the grants, which are reported. It continues with

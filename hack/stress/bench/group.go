@@ -115,7 +115,7 @@ type group struct {
 }
 
 // start starts the system without data and waits until it has three voters that serve requests. cgroup is the control
-// group of its processes; nil for that of this process. The caller must call stop.
+// group of its processes; nil for the group of this process. The caller must call stop.
 func (p *place) start(ctx context.Context, s system, cgroup *members.Cgroup) (*group, error) {
 	if p.profiles != "" {
 		s.Flags = append(slices.Clone(s.Flags), s.profiled)
@@ -164,7 +164,7 @@ func (g *group) usage(ctx context.Context) (sum usage, err error) {
 }
 
 // metered calls do and adds what the members have used meanwhile to its result. If profiles are enabled, it writes
-// those of the first d.
+// profiles of the first d.
 func (g *group) metered(
 	ctx context.Context,
 	workload string,

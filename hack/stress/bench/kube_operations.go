@@ -16,7 +16,7 @@ import (
 // updateWhile updates random Pods on the given members as long as more returns true. Its argument is the size of the
 // values written until then, in bytes.
 func (t *kubeTrial) updateWhile(ctx context.Context, more func(bytes int64) bool, on ...int) error {
-	if err := t.connectWriters(writePatience, on...); err != nil {
+	if err := t.connectWriters(writeTimeout, on...); err != nil {
 		return err
 	}
 

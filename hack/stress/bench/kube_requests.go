@@ -31,10 +31,10 @@ const (
 	podLifetime = 8
 )
 
-// A write is repeated after retryPause if an attempt fails, for at most writePatience.
+// A write is repeated after retryPause if an attempt fails, for at most writeTimeout.
 const (
-	retryPause    = 5 * time.Millisecond
-	writePatience = time.Minute
+	retryPause   = 5 * time.Millisecond
+	writeTimeout = time.Minute
 )
 
 // apiServer is the state that all writers share.
@@ -68,7 +68,7 @@ func (a *apiServer) leaseForEvent(ctx context.Context, conn *grpc.ClientConn) (i
 	defer lease.Unlock()
 
 	if lease.keys == 1000 || time.Since(lease.granted) > time.Minute {
-		err := a.retry(ctx, writePatience, func(ctx context.Context) error {
+		err := a.retry(ctx, writeTimeout, func(ctx context.Context) error {
 			granted, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3660})
 			lease.id = granted.GetID()
 			return err
@@ -92,7 +92,7 @@ func (a *apiServer) retry(ctx context.Context, limit time.Duration, attempt func
 		err := attempt(limited)
 		cancel()
 
-		if err == nil || ctx.Err() != nil || time.Since(began) > writePatience {
+		if err == nil || ctx.Err() != nil || time.Since(began) > writeTimeout {
 			return err
 		}
 		a.retries.Add(1)
@@ -111,8 +111,8 @@ type writer struct {
 
 	pods, leases []object
 	deleted      *object // the Pod to replace with the next write of a Pod, if any
-	turn         int     // number of writes of the mix, plus an offset
-	podTurn      int     // the same for those of Pods
+	step         int     // number of writes of the mix, plus an offset
+	podStep      int     // the same for writes of Pods
 	buffer       []byte
 }
 
@@ -125,10 +125,10 @@ type written struct {
 
 // next sends the next write of the mix.
 func (w *writer) next(ctx context.Context) (written, error) {
-	w.turn++
+	w.step++
 
 	// The factor spreads the types evenly over a round.
-	position := w.turn * 12 % writesPerRound
+	position := w.step * 12 % writesPerRound
 	switch {
 	case position < podWrites:
 		return w.nextPod(ctx)
@@ -145,13 +145,13 @@ func (w *writer) next(ctx context.Context) (written, error) {
 
 // nextPod updates, deletes or creates a Pod. A creation follows each deletion, so that the number of Pods is constant.
 func (w *writer) nextPod(ctx context.Context) (written, error) {
-	w.podTurn++
+	w.podStep++
 	if pod := w.deleted; pod != nil {
 		w.deleted = nil
 		*pod = w.api.newObject()
 		return w.putPod(ctx, pod)
 	}
-	if w.podTurn%podLifetime != 0 {
+	if w.podStep%podLifetime != 0 {
 		return w.updatePod(ctx)
 	}
 

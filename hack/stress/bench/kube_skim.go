@@ -27,7 +27,7 @@ func (skimCodec) Unmarshal(data mem.BufferSlice, response any) error {
 
 // skimmer is a summary of a message.
 type skimmer interface {
-	// field takes what it needs of a field. value is that of an integer, or else the number of bytes that follow in r.
+	// field takes what it needs of a field. value is an integer, or else the number of bytes that follow in r.
 	field(r *mem.Reader, number protowire.Number, value int) error
 }
 

@@ -33,16 +33,16 @@ func TestParseKube(t *testing.T) {
 	}
 }
 
-// inPieces returns the encoded message in buffers of seven bytes, without its last cut bytes.
-func inPieces(t *testing.T, message proto.Message, cut int) (data mem.BufferSlice) {
+// inChunks returns the encoded message in buffers of seven bytes, without its last cut bytes.
+func inChunks(t *testing.T, message proto.Message, cut int) (data mem.BufferSlice) {
 	t.Helper()
 	encoded, err := proto.Marshal(message)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	for piece := range slices.Chunk(encoded[:len(encoded)-cut], 7) {
-		data = append(data, mem.SliceBuffer(piece))
+	for chunk := range slices.Chunk(encoded[:len(encoded)-cut], 7) {
+		data = append(data, mem.SliceBuffer(chunk))
 	}
 	return data
 }
@@ -54,7 +54,7 @@ func TestSkim(t *testing.T) {
 
 	var p page
 	response := &pb.RangeResponse{Header: header, Kvs: []*mvccpb.KeyValue{first, second}, More: true, Count: 9}
-	if err := newSkimCodec().Unmarshal(inPieces(t, response, 0), &p); err != nil {
+	if err := newSkimCodec().Unmarshal(inChunks(t, response, 0), &p); err != nil {
 		t.Fatal(err)
 	}
 	if p.keys != 2 || p.valueBytes != 320 || p.newest != 900 || string(p.lastKey) != "second" || !p.more {
@@ -63,14 +63,14 @@ func TestSkim(t *testing.T) {
 
 	var n notification
 	events := &pb.WatchResponse{Header: header, Events: []*mvccpb.Event{{Kv: second}, {Kv: first, PrevKv: second}}}
-	if err := newSkimCodec().Unmarshal(inPieces(t, events, 0), &n); err != nil {
+	if err := newSkimCodec().Unmarshal(inChunks(t, events, 0), &n); err != nil {
 		t.Fatal(err)
 	}
 	if !slices.Equal(n.revisions, []int64{7, 900}) || n.canceled {
 		t.Errorf("the notification is %+v", n)
 	}
 
-	if err := newSkimCodec().Unmarshal(inPieces(t, events, 1), &n); err == nil {
+	if err := newSkimCodec().Unmarshal(inChunks(t, events, 1), &n); err == nil {
 		t.Error("a truncated message is accepted")
 	}
 }
@@ -146,7 +146,7 @@ func TestWriter(t *testing.T) {
 	w := newWriters(&apiServer{kinds: newKinds()}, 1, 60, 0)[0]
 	w.to = connections{conn, conn, conn}
 	w.attemptLimit = time.Hour
-	w.podTurn = 1 // the last write is then not a deletion
+	w.podStep = 1 // the last write is then not a deletion
 	if err := createObjects(t.Context(), w); err != nil {
 		t.Fatal(err)
 	}

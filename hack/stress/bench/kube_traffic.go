@@ -45,7 +45,7 @@ type traffic struct {
 	}
 }
 
-// timedWrite is a write with the time at which it was scheduled and that of its response, both since traffic.began.
+// timedWrite is a write with the time at which it was scheduled and the time of its response, both since traffic.began.
 type timedWrite struct {
 	written
 	due, done time.Duration
@@ -53,7 +53,7 @@ type timedWrite struct {
 
 // run sends the traffic. Watches go to one follower; full reads and compactions go to the other.
 func (tr *traffic) run(ctx context.Context, t *kubeTrial) error {
-	if err := t.connectWriters(writePatience, 0, 1, 2); err != nil {
+	if err := t.connectWriters(writeTimeout, 0, 1, 2); err != nil {
 		return err
 	}
 	reader, err := t.dial(t.followers[1])
@@ -167,9 +167,9 @@ func compactTo(ctx context.Context, conn *grpc.ClientConn, request *pb.Compactio
 	})
 }
 
-// insist calls do until it succeeds, for at most writePatience. An overloaded member may reject any request.
+// insist calls do until it succeeds, for at most writeTimeout. An overloaded member may reject any request.
 func insist(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, writePatience)
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 
 	return members.Poll(ctx, 0, do)

@@ -17,8 +17,8 @@ import (
 	"raftsman.dev/hack/stress/members"
 )
 
-// partPatience is the time limit of a part, in addition to the durations of the loads.
-const partPatience = 15 * time.Minute
+// partTimeout is the time limit of a part, in addition to the durations of the loads.
+const partTimeout = 15 * time.Minute
 
 // kubeTrial is one run of `bench kube` on one system.
 type kubeTrial struct {
@@ -78,7 +78,7 @@ func (t *kubeTrial) runParts(ctx context.Context) (err error) {
 }
 
 func (t *kubeTrial) runPart(ctx context.Context, p kubePart) error {
-	ctx, cancel := context.WithTimeout(ctx, partPatience+t.highest+t.fixed)
+	ctx, cancel := context.WithTimeout(ctx, partTimeout+t.highest+t.fixed)
 	defer cancel()
 
 	defer func() {
@@ -186,7 +186,7 @@ func together(ctx context.Context, writers []*writer, do func(context.Context, *
 func newWriters(api *apiServer, n, pods int, seed uint64) []*writer {
 	writers := make([]*writer, n)
 	for i := range writers {
-		writers[i] = &writer{api: api, random: rand.New(rand.NewPCG(seed, uint64(i))), turn: i, podTurn: i}
+		writers[i] = &writer{api: api, random: rand.New(rand.NewPCG(seed, uint64(i))), step: i, podStep: i}
 	}
 
 	for i := range pods {
@@ -202,7 +202,7 @@ func newWriters(api *apiServer, n, pods int, seed uint64) []*writer {
 func (t *kubeTrial) loadObjects(ctx context.Context) error {
 	t.api = &apiServer{kinds: t.kinds, encrypted: t.encrypted}
 	t.writers = newWriters(t.api, t.clients, t.pods, t.seed)
-	if err := t.connectWriters(writePatience, 0, 1, 2); err != nil {
+	if err := t.connectWriters(writeTimeout, 0, 1, 2); err != nil {
 		return err
 	}
 
@@ -241,7 +241,7 @@ func (t *kubeTrial) rest(ctx context.Context) error {
 	return err
 }
 
-// timed returns how long do takes, in seconds. If profiles are enabled, it writes those of the first --measure.
+// timed returns how long do takes, in seconds. If profiles are enabled, it writes profiles of the first --measure.
 func (t *kubeTrial) timed(ctx context.Context, name string, do func() error) (float64, error) {
 	written := t.group.profile(ctx, name, t.measured)
 	began := time.Now()

@@ -25,7 +25,12 @@ const goneWithin = 10 * time.Second
 
 func parseLeases(args []string) (leaseOptions, error) {
 	o := leaseOptions{
-		steady: steady{place: place{conns: 16}, value: valueBytes, quiet: 30 * time.Second, patience: 3 * time.Minute},
+		steady: steady{
+			place:    place{conns: 16},
+			value:    valueBytes,
+			baseline: 30 * time.Second,
+			timeout:  3 * time.Minute,
+		},
 	}
 	f := flag.NewFlagSet("bench leases", flag.ContinueOnError)
 	f.StringVar(&o.raftsman, "raftsman", "../../../bin/raftsman", "the raftsman program, or \"\" to run only etcd")
@@ -161,7 +166,7 @@ func (o *leaseOptions) grant(
 ) (due time.Time, err error) {
 	began := time.Now()
 	// A grant costs about as much as a put, and the keys are put in batches. The factor 4 allows for slower grants.
-	seconds := 4*float64(o.leases)/f.capacity + o.quiet.Seconds() + 20
+	seconds := 4*float64(o.leases)/f.capacity + o.baseline.Seconds() + 20
 	t := term{begun: began, due: began.Add(time.Duration(seconds) * time.Second)}
 	last, err := t.grantAll(ctx, clients, o.leases, o.workers)
 	if err != nil {
@@ -169,7 +174,7 @@ func (o *leaseOptions) grant(
 	}
 
 	took, left := time.Since(began).Round(time.Second), time.Until(t.due)
-	if left < o.quiet+time.Second {
+	if left < o.baseline+time.Second {
 		return due, fmt.Errorf(
 			"granting took %v, which leaves too little time before the leases expire: reduce --leases", took)
 	}
@@ -201,7 +206,7 @@ func (o *leaseOptions) expire(ctx context.Context, g *group, due time.Time, term
 	err = o.awaitExpiry(ctx, g, due, term, f)
 	end := time.Now()
 	stop()
-	f.split(due.Add(-o.quiet), due, end)
+	f.split(due.Add(-o.baseline), due, end)
 	syncs, probeErr := disk.Stop()
 
 	for _, sync := range syncs {
@@ -227,7 +232,7 @@ func (o *leaseOptions) awaitExpiry(
 	f *leaseFigures,
 ) (err error) {
 	c := g.clients[0]
-	pause(ctx, time.Until(due)-o.quiet-time.Second)
+	pause(ctx, time.Until(due)-o.baseline-time.Second)
 	n, err := countLeased(ctx, c)
 	if err != nil {
 		return err
@@ -245,7 +250,7 @@ func (o *leaseOptions) awaitExpiry(
 	written := g.profile(ctx, "leases", goneWithin)
 	defer func() { err = errors.Join(err, written()) }()
 
-	for time.Since(due) < o.patience {
+	for time.Since(due) < o.timeout {
 		pause(ctx, lookEvery)
 		if f.left, err = countLeased(ctx, c); err != nil {
 			return err
@@ -274,7 +279,7 @@ func (o *leaseOptions) awaitExpiry(
 func (f *leaseFigures) print(name string, o leaseOptions) {
 	gone := fmt.Sprintf("gone %v after the first expiry", f.gone.Round(time.Millisecond))
 	if f.gone == 0 {
-		gone = fmt.Sprintf("NOT GONE after %v: %d keys are left", o.patience, f.left)
+		gone = fmt.Sprintf("NOT GONE after %v: %d keys are left", o.timeout, f.left)
 	}
 	o.progress("%s: %d leases expiring within %v: %s", name, o.leases, f.width.Round(time.Millisecond), gone)
 	o.progress("%s: %v", name, &f.impact)

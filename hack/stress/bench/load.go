@@ -20,7 +20,7 @@ const batch = 64
 const loaders = 16
 
 // fill puts the keys first to k-1 once, in transactions, with values of the given size. change changes the value for
-// each key. In the result, an operation is a key, and a latency is that of a transaction.
+// each key. In the result, an operation is a key, and a latency is the duration of a transaction.
 func (g *group) fill(ctx context.Context, first, k keys, size int, seed uint64, change func(*worker)) (tally, error) {
 	t, start := tally{counted: int(k - first)}, time.Now()
 	var mu sync.Mutex // guards t

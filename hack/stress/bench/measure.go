@@ -70,8 +70,8 @@ type plan struct {
 // million is the smallest number of keys for which there is a bar for peak memory. Current memory always has one.
 const million = 1_000_000
 
-// rowPatience is how much longer than its measured time a row may take before it fails.
-const rowPatience = 2 * time.Minute
+// rowTimeout is how much longer than its measured time a row may take before it fails.
+const rowTimeout = 2 * time.Minute
 
 // trial is one run of one part on one system.
 type trial struct {
@@ -173,7 +173,7 @@ func (t *trial) setUp(ctx context.Context, wl workload) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, rowPatience+t.settling)
+	ctx, cancel := context.WithTimeout(ctx, rowTimeout+t.settling)
 	defer cancel()
 
 	if err := wl.setUp(ctx, t); err != nil || wl.skipSettle {
@@ -248,7 +248,7 @@ func (t *trial) fill(ctx context.Context) (sum tally, err error) {
 
 // row runs one workload and records its figures.
 func (t *trial) row(ctx context.Context, wl workload) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, t.warm+t.measured+rowPatience)
+	ctx, cancel := context.WithTimeout(ctx, t.warm+t.measured+rowTimeout)
 	defer cancel()
 
 	if wl.prepare != nil {

@@ -17,9 +17,9 @@ import (
 
 // Parameters of the watch rows. Latencies are measured from just before the put until the watcher receives the event.
 const (
-	watchPrefix   = "watched/"
-	watchStreams  = 100
-	eventPatience = 20 * time.Second
+	watchPrefix  = "watched/"
+	watchStreams = 100
+	eventTimeout = 20 * time.Second
 )
 
 // watcherGroup is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until
@@ -130,7 +130,7 @@ func (a *watcherGroup) find(kv *mvccpb.KeyValue) *post {
 
 // putAndWait puts the worker's key and waits until all watchers have received the event.
 func (a *watcherGroup) putAndWait(ctx context.Context, c *clientv3.Client, w *worker) error {
-	ctx, cancel := context.WithTimeout(ctx, eventPatience)
+	ctx, cancel := context.WithTimeout(ctx, eventTimeout)
 	defer cancel()
 
 	p := &a.posts[w.i]

@@ -18,8 +18,8 @@ type steady struct {
 	workers  int           // number of clients that put
 	share    float64       // of the capacity, for the constant rate
 	capacity time.Duration // duration of the measurement of the capacity
-	quiet    time.Duration // duration of the measurement before the event
-	patience time.Duration // time limit for the event
+	baseline time.Duration // duration of the measurement before the event
+	timeout  time.Duration // time limit for the event
 }
 
 // parse parses the arguments. f has the flags that only some measurements have, and o the defaults. event describes the
@@ -30,8 +30,8 @@ func (o *steady) parse(f *flag.FlagSet, args []string, event string) error {
 	f.IntVar(&o.workers, "workers", 128, "number of clients that put")
 	f.Float64Var(&o.share, "share", 0.3, "put rate while "+event+", as a share of the measured capacity")
 	f.DurationVar(&o.capacity, "capacity", 15*time.Second, "duration of the capacity measurement")
-	f.DurationVar(&o.quiet, "quiet", o.quiet, "duration of the measurement before "+event)
-	f.DurationVar(&o.patience, "patience", o.patience, "time limit for the measurement while "+event)
+	f.DurationVar(&o.baseline, "baseline", o.baseline, "duration of the measurement before "+event)
+	f.DurationVar(&o.timeout, "timeout", o.timeout, "time limit for the measurement while "+event)
 	if err := o.place.parse(f, args); err != nil {
 		return err
 	}

@@ -21,12 +21,12 @@ func TestCheckedInAnotherOrder(t *testing.T) {
 		want           bool
 	}{
 		{`m0 Put`, form, anonymous, true},
-		{`m0@stranger Put`, form, invalid, true},
+		{`m0@unknown Put`, form, invalid, true},
 		{`m0 Txn success:{request_txn:{}}`, nil, anonymous, true},
 		{`m0 Put`, form, invalid, false},
 		{`m0@alice Put`, form, denied, false},
 		{`m0 Put key:"a"`, anonymous, nil, false},
-		{`m0@stranger Txn`, invalid, nil, false},
+		{`m0@unknown Txn`, invalid, nil, false},
 		{`m0 AuthStatus`, nil, anonymous, false},
 		{`m0 Txn failure:{request_txn:{compare:{key:"a"}}}`, nil, anonymous, false},
 	} {

@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// bulkPatience is the time limit for a line with a count.
-const bulkPatience = 3 * time.Minute
+// bulkTimeout is the time limit for a line with a count.
+const bulkTimeout = 3 * time.Minute
 
 // bulkKinds returns the kinds for many keys, many leases and slow clients. The package documentation describes them.
 func bulkKinds() map[string]kind {

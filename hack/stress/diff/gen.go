@@ -258,8 +258,8 @@ func (g *generator) put() *pb.PutRequest {
 	return r
 }
 
-// large is the maximum size of a request in bytes, and frame that of a gRPC message. A put with a value of nearlyLarge
-// bytes just fits.
+// large is the maximum size of a request in bytes, and frame the maximum size of a gRPC message. A put with a value of
+// nearlyLarge bytes just fits.
 const (
 	large       = 3 << 19
 	nearlyLarge = large - 50

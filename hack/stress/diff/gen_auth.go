@@ -47,7 +47,7 @@ func (g *generator) withCaller(o op) op {
 	case n < 6:
 		o.User = ""
 	case n < 10:
-		o.User = "stranger"
+		o.User = "unknown"
 	case n < 50 && !hasVacuousCompare(txn):
 		o.User = pick(g, "alice", "bob")
 	default:
@@ -92,8 +92,8 @@ func (g *generator) role() string {
 	return pick(g, "one", "two")
 }
 
-// password returns a password for a user, rarely one at bcrypt's limit of 72 bytes, or an empty one. That of root is
-// never empty, because the sequence needs root's login.
+// password returns a password for a user, rarely one at bcrypt's limit of 72 bytes, or an empty one. The password of
+// root is never empty, because the sequence needs root's login.
 func (g *generator) password(name string) string {
 	switch {
 	case g.rarely(10):

@@ -22,7 +22,7 @@ func (g *generator) stream() (int, *stream) {
 	return n, g.oracle.streams[n]
 }
 
-// watcher returns a watcher ID, mostly that of an existing watcher.
+// watcher returns a watcher ID, mostly the ID of an existing watcher.
 func (g *generator) watcher(w *stream) int64 {
 	if w != nil && len(w.live) > 0 && !g.rarely(5) {
 		return pick(g, slices.Sorted(maps.Keys(w.live))...)

@@ -38,7 +38,7 @@ func queueKinds() map[string]kind {
 	return all
 }
 
-// withQueueErrors passes the errors of etcd, and not those of Raftsman, through queueError.
+// withQueueErrors passes the errors of etcd, and not the errors of Raftsman, through queueError.
 func (k kind) withQueueErrors() kind {
 	do := k.do
 	k.do = func(ctx context.Context, s *side, o op) (proto.Message, error) {

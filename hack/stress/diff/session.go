@@ -125,7 +125,7 @@ func (s *session) compare(o op) (got outcome, diff string, err error) {
 func (s *session) compareStreams() (diff string, err error) {
 	for _, n := range slices.Sorted(maps.Keys(s.etcd.streams)) {
 		a, b := both(s, func(x *side) error {
-			ctx, cancel := context.WithTimeout(x.ctx, opPatience)
+			ctx, cancel := context.WithTimeout(x.ctx, opTimeout)
 			defer cancel()
 			w, ok := x.streams[n]
 			if !ok {
@@ -244,7 +244,7 @@ func (s *session) finalOps() []op {
 func (s *session) compareHashes() (diff string, err error) {
 	var first uint32
 	for m := range members.Size {
-		ctx, cancel := context.WithTimeout(s.raftsman.ctx, opPatience)
+		ctx, cancel := context.WithTimeout(s.raftsman.ctx, opTimeout)
 		err := s.raftsman.catchUp(ctx, m)
 		var r *pb.HashKVResponse
 		if err == nil {
@@ -260,7 +260,7 @@ func (s *session) compareHashes() (diff string, err error) {
 			first = r.GetHash()
 		}
 		if r.GetHash() != first {
-			return fmt.Sprintf("the hash of member %d is %d, that of member 0 is %d\n", m, r.GetHash(), first), nil
+			return fmt.Sprintf("the hash of member %d is %d, the hash of member 0 is %d\n", m, r.GetHash(), first), nil
 		}
 	}
 	return "", nil

@@ -19,8 +19,8 @@ import (
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 )
 
-// opPatience is the time limit for one request.
-const opPatience = 20 * time.Second
+// opTimeout is the time limit for one request.
+const opTimeout = 20 * time.Second
 
 // side is one of the two stores, with the state that is known from its responses.
 type side struct {
@@ -77,9 +77,9 @@ func failure(err error) outcome {
 
 // run sends a request and waits for its outcome.
 func (s *side) run(o op) outcome {
-	timeout := opPatience
+	timeout := opTimeout
 	if o.Count > 0 {
-		timeout = bulkPatience
+		timeout = bulkTimeout
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
 	defer cancel()

@@ -171,7 +171,7 @@ func honest(rng *rand.Rand, n int) History {
 			o.Kind, o.Value = Get, state[o.Key]
 		}
 
-		if o.Start > time.Duration(moment) { // the client was busy: it skips this turn
+		if o.Start > time.Duration(moment) { // the client was busy: it skips this slot
 			if o.Kind == Put && o.Outcome == OK {
 				o.Outcome = Unknown // the register has the value, but the client received no response
 				o.Start = time.Duration(moment)

@@ -27,17 +27,17 @@ const (
 type user string
 
 const (
-	root     user = "root"
-	good     user = "good"     // the well-behaved user, with one prefix and a password
-	writer   user = "writer"   // attacks with one prefix
-	owner    user = "owner"    // attacks with one prefix, which has the stored keys
-	reader   user = "reader"   // attacks with the permission to read all keys
-	stranger user = "stranger" // attacks with a certificate that names no user
+	root        user = "root"
+	good        user = "good"    // the well-behaved user, with one prefix and a password
+	writer      user = "writer"  // attacks with one prefix
+	owner       user = "owner"   // attacks with one prefix, which has the stored keys
+	reader      user = "reader"  // attacks with the permission to read all keys
+	unknownUser user = "unknown" // attacks with a certificate that names no user
 )
 
 const goodPassword = "correct horse"
 
-func attackers() []user { return []user{writer, owner, reader, stranger} }
+func attackers() []user { return []user{writer, owner, reader, unknownUser} }
 
 func (u user) prefix() string { return "/" + string(u) + "/" }
 
@@ -100,7 +100,7 @@ func (c *cluster) dial(u user, member int) (*grpc.ClientConn, error) {
 	return dial(c.Members[member].Client, c.certificates[u])
 }
 
-// dial returns a new connection. Its calls wait until it is established, as those of etcd's client do.
+// dial returns a new connection. Its calls wait until it is established, as the calls of etcd's client do.
 func dial(address string, settings *tls.Config) (*grpc.ClientConn, error) {
 	reconnect := backoff.DefaultConfig
 	reconnect.BaseDelay = 100 * time.Millisecond

@@ -52,7 +52,7 @@ func (d draw) compressedRequests() attack {
 	puts.compression = gzipped
 
 	login := &pb.AuthenticateRequest{Name: string(zeros)}
-	logins := d.same(stranger, pb.Auth_Authenticate_FullMethodName, login)
+	logins := d.same(unknownUser, pb.Auth_Authenticate_FullMethodName, login)
 	logins.compression = pick(d, gzipped, bomb, disguisedBomb)
 
 	watchers := d.same(reader, pb.Watch_Watch_FullMethodName, createWatch(&pb.WatchCreateRequest{Key: zeros}))

@@ -167,7 +167,7 @@ func (d draw) randomAttack(m method) attack {
 	caller := pick(d, attackers()...)
 	if extraCards[m.path] > 0 {
 		limit = pick(d, time.Second, time.Second, 3*time.Second)
-		caller = pick(d, writer, writer, owner, owner, owner, reader, reader, stranger)
+		caller = pick(d, writer, writer, owner, owner, owner, reader, reader, unknownUser)
 	}
 
 	v := d.volley(caller, m.path, func(d draw, n int) proto.Message { return d.request(m, n) })
@@ -203,7 +203,7 @@ func (d draw) randomAttack(m method) attack {
 	}
 
 	// Requests that are never completed or answered do not reach the disk, and their danger is in their number.
-	if v.manner == unfinished || caller == reader || caller == stranger {
+	if v.manner == unfinished || caller == reader || caller == unknownUser {
 		v.budget *= 16
 	}
 	return inOrder(during(limit, v))

@@ -20,7 +20,7 @@ type raw struct {
 	member      int
 	port        string // client, peer, metrics or admin
 	connections int
-	alpn        string // the protocol of a TLS handshake as the stranger; empty for no handshake
+	alpn        string // the protocol of a TLS handshake as unknownUser; empty for no handshake
 	payload     []byte
 }
 
@@ -169,12 +169,12 @@ func (a raw) perform(ctx context.Context, r *run) {
 func (a raw) connect(ctx context.Context, r *run) (net.Conn, error) {
 	m := r.cluster.Members[a.member]
 	addresses := map[string]string{"client": m.Client, "peer": m.Peer, "metrics": m.Metrics, "admin": m.Admin}
-	conn, err := dialAs(ctx, stranger, addresses[a.port])
+	conn, err := dialAs(ctx, unknownUser, addresses[a.port])
 	if err != nil || a.alpn == "" {
 		return conn, err
 	}
 
-	config := r.cluster.certificates[stranger].Clone()
+	config := r.cluster.certificates[unknownUser].Clone()
 	config.NextProtos = []string{a.alpn}
 	secured := tls.Client(conn, config)
 	return secured, secured.Handshake()

@@ -61,7 +61,7 @@ func (d draw) lease() int64 {
 
 func numbered(prefix string, n int) []byte { return fmt.Appendf(nil, "%s%05x", prefix, n) }
 
-// folder returns a prefix to write in. It is usually the caller's own, and never that of the stored keys.
+// folder returns a prefix to write in. It is usually the caller's own, and never the fsyncs of the stored keys.
 func (d draw) folder() string {
 	u := d.caller
 	if d.oneIn(12) {

@@ -222,15 +222,16 @@ func (d draw) heldConnections() attack {
 	key, end := span(writer.prefix() + "quiet")
 	watch := createWatch(&pb.WatchCreateRequest{Key: key, RangeEnd: end})
 
-	v := d.same(pick(d, stranger, stranger, reader, writer), pb.Watch_Watch_FullMethodName, watch).times(3000, 3000)
+	caller := pick(d, unknownUser, unknownUser, reader, writer)
+	v := d.same(caller, pb.Watch_Watch_FullMethodName, watch).times(3000, 3000)
 	v.connections = 3000
 	v.protocol, v.route = pick(d, plainGRPC, plainGRPC, json1), "/v3/watch"
 	return inOrder(during(stallLimit+attackFor, v))
 }
 
 func (d draw) wrongPasswords() attack {
-	name := string(pick(d, good, good, root, stranger))
-	v := d.each(stranger, pb.Auth_Authenticate_FullMethodName, func(d draw, _ int) proto.Message {
+	name := string(pick(d, good, good, root, unknownUser))
+	v := d.each(unknownUser, pb.Auth_Authenticate_FullMethodName, func(d draw, _ int) proto.Message {
 		return &pb.AuthenticateRequest{Name: name, Password: string(d.bytes(20))}
 	})
 	v.connections = pick(d, 1, 20)

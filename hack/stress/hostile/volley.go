@@ -64,7 +64,7 @@ type volley struct {
 	messages    int // of each call
 	// budget is the number of bytes after which no further call begins; 0 for no limit.
 	budget int
-	// request returns message number n. Unless the calls are distinct, all send those of the first.
+	// request returns message number n. Unless the calls are distinct, all send the messages of the first.
 	request  func(n int) proto.Message
 	distinct bool
 

@@ -49,7 +49,7 @@ func (d draw) webSockets() attack {
 	puts := d.same(writer, pb.KV_Put_FullMethodName, &pb.PutRequest{Key: key, Value: d.bytes(pick(d, 10, hugeBytes))})
 	actions := []action{delayed{puts.times(10, 1)}}
 	for _, a := range floods[:3] {
-		a.caller = pick(d, reader, writer, stranger)
+		a.caller = pick(d, reader, writer, unknownUser)
 		a.member = d.IntN(members.Size)
 		a.connections = pick(d, 1, 20, 300)
 		a.manner = pick(d, patient, deaf, unfinished)

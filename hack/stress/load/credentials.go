@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// Credentials are the paths of a client's roots, certificate and key. The files are read at every handshake, so they
+// Credentials are the paths of a client's CAs, certificate and key. The files are read at every handshake, so they
 // can be replaced while the client runs. Nil means plain text.
 type Credentials struct{ CA, Cert, Key string }
 

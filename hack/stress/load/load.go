@@ -42,9 +42,9 @@ type Plan struct {
 	// WritesPerSecond is the total rate of all writers. Readers read at the same rate.
 	WritesPerSecond int           `json:"writesPerSecond"`
 	Timeout         time.Duration `json:"timeout"` // for one attempt
-	// Patience is how long a client retries an operation that was not acknowledged. In the history, each attempt is a
+	// RetryFor is how long a client retries an operation that was not acknowledged. In the history, each attempt is a
 	// separate operation with its own value. 0: no retries.
-	Patience  time.Duration `json:"patience,omitempty"`
+	RetryFor  time.Duration `json:"retryFor,omitempty"`
 	Registers int           `json:"registers"`
 	// RegisterLife is how long a set of registers is used before all clients switch to new ones. The time for checking
 	// linearizability grows steeply with the number of operations with unknown outcome on one key. 0: the whole run.
@@ -66,7 +66,7 @@ func (p Plan) Validate() error {
 		return fmt.Errorf("%d writers and %d readers: choose 1 to 256 and 0 to 256", p.Writers, p.Readers)
 	case p.WritesPerSecond < 1 || p.WritesPerSecond > 10_000:
 		return fmt.Errorf("%d writes a second: choose 1 to 10000", p.WritesPerSecond)
-	case p.Timeout < time.Millisecond || p.Registers < 1 || p.RegisterLife < 0 || p.Redial < 0 || p.Patience < 0:
+	case p.Timeout < time.Millisecond || p.Registers < 1 || p.RegisterLife < 0 || p.Redial < 0 || p.RetryFor < 0:
 		return fmt.Errorf("timeout %v and %d registers: both must be positive, and no duration may be negative",
 			p.Timeout, p.Registers)
 	}
@@ -230,7 +230,7 @@ func (r *Run) read(c *clientv3.Client, client int, rng *rand.Rand) {
 // pause is the time between two attempts, the same as in the official client.
 const pause = 25 * time.Millisecond
 
-// retryUntilDone retries an operation until it is acknowledged or Patience is over. Every attempt to write uses its own
+// retryUntilDone retries an operation until it is acknowledged or RetryFor is over. Every attempt to write uses its own
 // value, because an earlier one may still take effect.
 func (r *Run) retryUntilDone(o history.Operation, do func(context.Context, *history.Operation) error) {
 	o.First = time.Since(r.began)
@@ -262,7 +262,7 @@ func (r *Run) perform(o *history.Operation, do func(context.Context, *history.Op
 	o.Outcome = Classify(err)
 	if err != nil {
 		o.Error = err.Error()
-		o.GaveUp = o.End+pause >= o.First+r.plan.Patience
+		o.GaveUp = o.End+pause >= o.First+r.plan.RetryFor
 	}
 	if !o.GaveUp {
 		o.First = 0
@@ -350,7 +350,7 @@ type Result struct {
 }
 
 // Stop ends the load, waits for running operations, and reads all keys of the run. These reads are part of the history,
-// as those of an additional client. ctx limits the reading.
+// as operations of an additional client. ctx limits the reading.
 func (r *Run) Stop(ctx context.Context) (Result, error) {
 	length := time.Since(r.began)
 	r.cancel()
@@ -389,15 +389,15 @@ func everything(ctx context.Context, clients []*clientv3.Client, prefix string) 
 	const page = 2000
 	found := map[string]string{}
 	from, end := prefix, clientv3.GetPrefixRangeEnd(prefix)
-	for turn := 0; ; {
+	for attempt := 0; ; {
 		once, cancel := context.WithTimeout(ctx, 5*time.Second)
-		answer, err := clients[turn%len(clients)].Get(once, from, clientv3.WithRange(end), clientv3.WithLimit(page))
+		answer, err := clients[attempt%len(clients)].Get(once, from, clientv3.WithRange(end), clientv3.WithLimit(page))
 		cancel()
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, err
 			}
-			turn++
+			attempt++
 			continue
 		}
 

@@ -20,16 +20,16 @@ func TestStallDetector(t *testing.T) {
 	}
 }
 
-// TestPatience: without a member, every operation is retried until Patience is over, each time with another value, and
+// TestRetryFor: without a member, every operation is retried until RetryFor is over, each time with another value, and
 // only the last attempt has GaveUp set.
-func TestPatience(t *testing.T) {
+func TestRetryFor(t *testing.T) {
 	endpoint, stop := member(t)
 	stop()
 	p := plan(endpoint)
 	p.Writers = 1
 	p.Readers = 0
 	p.Timeout = 50 * time.Millisecond
-	p.Patience = 300 * time.Millisecond
+	p.RetryFor = 300 * time.Millisecond
 	r, err := Start(p)
 	if err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestPatience(t *testing.T) {
 
 		gaveUp++
 		spent := o.End - o.Began()
-		if spent < p.Patience-pause || spent > p.Patience+time.Second || !strings.Contains(o.Value[2:], ".") {
+		if spent < p.RetryFor-pause || spent > p.RetryFor+time.Second || !strings.Contains(o.Value[2:], ".") {
 			t.Errorf("gave up after %v, with %q", spent, o.Value)
 		}
 	}

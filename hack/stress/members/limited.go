@@ -117,8 +117,8 @@ func (l *Limited) provide(name string, limits Limits) error {
 	return nil
 }
 
-// mountVolume mounts a new ext4 file system at dir, with the files that dir has. Those of a tmpfs would count as memory
-// of the member.
+// mountVolume mounts a new ext4 file system at dir, with the files that dir has. The files of a tmpfs would count as
+// memory of the member.
 func (l *Limited) mountVolume(dir string, bytes int64) error {
 	image := dir + ".img"
 	err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes))

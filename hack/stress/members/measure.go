@@ -196,7 +196,7 @@ func (c *Cgroup) Remove() error {
 	defer tick.Stop()
 	for began := time.Now(); ; <-tick.C {
 		err := os.Remove(c.dir)
-		if err == nil || time.Since(began) > stopPatience {
+		if err == nil || time.Since(began) > stopTimeout {
 			return err
 		}
 	}

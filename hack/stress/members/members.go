@@ -1,6 +1,6 @@
 // Package members runs groups of members of Raftsman or etcd as processes on this machine, for tests and measurements.
 // It reserves ports, starts and stops groups, measures their CPU time and memory, and limits memory. The processes
-// themselves are those of package local, with which a test can also kill and restart single members. A Network
+// themselves come from package local, with which a test can also kill and restart single members. A Network
 // gives each member a network namespace, and the links between them can fail.
 package members
 
@@ -27,9 +27,9 @@ const Size = 3
 
 // The time limits for starting and stopping a group, and the interval at which Poll checks.
 const (
-	startPatience = time.Minute
-	stopPatience  = 30 * time.Second
-	pollEvery     = 20 * time.Millisecond
+	startTimeout = time.Minute
+	stopTimeout  = 30 * time.Second
+	pollEvery    = 20 * time.Millisecond
 )
 
 // System is a program that runs the members of a group.
@@ -133,8 +133,8 @@ type Group struct {
 }
 
 // Start starts a group without data, in a new directory below root, and returns when it is ready. Its ports begin at
-// base; 0 means any free ones. memory is the control group of its processes; nil for that of this process. The caller
-// must call Close.
+// base; 0 means any free ones. memory is the control group of its processes; nil for the group of this process. The
+// caller must call Close.
 func Start(ctx context.Context, s System, root string, base int, memory *Cgroup) (*Group, error) {
 	ports, err := Reserve(base)
 	if err != nil {
@@ -160,14 +160,14 @@ func Start(ctx context.Context, s System, root string, base int, memory *Cgroup)
 // Close stops the group, removes its data and releases its ports.
 func (g *Group) Close() error {
 	// An etcd leader that is interrupted together with its followers tries for seven seconds to transfer leadership.
-	patience := stopPatience
+	timeout := stopTimeout
 	if g.separately == nil {
-		patience = 0
+		timeout = 0
 	}
-	return errors.Join(launch.Stop(patience, g.processes...), os.RemoveAll(g.Dir), g.ports.Release())
+	return errors.Join(launch.Stop(timeout, g.processes...), os.RemoveAll(g.Dir), g.ports.Release())
 }
 
-func (g *Group) stop() error { return launch.Stop(stopPatience, g.processes...) }
+func (g *Group) stop() error { return launch.Stop(stopTimeout, g.processes...) }
 
 // Bootstrap forms a cluster of Raftsman with its data in dir, and stops it again. Its members can then be started one
 // by one.
@@ -224,7 +224,7 @@ func (g *Group) form(ctx context.Context, memory *Cgroup) error {
 
 // awaitReady waits until all members are ready. It fails after a minute, or when a process exits.
 func (g *Group) awaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
 	err := g.Await(ctx, func(ctx context.Context) error {

@@ -36,7 +36,7 @@ func Get(ctx context.Context, url string) ([]byte, error) {
 	return text, nil
 }
 
-// Metrics returns the values of the named metrics of a member. address is that of its metrics port (host:port).
+// Metrics returns the values of the named metrics of a member. address is the address of its metrics port (host:port).
 func Metrics(ctx context.Context, address string, names ...string) ([]float64, error) {
 	text, err := Get(ctx, "http://"+address+"/metrics")
 	if err != nil {

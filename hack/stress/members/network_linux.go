@@ -74,7 +74,7 @@ func (n *Network) addHost(dir string, i int) error {
 		namespace: filepath.Join(dir, tun+".net"),
 	}
 
-	// Unlike those of `ip netns add`, this file is not in a directory that other runs share.
+	// Unlike the files of `ip netns add`, this file is not in a directory that other runs share.
 	if err := os.WriteFile(h.namespace, nil, 0o600); err != nil {
 		return err
 	}

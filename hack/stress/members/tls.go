@@ -60,7 +60,7 @@ func rootFiles(dir string) certs.Files {
 func (g *Group) RootFiles() certs.Files { return rootFiles(g.Dir) }
 
 // ClientTLS issues a client certificate with a Common Name for a group with TLS, and returns the settings of its
-// holder. The name need not be that of a user.
+// holder. The name need not be the name of a user.
 func (g *Group) ClientTLS(name string) (*tls.Config, error) {
 	path := filepath.Join(tlsDir(g.Dir), certs.DirRoots, "client")
 	cert, certErr := os.ReadFile(path + ".crt")
@@ -112,7 +112,7 @@ func raftsmanPeerTLSArgs(dir string) []string {
 }
 
 // etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it
-// would use the server's certificate as that of a client.
+// would use the server's certificate as the certificate of a client.
 func etcdTLSArgs(dir string) []string {
 	peer, client := memberFiles(dir)
 	return []string{

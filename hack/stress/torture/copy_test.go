@@ -33,26 +33,26 @@ func copied(t *testing.T) {
 	}
 
 	t.Cleanup(func() { _ = ports.Release() })
-	places := ports.Members(dir)
+	reserved := ports.Members(dir)
 	r := g.load()
 	for range 2 {
 		if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), dir); err == nil {
 			t.Error("the copies have started")
 		}
-		if says := places[0].Tail(4000); !strings.Contains(says, "raftsman new-cluster --data-dir "+places[0].Dir) {
+		if says := reserved[0].Tail(4000); !strings.Contains(says, "raftsman new-cluster --data-dir "+reserved[0].Dir) {
 			t.Errorf("the error does not name the command new-cluster: %s", says)
 		}
 		r.more(100)
 	}
 
-	for _, place := range places[1:] {
+	for _, place := range reserved[1:] {
 		if err := os.RemoveAll(place.Dir); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	out, err := exec.Command(os.Getenv(envBinary), "new-cluster", "--data-dir", places[0].Dir,
-		"--initial-advertise-peer-urls", "http://"+places[0].Peer).CombinedOutput()
+	out, err := exec.Command(os.Getenv(envBinary), "new-cluster", "--data-dir", reserved[0].Dir,
+		"--initial-advertise-peer-urls", "http://"+reserved[0].Peer).CombinedOutput()
 	if err != nil {
 		t.Fatalf("create a new cluster: %v: %s", err, out)
 	}

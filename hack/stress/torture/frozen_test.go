@@ -43,7 +43,7 @@ func leaderFrozen(t *testing.T) {
 	for _, m := range g.others(leader) {
 		c, err := clientv3.New(clientv3.Config{
 			Endpoints:   []string{"http://" + m.Client},
-			DialTimeout: patience,
+			DialTimeout: waitLimit,
 			DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 		})
 		if err != nil {
@@ -118,7 +118,7 @@ func contend(ctx context.Context, c *clientv3.Client, locks []lock) (taken []str
 	defer tick.Stop()
 	for i := 0; ; i++ {
 		key := locks[i%len(locks)].key
-		once, cancel := context.WithTimeout(ctx, patience)
+		once, cancel := context.WithTimeout(ctx, waitLimit)
 		r, err := c.Txn(once).If(clientv3.Compare(clientv3.CreateRevision(key), "=", 0)).Then(
 			clientv3.OpPut(key, "another")).Commit()
 		cancel()

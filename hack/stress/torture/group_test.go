@@ -21,8 +21,8 @@ import (
 
 // The size of the group and the time limits.
 const (
-	size     = members.Size
-	patience = 30 * time.Second // for any condition
+	size      = members.Size
+	waitLimit = 30 * time.Second // for any condition
 )
 
 // group is a group of three members. The test starts and kills their processes.
@@ -44,8 +44,8 @@ type group struct {
 type member struct {
 	launch.Member
 	g      *group
-	memory *members.Cgroup // control group of its process; nil for that of the test
-	files  int             // its limit of open files; 0 for that of the test
+	memory *members.Cgroup // control group of its process; nil for the test's group
+	files  int             // its limit of open files; 0 for the test's limit
 
 	mu struct {
 		sync.Mutex
@@ -184,7 +184,7 @@ func (m *member) await() {
 	}
 	select {
 	case <-process.Ended():
-	case <-time.After(patience):
+	case <-time.After(waitLimit):
 		m.g.t.Errorf("%s does not exit", m.Name)
 	}
 }
@@ -213,10 +213,10 @@ func (g *group) tails() {
 // until polls a condition until it returns nil. It fails the test after 30 s.
 func (g *group) until(what string, is func(context.Context) error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(g.t.Context(), waitLimit)
 	defer cancel()
 	if err := members.Poll(ctx, 0, is); err != nil {
-		g.t.Fatalf("timeout after %v: %s: %v", patience, what, err)
+		g.t.Fatalf("timeout after %v: %s: %v", waitLimit, what, err)
 	}
 }
 

@@ -54,7 +54,7 @@ func leasesKept(t *testing.T) {
 
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints:   g.endpoints(),
-		DialTimeout: patience,
+		DialTimeout: waitLimit,
 		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 	})
 	if err != nil {
@@ -62,7 +62,7 @@ func leasesKept(t *testing.T) {
 	}
 	defer c.Close()
 
-	ctx, cancel := context.WithTimeout(context.Background(), 6*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 6*waitLimit)
 	defer cancel()
 
 	promises := g.promise(ctx, c)

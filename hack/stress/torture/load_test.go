@@ -78,7 +78,7 @@ func (r running) more(n int) {
 // stop ends the load and checks its history.
 func (r running) stop() history.Figures {
 	r.g.t.Helper()
-	ctx, cancel := context.WithTimeout(r.g.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(r.g.t.Context(), waitLimit)
 	defer cancel()
 
 	result, err := r.Stop(ctx)

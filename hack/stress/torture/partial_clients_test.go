@@ -72,7 +72,7 @@ func (x *trial) connect(endpoints []string, options ...grpc.DialOption) (*client
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints:            endpoints,
 		TLS:                  config,
-		DialTimeout:          patience,
+		DialTimeout:          waitLimit,
 		DialKeepAliveTime:    keepAliveTime,
 		DialKeepAliveTimeout: keepAliveTimeout,
 		DialOptions:          options,

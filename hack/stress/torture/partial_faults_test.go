@@ -79,7 +79,7 @@ func silence() fault {
 	return linkFault(func(x *trial, i, peer int) { x.setLinks(i, peer, members.Link{SilentBefore: x.began}) })
 }
 
-// silentRenewals silences the connections that were opened for clients' requests. Those of Raft are older.
+// silentRenewals silences the connections that were opened for clients' requests. The connections of Raft are older.
 func silentRenewals() fault {
 	return linkFault(func(x *trial, i, peer int) {
 		x.setLinks(i, peer, members.Link{SilentAfter: x.firstClient, SilentBefore: x.began})

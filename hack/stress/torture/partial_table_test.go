@@ -19,8 +19,8 @@ const (
 	maxLateFailures = 0.1
 	// Leadership may change when a fault begins and when it ends.
 	maxLeaderChanges = 2
-	// A fault of all members may reach one of them first, so each connection may be closed twice. Those of the client
-	// with all endpoints count double, because a member turns the first new attempt away.
+	// A fault of all members may reach one of them first, so each connection may be closed twice. The connections of
+	// the client with all endpoints count double, because a member turns the first new attempt away.
 	maxReconnections = 2 * (size + 2*size)
 )
 
@@ -205,7 +205,7 @@ Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 - Reconnections: new connections of the four clients, which begin with six.
 `
 
-// markdownTable returns the table of finished trials. The trial of etcd follows that of Raftsman for the same row.
+// markdownTable returns the table of finished trials. The trial of etcd follows the trial of Raftsman for the same row.
 func markdownTable(trials []*trial) string {
 	table := tableHeader
 	for i, x := range trials {

@@ -325,7 +325,7 @@ func (x *trial) checkLocalReads(ctx context.Context) {
 
 // awaitWitnesses waits until a condition holds for all witnesses, and records a miss if that takes too long.
 func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*witness) bool) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 
 	for range ticks(ctx, 100*time.Millisecond) {

@@ -189,7 +189,7 @@ func (s *soak) readNothing(m *member, method string, request proto.Message) {
 
 // stayIdle opens an idle connection, until the member closes it.
 func (s *soak) stayIdle(address string) {
-	c, err := (&net.Dialer{Timeout: patience}).DialContext(s.ctx, "tcp", address)
+	c, err := (&net.Dialer{Timeout: waitLimit}).DialContext(s.ctx, "tcp", address)
 	if err != nil {
 		return
 	}
@@ -207,7 +207,7 @@ func (s *soak) sendLargeTxn(m *member, txn *pb.TxnRequest) {
 		return
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, waitLimit)
 	defer cancel()
 	_, _ = pb.NewKVClient(c).Txn(ctx, txn) // most are rejected
 	s.large.Add(1)

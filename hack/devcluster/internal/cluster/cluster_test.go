@@ -50,15 +50,15 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	stranger := exec.Command("/bin/sleep", "600")
-	if err := stranger.Start(); err != nil {
+	unrelated := exec.Command("/bin/sleep", "600")
+	if err := unrelated.Start(); err != nil {
 		t.Fatal(err)
 	}
 
 	t.Cleanup(func() {
 		_ = ours.Signal(syscall.SIGKILL)
-		_ = stranger.Process.Kill()
-		_ = stranger.Wait()
+		_ = unrelated.Process.Kill()
+		_ = unrelated.Wait()
 	})
 	if os.Geteuid() == 0 {
 		if err := unix.Mount("none", c.Path("node-0/run"), "tmpfs", 0, ""); err != nil {
@@ -70,7 +70,7 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 	// The PID of this record now belongs to another process.
 	record, err := json.Marshal(process.Record{
 		Name:  "kubelet-node-0",
-		PID:   stranger.Process.Pid,
+		PID:   unrelated.Process.Pid,
 		Start: 1,
 		Boot:  ours.Boot,
 	})
@@ -97,7 +97,7 @@ func TestClearAfterUncleanEnd(t *testing.T) {
 	if ours.Alive() {
 		t.Error("its process still runs")
 	}
-	if r, err := process.Look("stranger", stranger.Process.Pid); err != nil || !r.Alive() {
+	if r, err := process.Look("unrelated", unrelated.Process.Pid); err != nil || !r.Alive() {
 		t.Error("a process outside of the cluster was killed")
 	}
 

@@ -105,7 +105,7 @@ func (c *Cluster) provisioner() []string {
 func (c *Cluster) internalConfig(file string) string { return c.Path("pki", file+".kubeconfig") }
 
 // startForwarder makes the API server reachable on the machine's loopback address. The listening socket comes from the
-// machine's network namespace; the process that serves it runs in that of the first node.
+// machine's network namespace; the process that serves it runs in the namespace of the first node.
 func (c *Cluster) startForwarder(listener *os.File) error {
 	_, err := c.launch(0, "forwarder", []string{c.self(), "forward", fmt.Sprintf("127.0.0.1:%d", apiPort)}, listener)
 	return err

@@ -31,7 +31,7 @@ const (
 )
 
 // The members of a Raftsman store listen on the loopback address of the first node. The client port of the first is
-// that of etcd.
+// etcd's port.
 const (
 	members         = 3
 	firstClientPort = 2379

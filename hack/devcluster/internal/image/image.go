@@ -43,7 +43,8 @@ type Directory struct {
 	UID, GID int
 }
 
-// File is one file of an image, copied from the local file Source to Path. Its owner is root, its mode that of Source.
+// File is one file of an image, copied from the local file Source to Path. Its owner is root, its mode the mode of
+// Source.
 type File struct {
 	Path   string
 	Source string

@@ -4,7 +4,7 @@
 // without any other task, the holder, keeps them open. All other processes of the node enter them.
 //
 // In its mount namespace a node has its own /run, /var/lib, /var/log and resolv.conf. Programs with fixed paths there
-// (containerd's shims, the kubelet, the CNI cache) therefore cannot conflict with those of another node or of the
+// (containerd's shims, the kubelet, the CNI cache) therefore cannot conflict with the paths of another node or of the
 // machine. Mounts inside are invisible outside, and disappear with the last process of the node. The kubelet requires
 // certain kernel settings. The node has files with the required values mounted over them, so that the settings of the
 // machine do not change.
@@ -28,7 +28,7 @@ import (
 
 // Node configures the environment that a holder creates.
 type Node struct {
-	Keep []string // directories that stay visible: those of the clusters and of the programs
+	Keep []string // the directories of the clusters and of the programs, which stay visible
 	Dir  string   // the directory of this node
 	DNS  string   // address of the cluster's DNS service
 	// Domain is the DNS domain of the cluster. Names without a dot are looked up in the namespace default.
@@ -82,8 +82,9 @@ func Attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
 }
 
-// mounts mounts the node's own directories over those of the machine. It first makes all mounts private, so that they
-// do not propagate to the machine, and finally shared within the node, because the kubelet requires this for volumes.
+// mounts mounts the node's own directories over the directories of the machine. It first makes all mounts private, so
+// that they do not propagate to the machine, and finally shared within the node, because the kubelet requires this for
+// volumes.
 func (n Node) mounts() error {
 	if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 		return fmt.Errorf("make mounts private: %w", err)

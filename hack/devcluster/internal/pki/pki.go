@@ -63,7 +63,7 @@ func New(dir string, now time.Time) (*Authority, error) {
 	return a, err
 }
 
-// sign makes a key and the certificate for it, and writes the certificate. The first certificate, that of the
+// sign makes a key and the certificate for it, and writes the certificate. The first certificate, for the
 // authority, signs itself.
 func (a *Authority) sign(file string, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

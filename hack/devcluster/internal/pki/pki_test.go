@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/hack/devcluster/internal/api"
 )
 
-// TestCallers: a server accepts clients with a certificate of its own authority and rejects those of another.
+// TestCallers: a server accepts clients with a certificate of its own authority and rejects clients of another.
 func TestCallers(t *testing.T) {
 	dir := t.TempDir()
 	ca, err := New(filepath.Join(dir, "a"), time.Now())
@@ -23,7 +23,7 @@ func TestCallers(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	stranger, err := New(filepath.Join(dir, "b"), time.Now())
+	otherCA, err := New(filepath.Join(dir, "b"), time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestCallers(t *testing.T) {
 		}
 	}
 
-	if err := stranger.Issue(Subject{File: "client", User: "alice"}); err != nil {
+	if err := otherCA.Issue(Subject{File: "client", User: "alice"}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -57,7 +57,7 @@ func TestCallers(t *testing.T) {
 	if err := call(ca); err != nil {
 		t.Error(err)
 	}
-	if err := call(stranger); err == nil {
+	if err := call(otherCA); err == nil {
 		t.Error("a client of another authority is served")
 	}
 	if info, err := os.Stat(ca.Key("client")); err != nil || info.Mode().Perm() != 0o600 {

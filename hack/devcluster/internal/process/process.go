@@ -174,8 +174,8 @@ func (r Record) Signal(sig syscall.Signal) error {
 // AwaitEnd waits up to 10 seconds until all recorded processes have ended and process 1 has reaped the orphans. It is
 // no error if some are still zombies then.
 func AwaitEnd(ctx context.Context, records []Record) error {
-	const poll, patience = 20 * time.Millisecond, 10 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	const poll, timeout = 20 * time.Millisecond, 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	for _, r := range records {

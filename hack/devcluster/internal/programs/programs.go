@@ -94,8 +94,8 @@ func (c Cache) Path(name string) (string, error) {
 	return filepath.Join(dir, name), err
 }
 
-// SearchPath returns a PATH with the programs of a node, followed by those of the system, even if the caller's PATH is
-// short. Its errors are those of Path.
+// SearchPath returns a PATH with the programs of a node, followed by the programs of the system, even if the caller's
+// PATH is short. It returns the errors of Path.
 func (c Cache) SearchPath() (string, error) {
 	var dirs []string
 	for _, name := range Node() {
@@ -165,8 +165,8 @@ func (c Cache) Announce(names ...string) error {
 	return nil
 }
 
-// Need obtains those of the named programs that are not in the cache. It waits for other processes that obtain one of
-// the same bundles. It returns the errors of Announce, or that of the first download or build that fails.
+// Need obtains the named programs that are not in the cache. It waits for other processes that obtain one of
+// the same bundles. It returns the errors of Announce, or the error of the first download or build that fails.
 func (c Cache) Need(ctx context.Context, names ...string) error {
 	missing, err := c.missing(names)
 	if err != nil || len(missing) == 0 {
@@ -298,7 +298,7 @@ func (c Cache) withProgress(what string, began time.Time, do func()) {
 func since(began time.Time) time.Duration { return time.Since(began).Round(time.Second) }
 
 // Provide returns the paths of programs, and obtains those that are missing. It prefers a helm on PATH. The other
-// programs always come from the cache, so that their versions are known. Its errors are those of Need.
+// programs always come from the cache, so that their versions are known. It returns the errors of Need.
 func (c Cache) Provide(ctx context.Context, names ...string) ([]string, error) {
 	var paths, cached []string
 	for _, name := range names {

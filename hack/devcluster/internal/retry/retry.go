@@ -8,7 +8,7 @@ import (
 )
 
 // Until calls do, first at once and then at the given interval, until it returns no error or ctx ends. In the latter
-// case it returns the last error of do together with that of ctx.
+// case it returns the last error of do together with the error of ctx.
 func Until(ctx context.Context, interval time.Duration, do func() error) error {
 	again := time.NewTicker(interval)
 	defer again.Stop()

@@ -101,16 +101,16 @@ func (c *Cluster) URL(p Pod, port int) string {
 // HTTP returns the client for URLs that URL returns.
 func (c *Cluster) HTTP() *http.Client { return c.http }
 
-// adminPort is the port for a member's status. memberPatience is the time limit for its response.
+// adminPort is the port for a member's status. memberTimeout is the time limit for its response.
 const (
-	adminPort      = 2382
-	memberPatience = 5 * time.Second
+	adminPort     = 2382
+	memberTimeout = 5 * time.Second
 )
 
 // Member returns the status of a member.
 func (c *Cluster) Member(ctx context.Context, p Pod, options admin.StatusOptions) (status admin.Status, err error) {
 	err = c.withAdmin(ctx, p, func(client admin.Client, url string) (err error) {
-		ctx, cancel := context.WithTimeout(ctx, memberPatience)
+		ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 		defer cancel()
 		status, err = client.Status(ctx, url, options)
 		return err
@@ -202,7 +202,7 @@ func (c *Cluster) Forward(p Pod, port int) (address string, stop func(), err err
 	return fmt.Sprintf("127.0.0.1:%d", ports[0].Local), stop, nil
 }
 
-// Logs returns the lines of a Pod's log, after those of its previous container if there was one.
+// Logs returns the lines of a Pod's log, after the lines of its previous container if there was one.
 func (c *Cluster) Logs(ctx context.Context, p Pod) ([]string, error) {
 	pod, err := c.Core.CoreV1().Pods(p.Namespace).Get(ctx, p.Name, metav1.GetOptions{})
 	if err != nil {

@@ -47,7 +47,7 @@ func (j Job) httpProbes(web *http.Transport) (all []probe) {
 	return all
 }
 
-// fetch reads only the first line of the response, because that of a stream does not end.
+// fetch reads only the first line of the response, because the response of a stream does not end.
 func (j Job) fetch(ctx context.Context, web *http.Transport, name, body string) (Outcome, string) {
 	method, path, _ := strings.Cut(name, " ")
 	scheme := "http://"

@@ -12,7 +12,7 @@ import (
 )
 
 // Forgery is what a caller claims in the peer protocol, which package transport documents. With true values, only the
-// missing certificate distinguishes its hello from that of the member From.
+// missing certificate distinguishes its hello from the hello of the member From.
 type Forgery struct {
 	Cluster, From, To uint64 // IDs
 	Boot, Term        uint64 // of From
@@ -32,7 +32,7 @@ func (j Job) peerProbes(config *tls.Config) (all []probe) {
 	add("identity", f.hello(3))
 	add("snapshot", f.hello(2))
 	add("requests", f.hello(4))
-	add("messages", slices.Concat(f.hello(1), recollection(), f.frames()))
+	add("messages", slices.Concat(f.hello(1), afterHello(), f.frames()))
 	return all
 }
 
@@ -77,9 +77,9 @@ func (f Forgery) hello(kind byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
-// recollection returns what must follow a hello before any frame. Its run ID is 0, because no status shows the real
+// afterHello returns what must follow a hello before any frame. Its run ID is 0, because no status shows the real
 // one. A member that knows the run ID of From rejects the frames, but has answered the hello by then.
-func recollection() []byte {
+func afterHello() []byte {
 	b := make([]byte, 49)
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }

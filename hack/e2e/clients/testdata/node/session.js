@@ -13,17 +13,17 @@ const answers = readline.createInterface({ input: process.stdin })[Symbol.asyncI
 
 const tell = (...what) => {
   console.log(what.map(w => (typeof w === 'string' ? w : JSON.stringify(w))).join(' '));
-  patience.refresh();
+  watchdog.refresh();
 };
 
 async function ask(what) {
   console.log(`? ${what}`);
   await answers.next();
-  patience.refresh();
+  watchdog.refresh();
 }
 
-// patience ends the session if there is no progress for 90 seconds.
-const patience = setTimeout(() => {
+// watchdog ends the session if there is no progress for 90 seconds.
+const watchdog = setTimeout(() => {
   console.log('no progress for 90 seconds');
   process.exit(1);
 }, 90_000);
@@ -197,7 +197,7 @@ async function main() {
 }
 
 main().then(() => {
-  clearTimeout(patience);
+  clearTimeout(watchdog);
   client.close();
   process.exit(0);
 }, err => {
