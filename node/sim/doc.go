@@ -17,6 +17,7 @@
 //	logging                     warnings are discarded
 //	metrics                     log and store count, without a clock; nothing reads the counts
 //	metrics/metricstest         none: it is for other tests
+//	invariants                  not needed: the simulator calls the checks itself
 //
 //	disk                        the layer of files
 //	disk/wal                    runs, on a simulated disk
