@@ -11,7 +11,7 @@ import (
 // onlyCopies applies if all data is on copies of another cluster's volumes, as after the restore of a namespace under
 // another name. A copy is never the member that it was copied from, and only a person can decide that it becomes a new
 // cluster. The step names the copy with the newest log, and the commands for it. They delete no volume:
-// addCopiedVolumes asks for that once the new cluster runs.
+// checkCopiedVolumes asks for that once the new cluster runs.
 func onlyCopies(want Spec, seen Observation) (Step, bool) {
 	if !allAnswered(want, seen) || slices.ContainsFunc(seen.Pods, Pod.joined) {
 		return Step{}, false

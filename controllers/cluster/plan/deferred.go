@@ -109,29 +109,3 @@ func (d DeferredStep) AwaitRetry() Step {
 	}
 	return s
 }
-
-// addDeferredSteps adds the deferred steps to a step. The cluster is not reported as ready until they have succeeded.
-func addDeferredSteps(seen Observation, step Step) Step {
-	if len(seen.Deferred) == 0 {
-		return step
-	}
-
-	hibernated := step.Done() && step.Reason == api.ReasonHibernated
-	if step.Stalled == "" && (step.healthy() || hibernated) {
-		step = seen.Deferred[0].AwaitRetry()
-	}
-	for _, p := range seen.Deferred {
-		if p.Permanent && step.Stalled == "" {
-			step.Stalled, step.Refusal = api.ReasonInvalidSpec, p.Refusal
-		}
-	}
-	return step
-}
-
-// addAdmissionChanges adds what admission has changed to the step of a cluster that is as desired.
-func addAdmissionChanges(seen Observation, step Step) Step {
-	if step.healthy() && step.Stalled == "" && len(seen.ChangedByAdmission) > 0 {
-		step.Message += "; an admission webhook or policy has changed " + strings.Join(seen.ChangedByAdmission, ", ")
-	}
-	return step
-}

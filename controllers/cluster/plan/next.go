@@ -1,13 +1,11 @@
 package plan
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
-	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -51,21 +49,12 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
-	if step.Operation == api.OperationRollingUpdate && seen.StatefulSet != nil && seen.StatefulSet.Revision != "" {
-		step.Message = fmt.Sprintf("%s; %d of %d Pods run the new revision",
-			step.Message, seen.updatedPods(), len(seen.Pods))
-	}
 
-	step = addAdmissionChanges(seen, step)
-	step = addDeferredSteps(seen, step)
-	step = addCopiedVolumes(want, seen, step)
-	step = addLostNodes(want, seen, step)
-	step = addBlockedPod(seen, step)
-	step = addPlacementProblem(want, seen, step)
-	step = addUnsupportedUpgrade(want, seen, step)
-	step = addDeadline(want, seen, step, now)
-	step = addWithheldTemplate(seen, step)
-	return addTLS(want, seen, step)
+	s := &situation{want: want, seen: seen, step: step, now: now}
+	for _, check := range checks {
+		s.step.add(check(s))
+	}
+	return s.step
 }
 
 // firstStep returns the step of the first rule that returns one which is not withheld.
@@ -94,28 +83,6 @@ func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding
 	return Step{Action: None{}, Reason: api.ReasonQuorumHealthy, Message: "all members are healthy and up to date"}
 }
 
-// addBlockedPod adds the first Pod that Kubernetes does not run, with the reason, to a step that waits: whatever the
-// step waits for needs this Pod. A lost quorum keeps its own reason because it is more important.
-func addBlockedPod(seen Observation, step Step) Step {
-	if !step.Waiting() || len(seen.Blocked) == 0 || seen.StatefulSet.Terminating {
-		return step
-	}
-	b := seen.Blocked[0]
-	if step.Reason != api.ReasonQuorumLost {
-		step.Reason = api.ReasonPodBlocked
-	}
-
-	blocked := fmt.Sprintf("Pod %s cannot run: %s", b.Name, b.Reason)
-	switch {
-	case strings.Contains(step.Message, b.Reason):
-	case step.Reason == api.ReasonQuorumLost:
-		step.Message += "; " + blocked
-	default:
-		step.Message = blocked + "; " + step.Message
-	}
-	return step
-}
-
 // CreationRetry returns the value of api.AnnotationCreationRetriedAt that makes Kubernetes retry the creation of a Pod
 // that it has refused, for example because of a quota. A retry is due once a minute; due is false at other times.
 func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
@@ -125,96 +92,6 @@ func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 	_, exists := seen.pod(seen.Blocked[0].Name)
 	at = now.UTC().Truncate(time.Minute).Format(time.RFC3339)
 	return at, !exists && !seen.StatefulSet.Terminating && seen.StatefulSet.CreationRetriedAt != at
-}
-
-// addWithheldTemplate adds why the Pods with an outdated revision are not replaced to a step that would report the
-// cluster as ready. The rules do not see these Pods, because withoutRollout hides them.
-func addWithheldTemplate(seen Observation, step Step) Step {
-	if !step.healthy() || step.Stalled != "" || !slices.ContainsFunc(seen.Pods, seen.outdated) {
-		return step
-	}
-
-	if why := UnsupportedUpgrade(seen.StatefulSet.Version, seen); why != "" {
-		step.Reason = api.ReasonUnsupportedUpgradePath
-		step.Stalled = api.ReasonUnsupportedUpgradePath
-		step.Message = "the StatefulSet's template is not rolled out: " + why
-		return step
-	}
-
-	step.Action = Wait{}
-	step.Reason = api.ReasonRollingUpdate
-	step.Message = "the StatefulSet's template is not rolled out: another field manager has changed it"
-	return step
-}
-
-// addCopiedVolumes adds the desired members whose volumes are copies of other members' volumes to a step that waits.
-// Such members never join by themselves, and only a person can decide whether a copy may be deleted. Without a leader
-// the message does not suggest deleting volumes, because the copies may be the only remaining data. The
-// list of all volumes then quotes what each member reports.
-func addCopiedVolumes(want Spec, seen Observation, step Step) Step {
-	if _, hasLeader := seen.Leader(); !hasLeader || !step.Waiting() {
-		return step
-	}
-
-	var pods, claims []string
-	var firstProblem string
-	for _, p := range seen.Pods {
-		if p.Report == nil || p.Report.State != admin.StateCopied || p.Terminating || !want.isDesired(p.Name) {
-			continue
-		}
-		if len(pods) == 0 {
-			firstProblem = p.Report.Problem
-		}
-		pods = append(pods, p.Name)
-		if c, ok := seen.claim(p.Name); ok {
-			claims = append(claims, c.Name)
-		}
-	}
-	if len(pods) == 0 {
-		return step
-	}
-
-	step.Reason = api.ReasonMemberUnhealthy
-	step.Message = fmt.Sprintf("members cannot join because their volumes were copied or moved from other "+
-		"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s; %s",
-		strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem), step.Message)
-	return step
-}
-
-// addUnsupportedUpgrade adds to a step that the version in the spec is refused. Everything else in the spec still takes
-// effect.
-func addUnsupportedUpgrade(want Spec, seen Observation, step Step) Step {
-	why := UnsupportedUpgrade(want.Version, seen)
-	if why == "" || step.Stalled != "" || want.Paused || want.Deleting {
-		return step
-	}
-	step.Stalled = api.ReasonUnsupportedUpgradePath
-	if step.healthy() {
-		step.Reason, step.Message = api.ReasonUnsupportedUpgradePath, why
-	}
-	step.Refusal = why
-	return step
-}
-
-// addDeadline marks a step as stalled if its operation has made no progress for too long.
-func addDeadline(want Spec, seen Observation, step Step, now time.Time) Step {
-	limit := cmp.Or(want.ProgressDeadline, DefaultDeadline)
-	last := seen.Persisted.Operation
-	restoring := step.Operation == api.OperationRestore && step.Reason != api.ReasonPodBlocked
-	if restoring || step.Operation == api.OperationMigrate {
-		return step // their time depends on the data, and they report their own failures
-	}
-	continues := step.Operation != "" && last != nil && last.Type == step.Operation
-	if !continues || step.Stalled != "" || now.Sub(last.ProgressedAt.Time) <= limit {
-		return step
-	}
-	if seen.hasProgressed() {
-		return step // there is progress, and the status of this step records it
-	}
-
-	step.Stalled = api.ReasonDeadlineExceeded
-	step.Message = fmt.Sprintf("%s; operation %s has made no progress for %s", step.Message, step.Operation, limit)
-	return step
 }
 
 func deleting(want Spec, _ Observation) (Step, bool) {

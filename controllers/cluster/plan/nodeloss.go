@@ -2,7 +2,6 @@ package plan
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -114,19 +113,4 @@ func placementProblem(want Spec, seen Observation, lost Pod) string {
 // movesOffLostNode reports whether a Pod has waited long enough for its node, and its successor has a good place.
 func movesOffLostNode(want Spec, seen Observation, p Pod) bool {
 	return want.GivesUpNode(p) && placementProblem(want, seen, p) == ""
-}
-
-// addPlacementProblem adds to a step that waits why a member is not replaced although its time is over.
-func addPlacementProblem(want Spec, seen Observation, step Step) Step {
-	p, found := find(seen.Pods, want.GivesUpNode)
-	if !found || !step.Waiting() {
-		return step
-	}
-
-	if problem := placementProblem(want, seen, p); problem != "" {
-		step.Message = fmt.Sprintf("%s is not replaced, because %s: to replace it anyway, run "+
-			"kubectl raft replace %s %s; %s",
-			p.Name, problem, want.Name, p.Name, step.Message)
-	}
-	return step
 }

@@ -19,26 +19,6 @@ func (o Observation) describeLostNodes() string {
 	return strings.Join(lost, "; ")
 }
 
-// addLostNodes names the nodes that are not ready as the cause of a step that waits for members.
-func addLostNodes(want Spec, seen Observation, step Step) Step {
-	lost := seen.describeLostNodes()
-	if lost == "" || !step.Waiting() {
-		return step
-	}
-
-	if step.Reason == api.ReasonMemberUnhealthy {
-		step.Reason = api.ReasonNodeNotReady
-	}
-	if !strings.Contains(step.Message, " is not ready") {
-		step.Message = lost + "; " + step.Message
-	}
-	if want.ReplaceAfterNodeLoss > 0 && step.Reason == api.ReasonNodeNotReady {
-		step.Message += fmt.Sprintf("; a member that is down is replaced after %s without its node, "+
-			"if there are at least two other voters and all are healthy", want.ReplaceAfterNodeLoss)
-	}
-	return step
-}
-
 // concentration returns a reason and a message if the failure of one node or one zone would take the quorum, and empty
 // strings otherwise. A cluster that survives no failure at all is not meant to survive these.
 func concentration(seen Observation, voters []string) (reason, message string) {

@@ -53,29 +53,6 @@ func (o Observation) PolicyOutdated() bool {
 	})
 }
 
-// addTLS keeps a cluster from being reported as ready while spec.tls is not in force. It delays no other step.
-func addTLS(want Spec, seen Observation, step Step) Step {
-	if want.Paused || want.Deleting || step.Stalled != "" {
-		return step
-	}
-
-	ready := step.healthy()
-	t := seen.TLS
-	switch {
-	case t.Refusal != "":
-		step.Stalled, step.Refusal = api.ReasonInvalidSpec, t.Refusal
-		if ready {
-			step.Reason, step.Message = api.ReasonInvalidSpec, t.Refusal
-		}
-	case t.Pending != "" && ready:
-		step.Action = Wait{}
-		step.Reason = api.ReasonUpdatingTLS
-		step.Message = t.Pending
-	}
-
-	return step
-}
-
 // encryption returns the condition Encrypted.
 func encryption(seen Observation) (is bool, reason, message string) {
 	status, published := seen.TLS.Status, seen.TLS.PublishedClients

@@ -1,0 +1,307 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// finding is something that the status must report, whichever rule has chosen the step. Empty fields change nothing.
+//
+// A rule knows what it waits for, but seldom why that does not happen. During a scale-out, for example:
+//
+//	source            reason        stalled            message
+//	the rule          its own                          waiting for db-3
+//	checkBlockedPod   PodBlocked                       Pod db-3 cannot run: exceeded quota; waiting for db-3
+//	checkDeadline     PodBlocked    DeadlineExceeded   ...; operation ScaleOut has made no progress for 10m0s
+//
+// Invariants, which Step.add keeps:
+//
+//   - A finding neither starts nor prevents an action. It can only change None into Wait. So the safety of the
+//     cluster depends on the rules alone.
+//   - The first reason for Stalled stays, together with its refusal.
+type finding struct {
+	// pending makes a step that is done wait instead.
+	pending bool
+	// reason, operation and message replace these fields of the step.
+	reason    string
+	operation api.OperationType
+	message   string
+	// cause goes before the step's message, and detail after it.
+	cause, detail string
+	// stalled and refusal say that a person must act. See Step.
+	stalled, refusal string
+}
+
+// situation is the input of a check, which must not change it. step includes the findings of the earlier checks.
+type situation struct {
+	want Spec
+	seen Observation
+	step Step
+	now  time.Time
+}
+
+// checks all run, in this order. Of several causes of a wait, the last one leads the message. Of several findings that
+// need a person, or that keep a healthy cluster from being ready, the first one is reported.
+var checks = []func(*situation) finding{
+	checkRolloutProgress,
+	checkAdmissionChanges,
+	checkDeferredSteps,
+	checkRefusedSteps,
+	checkCopiedVolumes,
+	checkLostNodes,
+	checkBlockedPod,
+	checkPlacement,
+	checkUpgradePath,
+	checkDeadline,
+	checkWithheldTemplate,
+	checkTLS,
+}
+
+// add makes the step report a finding.
+func (s *Step) add(f finding) {
+	if f.pending && s.Done() {
+		s.Action = Wait{}
+	}
+	if f.stalled != "" && s.Stalled == "" {
+		s.Stalled, s.Refusal = f.stalled, f.refusal
+	}
+
+	s.Reason = cmp.Or(f.reason, s.Reason)
+	s.Operation = cmp.Or(f.operation, s.Operation)
+	s.Message = cmp.Or(f.message, s.Message)
+	if f.cause != "" {
+		s.Message = f.cause + "; " + s.Message
+	}
+	if f.detail != "" {
+		s.Message += "; " + f.detail
+	}
+}
+
+// ready reports whether the cluster is running and as desired, according to the rules and the earlier checks.
+func (s *situation) ready() bool { return s.step.healthy() && s.step.Stalled == "" }
+
+// refusedSpec returns the finding that a part of the spec is refused. The rest of the spec still takes effect, so a
+// step that works on it keeps its message.
+func (s *situation) refusedSpec(reason, why string) finding {
+	if why == "" || s.want.Paused || s.want.Deleting {
+		return finding{}
+	}
+
+	f := finding{stalled: reason, refusal: why}
+	if s.ready() {
+		f.reason, f.message = reason, why
+	}
+	return f
+}
+
+// checkRolloutProgress counts the Pods that a rolling update has replaced.
+func checkRolloutProgress(s *situation) finding {
+	set := s.seen.StatefulSet
+	if s.step.Operation != api.OperationRollingUpdate || set == nil || set.Revision == "" {
+		return finding{}
+	}
+	return finding{detail: fmt.Sprintf("%d of %d Pods run the new revision", s.seen.updatedPods(), len(s.seen.Pods))}
+}
+
+// checkAdmissionChanges finds what admission has changed in a cluster that is otherwise as desired.
+func checkAdmissionChanges(s *situation) finding {
+	changed := s.seen.ChangedByAdmission
+	if len(changed) == 0 || !s.ready() {
+		return finding{}
+	}
+	return finding{detail: "an admission webhook or policy has changed " + strings.Join(changed, ", ")}
+}
+
+// checkDeferredSteps keeps the cluster from being reported as ready until the deferred steps have succeeded.
+func checkDeferredSteps(s *situation) finding {
+	hibernated := s.step.Done() && s.step.Reason == api.ReasonHibernated && s.step.Stalled == ""
+	atRest := s.ready() || hibernated
+	if len(s.seen.Deferred) == 0 || !atRest {
+		return finding{}
+	}
+
+	retry := s.seen.Deferred[0].AwaitRetry()
+	return finding{
+		pending:   true,
+		reason:    retry.Reason,
+		operation: retry.Operation,
+		message:   retry.Message,
+		stalled:   retry.Stalled,
+		refusal:   retry.Refusal,
+	}
+}
+
+// checkRefusedSteps finds the first deferred step for which a retry does not help.
+func checkRefusedSteps(s *situation) finding {
+	for _, d := range s.seen.Deferred {
+		if d.Permanent {
+			return finding{stalled: api.ReasonInvalidSpec, refusal: d.Refusal}
+		}
+	}
+	return finding{}
+}
+
+// checkCopiedVolumes finds the desired members whose volumes are copies of other members' volumes. Such members never
+// join by themselves, and only a person can decide whether a copy may be deleted.
+func checkCopiedVolumes(s *situation) finding {
+	if !s.step.Waiting() {
+		return finding{}
+	}
+
+	// Without a leader the copies may be the only remaining data, so the message must not suggest deleting them. The
+	// list of all volumes then quotes what each member reports.
+	if _, hasLeader := s.seen.Leader(); !hasLeader {
+		return finding{}
+	}
+
+	var pods, claims []string
+	var firstProblem string
+	for _, p := range s.seen.Pods {
+		if p.Report == nil || p.Report.State != admin.StateCopied || p.Terminating || !s.want.isDesired(p.Name) {
+			continue
+		}
+		if len(pods) == 0 {
+			firstProblem = p.Report.Problem
+		}
+		pods = append(pods, p.Name)
+		if c, ok := s.seen.claim(p.Name); ok {
+			claims = append(claims, c.Name)
+		}
+	}
+	if len(pods) == 0 {
+		return finding{}
+	}
+
+	return finding{
+		reason: api.ReasonMemberUnhealthy,
+		cause: fmt.Sprintf("members cannot join because their volumes were copied or moved from other "+
+			"members: %s; if you do not need their data, delete the claims (%s) and then the Pods; %s reports%s",
+			strings.Join(pods, ", "), strings.Join(claims, ", "), pods[0], withReason(firstProblem)),
+	}
+}
+
+// checkLostNodes names the nodes that are not ready as the cause of a wait.
+func checkLostNodes(s *situation) finding {
+	if !s.step.Waiting() {
+		return finding{}
+	}
+	lost := s.seen.describeLostNodes()
+	if lost == "" {
+		return finding{}
+	}
+
+	f := finding{reason: s.step.Reason}
+	if f.reason == api.ReasonMemberUnhealthy {
+		f.reason = api.ReasonNodeNotReady
+	}
+	if !strings.Contains(s.step.Message, " is not ready") {
+		f.cause = lost
+	}
+	if s.want.ReplaceAfterNodeLoss > 0 && f.reason == api.ReasonNodeNotReady {
+		f.detail = fmt.Sprintf("a member that is down is replaced after %s without its node, "+
+			"if there are at least two other voters and all are healthy", s.want.ReplaceAfterNodeLoss)
+	}
+	return f
+}
+
+// checkBlockedPod finds the first Pod that Kubernetes does not run: whatever the step waits for needs this Pod.
+func checkBlockedPod(s *situation) finding {
+	if !s.step.Waiting() || len(s.seen.Blocked) == 0 || s.seen.StatefulSet.Terminating {
+		return finding{}
+	}
+
+	var blocked string
+	if b := s.seen.Blocked[0]; !strings.Contains(s.step.Message, b.Reason) {
+		blocked = fmt.Sprintf("Pod %s cannot run: %s", b.Name, b.Reason)
+	}
+
+	if s.step.Reason == api.ReasonQuorumLost {
+		return finding{detail: blocked} // the lost quorum is more important
+	}
+	return finding{reason: api.ReasonPodBlocked, cause: blocked}
+}
+
+// checkPlacement finds why the member of a lost node is not replaced although its time is over.
+func checkPlacement(s *situation) finding {
+	p, found := find(s.seen.Pods, s.want.GivesUpNode)
+	if !found || !s.step.Waiting() {
+		return finding{}
+	}
+
+	problem := placementProblem(s.want, s.seen, p)
+	if problem == "" {
+		return finding{}
+	}
+	return finding{
+		cause: fmt.Sprintf("%s is not replaced, because %s: to replace it anyway, run kubectl raft replace %s %s",
+			p.Name, problem, s.want.Name, p.Name),
+	}
+}
+
+// checkUpgradePath finds that the version in the spec is refused.
+func checkUpgradePath(s *situation) finding {
+	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, UnsupportedUpgrade(s.want.Version, s.seen))
+}
+
+// checkDeadline finds that the step's operation has made no progress for too long.
+func checkDeadline(s *situation) finding {
+	op := s.step.Operation
+	restoring := op == api.OperationRestore && s.step.Reason != api.ReasonPodBlocked
+	if restoring || op == api.OperationMigrate {
+		return finding{} // their time depends on the data, and they report their own failures
+	}
+
+	limit := cmp.Or(s.want.ProgressDeadline, DefaultDeadline)
+	last := s.seen.Persisted.Operation
+	continues := op != "" && last != nil && last.Type == op
+	if !continues || s.step.Stalled != "" || s.now.Sub(last.ProgressedAt.Time) <= limit {
+		return finding{}
+	}
+	if s.seen.hasProgressed() {
+		return finding{} // the status of this step records the progress
+	}
+
+	return finding{
+		stalled: api.ReasonDeadlineExceeded,
+		detail:  fmt.Sprintf("operation %s has made no progress for %s", op, limit),
+	}
+}
+
+// checkWithheldTemplate finds why the Pods with an outdated revision are not replaced in a cluster that is otherwise
+// ready. The rules do not see these Pods, because withoutRollout hides them.
+func checkWithheldTemplate(s *situation) finding {
+	if !s.ready() || !slices.ContainsFunc(s.seen.Pods, s.seen.outdated) {
+		return finding{}
+	}
+
+	const withheld = "the StatefulSet's template is not rolled out: "
+	if why := UnsupportedUpgrade(s.seen.StatefulSet.Version, s.seen); why != "" {
+		return finding{
+			reason:  api.ReasonUnsupportedUpgradePath,
+			message: withheld + why,
+			stalled: api.ReasonUnsupportedUpgradePath,
+		}
+	}
+	return finding{
+		pending: true,
+		reason:  api.ReasonRollingUpdate,
+		message: withheld + "another field manager has changed it",
+	}
+}
+
+// checkTLS keeps the cluster from being reported as ready while spec.tls is not in force.
+func checkTLS(s *situation) finding {
+	switch {
+	case s.seen.TLS.Refusal != "":
+		return s.refusedSpec(api.ReasonInvalidSpec, s.seen.TLS.Refusal)
+	case s.seen.TLS.Pending != "" && s.ready():
+		return finding{pending: true, reason: api.ReasonUpdatingTLS, message: s.seen.TLS.Pending}
+	}
+	return finding{}
+}
