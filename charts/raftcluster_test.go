@@ -102,7 +102,7 @@ func TestClusterRefusals(t *testing.T) {
 	}
 }
 
-// TestClusterSchemaHasAllFields: the schema rejects unknown fields of the spec, so it must know those of the CRD.
+// TestClusterSchemaHasAllFields: the schema rejects unknown fields of the spec, so it must know the fields of the CRD.
 func TestClusterSchemaHasAllFields(t *testing.T) {
 	type object struct {
 		PropertyNames           struct{ Enum []string }

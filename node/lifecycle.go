@@ -79,7 +79,7 @@ func (m *Member) storageFailed(err error) {
 // Run starts a member and runs it until ctx ends or it fails. Under an operator, a member whose volume was rolled back
 // to an older state restarts at once with only its admin and metrics ports, and reports there why it must be replaced.
 // It also restarts after a migration, and to replace a store that is damaged, or outdated and in the way of a snapshot.
-// The error is that of Start, of Stop, or the one that Failed has delivered.
+// The error comes from Start or Stop, or is the one that Failed has delivered.
 func Run(ctx context.Context, cfg Config) error {
 	rolledBack := false
 	outdated := false

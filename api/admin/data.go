@@ -74,7 +74,7 @@ const (
 
 // Migration is the state of a migration in progress.
 type Migration struct {
-	// ClusterID, SourceDigest and CutOver are those of the newest request.
+	// ClusterID, SourceDigest and CutOver come from the newest request.
 	ClusterID    string         `json:"clusterID"`
 	SourceDigest string         `json:"sourceDigest"`
 	CutOver      bool           `json:"cutOver,omitempty"`
@@ -83,7 +83,7 @@ type Migration struct {
 	CopiedBytes   int64 `json:"copiedBytes,omitempty"`
 	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
 	ComparedKeys  int64 `json:"comparedKeys,omitempty"`
-	// Revision is that of the copy, and SourceRevision the last one that the source has reported.
+	// Revision is the revision of the copy, and SourceRevision the last one that the source has reported.
 	Revision       int64 `json:"revision,omitempty"`
 	SourceRevision int64 `json:"sourceRevision,omitempty"`
 	// Findings are results of the pre-flight checks that do not prevent the migration.
@@ -127,7 +127,7 @@ type JobResult struct {
 	FullVolumeBytes int64 `json:"fullVolumeBytes,omitempty"`
 	// Empty says that a restore has found no backups, and has created an empty cluster as requested.
 	Empty bool `json:"empty,omitempty"`
-	// Location is the snapshot that was written or restored, and Revision that of the state.
+	// Location is the snapshot that was written or restored, and Revision the state's revision.
 	Location string `json:"location,omitempty"`
 	Revision int64  `json:"revision,omitempty"`
 	// Branch is the ID of the branch that was written or restored.
@@ -136,13 +136,13 @@ type JobResult struct {
 	Warnings []string `json:"warnings,omitempty"`
 	// NewRevision is the first revision of a restored cluster.
 	NewRevision int64 `json:"newRevision,omitempty"`
-	// Time is that of the restored state; zero if it is unknown.
+	// Time is the time of the restored state; zero if it is unknown.
 	Time time.Time `json:"time,omitzero"`
 	// Unused describes newer data at the location that a restore did not use, in at most 5 short sentences.
 	Unused []string `json:"unused,omitempty"`
 	// SignaturesVerified says that a restore had public keys, and used only objects that they verify.
 	SignaturesVerified bool `json:"signaturesVerified,omitempty"`
-	// The remaining fields describe a backup. Bytes and SHA256 are those of the stored object.
+	// The remaining fields describe a backup. Bytes and SHA256 describe the stored object.
 	ClusterID string    `json:"clusterID,omitempty"`
 	Bytes     int64     `json:"bytes,omitempty"`
 	SHA256    string    `json:"sha256,omitempty"`

@@ -24,7 +24,7 @@ func Shorten(message string, most int) string {
 }
 
 // Encode returns the result as JSON that fits into a termination message. It shortens the longest sentences as far as
-// that needs. The error is that of json.Marshal.
+// that needs. The error comes from json.Marshal.
 func (r JobResult) Encode() ([]byte, error) {
 	const (
 		shortest = 32

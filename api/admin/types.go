@@ -46,7 +46,7 @@ type Status struct {
 	Boot      uint64 `json:"boot"`
 	State     State  `json:"state"`
 	// Problem says in one sentence what is wrong and what to do, if State is corrupt, copied or removed, or if the
-	// member has isolated itself because its committed entries conflict with those of another member.
+	// member has isolated itself because its committed entries conflict with the entries of another member.
 	Problem string `json:"problem,omitempty"`
 
 	Role    Role   `json:"role,omitempty"`

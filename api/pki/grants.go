@@ -18,8 +18,8 @@ var ErrGrantEnded = errors.New("the certificate is revoked, because its entry in
 // Grants say which client certificates of the operator are in force. The zero value revokes nothing.
 //
 // A user's name cannot say that: root always exists, and a user may come back. A list of revoked certificates would
-// grow without bound, and the operator keeps no record of those of Pods. So each holder gets a number, which all its
-// certificates carry, and which is never used again:
+// grow without bound, and the operator keeps no record of the Pods' certificates. So each holder gets a number, which
+// all its certificates carry, and which is never used again:
 //
 //	root is added      Last 1   Holders {root: 1}
 //	shop is added      Last 2   Holders {root: 1, shop: 2}
@@ -29,7 +29,7 @@ var ErrGrantEnded = errors.New("the certificate is revoked, because its entry in
 // A number above Last is accepted, so a new certificate works before a member has the new file. A renewal keeps the
 // number, so the previous certificate works until it expires.
 type Grants struct {
-	// Series tells the numbers of this cluster from those of another one whose root it trusts.
+	// Series tells the numbers of this cluster from the numbers of another one whose root it trusts.
 	Series string `json:"series"`
 	// Last is the highest number so far.
 	Last uint64 `json:"last"`
@@ -40,7 +40,7 @@ type Grants struct {
 	WithdrawnRoots []string `json:"withdrawnRoots,omitempty"`
 }
 
-// ParseGrants parses the file FileClientGrants, which may be empty. The error is that of json.Unmarshal.
+// ParseGrants parses the file FileClientGrants, which may be empty. The error comes from json.Unmarshal.
 func ParseGrants(file []byte) (g Grants, err error) {
 	if len(file) > 0 {
 		err = json.Unmarshal(file, &g)

@@ -60,7 +60,7 @@ func ParseRoot(pair KeyPair) (*Root, error) {
 		return nil, err
 	}
 	if !parsed.Leaf.IsCA {
-		return nil, fmt.Errorf("certificate %q is not that of a CA", parsed.Leaf.Subject)
+		return nil, fmt.Errorf("certificate %q is not a CA certificate", parsed.Leaf.Subject)
 	}
 	return &Root{KeyPair: pair, Certificate: parsed.Leaf, key: parsed.PrivateKey}, nil
 }
@@ -68,7 +68,7 @@ func ParseRoot(pair KeyPair) (*Root, error) {
 // Leaf describes the holder of a certificate.
 type Leaf struct {
 	CommonName string
-	// URI is that of an Identity or a ServiceAccount; nil for none.
+	// URI names an Identity or a ServiceAccount; nil for none.
 	URI *url.URL
 	// Hosts are the DNS names and IP addresses of a server.
 	Hosts []string

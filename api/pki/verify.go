@@ -53,7 +53,7 @@ func NewPool(all []*x509.Certificate) *x509.CertPool {
 }
 
 // VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and
-// for that usage, and is signed by one of the roots. Unless the chain is empty, the error is that of
+// for that usage, and is signed by one of the roots. Unless the chain is empty, the error comes from
 // x509.Certificate.Verify.
 func VerifyChain(chain, roots []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
 	if len(chain) == 0 {

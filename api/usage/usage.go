@@ -74,7 +74,7 @@ type Node struct {
 	Children []Node `json:"children,omitempty"`
 }
 
-// Size counts keys and their history. Bytes are those of keys and values, before compression.
+// Size counts keys and their history. Bytes counts keys and values, before compression.
 type Size struct {
 	Keys  int64 `json:"keys"`
 	Bytes int64 `json:"bytes"`

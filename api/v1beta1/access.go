@@ -11,7 +11,7 @@ const (
 	// TrustBundlePrefix, followed by NAMESPACE.NAME, is the name of the ClusterTrustBundle of a RaftCluster.
 	TrustBundlePrefix = "raftsman.dev:client:"
 	// AnnotationCluster in the userAnnotations of a podCertificate names its RaftCluster: NAMESPACE/NAME, or NAME in
-	// the Pod's namespace. Without it, the RaftCluster is that of the trust bundle in the same volume.
+	// the Pod's namespace. Without it, the RaftCluster follows from the trust bundle in the same volume.
 	AnnotationCluster = "raftsman.dev/cluster"
 )
 
@@ -26,9 +26,9 @@ const (
 	PermissionReadWrite Permission = "ReadWrite"
 )
 
-// The bounds below and that of spec.access keep all entries within the 1 MiB of one request to a member, even if JSON
-// needs six bytes for every character. The name of the ServiceAccount must fit into that of a Secret, after cluster and
-// namespace.
+// The bounds below and the bound of spec.access keep all entries within the 1 MiB of one request to a member, even if
+// JSON needs six bytes for every character. The name of the ServiceAccount must fit into the name of a Secret, after
+// cluster and namespace.
 
 // RootUser is the user that may do everything.
 const RootUser = "root"
@@ -49,7 +49,7 @@ type AccessEntry struct {
 	// Namespace of the ServiceAccount. Empty means the namespace of the RaftCluster.
 	// +optional
 	// +kubebuilder:validation:MaxLength=63
-	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="namespace must be the name of one namespace; omit it for that of the RaftCluster"
+	// +kubebuilder:validation:XValidation:rule="self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')",message="namespace must be the name of one namespace; omit it for the namespace of the RaftCluster"
 	Namespace string `json:"namespace,omitempty"`
 	// User is the name of a user of etcd's Auth API, and the Common Name of its certificates. The entry replaces the
 	// password and the roles of an existing user. The user root may do everything.

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Conditions of a RaftBackup, as those of a Job, and their reasons. A RaftBackupSchedule has ConditionReady.
+// Conditions of a RaftBackup, as in a Job, and their reasons. A RaftBackupSchedule has ConditionReady.
 const (
 	BackupComplete = "Complete"
 	BackupFailed   = "Failed"
@@ -112,8 +112,8 @@ type RaftBackupSpec struct {
 	// +kubebuilder:default="12h"
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10s') && duration(self) <= duration('720h')",message="timeout must be a duration between 10s and 720h"
 	Timeout Duration `json:"timeout,omitempty"`
-	// Resources of the Job's container. Empty means those of the cluster's jobPodTemplate; or else small requests, and
-	// limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+	// Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
+	// requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
 }
@@ -143,7 +143,7 @@ type Location struct {
 }
 
 // DirectoryOf returns the directory of a RaftCluster in a target. It depends only on the name, so a RaftCluster that is
-// created again finds the backups of its predecessors, and never those of others.
+// created again finds the backups of its predecessors, and never the backups of others.
 func (l *Location) DirectoryOf(namespace, name string) *Location {
 	dir := l.DeepCopy()
 	if dir.S3 != nil {
@@ -179,7 +179,7 @@ type S3Location struct {
 	// +optional
 	PathStyle bool `json:"pathStyle,omitempty"`
 	// CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-	// Pod's own identity: that of the members' ServiceAccount, or of the node.
+	// Pod's own identity: the members' ServiceAccount, or the node's identity.
 	// +optional
 	CredentialsSecretName ObjectName `json:"credentialsSecretName,omitempty"`
 	// CASecretName names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.
@@ -202,7 +202,8 @@ type ObjectLock struct {
 
 // VolumeLocation is a directory on a volume.
 type VolumeLocation struct {
-	// ClaimName names a PersistentVolumeClaim. All members mount that of an archive, so it must be ReadWriteMany then.
+	// ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+	// then.
 	ClaimName ObjectName `json:"claimName"`
 	// Path of the directory within the volume.
 	// +optional
@@ -228,7 +229,7 @@ type RaftBackupStatus struct {
 	// PublicKey verifies the signature of the backup.
 	// +optional
 	PublicKey PublicKey `json:"publicKey,omitempty"`
-	// Revision is that of the backup. It has all writes that were acknowledged before StartedAt.
+	// Revision is the revision of the backup. It has all writes that were acknowledged before StartedAt.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 	// Location of the stored snapshot.

@@ -183,8 +183,9 @@ type EmptyBootstrap struct{}
 // +kubebuilder:validation:XValidation:rule="!has(self.file) || has(self.from)",message="restore.file needs a location: set restore.from"
 // +kubebuilder:validation:XValidation:rule="has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck",message="restore.skipHashCheck applies only to restore.file: remove it"
 type RestoreSpec struct {
-	// From is the directory with the backups. That of a RaftCluster is its target with NAMESPACE/NAME appended to the
-	// prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's own.
+	// From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
+	// to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
+	// own.
 	// +optional
 	From *Location `json:"from,omitempty"`
 	// BackupName names a backup. With time or revision, the archive is replayed on it.
@@ -223,7 +224,7 @@ type RestoreSpec struct {
 	// +optional
 	SkipHashCheck bool `json:"skipHashCheck,omitempty"`
 	// IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-	// means the one in the spec of the RaftBackup, or else that of spec.backup.encryption.
+	// means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
 	// +optional
 	IdentitySecretName ObjectName `json:"identitySecretName,omitempty"`
 	// KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
@@ -240,17 +241,17 @@ type RestoreSpec struct {
 
 // RestoreSelection has the fields of a RestoreSpec that select another state than the newest.
 type RestoreSelection struct {
-	// BackupName is that of spec.bootstrap.restore.
+	// BackupName is copied from spec.bootstrap.restore.
 	// +optional
 	BackupName RelativePath `json:"backupName,omitempty"`
-	// Time is that of spec.bootstrap.restore.
+	// Time is copied from spec.bootstrap.restore.
 	// +optional
 	// +kubebuilder:validation:MaxLength=25
 	Time string `json:"time,omitempty"`
-	// Revision is that of spec.bootstrap.restore.
+	// Revision is copied from spec.bootstrap.restore.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// File is that of spec.bootstrap.restore.
+	// File is copied from spec.bootstrap.restore.
 	// +optional
 	File RelativePath `json:"file,omitempty"`
 }
@@ -297,10 +298,10 @@ type RestoreStatus struct {
 	// Source is the snapshot with which the restore has begun.
 	// +optional
 	Source string `json:"source,omitempty"`
-	// Revision is that of the restored state.
+	// Revision is the revision of the restored state.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Time is that of the restored state. It is absent if the source does not record it.
+	// Time is the time of the restored state. It is absent if the source does not record it.
 	// +optional
 	Time *metav1.Time `json:"time,omitempty"`
 	// Branch is the ID of the history to which the restored state belongs.
@@ -359,7 +360,7 @@ type MigrationStatus struct {
 	// SnapshotBytes is the size of the snapshot.
 	// +optional
 	SnapshotBytes int64 `json:"snapshotBytes,omitempty"`
-	// Revision is that of the copy.
+	// Revision is the revision of the copy.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
 	// Lag is how many revisions the copy was behind etcd when they were last compared.

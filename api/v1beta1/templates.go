@@ -8,7 +8,7 @@ const (
 	JobContainer    = "raftsman"
 )
 
-// Metadata is added to that of an object that the operator creates.
+// Metadata is added to an object that the operator creates.
 type Metadata struct {
 	// Labels of the object.
 	// +optional
@@ -42,7 +42,7 @@ type PodTemplate struct {
 	// +kubebuilder:validation:XValidation:rule="!has(self.terminationGracePeriodSeconds) || (self.terminationGracePeriodSeconds >= 5 && self.terminationGracePeriodSeconds <= 600)",message="terminationGracePeriodSeconds must be between 5 and 600: a leader needs the time to transfer its leadership"
 	// +kubebuilder:validation:XValidation:rule="!has(self.volumes) || self.volumes.all(v, v.name != 'data' && !v.name.startsWith('raftsman-'))",message="the volumes data and raftsman-* belong to the operator: choose another name"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.image) || has(c.command) || has(c.args)))",message="remove image, command and args of the container member or raftsman: the operator derives the flags from the spec; for another image, set spec.image instead"
-	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.ports) || has(c.startupProbe) || has(c.livenessProbe) || has(c.readinessProbe)))",message="remove ports and probes of the container member or raftsman: Services and rolling updates depend on those of the operator"
+	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !(has(c.ports) || has(c.startupProbe) || has(c.livenessProbe) || has(c.readinessProbe)))",message="remove ports and probes of the container member or raftsman: Services and rolling updates depend on the operator's ports and probes"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.env) || c.env.all(e, !(e.name in ['POD_NAME', 'POD_NAMESPACE', 'TMPDIR'])))",message="remove the variables POD_NAME, POD_NAMESPACE and TMPDIR of the container member or raftsman: the operator sets them"
 	// +kubebuilder:validation:XValidation:rule="!has(self.containers) || self.containers.all(c, !(c.name in ['member', 'raftsman']) || !has(c.volumeMounts) || c.volumeMounts.all(m, !m.mountPath.startsWith('/var/lib/raftsman') && !m.mountPath.startsWith('/etc/raftsman') && !m.mountPath.startsWith('/run/raftsman')))",message="the operator mounts its volumes below /var/lib/raftsman, /etc/raftsman and /run/raftsman: choose another mountPath"
 	Spec corev1.PodSpec `json:"spec,omitzero"`

@@ -16,7 +16,8 @@ const (
 	TLSDisable TLSMode = "Disable"
 )
 
-// TLSSpec configures encryption and certificates. Changes take effect without a restart, except those of minVersion.
+// TLSSpec configures encryption and certificates. Changes take effect without a restart, except the changes of
+// minVersion.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a root can be replaced in time; raise rootLifetime or lower certificateLifetime"
 type TLSSpec struct {
@@ -46,8 +47,8 @@ type TLSSpec struct {
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
 	TrustDelay Duration `json:"trustDelay,omitempty"`
-	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load
-	// balancer.
+	// ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as the address of a
+	// load balancer.
 	// +optional
 	// +kubebuilder:validation:MaxItems=32
 	// +kubebuilder:validation:items:MaxLength=253
@@ -76,9 +77,9 @@ type TLSSpec struct {
 	ClientCASecretName string `json:"clientCASecretName,omitempty"`
 	// SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
 	// itself, such as Kamaji. ca.crt begins with a further root of clients, ca.key is its key, and tls.crt and tls.key
-	// are those of the user root. Removing the field revokes all certificates of that root.
+	// belong to the user root. Removing the field revokes all certificates of that root.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are those of the Secrets for ServiceAccounts: choose another tls.sharedRootSecretName"
+	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another tls.sharedRootSecretName"
 	SharedRootSecretName ObjectName `json:"sharedRootSecretName,omitempty"`
 	// RevocationListSecretName names your own Secret whose ca.crl lists revoked client certificates, in DER or PEM.
 	// The operator replaces those that it has issued into Secrets.

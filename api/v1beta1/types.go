@@ -165,7 +165,7 @@ type RaftClusterSpec struct {
 	// topology spread constraint without a labelSelector selects the members.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name == 'member' || has(c.image))",message="a sidecar needs an image; to change the container of the member, name it member"
-	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the container member in spec.resources of the RaftCluster, from which those of Jobs follow"
+	// +kubebuilder:validation:XValidation:rule="!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c, c.name != 'member' || !has(c.resources) || !(has(c.resources.requests) || has(c.resources.limits) || has(c.resources.claims)))",message="set the resources of the container member in spec.resources of the RaftCluster, from which the resources of Jobs follow"
 	PodTemplate PodTemplate `json:"podTemplate,omitzero"`
 	// JobPodTemplate customizes the Pods of backups, restores and recoveries. Their container is named raftsman. They
 	// inherit podTemplate without its sidecars, init containers, spread constraints and Pod affinities. A field that is
@@ -195,7 +195,7 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.password) || !has(a.user) || self.exists_one(b, has(b.password) && has(b.user) && b.user == a.user))",message="a user has one password: set it in only one of the user's entries"
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || self.exists_one(b, has(b.certificate) && b.certificate.secretName == a.certificate.secretName))",message="two entries have the same certificate.secretName: choose a name for each"
 	// +kubebuilder:validation:XValidation:rule="self.all(a, !has(a.certificate) || !self.exists(b, has(b.password) && b.password.secretName == a.certificate.secretName))",message="the operator writes certificate.secretName, and only reads password.secretName: choose two names"
-	// +kubebuilder:validation:XValidation:rule="self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))",message="names with -client. are those of the Secrets for ServiceAccounts: choose another certificate.secretName"
+	// +kubebuilder:validation:XValidation:rule="self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another certificate.secretName"
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic
 	Access []AccessEntry `json:"access,omitempty"`
@@ -249,7 +249,7 @@ type DisruptionBudgetSpec struct {
 	Enabled *bool `json:"enabled,omitempty"`
 }
 
-// RequestLimits bound the requests of clients. The defaults are those of etcd.
+// RequestLimits bound the requests of clients. The defaults are the same as in etcd.
 type RequestLimits struct {
 	// MaxSize is the largest size of a write request. Empty means 1536Ki.
 	// +optional

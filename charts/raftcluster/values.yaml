@@ -17,7 +17,7 @@ spec:
   storage:
     # Size of each member's volume.
     size: 1Gi
-  # Labels and annotations of all objects: those of this chart, and those that the operator creates. For example:
+  # Labels and annotations of all objects that this chart or the operator creates. For example:
   # commonMetadata:
   #   labels: {team: shop}
   # Who may use which keys. For example:

@@ -114,7 +114,7 @@ metrics:
   dashboards:
     # Create a ConfigMap with two dashboards for the sidecar of Grafana.
     enabled: false
-    # Its namespace; empty means that of the release.
+    # Its namespace; empty means the namespace of the release.
     namespace: ""
     # The labels by which the sidecar finds it.
     labels: {grafana_dashboard: "1"}

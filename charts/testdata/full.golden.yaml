@@ -633,7 +633,7 @@ spec:
       app.kubernetes.io/component: operator
   endpoints:
     - port: metrics
-      # The label namespace of a series is that of its RaftCluster, not that of the operator.
+      # The label namespace of a series is its RaftCluster's namespace, not the operator's.
       honorLabels: true
       interval: 15s
       scheme: https

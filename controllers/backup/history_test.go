@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// TestHistory checks which RaftBackups of a schedule are deleted: the oldest finished ones, and never those of another
-// owner.
+// TestHistory checks which RaftBackups of a schedule are deleted: the oldest finished ones, and never the backups of
+// another owner.
 func TestHistory(t *testing.T) {
 	scheme := runtime.NewScheme()
 	if err := api.AddToScheme(scheme); err != nil {

@@ -17,7 +17,7 @@ import (
 //
 // Velero and kubectl replace --force create an object again with its annotations, but with a new UID and without its
 // status. Such a RaftBackup would look like a new request. Fourteen of them would take fourteen backups of the present
-// state, and push those of the last fourteen days out of their schedule.
+// state, and push the backups of the last fourteen days out of their schedule.
 //
 // Invariant: a RaftBackup has its record before its Job exists.
 type record struct {

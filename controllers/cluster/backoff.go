@@ -33,7 +33,7 @@ type writeBackoff struct {
 type attempt struct {
 	until time.Time
 	delay time.Duration
-	// refusal and permanent are those of plan.DeferredStep.
+	// refusal and permanent are as in plan.DeferredStep.
 	refusal   string
 	permanent bool
 }

@@ -63,7 +63,7 @@ func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
 	return err == nil
 }
 
-// checkUser checks that the members would accept a client certificate as that of a ServiceAccount, and returns it.
+// checkUser checks that the members would accept a client certificate for a ServiceAccount, and returns it.
 func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
 	t.Helper()
 	chain, err := pki.ParseCertificates(text)
@@ -119,7 +119,7 @@ func TestAccessWithSecrets(t *testing.T) {
 	c.applyAccess(t, "{replicas: 1, access: ["+shop+", {serviceAccount: new, prefixes: [new/]}]}",
 		c.suite.reasonOfSigner(), c.suite.noSigner)
 	if !hasSecret(c.namespace, "shop") || hasSecret("finance", "reports") {
-		t.Error("the Secret of the kept entry is gone, or that of the removed entry remains")
+		t.Error("the Secret of the kept entry is gone, or the Secret of the removed entry remains")
 	}
 	isSigner := c.suite.noSigner == ""
 	if added := hasSecret(c.namespace, "new"); added == isSigner {

@@ -29,7 +29,7 @@ type requests struct {
 	renewals int
 	// reads counts by verb and resource. A watch counts when it ends.
 	reads map[string]int
-	// clusterReads lists the reads that can concern a single cluster: those of one object other than the Lease, and
+	// clusterReads lists the reads that can concern a single cluster: the reads of one object other than the Lease, and
 	// those within a namespace other than the operator's.
 	clusterReads []string
 }
@@ -207,7 +207,7 @@ func exactQuantile(values []float64, q float64) float64 {
 	return rising[max(0, int(math.Ceil(q*float64(len(rising))))-1)]
 }
 
-// TestQuantiles compares quantiles from Prometheus' text format with those of the sorted values.
+// TestQuantiles compares quantiles from Prometheus' text format with the quantiles of the sorted values.
 func TestQuantiles(t *testing.T) {
 	seed := uint64(time.Now().UnixNano()) % 1_000_000
 	rng := rand.New(rand.NewPCG(seed, 2))

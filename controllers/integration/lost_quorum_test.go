@@ -119,7 +119,7 @@ func TestRecoveryFailed(t *testing.T) {
 
 // TestRecoveryWithCrashes recovers with operators that crash at every step. The other disks become readable while the
 // Job runs: the simulation fails if their members start in the old cluster, or if a member's Pod exists together with
-// that of the Job.
+// the Job's Pod.
 func TestRecoveryWithCrashes(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	op := c.runOperator(t)

@@ -174,7 +174,7 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 
 	if p99 := c.times.quantile(0.99); p99 > scaleP99.Seconds() {
 		t.Errorf("%s: the 99th percentile of the reconcile duration is between %.2f s and %.2f s, the limit is %s; "+
-			"that of writes by this test is %.3f s: "+
+			"for writes by this test it is %.3f s: "+
 			"if that is high, stop other processes on this machine and measure again",
 			name, c.times.below(0.99), p99, *scaleP99, exactQuantile(c.own, 0.99))
 	}

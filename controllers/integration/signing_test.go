@@ -32,7 +32,7 @@ func checkTrustedKeys(t *testing.T, p *corev1.Pod, want ...api.PublicKey) {
 }
 
 // TestSigningKeyOutlivesCluster checks that the next RaftCluster of the same name has the same key, and that its
-// restore trusts this key beside those of the manifest. A lost key is replaced with a warning.
+// restore trusts this key beside the keys of the manifest. A lost key is replaced with a warning.
 func TestSigningKeyOutlivesCluster(t *testing.T) {
 	const older = "MCowBQYDK2VwAyEAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="
 	c := newCluster(t, "{replicas: 1, storage: {retention: {whenDeleted: Delete}}}")

@@ -20,7 +20,7 @@ import (
 // tlsVolume is the Secret volume of a Pod.
 type tlsVolume struct {
 	files map[string][]byte
-	// annotation is that of the Pod when the files were read.
+	// annotation is the Pod's annotation when the files were read.
 	annotation string
 }
 

@@ -68,7 +68,7 @@ func TestTemplates(t *testing.T) {
 }
 
 // TestCommonMetadata replaces the common metadata of a running cluster. It reaches all objects, and also new claims
-// under a policy that rejects those of the StatefulSet's immutable template.
+// under a policy that rejects the claims of the StatefulSet's immutable template.
 func TestCommonMetadata(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, commonMetadata: {labels: {old: a}, annotations: {old: a}}}")
 	c.runOperator(t, func(o *controllers.Options) { o.CommonMetadata.Labels = map[string]string{"team": "platform"} })
@@ -100,6 +100,6 @@ func TestCommonMetadata(t *testing.T) {
 	roots := &corev1.Secret{}
 	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-roots." + c.namespace + ".demo"}
 	if err := c.suite.api.Get(t.Context(), key, roots); err != nil || roots.Labels["team"] != "platform" {
-		t.Errorf("the roots have the labels %v, want those of the operator: %v", roots.Labels, err)
+		t.Errorf("the roots have the labels %v, want the operator's labels: %v", roots.Labels, err)
 	}
 }

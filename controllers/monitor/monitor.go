@@ -44,7 +44,8 @@ type Controller struct {
 	// Cache saves the reads of unchanged PodMonitors. It may be nil.
 	Cache  *readcache.Cache
 	Events events.EventRecorder
-	// Enabled is false if the clusters must not have PodMonitors. Those of an earlier operator are then deleted.
+	// Enabled is false if the clusters must not have PodMonitors. The PodMonitors of an earlier operator are then
+	// deleted.
 	Enabled  bool
 	Scraping resource.Scraping
 	// Interval is the time between two checks of a PodMonitor.

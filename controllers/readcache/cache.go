@@ -47,7 +47,7 @@ type entry struct {
 	weight int64
 	// version is the resource version that was read; empty until the response has arrived.
 	version string
-	// eventVersion is that of the latest event; empty if there was none.
+	// eventVersion is the version of the latest event; empty if there was none.
 	eventVersion string
 	usedAt       time.Time
 }
@@ -62,7 +62,7 @@ func New(scheme *runtime.Scheme, budget *tenancy.Budget) *Cache {
 	return &Cache{scheme: scheme, budget: budget, watched: map[Scope]map[client.ObjectKey]*entry{}}
 }
 
-// get reads an object from the cache, or else from live. hit reports the former. weight is that of the result.
+// get reads an object from the cache, or else from live. hit reports the former. weight is the weight of the result.
 func (c *Cache) get(
 	ctx context.Context, live client.Reader, key client.ObjectKey, into client.Object,
 ) (hit bool, weight int64, err error) {
@@ -185,7 +185,7 @@ func (c *Cache) record(scope Scope, key client.ObjectKey, version string) {
 	}
 }
 
-// evict drops the entries that were last read before a time, such as those of deleted clusters.
+// evict drops the entries that were last read before a time, such as the entries of deleted clusters.
 func (c *Cache) evict(scope Scope, before time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

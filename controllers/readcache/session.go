@@ -17,7 +17,7 @@ import (
 const maxWeight = tenancy.MaxList / 2
 
 // Session is the reads and writes of one reconcile. Its writes are as safe as if there were no cache: each one calls
-// Confirm first, and all later reads of the Cache see its result. A write returns the error of Confirm, or that of the
+// Confirm first, and all later reads of the Cache see its result. A write returns the error of Confirm, or of the
 // API server. A Session is not safe for concurrent use.
 type Session struct {
 	// Reader reads from the API server. Lists are not cached.
@@ -27,7 +27,7 @@ type Session struct {
 	writer client.Writer
 	// unconfirmed are the objects that came from the cache, with only their names and resource versions.
 	unconfirmed []client.Object
-	// weight is that of all objects that were read.
+	// weight is the total weight of all objects that were read.
 	weight int64
 	// err is the first error of Confirm.
 	err error

@@ -46,7 +46,7 @@ func jobLabels(c *api.RaftCluster) map[string]string {
 }
 
 // inheritedByJobs returns the parts of the members' Pod template that Jobs share: identity, restrictions, nodes, and
-// the environment and mounts of the member's container. Its only container is that of a Job.
+// the environment and mounts of the member's container. Its only container is the Job's container.
 func inheritedByJobs(c *api.RaftCluster) *corev1.PodSpec {
 	spec := c.Spec.PodTemplate.Spec.DeepCopy()
 	spec.InitContainers = nil
@@ -95,7 +95,7 @@ func mergeBy[T any](base, changes []T, key func(T) string) []T {
 	return append(kept, changes...)
 }
 
-// override returns a struct with the fields that are set in changes, and otherwise those of base.
+// override returns a struct with the fields that are set in changes, and otherwise the fields of base.
 func override[T any](base, changes T) T {
 	to, from := reflect.ValueOf(&base).Elem(), reflect.ValueOf(changes)
 	for i := range from.NumField() {
@@ -219,7 +219,7 @@ func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	return j
 }
 
-// BackupJob takes a backup, whose field Target must be set, and then prunes those of its schedule.
+// BackupJob takes a backup, whose field Target must be set, and then prunes the backups of its schedule.
 func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defaults) *batchv1.Job {
 	inherited := inheritedByJobs(c)
 	inherited.Containers[0].Resources = backupResources(b.Spec, c.Spec.Resources)

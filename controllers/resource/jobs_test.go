@@ -38,7 +38,7 @@ func TestBackupResources(t *testing.T) {
 	}
 }
 
-// TestResourcesOfBackupWin checks that the resources of a RaftBackup replace those of the template for Jobs.
+// TestResourcesOfBackupWin checks that the resources of a RaftBackup replace the resources of the template for Jobs.
 func TestResourcesOfBackupWin(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.JobPodTemplate = decode[api.PodTemplate](t,

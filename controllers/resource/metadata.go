@@ -16,8 +16,8 @@ type addedKeys struct {
 	Annotations []string `json:"annotations,omitempty"`
 }
 
-// SetMetadata gives an object the labels and annotations of the spec, and removes those of an earlier call. What others
-// have added stays. It is for the objects that are not written by server-side apply, which does the same.
+// SetMetadata gives an object the labels and annotations of the spec, and removes the ones from an earlier call. What
+// others have added stays. It is for the objects that are not written by server-side apply, which does the same.
 func SetMetadata(m *metav1.ObjectMeta, added api.Metadata) {
 	var earlier addedKeys
 	_ = json.Unmarshal([]byte(m.Annotations[api.AnnotationAddedMetadata]), &earlier) // without a record, all keys stay

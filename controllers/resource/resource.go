@@ -145,7 +145,7 @@ func meta(c *api.RaftCluster, name string) metav1.ObjectMeta {
 	}
 }
 
-// metaWith returns the metadata of an object with that of its template.
+// metaWith returns the metadata of an object with the metadata of its template.
 func metaWith(c *api.RaftCluster, name string, template api.Metadata) metav1.ObjectMeta {
 	m := meta(c, name)
 	m.Labels = labels(c, template.Labels)

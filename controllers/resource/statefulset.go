@@ -156,7 +156,7 @@ func Tag(image string) string {
 	return tag
 }
 
-// podMeta returns the labels and annotations of the Pods: those of the spec, the annotation that triggers a restart,
+// podMeta returns the labels and annotations of the Pods: the ones in the spec, the annotation that triggers a restart,
 // and the tag of the image as the version label, if the tag is a valid label value.
 func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	own := c.Spec.PodTemplate.Metadata

@@ -6,7 +6,7 @@
 // other request waits, and an event on the Pod says why. Requests for RaftClusters outside the watched namespaces are
 // left to other operators.
 //
-// The markers below are the permissions that a signer needs beyond those of the operator. They are cluster-wide.
+// The markers below are the permissions that a signer needs beyond the operator's permissions. They are cluster-wide.
 //
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests,verbs=list;watch
 // +kubebuilder:rbac:groups=certificates.k8s.io,resources=podcertificaterequests/status,verbs=update
@@ -49,8 +49,8 @@ type Signer struct {
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
-	// Namespace is the operator's own, which holds the roots. WatchNamespaces are those of its RaftClusters; empty
-	// means all.
+	// Namespace is the operator's own, which holds the roots. WatchNamespaces are the namespaces of its RaftClusters;
+	// empty means all.
 	Namespace       string
 	WatchNamespaces []string
 	// Poll is the interval between two attempts at a request that must wait.
@@ -81,7 +81,7 @@ func Unavailable(config *rest.Config) (string, error) {
 	return "", nil
 }
 
-// AddTo adds the signer to a manager, with a cache of the requests to it. config is that of watchcache.New. It returns
+// AddTo adds the signer to a manager, with a cache of the requests to it. config is as for watchcache.New. It returns
 // an error if the cache cannot be created, or the manager rejects it or the controller.
 func (s *Signer) AddTo(m manager.Manager, config *rest.Config, budget *tenancy.Budget) (err error) {
 	kind := &certificatesv1.PodCertificateRequest{}

@@ -55,7 +55,7 @@ type Options struct {
 type Cache struct {
 	options Options
 	server  rest.Interface
-	kinds   map[reflect.Type]*kind // by the type of an object, and by that of a list
+	kinds   map[reflect.Type]*kind // by the type of an object, and by the type of a list
 
 	mu sync.RWMutex // guards the shelves and the subscribers of all kinds
 }
@@ -135,7 +135,7 @@ type Outline struct{}
 // ApplyToGet implements client.GetOption.
 func (Outline) ApplyToGet(*client.GetOptions) {}
 
-// Get reads an object. The error is NotFound, tenancy.ErrRefused, or that of a request to the API server.
+// Get reads an object. The error is NotFound, tenancy.ErrRefused, or the error of a request to the API server.
 func (c *Cache) Get(ctx context.Context, key client.ObjectKey, into client.Object, options ...client.GetOption) error {
 	k, err := c.await(ctx, into)
 	if err != nil {

@@ -26,7 +26,7 @@ import (
 	"raftsman.dev/controllers/tenancy"
 )
 
-// budget is that of all tests, in bytes.
+// budget is the budget in all tests, in bytes.
 const budget = 2 << 20
 
 // object is an object of the test's API server. rest is its JSON after the metadata.

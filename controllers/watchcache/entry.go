@@ -31,7 +31,7 @@ type Entry struct {
 	created string // in RFC 3339 and UTC, so it sorts by time
 	// refusal says why the object must not be decoded; nil if it may.
 	refusal error
-	// text is the object or, with a refusal, its outline; nil if the budget had no room. weight is that of text.
+	// text is the object or, with a refusal, its outline; nil if the budget had no room. weight is the weight of text.
 	text   []byte
 	weight int64
 }

@@ -94,7 +94,7 @@ func (c *Config) clientScheme() string {
 
 // Resolve returns an error if the host of a client URL does not exist. A client URL is accepted while DNS does not
 // respond. Under an operator client URLs are not checked, because the DNS name of a Pod may appear after the Pod has
-// started. The names of peers are not checked either: that of a container appears only when it starts.
+// started. The names of peers are not checked either: the name of a container appears only when it starts.
 func (c *Config) Resolve(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()

@@ -47,7 +47,7 @@ func ParseURL(text string) (URL, error) {
 	return parsed, nil
 }
 
-// ParseURLs parses a comma-separated list of URLs, and omits repetitions. The error is that of ParseURL, or says that
+// ParseURLs parses a comma-separated list of URLs, and omits repetitions. The error comes from ParseURL, or says that
 // the list is empty.
 func ParseURLs(text string) (all []URL, _ error) {
 	for _, part := range SplitList(text) {

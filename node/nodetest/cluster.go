@@ -130,7 +130,7 @@ func (c *Cluster) NewConfig(name string) node.Config {
 	}
 }
 
-// Config returns the settings for the next start of a member: those of its last start, without config.Alone.
+// Config returns the settings for the next start of a member: the settings of its last start, without config.Alone.
 func (c *Cluster) Config(name string) node.Config {
 	c.t.Helper()
 	cfg, ok := c.configs[name]
@@ -195,7 +195,7 @@ func (c *Cluster) RestartWith(name string, change func(*node.Config)) {
 	c.AwaitReady(name)
 }
 
-// Stop gracefully stops those of the named members that run, one after the other.
+// Stop gracefully stops the named members that run, one after the other.
 func (c *Cluster) Stop(names ...string) {
 	c.t.Helper()
 	for _, name := range names {

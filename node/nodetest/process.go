@@ -18,7 +18,7 @@ import (
 	"raftsman.dev/node/config"
 )
 
-// ProcessMemory is the memory of a Process, in bytes. Its sizes and the settings of its garbage collector are those of
+// ProcessMemory is the memory of a Process, in bytes. Its sizes and the settings of its garbage collector are as in
 // a member in a container with this limit.
 const ProcessMemory = 256 << 20
 

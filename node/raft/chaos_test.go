@@ -148,7 +148,7 @@ func (w *world) request(n *node) {
 	}
 }
 
-// fault injects a fault, or removes those of one member.
+// fault injects a fault, or removes the faults of one member.
 func (w *world) fault(n *node) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
 	dice := w.rng.IntN(100)

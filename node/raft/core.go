@@ -247,7 +247,7 @@ func (c *Core) updateConfig() {
 	}
 }
 
-// updatePeers keeps the progress of members that stay and creates that of new ones.
+// updatePeers keeps the progress of members that stay and creates it for new ones.
 func (c *Core) updatePeers(m Membership) {
 	var peers []*progress
 	for _, x := range m.Members {
@@ -336,7 +336,7 @@ func (c *Core) takeCommitted() {
 }
 
 // Applied reports that the store has applied everything up to an index, and the state checksums that it has computed on
-// the way. installed is set if the store has switched to a snapshot; the checksums are then those of the new state.
+// the way. installed is set if the store has switched to a snapshot; the checksums then describe the new state.
 func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 	c.applied = max(c.applied, index)
 	if installed {

@@ -9,7 +9,7 @@
 // entries with their encoding, and messages. Differences from the Raft thesis (Ongaro, "Consensus: Bridging Theory and
 // Practice", 2014) are listed in divergence.md.
 //
-// Some names are not those of the thesis. A boot is one run of a member's process. Suffrage is the role of a member in
+// Some names differ from the thesis. A boot is one run of a member's process. Suffrage is the role of a member in
 // the membership: learner, voter, or voter in one half of a joint configuration. Messages are sent at once,
 // MessagesAfterPersist after the hard state and the entries that they depend on are durable.
 package raft

@@ -47,9 +47,9 @@ type AppendReply struct {
 
 // Heartbeat keeps followers from campaigning and carries the commit index. Read is the newest read round that an answer
 // confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
-// leader compares with those of its peers. If Diverged is set, the receiver's state differs at StateHash, which then
-// has the majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and a
-// receiver in the same term does not answer it. Replicated is Core.Replicated, or 0 with NoReply.
+// leader compares with the checksums of its peers. If Diverged is set, the receiver's state differs at StateHash, which
+// then has the majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and
+// a receiver in the same term does not answer it. Replicated is Core.Replicated, or 0 with NoReply.
 type Heartbeat struct {
 	Commit     Index
 	Read       uint64

@@ -25,7 +25,7 @@ import (
 //	one sync of 1 s      well                 none: the sum shrinks again
 //	syncs of 1.6 s       syncs of 1.6 s       none
 //
-// A delay may come with the role, as that of a link which the leader's own appends fill. It would then drive leadership
+// A delay may come with the role, as on a link which the leader's own appends fill. It would then drive leadership
 // round the cluster for ever. So a member that has given up leadership goes on reporting that delay for a while.
 
 const (

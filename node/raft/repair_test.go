@@ -187,7 +187,7 @@ func TestLostMembershipIsAdopted(t *testing.T) {
 
 	l.wantLost()
 	if at := l.log.configUpTo(2); at.index != 2 || len(at.membership.Members) != 4 {
-		t.Errorf("the membership in force at 2 is that of %d: %v", at.index, at.membership)
+		t.Errorf("the membership in force at 2 is from index %d: %v", at.index, at.membership)
 	}
 }
 

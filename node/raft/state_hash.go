@@ -21,7 +21,7 @@ type Divergence struct {
 	Own, Majority uint32
 }
 
-// Diverged reports that the state of member Affected differs from that of the majority. It is emitted by that member,
+// Diverged reports that the state of member Affected differs from the majority's state. It is emitted by that member,
 // which stops serving, and by the leader that has found the difference.
 type Diverged struct {
 	Affected   MemberID
@@ -47,7 +47,7 @@ func (e DivergenceSuspected) String() string {
 // be compared.
 const maxStateHashes = 64
 
-// stateCheck holds the checksums of this member's own state and, on a leader, those of its peers.
+// stateCheck holds the checksums of this member's own state and, on a leader, the checksums of its peers.
 type stateCheck struct {
 	hashes   []StateHash // this member's newest points, in order
 	diverged Divergence  // of this member's own state

@@ -11,7 +11,7 @@ import (
 )
 
 // inBusyGroups runs a scenario with many seeds, in groups of three and of five. Clients write and read, and there is no
-// fault except those of the scenario. Their history must be linearizable.
+// fault except the faults of the scenario. Their history must be linearizable.
 func inBusyGroups(t *testing.T, seeds uint64, scenario func(w *World, leader *host, followers []*host)) {
 	t.Helper()
 	for _, members := range []int{3, 5} {

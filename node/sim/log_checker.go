@@ -162,8 +162,8 @@ func (c *stateChecker) hasLogRestarted(h *host) bool {
 	return log.start < log.restartAt && errors.Is(err, wal.ErrCompacted)
 }
 
-// readEntries updates the copy from an index on. It compares every entry with those of the other members at the same
-// position (log matching, thesis §3.5: by induction over the previous entry). It reports whether an entry was
+// readEntries updates the copy from an index on. It compares every entry with the entries of the other members at the
+// same position (log matching, thesis §3.5: by induction over the previous entry). It reports whether an entry was
 // replaced.
 func (c *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
 	log := &h.checked.log

@@ -127,7 +127,7 @@ func (c *stateChecker) check(h *host) {
 	}
 }
 
-// checkStore compares the state of the store with that of the others at the same index.
+// checkStore compares the state of the store with the other stores at the same index.
 func (c *stateChecker) checkStore(h *host, s *memberState) {
 	applied := h.store.Applied()
 	switch {

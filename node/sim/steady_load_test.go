@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The sizes are those of a real case, divided by 100: values of 100 KB on machines with 100 Mbit/s.
+// The sizes come from a real case, divided by 100: values of 100 KB on machines with 100 Mbit/s.
 const (
 	loadValueBytes = 1000
 	machineRate    = 125_000

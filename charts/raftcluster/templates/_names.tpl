@@ -25,7 +25,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end -}}
 
 {{/*
-The labels and annotations of an object: those of the chart, the given ones, and those of spec.commonMetadata. Earlier ones take
+The labels and annotations of an object come from the chart, the arguments and spec.commonMetadata. Earlier ones take
 precedence. The argument is a dict of top, and optionally labels and annotations.
 */}}
 {{- define "raftcluster.metadata" -}}

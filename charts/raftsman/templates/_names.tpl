@@ -45,7 +45,7 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" | 
 {{- end -}}
 
 {{/*
-The labels and annotations of an object: those of the chart, the given ones, and those of commonMetadata. Earlier ones take
+The labels and annotations of an object come from the chart, the arguments and commonMetadata. Earlier ones take
 precedence. The argument is a dict of top, and optionally labels and annotations. With own, these labels replace the chart's.
 */}}
 {{- define "raftsman.metadata" -}}

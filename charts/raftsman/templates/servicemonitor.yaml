@@ -11,7 +11,7 @@ spec:
       {{- include "raftsman.selector" . | nindent 6 }}
   endpoints:
     - port: metrics
-      # The label namespace of a series is that of its RaftCluster, not that of the operator.
+      # The label namespace of a series is its RaftCluster's namespace, not the operator's.
       honorLabels: true
       interval: {{ .Values.metrics.serviceMonitor.interval }}
 {{- if not .Values.metrics.insecure }}

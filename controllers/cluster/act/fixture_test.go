@@ -46,7 +46,7 @@ type fixture struct {
 
 	// sent lists the writes to the API server and the requests to members, including rejected ones.
 	sent []string
-	// rejection is the API server's answer to every write, and memberError that of members to every request.
+	// rejection is the API server's answer to every write, and memberError the members' answer to every request.
 	rejection   error
 	memberError error
 }

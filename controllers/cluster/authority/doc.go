@@ -6,7 +6,7 @@
 // two writes, and a deleted or edited copy is restored exactly. If the State is lost, Next rebuilds it from the copies,
 // with new roots. It takes no certificate and no root from Secrets that were copied from another cluster.
 //
-// A bundle is a list of trusted roots. Every change of a root, whether the operator's or that of a user's Secret, takes
+// A bundle is a list of trusted roots. Every change of a root, whether the operator's or from a user's Secret, takes
 // three steps:
 //
 //  1. Trusting: the root is added to its bundles. It is established once every member has reported the new files and,

@@ -21,7 +21,7 @@ const (
 	keyCRL   = "ca.crl"
 )
 
-// KeyNames maps the keys of State.ClientSecret to those of a Secret whose name the spec chooses.
+// KeyNames maps the keys of State.ClientSecret to the keys of a Secret whose name the spec chooses.
 type KeyNames map[string]string
 
 // ChosenKeys returns the keys that an entry of spec.access asks for.
@@ -57,7 +57,7 @@ type Input struct {
 	Published map[string]Data
 	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the roots of the stored State.
 	TrustBundleOutdated bool
-	// Own are those of OwnSecretNames that could be read.
+	// Own are the Secrets in OwnSecretNames that could be read.
 	Own map[string]Data
 	Now time.Time
 }

@@ -94,7 +94,7 @@ func (s *State) hashPasswords(in Input) error {
 	return nil
 }
 
-// describePasswords adds the stored hashes, and why they are not those of the spec.
+// describePasswords adds the stored hashes, and why they do not match the spec.
 func (s *State) describePasswords(in Input, t *plan.TLS) {
 	t.Passwords.Hashes = map[string]string{}
 	for user := range in.Cluster.Passwords() {

@@ -12,7 +12,7 @@ import (
 type sharedRoot struct {
 	// SecretName names the client Secret that has its key.
 	SecretName string `json:"secretName"`
-	// Root and Next are those of an issuer.
+	// Root and Next are as in an issuer.
 	Root certificate `json:"root"`
 	Next certificate `json:"next,omitzero"`
 }

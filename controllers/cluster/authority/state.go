@@ -34,7 +34,7 @@ type State struct {
 	Grants pki.Grants `json:"grants"`
 	// Revoking is true from the end of a grant until all members that run have reported the new files.
 	Revoking bool `json:"revoking,omitempty"`
-	// Passwords are those of spec.access by user. The map is replaced, never changed.
+	// Passwords are the passwords of spec.access by user. The map is replaced, never changed.
 	Passwords map[string]password `json:"passwords,omitempty"`
 
 	// Mode is the mode of the client port.
@@ -107,7 +107,8 @@ func (s *State) Directory() Data {
 	}
 }
 
-// TrustBundle returns the roots of the server certificates for a ClusterTrustBundle, which accepts only those of CAs.
+// TrustBundle returns the roots of the server certificates for a ClusterTrustBundle, which accepts only CA
+// certificates.
 func (s *State) TrustBundle() string {
 	roots := slices.DeleteFunc(parse(s.ServerCA.PEM()), func(c *x509.Certificate) bool { return !c.IsCA })
 	return string(pki.EncodeCertificates(roots...))

@@ -29,7 +29,7 @@ const maxQuote = 700
 // blockedPods finds the Pods that should run and do not, and the reason that Kubernetes reports for each. Most
 // reasons are in the Pod's status. Some exist only as events: why a Pod or a claim cannot be created (quota,
 // admission, a missing PriorityClass), why a claim has no volume, why a volume cannot be mounted. Events are read
-// from the API server, and only those of one Pod per observation. They are optional: if the operator may not read
+// from the API server, and only for one Pod per observation. They are optional: if the operator may not read
 // them, the reason is not reported.
 func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 	if s.Seen.StatefulSet == nil {
@@ -110,7 +110,7 @@ func terminatingReason(p *corev1.Pod) string {
 }
 
 // notStartedReason returns why a Pod has not started: from the events of the StatefulSet if the Pod does not exist (i
-// is -1), from those of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
+// is -1), from the events of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
 func (o Observer) notStartedReason(ctx context.Context, s *Observation, name string, i int) string {
 	if i < 0 {
 		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")

@@ -75,7 +75,7 @@ type Observation struct {
 	// Edits are the changes by others that the next application of the objects reverts.
 	Edits []Edit
 	pods  []corev1.Pod // in the order of Seen.Pods
-	// claims are those of Seen.Claims, by the name of the Pod.
+	// claims are the objects behind Seen.Claims, by the name of the Pod.
 	claims map[string]*corev1.PersistentVolumeClaim
 	// set is the StatefulSet. It is read only once, because its revision and its template must match.
 	set *appsv1.StatefulSet
@@ -367,8 +367,8 @@ func (o Observer) unlabelled(
 	return more, nil
 }
 
-// claimUsers returns the names of the existing Pods. Before a restore it adds those of all desired Pods, because the
-// restore may begin without Pods if none has a claim.
+// claimUsers returns the names of the existing Pods. Before a restore it adds the names of all desired Pods, because
+// the restore may begin without Pods if none has a claim.
 func (s *Observation) claimUsers() (pods []string) {
 	for _, p := range s.pods {
 		pods = append(pods, p.Name)

@@ -11,7 +11,7 @@ import (
 // quotaExceeded begins the refusal of a quota.
 const quotaExceeded = "exceeded quota: "
 
-// fitsQuota reports whether a refusal is that of a quota which has enough room once some of it is freed, also if that
+// fitsQuota reports whether a refusal comes from a quota which has enough room once some of it is freed, also if that
 // many objects are replaced one after the other.
 //
 // A dry run counts an object and its predecessor together, so a quota that is exactly full refuses it. The numbers are

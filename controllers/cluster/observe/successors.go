@@ -135,7 +135,7 @@ func namesField(err error) bool {
 // predecessor uses of quotas, and copies is how many such objects are replaced.
 //
 // The API server checks in this order: admission and validation, quotas, the name. So neither a name that is taken nor
-// a full quota hides another refusal. Warnings, such as those of Pod Security in the mode warn, refuse nothing.
+// a full quota hides another refusal. Warnings, such as from Pod Security in the mode warn, refuse nothing.
 func tryCreate(
 	ctx context.Context, objects client.Writer, o client.Object, freed corev1.ResourceList, copies int32,
 ) error {

@@ -105,8 +105,8 @@ type share struct {
 	set   *fieldpath.Set
 }
 
-// split separates the owner's share from those of others. The owner's share has all fields that it wrote, whether by
-// server-side apply or by a patch.
+// split separates the owner's share from the shares of others. The owner's share has all fields that it wrote, whether
+// by server-side apply or by a patch.
 func split(entries []metav1.ManagedFieldsEntry, owner string) (own share, others []share, err error) {
 	own.entry = metav1.ManagedFieldsEntry{
 		Manager:    owner,

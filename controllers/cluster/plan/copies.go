@@ -25,7 +25,7 @@ func onlyCopies(want Spec, seen Observation) (Step, bool) {
 	}
 	newest := slices.MaxFunc(copies, func(a, b Pod) int { return compareLogs(a.Report, b.Report) })
 
-	message := fmt.Sprintf("the volumes are copies of those of another cluster, for example from another namespace, "+
+	message := fmt.Sprintf("the volumes are copies of another cluster's volumes, for example from another namespace, "+
 		"and cannot run as its members; %s has the newest log; to make a new cluster with its data, run: "+
 		"kubectl -n %[2]s exec %[1]s -c member -- /raftsman new-cluster --data-dir %[3]s "+
 		"--initial-advertise-peer-urls https://%[4]s && kubectl -n %[2]s delete pod %[1]s",

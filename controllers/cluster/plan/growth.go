@@ -79,7 +79,7 @@ func (o Observation) mayHoldData(c Claim) bool {
 }
 
 // grownSize returns the size that a disk needs; zero if it has enough room, or if it has reached the limit. It starts
-// from the size of the file system, not that of the claim: a report from before an expansion then does not cause
+// from the size of the file system, not the size of the claim: a report from before an expansion then does not cause
 // another one.
 func grownSize(d *admin.Disk, limit resource.Quantity) resource.Quantity {
 	hasRoom := d.FreeBytes >= d.SizeBytes/4 && d.UnfitSnapshotBytes == 0

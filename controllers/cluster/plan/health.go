@@ -130,7 +130,7 @@ func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {
 		return s
 	}
 
-	// The budget may still be that of a larger cluster, and would refuse the eviction.
+	// The budget may still be meant for a larger cluster, and would refuse the eviction.
 	if relax, ok := relaxDisruptionBudget(want, seen, leader, leader.membership()); ok {
 		return relax
 	}

@@ -66,7 +66,7 @@ func blockedRemedy(seen Observation, run RunJob) string {
 	case run.Restore == nil:
 		return "if you correct the spec, also delete the Job"
 	case restoresFromVolume(run.Restore) && boundElsewhere:
-		return fmt.Sprintf("one node must reach both the volume of the backups and that of %s: if they are on "+
+		return fmt.Sprintf("one node must reach both the volume of the backups and the volume of %s: if they are on "+
 			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+
 			"and the operator creates a new one", run.Member, claim.Name)
 	}

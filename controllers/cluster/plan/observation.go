@@ -41,13 +41,13 @@ type Spec struct {
 	Image, Version string
 	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
 	ProgressDeadline time.Duration
-	// Users are those of spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do
+	// Users come from spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do
 	// not.
 	Users    []admin.User
 	NoSigner string
 	// HasPasswords reports that a user has a password. The hashes are not part of Users, see TLS.Passwords.
 	HasPasswords bool
-	// ElectionTimeout is that of the members.
+	// ElectionTimeout is the members' election timeout.
 	ElectionTimeout time.Duration
 	// Archive reports that the members archive their changes, with ArchiveInterval between two uploads.
 	Archive         bool
@@ -97,7 +97,7 @@ type Observation struct {
 	StatefulSet *StatefulSet
 	// MinAvailable is minAvailable of the PodDisruptionBudget; nil if there is none.
 	MinAvailable *int32
-	// Pods by ordinal, each with the report of its member. The names of Pods and claims are always those of members.
+	// Pods by ordinal, each with the report of its member. The names of Pods and claims are always member names.
 	Pods []Pod
 	// Zones is the number of zones that are known to have a node on which a member may run.
 	Zones int
@@ -114,7 +114,7 @@ type Observation struct {
 	Signing api.SigningStatus
 	// MissingArchiveSecret names a Secret that the failing archive needs and that does not exist.
 	MissingArchiveSecret string
-	// Job is that of a restore or a recovery in progress; nil if there is none.
+	// Job runs a restore or a recovery in progress; nil if there is none.
 	Job *Job
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
 	LastReports map[string]LastReport
@@ -141,7 +141,7 @@ type PersistedState struct {
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation
-	// Counts are those of the status that has Operation.
+	// Counts come from the status that has Operation.
 	Counts   Counts
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus

@@ -160,7 +160,7 @@ func unusable(r *admin.Status) string {
 	case r.Damage != "":
 		return "its store is damaged"
 	case r.Diverged != nil:
-		return "its state differs from that of the majority"
+		return "its state differs from the majority's state"
 	case r.LastTerm == 0:
 		return "its log is empty"
 	}

@@ -84,7 +84,7 @@ type PatchStatus struct {
 	AbandonedClusters []string
 }
 
-// RunJob creates a Job on the volume of a stopped member: that of a restore, or without Restore that of the recovery in
+// RunJob creates a Job on the volume of a stopped member: for a restore, or without Restore for the recovery in
 // status. Key identifies its task.
 type RunJob struct {
 	Member, Image, Key string
@@ -174,7 +174,7 @@ type ExpandClaim struct {
 // RecreateStatefulSet deletes the StatefulSet without its Pods and claims. A later ApplyObjects creates the new one.
 type RecreateStatefulSet struct{ StatefulSet *StatefulSet }
 
-// Kind returns the name of the action for status, events, logs and metrics: that of its type.
+// Kind returns the name of the action for status, events, logs and metrics: the name of its type.
 func (s Step) Kind() string { return reflect.TypeOf(s.Action).Name() }
 
 // Done reports whether there is nothing to do and nothing to wait for: the next reconcile may wait for the poll

@@ -9,11 +9,11 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// TLS is the state of encryption. Package authority computes it, and takes its own steps beside those of this package,
-// because certificates must be renewed whatever the members wait for.
+// TLS is the state of encryption. Package authority computes it, and takes its own steps beside the steps of this
+// package, because certificates must be renewed whatever the members wait for.
 type TLS struct {
-	// WantedClients is the client mode of the spec or its default, PublishedClients that of the members' Secret, and
-	// Clients the last one that all members have reported. Each is empty if it is unknown.
+	// WantedClients is the client mode of the spec or its default, PublishedClients the mode in the members' Secret,
+	// and Clients the last one that all members have reported. Each is empty if it is unknown.
 	WantedClients, PublishedClients, Clients api.TLSMode
 	// Pending says why the spec is not in force yet. Refusal says so if a person must act.
 	Pending, Refusal string
@@ -29,7 +29,7 @@ type TLS struct {
 type Passwords struct {
 	// Hashes are the hashes by user; nil if they cannot be read. A hash is empty until its Secret has been usable.
 	Hashes map[string]string
-	// Problem says why a hash is not that of the password in its Secret.
+	// Problem says why a hash does not match the password in its Secret.
 	Problem string
 }
 

@@ -65,7 +65,7 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	return cmp.Or(skipped, newer)
 }
 
-// Image returns the image that the members should have: that of the spec or, while its version is refused, that of the
+// Image returns the image that the members should have: the image in the spec or, while its version is refused, in the
 // StatefulSet. So everything else in the spec takes effect.
 func (o Observation) Image(want Spec) string {
 	if o.StatefulSet != nil && o.StatefulSet.Image != "" && UnsupportedUpgrade(want.Version, o) != "" {

@@ -13,7 +13,7 @@ type snapshot struct {
 	want    Spec
 	seen    Observation
 	version int
-	// revision and release are those of the template that this operator applies: the current one while the version in
+	// revision and release describe the template that this operator applies: the current one while the version in
 	// the spec is refused.
 	revision, release string
 	statefulSet       StatefulSet
@@ -23,7 +23,7 @@ type snapshot struct {
 	claims            [slots]Claim
 	// specifiedStorage is storage.size, before NeededStorage has raised want.Storage.
 	specifiedStorage resource.Quantity
-	// The remaining fields are those of the world, for the checks.
+	// The remaining fields are copied from the world, for the checks.
 	missedTurns [slots]int
 	noSpareNode bool
 	refusedKind string

@@ -111,7 +111,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	switch a := s.Action.(type) {
 	case ApplyObjects:
 		if a.Image != image(at.release) {
-			w.violation("%s applies the image %s, not that of version %s", s, a.Image, at.release)
+			w.violation("%s applies the image %s, not the image of version %s", s, a.Image, at.release)
 		}
 		if w.resize(at, s, a.StatefulSet, a.Replicas) {
 			w.apply(at, s, a.MinAvailable)

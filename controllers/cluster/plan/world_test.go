@@ -44,7 +44,7 @@ type world struct {
 	absences Absences
 	// members is the list in the last status.
 	members []api.MemberStatus
-	// revision is that of the template in the spec. The next ApplyObjects sets it on the StatefulSet.
+	// revision identifies the template in the spec. The next ApplyObjects sets it on the StatefulSet.
 	revision string
 	// minor is the minor version of the image in the spec, 1.minor.0.
 	minor int
@@ -138,7 +138,7 @@ type claimState struct {
 	nodeLostAt time.Time
 	// missedTurns counts the operator's observations since then in which the cluster had a quorum.
 	missedTurns int
-	// size is the requested size, capacity that of the volume.
+	// size is the requested size, capacity the size of the volume.
 	size, capacity resource.Quantity
 	boot           uint64
 	disk           admin.Disk

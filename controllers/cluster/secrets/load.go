@@ -46,8 +46,8 @@ type Store struct {
 	Cache *readcache.Cache
 	// Namespace is the operator's own, which holds the roots.
 	Namespace string
-	// Metadata is added to the roots and to ClusterTrustBundles. That of a RaftCluster is not: other controllers act on
-	// labels and annotations, and its owner has no rights outside its namespace.
+	// Metadata is added to the roots and to ClusterTrustBundles. The metadata of a RaftCluster is not: other
+	// controllers act on labels and annotations, and its owner has no rights outside its namespace.
 	Metadata api.Metadata
 	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
 	// Secrets.
@@ -142,7 +142,7 @@ func (s *Set) readOwn(ctx context.Context) {
 	}
 }
 
-// readRoots reads the state. That of a deleted RaftCluster of the same name counts only if its members' Secret was
+// readRoots reads the state. The state of a deleted RaftCluster of the same name counts only if its members' Secret was
 // kept, as by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new
 // one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
 // of the previous one.

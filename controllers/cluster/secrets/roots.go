@@ -61,10 +61,10 @@ func getRoots(
 	return secret, err
 }
 
-// PodIssuer returns the root that signs the client certificates of a RaftCluster now, and describes those of the Pods
-// of a ServiceAccount. namespace is the operator's. Certificates may live for up to authority.PodCertificateLifetime.
-// It returns ErrNoRoots if the roots do not exist yet or the ServiceAccount has no grant yet, and another error if
-// their Secret cannot be read or has another owner.
+// PodIssuer returns the root that signs the client certificates of a RaftCluster now, and describes the certificates of
+// the Pods of a ServiceAccount. namespace is the operator's. Certificates may live for up to
+// authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist yet or the ServiceAccount has no
+// grant yet, and another error if their Secret cannot be read or has another owner.
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
 ) (*pki.Root, pki.Leaf, error) {

@@ -219,7 +219,7 @@ func TestChosenSecret(t *testing.T) {
 	reconcile(0)
 	first := s.secrets["app"].Data["old-cert"]
 	if chain, err := pki.ParseCertificates(first); err != nil || pki.UserOf(chain[0]) != "shop" {
-		t.Fatalf("the certificate is not that of the user: %v", err)
+		t.Fatalf("the certificate does not belong to the user: %v", err)
 	}
 
 	s.secrets["app"].Data["added"] = []byte("by another program")

@@ -168,8 +168,8 @@ func (s *Set) publish(ctx context.Context) []error {
 	return errs
 }
 
-// publishOne writes one Secret. It replaces that of a deleted RaftCluster of the same name, which Kubernetes is about
-// to delete.
+// publishOne writes one Secret. It replaces the Secret of a deleted RaftCluster of the same name, which Kubernetes is
+// about to delete.
 func (s *Set) publishOne(ctx context.Context, name string, data authority.Data) error {
 	want, named := resource.Secret(s.cluster, name, data), "the RaftCluster"
 	if names := s.keyNames[name]; names != nil {

@@ -15,7 +15,7 @@ type election struct {
 	timedOut bool
 	// leaderStopped says that the core has reported raft.LeaderStopped since the leader's last message.
 	leaderStopped bool
-	// term is that of the last campaign; answered lists the voters that have answered in it.
+	// term is the term of the last campaign; answered lists the voters that have answered in it.
 	term     raft.Term
 	answered []raft.MemberID
 }

@@ -21,7 +21,7 @@ func (s *Service) OpenToClients(ctx context.Context) error {
 }
 
 // Bootstrap makes this empty member the first member of a cluster. A repeated call for the same cluster has no effect.
-// Errors: one that matches datadir.ErrForeign if the member belongs to another cluster, and those of
+// Errors: one that matches datadir.ErrForeign if the member belongs to another cluster, and the errors of
 // runner.Runner.Bootstrap.
 func (s *Service) Bootstrap(ctx context.Context, cluster raft.ClusterID) error {
 	s.bootstrapping.Lock()

@@ -54,7 +54,7 @@ func New(cfg Config) *Service { return &Service{Config: cfg, Claims: newClaims()
 func (s *Service) Members() raft.Membership { return s.Runner.Status().Membership }
 
 // SettledMembers returns a committed membership that is not joint and holds every change that was committed before the
-// call. It waits at most requestTimeout. Errors: those of runner.Runner.Barrier.
+// call. It waits at most requestTimeout. Errors: from runner.Runner.Barrier.
 func (s *Service) SettledMembers(ctx context.Context) (raft.Membership, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -187,7 +187,7 @@ func clientError(err error) error {
 }
 
 // Transfer transfers leadership to a voter, or to any voter if to is 0. It waits for the new leader, at most two
-// election timeouts. Errors: outcome.ErrTransferFailed if no such voter leads by then, and those of Change.
+// election timeouts. Errors: outcome.ErrTransferFailed if no such voter leads by then, and the errors of Change.
 func (s *Service) Transfer(ctx context.Context, to raft.MemberID) error {
 	if err := s.Runner.TransferLeadership(ctx, to); err != nil {
 		return err

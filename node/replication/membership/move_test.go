@@ -12,7 +12,7 @@ import (
 )
 
 // TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address,
-// and the others connect to it. Invalid addresses, and those of other members, are rejected.
+// and the others connect to it. Invalid addresses, and the addresses of other members, are rejected.
 func TestMemberMoves(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

@@ -25,7 +25,7 @@ const replaceWait = 3 * time.Second
 
 // Replace replaces a member by the empty one that runs under its name at its peer URL. It returns the new member, which
 // is still a learner if it has not caught up within replaceWait, or if it replaces a learner. A repeated call waits
-// again. Its errors are those of Add.
+// again. Its errors are as for Add.
 func (s *Service) Replace(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error) {
 	if err := s.checkMayChange("the operator replaces a member that has lost its data"); err != nil {
 		return raft.Member{}, raft.Membership{}, err
@@ -94,7 +94,7 @@ func predecessors(m raft.Membership, x raft.Member) (all []raft.Member) {
 	return all
 }
 
-// addition returns the change that adds members as learners. It removes those of their predecessors that have no vote.
+// addition returns the change that adds members as learners. It removes their predecessors that have no vote.
 func addition(m raft.Membership, added ...raft.Member) raft.Change {
 	change := raft.Change{AddLearners: added}
 	for _, x := range added {

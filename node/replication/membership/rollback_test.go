@@ -234,7 +234,7 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 	}
 }
 
-// TestRolledBackVolumeUnderAnOperator: under an operator a member on a rolled back volume, or on that of another
+// TestRolledBackVolumeUnderAnOperator: under an operator a member on a rolled back volume, or on the volume of another
 // member, keeps running and reports the problem on its admin port.
 func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
 	t.Parallel()

@@ -37,7 +37,7 @@ type description struct {
 	DataDir  string `json:"dataDir"`
 }
 
-// Describe returns this member's description for transport.Config.Describe. Errors: those of runner.Runner.CoreStatus,
+// Describe returns this member's description for transport.Config.Describe. Errors: from runner.Runner.CoreStatus,
 // and of the disk.
 func (b *Bootstrapper) Describe(ctx context.Context) ([]byte, error) {
 	select {

@@ -176,7 +176,7 @@ func (s *Service) OthersHold(ctx context.Context, index raft.Index) bool {
 }
 
 // Finish marks the store as damaged if the member has stopped to replace it. The runner must have stopped: until then
-// it may compact the log that is the only source. Errors are those of the disk.
+// it may compact the log that is the only source. Errors come from the disk.
 func (s *Service) Finish() error {
 	d := s.decision.Load()
 	if d == nil || (!d.fromPeer && !s.cfg.Disk.HasWholeLog()) {

@@ -164,7 +164,7 @@ func TestLowSpaceKeepsLogForOthers(t *testing.T) {
 	later := low.Now() + 5
 	w.until("some heartbeats", func() bool { return low.Now() > later })
 	if first, last := low.BasicStatus().First, out.BasicStatus().Last; first > last+1 {
-		t.Fatalf("the log begins at %d, and that of the other follower ends at %d", first, last)
+		t.Fatalf("the log begins at %d, and the other follower's log ends at %d", first, last)
 	}
 
 	out.ReportSpace(raft.Space{})

@@ -90,7 +90,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 }
 
-// TestOnlyOwnResultsCount: results of another origin or another boot, and those of duplicates, do not answer a
+// TestOnlyOwnResultsCount: results of another origin or another boot, and of duplicates, do not answer a
 // proposal.
 func TestOnlyOwnResultsCount(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)

@@ -121,7 +121,7 @@ type ChangeOutcome struct {
 // switching to a snapshot and restarting the log, the store is ahead of the log, and the log is restarted at the
 // store's position. If the store is empty and the log was compacted, the store is rebuilt from a peer's snapshot. Any
 // other store that ends before its log begins is damaged, and New returns an error that matches kv.ErrCorrupt. Other
-// errors are those of the log and of raft.New, and an invalid Tuning.
+// errors come from the log, raft.New, or an invalid Tuning.
 func New(cfg Config) (*Replica, error) {
 	cfg.Tuning.Default()
 	if cfg.Tuning.MaxProposals > kv.MaxInFlight {
@@ -354,7 +354,7 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 
 // Bootstrap bootstraps a new cluster with this member as its only voter. It writes the first entry to the log before it
 // returns. Only here the owner waits for the disk: it has nothing else to do at that time. Errors: one that matches
-// ErrNotEmpty, or that of the log.
+// ErrNotEmpty, or the error of the log.
 func (r *Replica) Bootstrap(self raft.Member) error {
 	if s := r.core.Status(); s.Last != 0 || s.Term != 0 {
 		return fmt.Errorf("bootstrap a cluster: the log ends at %d and the term is %d: %w", s.Last, s.Term, ErrNotEmpty)

@@ -53,7 +53,7 @@ func (r *Runner) unfitSnapshotBytes() int64 {
 }
 
 // beginImport prepares the store for a snapshot. If the snapshot does not fit, it tries to make room for the sender's
-// next attempt, and returns an error that matches errNoRoom. Other errors are those of the disk.
+// next attempt, and returns an error that matches errNoRoom. Other errors come from the disk.
 func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {
 	err := r.checkRoom(meta)
 	if errors.Is(err, errNoRoom) {

@@ -85,7 +85,7 @@ func (r *Runner) Transfers() *snapshot.Transfers { return r.snapshots.transfers 
 func (r *Runner) DropInterrupted() error { return errors.Join(r.sender.Close(), r.receiver.Close()) }
 
 // ReceiveSnapshot receives a peer's snapshot over a connection, and returns once log and store have switched to it.
-// Errors: those of snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped, or
+// Errors: from snapshot.Receiver.Receive, replica.ErrSnapshotStale, outcome.ErrBusy, outcome.ErrStopped, or
 // one that says that the volume has no room for it.
 func (r *Runner) ReceiveSnapshot(from raft.MemberID, c io.ReadWriter) error {
 	err := r.snapshots.receiver.Receive(from, c)

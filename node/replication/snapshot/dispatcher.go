@@ -51,7 +51,7 @@ func NewDispatcher(
 
 // Send sends a snapshot, or the rest of an interrupted one, and returns the position that the peer holds then. If an
 // attempt to the same peer is in progress, it waits for that one; first reports that this call has made the attempt.
-// logStart returns where this member's log begins now. Errors: ErrBusy, ErrRejected, ErrMismatch, those of the
+// logStart returns where this member's log begins now. Errors: ErrBusy, ErrRejected, ErrMismatch, the errors of the
 // connection and of the store, or the context's.
 func (d *Dispatcher) Send(
 	ctx context.Context,

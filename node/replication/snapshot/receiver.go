@@ -52,7 +52,7 @@ type Incoming struct {
 }
 
 // Receive receives a peer's state over a connection, and returns once log and store have switched to it. Errors:
-// ErrBusy, one that matches ErrMalformed or ErrInterrupted, and those of the store and of ReceiverConfig.Install.
+// ErrBusy, one that matches ErrMalformed or ErrInterrupted, and the errors of the store and of ReceiverConfig.Install.
 func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 	held, err := r.Acquire(c)
 	if err != nil {
@@ -84,7 +84,7 @@ func (r *Receiver) Receive(from raft.MemberID, c io.ReadWriter) error {
 }
 
 // Acquire begins a connection: it sends which chunks of an interrupted snapshot this member holds. The caller must call
-// Release unless there is an error. Errors: ErrBusy if another snapshot is being received, or that of w.
+// Release unless there is an error. Errors: ErrBusy if another snapshot is being received, or the error of w.
 func (r *Receiver) Acquire(w io.Writer) (HeldChunks, error) {
 	held, ok := r.markBusy()
 	if !ok {
@@ -122,7 +122,7 @@ func (r *Receiver) Release() {
 }
 
 // Begin reads the header and resumes the interrupted snapshot, or begins another one. held is what Acquire has
-// returned. Errors: one that matches ErrMalformed, or that of the store.
+// returned. Errors: one that matches ErrMalformed, or the error of the store.
 func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Incoming, error) {
 	reader, err := NewReader(c, held)
 	if err != nil {
@@ -165,7 +165,7 @@ func (r *Receiver) Begin(from raft.MemberID, c io.Reader, held HeldChunks) (*Inc
 	}, nil
 }
 
-// Next receives one chunk. more is false, and err nil, once the snapshot is complete. Errors: those of Reader.Next and
+// Next receives one chunk. more is false, and err nil, once the snapshot is complete. Errors: from Reader.Next and
 // of the store. The caller passes them to Receiver.Fail.
 func (in *Incoming) Next() (more bool, err error) {
 	chunk, err := in.reader.Next()
@@ -185,7 +185,7 @@ func (in *Incoming) Next() (more bool, err error) {
 }
 
 // Finish makes the complete state durable and checks that it is what the header announced. Errors: one that matches
-// ErrMalformed, or that of the store.
+// ErrMalformed, or the error of the store.
 func (in *Incoming) Finish() error {
 	applied, err := in.state.Finish()
 	if err != nil {

@@ -65,7 +65,7 @@ type Outgoing struct {
 
 // Begin returns the snapshot to send to a peer that holds chunks of the snapshot held. That one is resumed if it is
 // still kept and the log, which begins at first, still follows its state. Otherwise Begin pins the newest state.
-// Errors: those of the store and of SenderConfig.Pin.
+// Errors: from the store and of SenderConfig.Pin.
 func (s *Sender) Begin(to raft.MemberID, held ID, first raft.Index, term raft.Term) (*Outgoing, error) {
 	if o := s.takeInterrupted(to); o != nil {
 		if o.CanResume(held, first) {

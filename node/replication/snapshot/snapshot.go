@@ -35,7 +35,7 @@
 //	4      4    CRC-32C of two values: the number of chunks (8 bytes), and the CRC-32C (4 bytes) of the checksums of
 //	            all chunks in order. Both include the chunks that the receiver held before
 //
-// The encoding of the membership is that of package raft (codec.go). A snapshot is complete only if the reader has
+// The encoding of the membership is defined in package raft (codec.go). A snapshot is complete only if the reader has
 // verified every part of it, including the footer.
 package snapshot
 

@@ -53,8 +53,8 @@ func (s *Source) CanResume(held ID, first raft.Index) bool {
 }
 
 // Send writes the chunks that the receiver does not hold. It calls sent with the size of each chunk before writing it.
-// sent may block to limit the rate; an error from it ends the stream. Errors: one that matches ErrMismatch, and those
-// of w, of sent and of the export.
+// sent may block to limit the rate; an error from it ends the stream. Errors: one that matches ErrMismatch, and the
+// errors of w, of sent and of the export.
 func (s *Source) Send(w io.Writer, held HeldChunks, sent func(bytes int) error) error {
 	if held.ID != s.meta.ID {
 		held = HeldChunks{ID: s.meta.ID}

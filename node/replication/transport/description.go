@@ -14,7 +14,7 @@ import (
 const maxCallers = 16
 
 // RequestDescription returns the identity of the member that answers at an address, and the result of its
-// Config.Describe. Errors: those of the connection, or one that matches ErrHandshake or ErrFrame.
+// Config.Describe. Errors: from the connection, or one that matches ErrHandshake or ErrFrame.
 func (t *Transport) RequestDescription(ctx context.Context, address string) (Identity, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()

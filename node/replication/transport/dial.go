@@ -78,7 +78,7 @@ func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) 
 	}
 }
 
-// RequestIdentity returns the identity of the member that answers at an address. Errors: that of the dial, or one that
+// RequestIdentity returns the identity of the member that answers at an address. Errors: from the dial, or one that
 // matches ErrHandshake.
 func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identity, error) {
 	c, answer, err := t.open(ctx, kindIdentity, address, 0)

@@ -45,7 +45,7 @@
 // # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the
-// protocol. The other formats are those of version 6, the only one that this program supports. After a refusal neither
+// protocol. The other formats belong to version 6, the only one that this program supports. After a refusal neither
 // side sends anything more.
 //
 //	offset size
@@ -126,11 +126,11 @@
 //	state differs             rejects clients, until a quorum refutes it   marks the store for a rebuild
 //	store is replaceable      keeps its damaged or outdated store          deletes the store to make room
 //
-// For the first two and the last, the quorum is that of the membership in the answers. There are two exceptions. A
+// For the first two and the last, the quorum is counted in the membership in the answers. There are two exceptions. A
 // member without a cluster that reaches no member of any cluster at a known address believes its dialer. An only voter
 // that reaches none is isolated if a dialer reports a rollback: its volume may be from before the cluster grew.
 //
-// A term may exceed that of this member by raft.MaxTermJump. A higher one needs the agreement of one known address or,
+// A term may exceed this member's term by raft.MaxTermJump. A higher one needs the agreement of one known address or,
 // if no member can be asked, must be below 2^48. A boot that does not answer at a known address is not recorded, may be
 // at most an hour ahead of this member's clock, and is replaced by the boot that does answer there. So a member that
 // was away for any time can return. A member that has moved to an address which is not known is not protected against
@@ -155,8 +155,8 @@
 //
 // Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a
 // connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. Each send
-// queue of a member accepts messages up to 64 MiB, mostly entries that the core holds anyway, and that of another peer
-// up to 1 MiB. One snapshot chunk is received at a time. The listener limits the number of connections.
+// queue of a member accepts messages up to 64 MiB, mostly entries that the core holds anyway, and the queue of another
+// peer up to 1 MiB. One snapshot chunk is received at a time. The listener limits the number of connections.
 //
 // # Frames (integers are little-endian)
 //

@@ -29,8 +29,8 @@ func DiskStateOf(boot raft.Boot, found raft.Restored) DiskState {
 	}
 }
 
-// ReportedState is the durable state that a member has reported: the highest value of each field. Boot is that of the
-// newest report.
+// ReportedState is the durable state that a member has reported: the highest value of each field. Boot is the boot of
+// the newest report.
 type ReportedState struct {
 	Boot         raft.Boot
 	Term         raft.Term
@@ -58,9 +58,9 @@ func (r *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
 //
 // Only state that cannot be revoked counts. Vote requests, their replies and successful append replies are sent after
 // the term in them is durable. All other messages may be sent before that, and pre-votes carry terms that no member is
-// in. An acknowledged entry may later be replaced by that of another leader, unless it was committed in a term up to
-// that of the reply: the leader of that term had the entry, and the reply says that both logs agree up to there. The
-// commit index of a leader says nothing about its own disk, which may be the slowest one.
+// in. An acknowledged entry may later be replaced by an entry of another leader, unless it was committed in a term up
+// to the term of the reply: the leader of that term had the entry, and the reply says that both logs agree up to there.
+// The commit index of a leader says nothing about its own disk, which may be the slowest one.
 func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
 	kept := raft.Index(0)
 	switch b := m.Body.(type) {

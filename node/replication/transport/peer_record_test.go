@@ -275,7 +275,7 @@ func TestUnjoinedCopyIsDetected(t *testing.T) {
 	await(t, "the call of RolledBack", old.rolledBack)
 }
 
-// TestMemoryIsBounded: the number of records is limited. Those of members that are not peers are removed first.
+// TestMemoryIsBounded: the number of records is limited. The records of members that are not peers are removed first.
 func TestMemoryIsBounded(t *testing.T) {
 	a, _ := connectedPair(t)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{"127.0.0.1:1"}}})

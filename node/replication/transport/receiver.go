@@ -198,8 +198,8 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	}
 
 	if r.verified {
-		// A term counts once this member has reached it. The real member may never reach that of a message which the
-		// core ignores, and would be taken for a rollback after its next start.
+		// A term counts once this member has reached it. The real member may never reach the term of a message which
+		// the core ignores, and would be taken for a rollback after its next start.
 		reported := r.seen.Reported
 		reported.Term = min(reported.Term, term)
 		r.t.handshaker.records.update(r.from, reported)

@@ -99,7 +99,7 @@ func TestCommonVersion(t *testing.T) {
 	}
 }
 
-// startTwo starts two members of one cluster that support the given versions. boot and held are those of the second
+// startTwo starts two members of one cluster that support the given versions. boot and held describe the second
 // one.
 func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y *testMember) {
 	t.Helper()
@@ -214,8 +214,8 @@ func TestOlderCopyWithMixedVersions(t *testing.T) {
 	}
 }
 
-// TestJoinWithMixedVersions: a member without a cluster joins that of a dialer of either version. If it refuses, the
-// dialer receives the reason.
+// TestJoinWithMixedVersions: a member without a cluster joins the cluster of a dialer of either version. If it refuses,
+// the dialer receives the reason.
 func TestJoinWithMixedVersions(t *testing.T) {
 	for name, protocol := range versionPairs() {
 		for _, willing := range []bool{true, false} {

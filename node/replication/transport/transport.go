@@ -287,7 +287,7 @@ func (t *Transport) Close() error {
 	return err
 }
 
-// Isolate closes all connections and prevents new ones, except those of Poll.
+// Isolate closes all connections and prevents new ones, except for Poll.
 func (t *Transport) Isolate() {
 	t.mu.Lock()
 	t.mu.closed = true
