@@ -363,6 +363,6 @@ func TestCommonMetadata(t *testing.T) {
 	}
 
 	if !strings.Contains(operator, "--common-metadata=") {
-		t.Error("the operator does not get the metadata for its roots")
+		t.Error("the operator does not get the metadata for its CAs")
 	}
 }

@@ -47,7 +47,7 @@ import (
 )
 
 const (
-	// releaseInterval is the interval between two searches for the roots of deleted RaftClusters.
+	// releaseInterval is the interval between two searches for the CAs of deleted RaftClusters.
 	releaseInterval = 10 * time.Minute
 	// maxErrorDelay is the longest delay after a failed reconcile. Certificates with the shortest lifetime must be
 	// renewed within 20 s.
@@ -75,10 +75,10 @@ type Options struct {
 	// Namespace.
 	LeaderElect bool
 	LeaseName   string
-	// Namespace is the operator's own. It holds the roots of all RaftClusters.
+	// Namespace is the operator's own. It holds the CAs of all RaftClusters.
 	Namespace string
 	// CommonMetadata is added to the objects that the operator creates outside the namespaces of the RaftClusters: the
-	// roots and ClusterTrustBundles. The Lease gets its labels.
+	// CAs and ClusterTrustBundles. The Lease gets its labels.
 	CommonMetadata api.Metadata
 	// HealthAddress serves /healthz and /readyz, MetricsAddress serves /metrics; "0" disables them.
 	HealthAddress, MetricsAddress string
@@ -124,7 +124,7 @@ func (o Options) Validate() error {
 		return fmt.Errorf("--pod-monitor-interval is %s: it must be a whole number of seconds", o.Scraping.Interval)
 	case o.Namespace == "":
 		return errors.New(
-			"the operator needs a namespace for the roots of its certificates: set --namespace or POD_NAMESPACE")
+			"the operator needs a namespace for the CAs of its certificates: set --namespace or POD_NAMESPACE")
 	}
 	return nil
 }
@@ -241,8 +241,8 @@ func setUp(
 		Signer:    o.noSigner == "",
 	}
 
-	if err := m.Add(releaseRoots(store, m.GetClient(), namespace, o.Log)); err != nil {
-		return fmt.Errorf("add the deletion of unused roots: %w", err)
+	if err := m.Add(releaseCAs(store, m.GetClient(), namespace, o.Log)); err != nil {
+		return fmt.Errorf("add the deletion of unused CAs: %w", err)
 	}
 
 	var nodes *observe.Nodes
@@ -348,15 +348,15 @@ func watchClusters(m manager.Manager, cached *watchcache.Cache, r *cluster.Recon
 	return b.Complete(r)
 }
 
-// releaseRoots returns a task that deletes the roots of a namespace's deleted RaftClusters.
-func releaseRoots(store *secrets.Store, cached client.Reader, namespace string, log logr.Logger) manager.RunnableFunc {
+// releaseCAs returns a task that deletes the CAs of a namespace's deleted RaftClusters.
+func releaseCAs(store *secrets.Store, cached client.Reader, namespace string, log logr.Logger) manager.RunnableFunc {
 	return func(ctx context.Context) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			exists := func(key client.ObjectKey) bool {
 				return cached.Get(ctx, key, &api.RaftCluster{}, watchcache.Outline{}) == nil
 			}
 			if err := store.ReleaseAll(ctx, namespace, exists); err != nil && ctx.Err() == nil {
-				log.Error(err, "cannot delete the roots of deleted RaftClusters, retrying later")
+				log.Error(err, "cannot delete the CAs of deleted RaftClusters, retrying later")
 			}
 		}, releaseInterval)
 		return nil

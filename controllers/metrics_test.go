@@ -22,7 +22,7 @@ type found struct{ items []*api.RaftCluster }
 func (f *found) clusters() iter.Seq[*api.RaftCluster] { return slices.Values(f.items) }
 func (f *found) watched() map[string]float64          { return map[string]float64{"a": 1, "gone": 0} }
 
-func TestCensus(t *testing.T) {
+func TestClusterMetrics(t *testing.T) {
 	r := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
 	r.Status.ReadyReplicas, r.Status.VotingMembers = 2, 3
 	r.Status.Conditions = []metav1.Condition{

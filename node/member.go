@@ -447,7 +447,7 @@ func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
 	m.background.Go(func() {
 		compactor.Run(m.running, m.cfg.AutoCompaction, m.disk.Store, runner.Commands{Runner: m.runner}, m.cfg.Log)
 	})
-	m.background.Go(func() { m.membership.CheckClaims(m.running) })
+	m.background.Go(func() { m.membership.CheckReports(m.running) })
 	m.background.Go(func() { m.repair.Run(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })

@@ -39,7 +39,7 @@ type handler struct {
 
 // Answer answers the question of a peer.
 func (h handler) Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error) {
-	if q.Claim == raft.ClaimStoreReplaceable {
+	if q.Report == raft.ReportStoreReplaceable {
 		return h.repair.Answer(from, q), nil
 	}
 	return h.Peers.Answer(ctx, from, q)
@@ -130,8 +130,8 @@ func (env environment) Events(events []raft.Event) {
 
 // confirmDivergence asks the other members whether this member has diverged, because one peer's word is not enough.
 func (env environment) confirmDivergence(d raft.Divergence) {
-	env.membership.Claims.Add(membership.Claim{
-		Question:  raft.Question{Claim: raft.ClaimDiverged},
+	env.membership.PendingReports.Add(membership.Report{
+		Question:  raft.Question{Report: raft.ReportDiverged},
 		Confirmed: func() { env.diverged(d) },
 	})
 }

@@ -8,13 +8,13 @@ import (
 
 // The files of a member's TLS directory (--tls-dir). Under the operator they are the keys of one Secret.
 const (
-	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the roots of
+	// FileMemberCert and FileMemberKey identify the member on the peer and admin ports. FileMemberCA holds the CAs of
 	// members and of the operator.
 	FileMemberCert = "member.crt"
 	FileMemberKey  = "member.key"
 	FileMemberCA   = "member-ca.crt"
 
-	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the roots of clients.
+	// FileServerCert and FileServerKey identify the client and metrics ports. FileClientCA holds the CAs of clients.
 	FileServerCert = "server.crt"
 	FileServerKey  = "server.key"
 	FileClientCA   = "client-ca.crt"

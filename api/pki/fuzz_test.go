@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// FuzzPEM: certificates that parse can be encoded again, and none of them passes as issued by another root.
+// FuzzPEM: certificates that parse can be encoded again, and none of them passes as issued by another CA.
 func FuzzPEM(f *testing.F) {
-	root, other := testRoot(), testRoot()
-	leaf := must(root.Issue(ServiceAccount{Namespace: "n", Name: "a"}.Leaf(), issuedAt, time.Hour))
-	member := must(root.Issue(Leaf{URI: Identity{Cluster: "c", Role: RoleMember}.URI()}, issuedAt, time.Hour))
+	ca, other := testCA(), testCA()
+	leaf := must(ca.Issue(ServiceAccount{Namespace: "n", Name: "a"}.Leaf(), issuedAt, time.Hour))
+	member := must(ca.Issue(Leaf{URI: Identity{Cluster: "c", Role: RoleMember}.URI()}, issuedAt, time.Hour))
 	f.Add(member.Cert, member.Key)
-	f.Add(root.Cert, root.Key)
-	f.Add(slices.Concat(leaf.Cert, leaf.Key, root.Cert), leaf.Key)
-	f.Add(root.Cert[:len(root.Cert)/2], root.Key)
+	f.Add(ca.Cert, ca.Key)
+	f.Add(slices.Concat(leaf.Cert, leaf.Key, ca.Cert), leaf.Key)
+	f.Add(ca.Cert[:len(ca.Cert)/2], ca.Key)
 
 	f.Fuzz(func(t *testing.T, cert, key []byte) {
 		if r, err := ParseRoot(KeyPair{Cert: cert, Key: key}); err == nil && !r.Certificate.IsCA {
-			t.Error("a leaf is accepted as a root")
+			t.Error("a leaf is accepted as a CA")
 		}
 
 		chain, err := ParseCertificates(cert)
@@ -34,7 +34,7 @@ func FuzzPEM(f *testing.F) {
 
 		user := UserOf(chain[0])
 		if id, _ := IdentityOf(chain[0]); Verify(chain, []*x509.Certificate{other.Certificate}, issuedAt, id) == nil {
-			t.Errorf("another root verifies %v, user %q", id, user)
+			t.Errorf("another CA verifies %v, user %q", id, user)
 		}
 	})
 }

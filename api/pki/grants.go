@@ -29,13 +29,13 @@ var ErrGrantEnded = errors.New("the certificate is revoked, because its entry in
 // A number above Last is accepted, so a new certificate works before a member has the new file. A renewal keeps the
 // number, so the previous certificate works until it expires.
 type Grants struct {
-	// Series tells the numbers of this cluster from the numbers of another one whose root it trusts.
+	// Series tells the numbers of this cluster from the numbers of another one whose CA it trusts.
 	Series string `json:"series"`
 	// Last is the highest number so far.
 	Last uint64 `json:"last"`
 	// Holders has the numbers that are in force. Members do not interpret its keys.
 	Holders map[string]uint64 `json:"holders"`
-	// WithdrawnRoots are the fingerprints of roots that were removed from the spec. Members close the connections of
+	// WithdrawnRoots are the fingerprints of CAs that were removed from the spec. Members close the connections of
 	// their certificates, unlike after a rotation.
 	WithdrawnRoots []string `json:"withdrawnRoots,omitempty"`
 }
@@ -65,7 +65,7 @@ func (g Grants) Of(holder string) string {
 
 func (g Grants) prefix() string { return "grant " + g.Series + "-" }
 
-// Check returns ErrGrantEnded if a certificate of the chain has a grant that has ended, or is a withdrawn root.
+// Check returns ErrGrantEnded if a certificate of the chain has a grant that has ended, or is a withdrawn CA.
 func (g Grants) Check(chain []*x509.Certificate) error {
 	for _, c := range chain {
 		withdrawn := len(g.WithdrawnRoots) > 0 && slices.Contains(g.WithdrawnRoots, Fingerprint(c))

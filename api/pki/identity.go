@@ -2,8 +2,8 @@
 // it is issued, and the files in which a member receives it. It also encodes the keys that sign backups. It reads no
 // files and no clock.
 //
-// Each cluster has two roots. The member root signs the certificates of members and of the operator, for the peer and
-// admin ports. The client root signs the certificates of clients and the server certificate of the client and metrics
+// Each cluster has two CAs. The member CA signs the certificates of members and of the operator, for the peer and
+// admin ports. The client CA signs the certificates of clients and the server certificate of the client and metrics
 // ports.
 //
 // A certificate names its holder in a URI, because a Common Name is limited to 64 bytes (RFC 5280):

@@ -28,7 +28,7 @@ type Root struct {
 	key         crypto.PrivateKey
 }
 
-// NewRoot creates a self-signed root with a new ECDSA P-256 key. It expires at now + lifetime. It fails only if
+// NewRoot creates a self-signed CA with a new ECDSA P-256 key. It expires at now + lifetime. It fails only if
 // crypto/x509 cannot encode these values.
 func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) {
 	key, keyPEM, err := newKey()
@@ -53,7 +53,7 @@ func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) 
 	return ParseRoot(KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM})
 }
 
-// ParseRoot parses a root. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
+// ParseRoot parses a CA. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
 func ParseRoot(pair KeyPair) (*Root, error) {
 	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
@@ -91,7 +91,7 @@ func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair,
 	return KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM}, nil
 }
 
-// Sign creates a certificate for a public key. It expires at now + lifetime, or with the root if that is earlier. It
+// Sign creates a certificate for a public key. It expires at now + lifetime, or with the CA if that is earlier. It
 // fails if the type of the key is not supported, or if a name cannot be encoded.
 func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	template := &x509.Certificate{

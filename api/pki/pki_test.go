@@ -17,17 +17,17 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// testRoot returns a new root. All have the same name, as during a rotation.
-func testRoot() *Root { return must(NewRoot("root", issuedAt, 24*time.Hour)) }
+// testCA returns a new CA. All have the same name, as during a rotation.
+func testCA() *Root { return must(NewRoot("root", issuedAt, 24*time.Hour)) }
 
 func chainOf(r *Root, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
 	return must(ParseCertificates(must(r.Issue(leaf, issuedAt, lifetime)).Cert))
 }
 
 func TestVerify(t *testing.T) {
-	one := testRoot()
-	two := testRoot()
-	untrusted := testRoot()
+	one := testCA()
+	two := testCA()
+	untrusted := testCA()
 	member := Identity{"ns.a", RoleMember}
 	of := func(r *Root, id Identity) []*x509.Certificate { return chainOf(r, Leaf{URI: id.URI()}, time.Hour) }
 
@@ -36,14 +36,14 @@ func TestVerify(t *testing.T) {
 		after time.Duration
 		valid bool
 	}{
-		"first root":            {of(one, member), 0, true},
-		"second root":           {of(two, member), 0, true},
+		"first CA":              {of(one, member), 0, true},
+		"second CA":             {of(two, member), 0, true},
 		"clock a little behind": {of(one, member), -Backdate, true},
 		"not yet valid":         {of(one, member), -Backdate - time.Second, false},
 		"expired":               {of(one, member), time.Hour + time.Second, false},
 		"another role":          {of(one, Identity{"ns.a", RoleOperator}), 0, false},
 		"another cluster":       {of(one, Identity{"ns.b", RoleMember}), 0, false},
-		"brings its own root":   {append(of(untrusted, member), untrusted.Certificate), 0, false},
+		"brings its own CA":     {append(of(untrusted, member), untrusted.Certificate), 0, false},
 		"followed by a member": {
 			append(chainOf(one, Leaf{CommonName: member.String()}, time.Hour), of(one, member)...),
 			0,
@@ -66,7 +66,7 @@ func TestUserOf(t *testing.T) {
 		"spiffe://raftsman.dev/cluster/a/operator":  "",
 		"spiffe://other.example/ns/shop/sa/web":     "alice",
 	} {
-		got := UserOf(chainOf(testRoot(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0])
+		got := UserOf(chainOf(testCA(), Leaf{CommonName: "alice", URI: must(url.Parse(uri))}, time.Hour)[0])
 		if got != want {
 			t.Errorf("%s is the user %q, want %q", uri, got, want)
 		}
@@ -74,17 +74,17 @@ func TestUserOf(t *testing.T) {
 }
 
 func TestLifetimes(t *testing.T) {
-	r := testRoot()
+	r := testCA()
 	if after := RenewalTime(chainOf(r, Leaf{}, time.Minute)[0]).Sub(issuedAt); after != 40*time.Second {
 		t.Errorf("a certificate for one minute is renewed after %v", after)
 	}
 	if end := chainOf(r, Leaf{}, 48*time.Hour)[0].NotAfter; !end.Equal(r.Certificate.NotAfter) {
-		t.Errorf("a certificate expires at %v, its root at %v", end, r.Certificate.NotAfter)
+		t.Errorf("a certificate expires at %v, its CA at %v", end, r.Certificate.NotAfter)
 	}
 }
 
 func TestParse(t *testing.T) {
-	one, two := testRoot(), testRoot()
+	one, two := testCA(), testCA()
 	if all, err := ParseCertificates(slices.Concat(one.Key, one.Cert, two.Cert)); len(all) != 2 {
 		t.Errorf("a key and two certificates: %d, %v", len(all), err)
 	}
@@ -104,7 +104,7 @@ func TestParse(t *testing.T) {
 		"a leaf":      must(one.Issue(Leaf{}, issuedAt, time.Hour)),
 	} {
 		if _, err := ParseRoot(pair); err == nil {
-			t.Errorf("%s: accepted as a root", name)
+			t.Errorf("%s: accepted as a CA", name)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 // Revoked holds the serial numbers of revoked certificates, in decimal.
 //
 // As in etcd, a number is revoked for all issuers, and neither the signature nor the dates of a list are checked. The
-// file is as trusted as the file of the roots, and a list that was ignored for such a reason would admit a stolen key.
+// file is as trusted as the file of the CAs, and a list that was ignored for such a reason would admit a stolen key.
 type Revoked map[string]bool
 
 // ParseRevoked parses one revocation list in DER, or several in PEM. The error comes from x509.ParseRevocationList.

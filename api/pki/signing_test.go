@@ -44,12 +44,12 @@ func TestParsePublicKeys(t *testing.T) {
 }
 
 func TestInvalidSigningKeys(t *testing.T) {
-	root := testRoot()
+	ca := testCA()
 	for name, text := range map[string]string{
 		"empty":         "",
 		"not PEM":       "secret",
-		"ECDSA key":     string(root.Key),
-		"certificate":   string(root.Cert),
+		"ECDSA key":     string(ca.Key),
+		"certificate":   string(ca.Cert),
 		"damaged block": strings.Replace(opensslPrivateKey, "MC4C", "AAAA", 1),
 	} {
 		if _, err := ParseSigningKey([]byte(text)); err == nil {

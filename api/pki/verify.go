@@ -53,14 +53,14 @@ func NewPool(all []*x509.Certificate) *x509.CertPool {
 }
 
 // VerifyChain checks that a certificate, which is followed by its intermediate certificates, is valid at that time and
-// for that usage, and is signed by one of the roots. Unless the chain is empty, the error comes from
+// for that usage, and is signed by one of the CAs. Unless the chain is empty, the error comes from
 // x509.Certificate.Verify.
-func VerifyChain(chain, roots []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
+func VerifyChain(chain, cas []*x509.Certificate, now time.Time, usage x509.ExtKeyUsage) error {
 	if len(chain) == 0 {
 		return errors.New("no certificate was presented")
 	}
 	_, err := chain[0].Verify(x509.VerifyOptions{
-		Roots:         NewPool(roots),
+		Roots:         NewPool(cas),
 		Intermediates: NewPool(chain[1:]),
 		CurrentTime:   now,
 		KeyUsages:     []x509.ExtKeyUsage{usage},
@@ -74,8 +74,8 @@ var ErrIdentity = errors.New("wrong identity")
 // Verify checks that a certificate passes VerifyChain for any usage, and names one of the accepted identities. If it
 // does not name one, the error matches ErrIdentity. Host names are not checked: they depend on DNS, and prove less than
 // the identity does.
-func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identity) error {
-	if err := VerifyChain(chain, roots, now, x509.ExtKeyUsageAny); err != nil {
+func Verify(chain, cas []*x509.Certificate, now time.Time, accepted ...Identity) error {
+	if err := VerifyChain(chain, cas, now, x509.ExtKeyUsageAny); err != nil {
 		return err
 	}
 	if id, ok := IdentityOf(chain[0]); !ok || !slices.Contains(accepted, id) {
@@ -86,13 +86,13 @@ func Verify(chain, roots []*x509.Certificate, now time.Time, accepted ...Identit
 }
 
 // DialConfig returns the configuration for a connection to the peer or admin port of a member of that cluster.
-func DialConfig(cluster string, own tls.Certificate, roots []*x509.Certificate, now func() time.Time) *tls.Config {
+func DialConfig(cluster string, own tls.Certificate, cas []*x509.Certificate, now func() time.Time) *tls.Config {
 	return &tls.Config{
 		MinVersion:           tls.VersionTLS13,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &own, nil },
 		InsecureSkipVerify:   true, // VerifyConnection checks the identity instead of the host name
 		VerifyConnection: func(s tls.ConnectionState) error {
-			return Verify(s.PeerCertificates, roots, now(), Identity{Cluster: cluster, Role: RoleMember})
+			return Verify(s.PeerCertificates, cas, now(), Identity{Cluster: cluster, Role: RoleMember})
 		},
 	}
 }

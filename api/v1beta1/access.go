@@ -98,7 +98,7 @@ type PasswordSource struct {
 type CertificateSecret struct {
 	// SecretName names the Secret. The operator creates it, and never changes a Secret of another owner.
 	SecretName ObjectName `json:"secretName"`
-	// CAKey is the key with the roots of the server certificate.
+	// CAKey is the key with the CAs of the server certificate.
 	// +optional
 	// +kubebuilder:default="ca.crt"
 	CAKey SecretKey `json:"caKey,omitempty"`

@@ -182,7 +182,7 @@ type S3Location struct {
 	// Pod's own identity: the members' ServiceAccount, or the node's identity.
 	// +optional
 	CredentialsSecretName ObjectName `json:"credentialsSecretName,omitempty"`
-	// CASecretName names a Secret whose ca.crt holds the roots of the server. Empty means the public roots.
+	// CASecretName names a Secret whose ca.crt holds the CAs of the server. Empty means the public CAs.
 	// +optional
 	CASecretName ObjectName `json:"caSecretName,omitempty"`
 	// ObjectLock protects new objects from deletion. The bucket must have Object Lock enabled.

@@ -19,7 +19,7 @@ const (
 // TLSSpec configures encryption and certificates. Changes take effect without a restart, except the changes of
 // minVersion.
 //
-// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a root can be replaced in time; raise rootLifetime or lower certificateLifetime"
+// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a CA can be replaced in time; raise rootLifetime or lower certificateLifetime"
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
 	// text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
@@ -37,12 +37,12 @@ type TLSSpec struct {
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('1m') && duration(self) <= duration('21900h')",message="tls.certificateLifetime must be between 1m and 21900h"
 	CertificateLifetime Duration `json:"certificateLifetime,omitempty"`
-	// RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
-	// 87600h (ten years). A change replaces the roots.
+	// RootLifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
+	// 87600h (ten years). A change replaces the CAs.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
 	RootLifetime Duration `json:"rootLifetime,omitempty"`
-	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
+	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
 	// Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
@@ -69,15 +69,15 @@ type TLSSpec struct {
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	MemberSecretName string `json:"memberSecretName,omitempty"`
-	// ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a
+	// ClientCASecretName names your own Secret whose ca.crt holds further CAs of client certificates. They can sign a
 	// certificate for any user, including root.
 	// +optional
 	// +kubebuilder:validation:MaxLength=253
 	// +kubebuilder:validation:Pattern=`^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$`
 	ClientCASecretName string `json:"clientCASecretName,omitempty"`
 	// SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
-	// itself, such as Kamaji. ca.crt begins with a further root of clients, ca.key is its key, and tls.crt and tls.key
-	// belong to the user root. Removing the field revokes all certificates of that root.
+	// itself, such as Kamaji. ca.crt begins with a further CA of clients, ca.key is its key, and tls.crt and tls.key
+	// belong to the user root. Removing the field revokes all certificates of that CA.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!self.contains('-client.')",message="names with -client. are reserved for the Secrets for ServiceAccounts: choose another tls.sharedRootSecretName"
 	SharedRootSecretName ObjectName `json:"sharedRootSecretName,omitempty"`
@@ -87,15 +87,15 @@ type TLSSpec struct {
 	RevocationListSecretName ObjectName `json:"revocationListSecretName,omitempty"`
 }
 
-// RotationStep is a step in the replacement of a root.
+// RotationStep is a step in the replacement of a CA.
 type RotationStep string
 
 const (
-	// RotationTrusting distributes the new root to members and clients.
+	// RotationTrusting distributes the new CA to members and clients.
 	RotationTrusting RotationStep = "Trusting"
-	// RotationIssuing replaces the certificates of the previous root.
+	// RotationIssuing replaces the certificates of the previous CA.
 	RotationIssuing RotationStep = "Issuing"
-	// RotationRetiring waits until the client certificates of the previous root have expired, and removes it.
+	// RotationRetiring waits until the client certificates of the previous CA have expired, and removes it.
 	RotationRetiring RotationStep = "Retiring"
 )
 
@@ -111,10 +111,10 @@ type TLSStatus struct {
 	// CertificatesExpireAt is when the first certificate in the cluster's Secrets, or in use by a member, expires.
 	// +optional
 	CertificatesExpireAt *metav1.Time `json:"certificatesExpireAt,omitempty"`
-	// RootsExpireAt is when the first of the two roots with which the operator signs expires.
+	// RootsExpireAt is when the first of the two CAs with which the operator signs expires.
 	// +optional
 	RootsExpireAt *metav1.Time `json:"rootsExpireAt,omitempty"`
-	// Rotation is the current step while roots change: Trusting, Issuing or Retiring.
+	// Rotation is the current step while CAs change: Trusting, Issuing or Retiring.
 	// +optional
 	Rotation RotationStep `json:"rotation,omitempty"`
 	// Message says what the rotation waits for.

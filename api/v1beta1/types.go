@@ -66,7 +66,7 @@ type RaftClusterList struct {
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !(has(self.tls.sharedRootSecretName) || (has(self.access) && self.access.exists(e, has(e.certificate))))",message="certificates do not work while tls.clients is Disable: set it to Allow, or remove certificate from access and tls.sharedRootSecretName"
 // +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.clients) && self.tls.clients == 'Disable') || !has(self.access) || !self.access.exists(e, has(e.password)) || self.access.exists(e, has(e.password) && has(e.user) && e.user == 'root')",message="with passwords and without TLS, backups and administrators need the password of root: add an entry of access with user: root and a password, or set tls.clients to Allow"
 // +kubebuilder:validation:XValidation:rule="!has(self.access) || !has(self.tls) || !has(self.tls.sharedRootSecretName) || self.access.all(e, !has(e.certificate) || e.certificate.secretName != self.tls.sharedRootSecretName)",message="tls.sharedRootSecretName is also a certificate.secretName of access: choose another name"
-// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared root's users: set it to Require, or add an entry of access with a password"
+// +kubebuilder:validation:XValidation:rule="!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients) && self.tls.clients == 'Allow') || (has(self.access) && self.access.exists(e, has(e.password)))",message="without a password, tls.clients: Allow gives every client full access, also to the keys of the shared CA's users: set it to Require, or add an entry of access with a password"
 type RaftClusterSpec struct {
 	// Replicas is the number of voting members. 0 hibernates the cluster: all Pods stop, membership and volumes are
 	// kept.
@@ -151,7 +151,7 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('720h')",message="replaceAfterNodeLoss must be a duration between 30s and 720h"
 	ReplaceAfterNodeLoss Duration `json:"replaceAfterNodeLoss,omitempty"`
 
-	// Paused stops all changes by the operator. It still updates the status, and renews certificates and roots.
+	// Paused stops all changes by the operator. It still updates the status, and renews certificates and CAs.
 	// +optional
 	Paused bool `json:"paused,omitempty"`
 

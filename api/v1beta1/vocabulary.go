@@ -192,7 +192,7 @@ const (
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
-	// AnnotationRotateRoots on a RaftCluster replaces all roots whenever it gets a new value.
+	// AnnotationRotateRoots on a RaftCluster replaces all CAs whenever it gets a new value.
 	AnnotationRotateRoots = "raftsman.dev/rotate-roots"
 	// AnnotationTLSDigest on a Pod changes when the kubelet should update the member's certificates.
 	AnnotationTLSDigest = "raftsman.dev/tls-digest"

@@ -51,12 +51,12 @@ func (c *Controller) AddTo(m manager.Manager, cached *watchcache.Cache) error {
 	return errors.Join(
 		named("raftbackup").
 			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.Itself)).
-			Complete(quiet(c.unlessRefused(&api.RaftBackup{}, c.reconcileBackup))),
+			Complete(asReconciler(c.unlessRefused(&api.RaftBackup{}, c.reconcileBackup))),
 		named("raftbackupschedule").
 			WatchesRawSource(cached.Source(&api.RaftBackupSchedule{}, watchcache.Itself)).
 			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.ItsSchedule)).
 			WatchesRawSource(cached.Source(&api.RaftCluster{}, schedulesOf(cached))).
-			Complete(quiet(c.unlessRefused(&api.RaftBackupSchedule{}, c.reconcileSchedule))),
+			Complete(asReconciler(c.unlessRefused(&api.RaftBackupSchedule{}, c.reconcileSchedule))),
 	)
 }
 
@@ -92,9 +92,9 @@ func backupProblemChanged(before, after *watchcache.Entry) bool {
 	return watchcache.Edited(before, after) != nil || problem(before) != problem(after)
 }
 
-// quiet turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report the
-// errors that an outdated cache causes.
-func quiet(f func(context.Context, client.ObjectKey) (time.Duration, error)) reconcile.Func {
+// asReconciler turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report
+// the errors that an outdated cache causes.
+func asReconciler(f func(context.Context, client.ObjectKey) (time.Duration, error)) reconcile.Func {
 	return func(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 		after, err := f(ctx, request.NamespacedName)
 		switch {

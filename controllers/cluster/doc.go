@@ -5,6 +5,6 @@
 //   - plan computes the next step and the status from an observation. It is pure.
 //   - act performs one step. Only this package can disrupt a member.
 //   - ownership finds out which field manager has changed an object that the operator applies. It is pure.
-//   - authority decides about roots, certificates and the client mode. It uses no client and no clock.
+//   - authority decides about CAs, certificates and the client mode. It uses no client and no clock.
 //   - secrets reads and writes the Secrets for authority. It runs before the step, and never holds it up.
 package cluster

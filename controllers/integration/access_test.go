@@ -67,14 +67,14 @@ func (c *cluster) exists(t *testing.T, name string, o client.Object) bool {
 func (c *cluster) checkUser(t *testing.T, text []byte, namespace, account string) *x509.Certificate {
 	t.Helper()
 	chain, err := pki.ParseCertificates(text)
-	directory, roots := &corev1.Secret{}, x509.NewCertPool()
+	directory, cas := &corev1.Secret{}, x509.NewCertPool()
 	if err != nil || !c.exists(t, c.name+"-member", directory) ||
-		!roots.AppendCertsFromPEM(directory.Data[pki.FileClientCA]) {
-		t.Fatalf("the certificate or the members' roots are missing: %v", err)
+		!cas.AppendCertsFromPEM(directory.Data[pki.FileClientCA]) {
+		t.Fatalf("the certificate or the members' CAs are missing: %v", err)
 	}
 
 	_, err = chain[0].Verify(x509.VerifyOptions{
-		Roots:     roots,
+		Roots:     cas,
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	})
 	if got, want := pki.UserOf(chain[0]), "system:serviceaccount:"+namespace+":"+account; got != want || err != nil {

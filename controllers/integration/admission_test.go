@@ -375,7 +375,7 @@ func (c *cluster) runOtherController(
 	writes := &atomic.Int32{}
 
 	other.Go(func() {
-		tick := time.NewTicker(turnInterval)
+		tick := time.NewTicker(iterationInterval)
 		defer tick.Stop()
 		for ctx.Err() == nil {
 			o := kind.DeepCopyObject().(client.Object)

@@ -32,9 +32,10 @@ func readSecret(t *testing.T, namespace, name string) *corev1.Secret {
 	return secret
 }
 
-func (c *cluster) roots(t *testing.T) *corev1.Secret {
+func (c *cluster) caSecret(t *testing.T) *corev1.Secret {
 	t.Helper()
-	return readSecret(t, "raftsman-system", secrets.RootsName(client.ObjectKey{Namespace: c.namespace, Name: c.name}))
+	key := client.ObjectKey{Namespace: c.namespace, Name: c.name}
+	return readSecret(t, "raftsman-system", secrets.CASecretName(key))
 }
 
 func (c *cluster) memberFile(t *testing.T, file string) []byte {
@@ -42,10 +43,10 @@ func (c *cluster) memberFile(t *testing.T, file string) []byte {
 	return readSecret(t, c.namespace, "demo-member").Data[file]
 }
 
-func (c *cluster) waitRootsDeleted(t *testing.T) {
+func (c *cluster) waitCAsDeleted(t *testing.T) {
 	t.Helper()
-	err := wait(t.Context(), waitLimit, "the roots are deleted", func() error {
-		if name := c.roots(t).Name; name != "" {
+	err := wait(t.Context(), waitLimit, "the CAs are deleted", func() error {
+		if name := c.caSecret(t).Name; name != "" {
 			return fmt.Errorf("%s exists", name)
 		}
 		return nil
@@ -131,39 +132,39 @@ func TestLeavingRequire(t *testing.T) {
 	wantMode(pki.ModeAllow, "when the cluster is ready")
 }
 
-// TestRotationWithCrashes replaces both roots with operators that crash between any two writes. Then the RaftCluster is
+// TestRotationWithCrashes replaces both CAs with operators that crash between any two writes. Then the RaftCluster is
 // deleted while no operator runs.
 func TestRotationWithCrashes(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	op := c.runOperator(t)
 	c.waitReady(t)
 	op.done <- op.stop()
-	old := c.roots(t).Data
+	old := c.caSecret(t).Data
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"=1")
 
 	c.runCrashingOperators(t, rand.New(rand.NewPCG(c.suite.seed, 0)), (&crashes{at: map[crash]bool{}}).next, "rotation",
 		func() bool {
 			s := c.get(t).Status.TLS
 			return s.RotationRequest == "1" && s.Rotation == api.RotationRetiring &&
-				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.roots(t).Data["member-root.crt"])
+				bytes.Equal(c.memberFile(t, pki.FileMemberCA), c.caSecret(t).Data["member-root.crt"])
 		})
 	if bytes.Contains(c.memberFile(t, pki.FileMemberCA), old["member-root.crt"]) ||
 		!bytes.Equal(c.memberFile(t, pki.FileClientCA),
-			slices.Concat(old["client-root.crt"], c.roots(t).Data["client-root.crt"])) {
-		t.Error("the members must trust only the new member root, and both client roots")
+			slices.Concat(old["client-root.crt"], c.caSecret(t).Data["client-root.crt"])) {
+		t.Error("the members must trust only the new member CA, and both client CAs")
 	}
 
 	c.delete(t)
 	c.runOperator(t)
-	c.waitRootsDeleted(t)
+	c.waitCAsDeleted(t)
 }
 
-// TestSecretsHeal edits and deletes the cluster's Secrets, and then deletes its roots.
+// TestSecretsHeal edits and deletes the cluster's Secrets, and then deletes its CAs.
 func TestSecretsHeal(t *testing.T) {
 	c := newCluster(t, "{replicas: 1, tls: {trustDelay: 0s}}")
 	c.runOperator(t)
 	c.waitReady(t)
-	key, root := readSecret(t, c.namespace, "demo-client").Data["tls.key"], c.memberFile(t, pki.FileMemberCA)
+	key, ca := readSecret(t, c.namespace, "demo-client").Data["tls.key"], c.memberFile(t, pki.FileMemberCA)
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
 	c.kubectl(t, "patch", "secret/demo-member", "-p", `{"stringData":{"client-mode":"Allow"}}`)
 	c.waitFor(t, "the Secrets are restored", func(*api.RaftCluster) bool {
@@ -172,12 +173,12 @@ func TestSecretsHeal(t *testing.T) {
 	})
 	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-client ")
 	c.waitEventMessage(t, api.EventSecretRepaired, "Secret demo-member ")
-	if err := c.suite.api.Delete(t.Context(), c.roots(t)); err != nil {
+	if err := c.suite.api.Delete(t.Context(), c.caSecret(t)); err != nil {
 		t.Fatal(err)
 	}
 
-	c.waitFor(t, "new roots", func(r *api.RaftCluster) bool {
-		return r.Status.TLS.Rotation == api.RotationRetiring && !bytes.Contains(c.memberFile(t, pki.FileMemberCA), root)
+	c.waitFor(t, "new CAs", func(r *api.RaftCluster) bool {
+		return r.Status.TLS.Rotation == api.RotationRetiring && !bytes.Contains(c.memberFile(t, pki.FileMemberCA), ca)
 	})
 	c.waitReady(t)
 }
@@ -207,17 +208,17 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 		t.Error("the operator has changed a Secret of another owner")
 	}
 
-	root, err := pki.NewRoot("company", time.Now(), time.Hour)
+	ca, err := pki.NewRoot("company", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
-	pair, err := root.Issue(pki.Leaf{Server: true}, time.Now(), time.Hour)
+	pair, err := ca.Issue(pki.Leaf{Server: true}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.create(t, &corev1.Secret{
 		ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "own"},
-		Data:       map[string][]byte{"ca.crt": root.Cert, "tls.crt": pair.Cert, "tls.key": pair.Key},
+		Data:       map[string][]byte{"ca.crt": ca.Cert, "tls.crt": pair.Cert, "tls.key": pair.Key},
 	})
 	c.kubectl(t, "delete", "secret/demo-client", "--wait=false")
 	c.waitReady(t)

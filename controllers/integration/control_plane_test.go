@@ -296,17 +296,17 @@ func (c *child) ended() bool {
 	}
 }
 
-// stop sends SIGTERM to the process and kills it if it has not ended after patience.
-func (c *child) stop(patience time.Duration) error {
+// stop sends SIGTERM to the process and kills it if it has not ended after the timeout.
+func (c *child) stop(timeout time.Duration) error {
 	// It may have ended already.
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-c.done:
 		return c.err
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		c.kill()
 		return fmt.Errorf("%s has not ended %s after SIGTERM and was killed; the end of its log:\n%s",
-			c.name, patience, c.tail())
+			c.name, timeout, c.tail())
 	}
 }
 

@@ -33,7 +33,7 @@ func TestDelete(t *testing.T) {
 			}
 
 			c.checkNoEvent(t, api.EventQuorumLost)
-			c.waitRootsDeleted(t)
+			c.waitCAsDeleted(t)
 
 			err = wait(t.Context(), waitLimit, "the claims", func() error {
 				if n := len(c.claims(t)); n != left {
@@ -105,7 +105,7 @@ func TestOrphansAreAdopted(t *testing.T) {
 	c := newCluster(t, "replicas: 3")
 	c.runOperator(t)
 	old, pods := c.waitReady(t), c.podUIDs(t)
-	root := string(c.roots(t).Data["member-root.crt"])
+	ca := string(c.caSecret(t).Data["member-root.crt"])
 	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
 	if err := c.apply(t.Context(), "replicas: 3"); err != nil {
 		t.Fatal(err)
@@ -116,8 +116,8 @@ func TestOrphansAreAdopted(t *testing.T) {
 		t.Errorf("cluster %s with Pods %v was taken over as %s with %v",
 			old.Status.ClusterID, pods, r.Status.ClusterID, c.podUIDs(t))
 	}
-	if string(c.roots(t).Data["member-root.crt"]) != root {
-		t.Error("the roots were replaced")
+	if string(c.caSecret(t).Data["member-root.crt"]) != ca {
+		t.Error("the CAs were replaced")
 	}
 
 	c.checkMembers(t, 3)

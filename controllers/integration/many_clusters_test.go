@@ -48,7 +48,7 @@ type manyClusters struct {
 	suite    *suite
 	operator *service
 	clusters []*cluster
-	patience time.Duration
+	timeout  time.Duration
 }
 
 // TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited
@@ -60,7 +60,7 @@ func TestManyClusters(t *testing.T) {
 			*scaleClusters, *scaleIdle, settled)
 	}
 
-	w := &manyClusters{suite: shared.suite, patience: time.Minute + time.Duration(*scaleClusters)*6*time.Second}
+	w := &manyClusters{suite: shared.suite, timeout: time.Minute + time.Duration(*scaleClusters)*6*time.Second}
 	if *scalePodMonitors {
 		const crds = "--filename=testdata/monitoring-crds.yaml"
 		c := &cluster{suite: w.suite, namespace: "default"}
@@ -114,7 +114,7 @@ func TestManyClusters(t *testing.T) {
 }
 
 // checkIdleReads allows only the reads that serve all clusters: the check of the permissions, the lists of nodes and
-// roots, and renewed watches. Their limit does not depend on the number of clusters.
+// CAs, and renewed watches. Their limit does not depend on the number of clusters.
 func checkIdleReads(t *testing.T, idle cost) {
 	t.Helper()
 	if n := len(idle.clusterReads); n > 0 {
@@ -245,7 +245,7 @@ func (w *manyClusters) waitReady(t *testing.T) {
 	t.Helper()
 	reported, began := time.Now(), time.Now()
 
-	err := wait(t.Context(), w.patience, "all RaftClusters are Ready", func() error {
+	err := wait(t.Context(), w.timeout, "all RaftClusters are Ready", func() error {
 		list, n := &api.RaftClusterList{}, 0
 		if err := w.suite.api.List(t.Context(), list); err != nil {
 			return err
@@ -288,7 +288,7 @@ func (w *manyClusters) waitIdle(t *testing.T) {
 	since := time.Now()
 	newest := "none"
 
-	err := wait(t.Context(), w.patience, "the operator is idle", func() error {
+	err := wait(t.Context(), w.timeout, "the operator is idle", func() error {
 		to := w.suite.plane.auditLogSize()
 		seen, err := w.suite.plane.auditedRequests(from, to)
 		if err != nil {
@@ -351,7 +351,7 @@ func (w *manyClusters) deleteAll(t *testing.T) {
 		}
 	}
 
-	gone := wait(ctx, w.patience, "all Pods are deleted", func() error {
+	gone := wait(ctx, w.timeout, "all Pods are deleted", func() error {
 		pods := &corev1.PodList{}
 		if err := w.suite.api.List(ctx, pods, client.HasLabels{api.LabelCluster}); err != nil {
 			return err

@@ -119,7 +119,7 @@ func TestBadTemplateIsReverted(t *testing.T) {
 func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 	t.Helper()
 	version, since := "", time.Now()
-	return c.waitFor(t, "a quiet second", func(r *api.RaftCluster) bool {
+	return c.waitFor(t, "an idle second", func(r *api.RaftCluster) bool {
 		if r.ResourceVersion != version {
 			version, since = r.ResourceVersion, time.Now()
 		}

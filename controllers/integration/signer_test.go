@@ -137,17 +137,17 @@ func (c *cluster) waitPending(t *testing.T, name, message string) {
 	}
 }
 
-// waitBundle waits until the trust bundle has a number of roots, the same as the Secret NAME-client; with 0, until it
+// waitBundle waits until the trust bundle has a number of CAs, the same as the Secret NAME-client; with 0, until it
 // is deleted.
-func (c *cluster) waitBundle(t *testing.T, roots int) {
+func (c *cluster) waitBundle(t *testing.T, cas int) {
 	t.Helper()
-	err := wait(t.Context(), waitLimit, fmt.Sprintf("the trust bundle has %d roots", roots), func() error {
+	err := wait(t.Context(), waitLimit, fmt.Sprintf("the trust bundle has %d CAs", cas), func() error {
 		bundle, secret := &certificatesv1.ClusterTrustBundle{}, &corev1.Secret{}
 		if c.exists(t, c.bundleName(), bundle) {
 			c.exists(t, c.name+"-client", secret)
 		}
 		got := bundle.Spec.TrustBundle
-		if strings.Count(got, "BEGIN CERTIFICATE") != roots || got != string(secret.Data["ca.crt"]) {
+		if strings.Count(got, "BEGIN CERTIFICATE") != cas || got != string(secret.Data["ca.crt"]) {
 			return fmt.Errorf("it is %q, and ca.crt is %q", got, secret.Data["ca.crt"])
 		}
 		return nil

@@ -96,9 +96,9 @@ func (g *group) voters() []string {
 	return names
 }
 
-// turn advances the group: an election, a commit, the end of a joint configuration, the progress of a learner. Each
+// iterate advances the group: an election, a commit, the end of a joint configuration, the progress of a learner. Each
 // happens randomly, so that the operator encounters all intermediate states.
-func (g *group) turn(up map[string]bool, rng *rand.Rand) {
+func (g *group) iterate(up map[string]bool, rng *rand.Rand) {
 	if !g.hasQuorum(up) {
 		g.leader = ""
 		return

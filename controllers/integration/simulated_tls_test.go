@@ -53,7 +53,7 @@ func (m *member) secure(l net.Listener, cluster string) net.Listener {
 		m.w.mu.Lock()
 		files := m.tls.files
 		m.w.mu.Unlock()
-		roots, err := pki.ParseCertificates(files[pki.FileMemberCA])
+		cas, err := pki.ParseCertificates(files[pki.FileMemberCA])
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +64,7 @@ func (m *member) secure(l net.Listener, cluster string) net.Listener {
 			Certificates: []tls.Certificate{own},
 			ClientAuth:   tls.RequireAnyClientCert,
 			VerifyConnection: func(s tls.ConnectionState) error {
-				return pki.Verify(s.PeerCertificates, roots, time.Now(), pki.Identity{
+				return pki.Verify(s.PeerCertificates, cas, time.Now(), pki.Identity{
 					Cluster: m.namespace + "." + cluster,
 					Role:    pki.RoleOperator,
 				})

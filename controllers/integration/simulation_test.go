@@ -29,8 +29,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// turnInterval is the duration of one turn of the simulation.
-const turnInterval = 50 * time.Millisecond
+// iterationInterval is the duration of one iteration of the simulation.
+const iterationInterval = 50 * time.Millisecond
 
 // simulation simulates the nodes: it schedules every Pod, runs a simulated member in it, and reports the Pod's status
 // to the API server like a kubelet. Data belongs to claims and outlives Pods.
@@ -81,7 +81,7 @@ func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simula
 
 // run runs the simulation until the context ends.
 func (w *simulation) run(ctx context.Context) {
-	tick := time.NewTicker(turnInterval)
+	tick := time.NewTicker(iterationInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -93,13 +93,13 @@ func (w *simulation) run(ctx context.Context) {
 			}
 			return
 		case <-tick.C:
-			w.turn(ctx)
+			w.iterate(ctx)
 		}
 	}
 }
 
-// turn advances every Pod and group. Requests that the API server rejects are retried in the next turn.
-func (w *simulation) turn(ctx context.Context) {
+// iterate advances every Pod and group. Requests that the API server rejects are retried in the next iteration.
+func (w *simulation) iterate(ctx context.Context) {
 	pods, claims := &corev1.PodList{}, &corev1.PersistentVolumeClaimList{}
 	// These objects are only read, so they need not be copied from the cache.
 	if w.objects.List(ctx, pods, client.UnsafeDisableDeepCopy) != nil ||
@@ -131,13 +131,13 @@ func (w *simulation) turn(ctx context.Context) {
 		}
 	}
 
-	w.turnGroups()
+	w.advanceGroups()
 }
 
-func (w *simulation) turnGroups() {
+func (w *simulation) advanceGroups() {
 	for _, g := range w.groups {
 		up := w.reachableMembers(g)
-		g.turn(up, w.rng)
+		g.iterate(up, w.rng)
 		for _, p := range w.running {
 			d := p.member.disk
 			entry := g.find(d.member)
@@ -369,7 +369,7 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 	ip := w.address()
 	l, err := net.Listen("tcp", net.JoinHostPort(ip, fmt.Sprint(resource.AdminPort)))
 	if err != nil {
-		return // the address is in use: the next turn uses another one
+		return // the address is in use: the next iteration uses another one
 	}
 
 	l = m.secure(l, p.Labels[api.LabelCluster])

@@ -377,8 +377,8 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 	var readAt time.Time
 
 	err := wait(t.Context(), waitLimit, what, func() error {
-		// A read in every turn would keep the API server busier than the operators do. The history lacks deletions and
-		// undecodable objects, so it only says when to read early.
+		// A read in every iteration would keep the API server busier than the operators do. The history lacks deletions
+		// and undecodable objects, so it only says when to read early.
 		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
 			writes = n
 			readAt = time.Now()

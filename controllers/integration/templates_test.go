@@ -97,9 +97,9 @@ func TestCommonMetadata(t *testing.T) {
 		}
 	}
 
-	roots := &corev1.Secret{}
+	cas := &corev1.Secret{}
 	key := client.ObjectKey{Namespace: "raftsman-system", Name: "raftsman-roots." + c.namespace + ".demo"}
-	if err := c.suite.api.Get(t.Context(), key, roots); err != nil || roots.Labels["team"] != "platform" {
-		t.Errorf("the roots have the labels %v, want the operator's labels: %v", roots.Labels, err)
+	if err := c.suite.api.Get(t.Context(), key, cas); err != nil || cas.Labels["team"] != "platform" {
+		t.Errorf("the CAs have the labels %v, want the operator's labels: %v", cas.Labels, err)
 	}
 }

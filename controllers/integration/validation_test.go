@@ -118,7 +118,7 @@ func refusals() []refusal {
 			"tls.certificateLifetime must be between 1m and",
 		},
 		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
-		{"short roots", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
+		{"short CAs", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{
 			"restore and migration",
@@ -310,7 +310,7 @@ func accessRefusals() []refusal {
 		{"access without a certificate", "", "{access: [" + password + "]}", "set tls.clients to Allow"},
 		{"access without root", "", with("clients: Disable", password), "user: root and a password"},
 		{"access without TLS", "", with("clients: Disable", certificate), "set it to Allow"},
-		{"access in the shared root", "", with("sharedRootSecretName: p", certificate), "choose another name"},
+		{"access in the shared CA", "", with("sharedRootSecretName: p", certificate), "choose another name"},
 		{"access for all tenants", "", with("clients: Allow, sharedRootSecretName: p", ""), "set it to Require"},
 		{"access with one key twice", "", secret("secretName: a, caKey: tls.crt"), "choose three names"},
 		{"access in an account's Secret", "", secret("secretName: a-client.b.c"), "choose another"},

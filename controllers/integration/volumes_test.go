@@ -59,7 +59,7 @@ func (w *simulation) volume(ctx context.Context, c *corev1.PersistentVolumeClaim
 		Capacity:    corev1.ResourceList{corev1.ResourceStorage: size},
 	}
 
-	_ = w.api.Status().Update(ctx, next) // the next turn retries
+	_ = w.api.Status().Update(ctx, next) // the next iteration retries
 }
 
 // podUIDs returns the UIDs of the Pods by name.

@@ -45,7 +45,7 @@ func (r *Relabelings) String() string {
 func (*Relabelings) Type() string { return "json" }
 
 // PodMonitor makes the Prometheus operator scrape the members. Each cluster needs its own, because it has its own
-// roots. The object is unstructured, so that Raftsman does not depend on the Prometheus operator's module.
+// CAs. The object is unstructured, so that Raftsman does not depend on the Prometheus operator's module.
 func PodMonitor(c *api.RaftCluster, s Scraping) *unstructured.Unstructured {
 	secret := func(key string) map[string]any { return map[string]any{"name": c.Name + "-metrics", "key": key} }
 	endpoint := map[string]any{

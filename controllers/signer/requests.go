@@ -92,7 +92,7 @@ func actionOf(err error) string {
 		return "FindCluster"
 	case errors.Is(err, errNoEntry):
 		return "CheckAccess"
-	case errors.Is(err, secrets.ErrNoRoots):
+	case errors.Is(err, secrets.ErrNoCAs):
 		return "FindRoot"
 	}
 	return "Sign"
@@ -176,30 +176,30 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 	}
 
 	account := pki.ServiceAccount{Namespace: r.Namespace, Name: r.Spec.ServiceAccountName}
-	root, leaf, err := secrets.PodIssuer(ctx, s.Live, s.Namespace, c, account)
+	ca, leaf, err := secrets.PodIssuer(ctx, s.Live, s.Namespace, c, account)
 	if err != nil {
-		return fmt.Errorf("waiting for the client root of RaftCluster %s: %w", key, err)
+		return fmt.Errorf("waiting for the client CA of RaftCluster %s: %w", key, err)
 	}
-	return sign(r, root, leaf, authority.PodCertificateLifetime(c), time.Now())
+	return sign(r, ca, leaf, authority.PodCertificateLifetime(c), time.Now())
 }
 
 // sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server
 // has checked the type of this key, and that the kubelet holds it.
 func sign(
-	r *certificatesv1.PodCertificateRequest, root *pki.Root, leaf pki.Leaf, lifetime time.Duration, now time.Time,
+	r *certificatesv1.PodCertificateRequest, ca *pki.Root, leaf pki.Leaf, lifetime time.Duration, now time.Time,
 ) error {
 	stub, err := x509.ParseCertificateRequest(r.Spec.StubPKCS10Request)
 	if err != nil {
 		return fmt.Errorf("cannot read the key of the request; the kubelet must be of version 1.37 or later: %w", err)
 	}
-	if root.Certificate.NotAfter.Sub(now) < time.Hour {
-		return errors.New("the client root expires within an hour, and Kubernetes accepts no shorter certificate: " +
-			"raise spec.tls.rootLifetime, or replace the root")
+	if ca.Certificate.NotAfter.Sub(now) < time.Hour {
+		return errors.New("the client CA expires within an hour, and Kubernetes accepts no shorter certificate: " +
+			"raise spec.tls.rootLifetime, or replace the CA")
 	}
 
 	lifetime = min(lifetime, time.Duration(ptr.Deref(r.Spec.MaxExpirationSeconds, 0))*time.Second)
 	// Kubernetes counts from NotBefore
-	cert, err := root.Sign(leaf, stub.PublicKey, now, lifetime-pki.Backdate)
+	cert, err := ca.Sign(leaf, stub.PublicKey, now, lifetime-pki.Backdate)
 	if err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
 // Package signer is the signer raftsman.dev/client. It answers the PodCertificateRequests of kubelets with client
-// certificates for the ServiceAccounts in spec.access of a RaftCluster. Package secrets holds the roots and publishes
+// certificates for the ServiceAccounts in spec.access of a RaftCluster. Package secrets holds the CAs and publishes
 // the trust bundles.
 //
 // A denial is final for a Pod, even at a renewal. The signer therefore denies only what is wrong in the Pod itself. Any
@@ -49,7 +49,7 @@ type Signer struct {
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
-	// Namespace is the operator's own, which holds the roots. WatchNamespaces are the namespaces of its RaftClusters;
+	// Namespace is the operator's own, which holds the CAs. WatchNamespaces are the namespaces of its RaftClusters;
 	// empty means all.
 	Namespace       string
 	WatchNamespaces []string

@@ -50,7 +50,7 @@ func TestValidate(t *testing.T) {
 			c.AdvertiseClient = []string{"http://a:1"}
 		}, ""},
 		"directory and files": {func(c *Config) { c.TLSDir, c.AdminTLS.CA = "tls", "ca" }, "--tls-dir"},
-		"peers without roots": {func(c *Config) {
+		"peers without CAs": {func(c *Config) {
 			c.PeerTLS.Cert = "crt"
 			c.PeerTLS.Key = "key"
 		}, "--peer-trusted-ca-file"},

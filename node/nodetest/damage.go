@@ -63,7 +63,7 @@ func Tables(t testing.TB, dataDir string) map[byte][]string {
 		t.Fatalf("the store has the generations %v: %v", generations, err)
 	}
 
-	db, err := pebble.Open(generations[0], &pebble.Options{ReadOnly: true, Logger: quietLogger{pebble.DefaultLogger}})
+	db, err := pebble.Open(generations[0], &pebble.Options{ReadOnly: true, Logger: errorLogger{pebble.DefaultLogger}})
 	NoError(t, err)
 	defer db.Close()
 	levels, err := db.SSTables()
@@ -78,6 +78,6 @@ func Tables(t testing.TB, dataDir string) map[byte][]string {
 	return tables
 }
 
-type quietLogger struct{ pebble.Logger }
+type errorLogger struct{ pebble.Logger }
 
-func (quietLogger) Infof(string, ...any) {}
+func (errorLogger) Infof(string, ...any) {}

@@ -22,12 +22,12 @@ type Authority struct {
 	t         testing.TB
 }
 
-// NewAuthority creates a root with the given common name.
+// NewAuthority creates a CA with the given common name.
 func NewAuthority(t testing.TB, name string) *Authority {
 	t.Helper()
-	root, err := pki.NewRoot(name, time.Now().Add(-24*time.Hour), 48*time.Hour)
+	ca, err := pki.NewRoot(name, time.Now().Add(-24*time.Hour), 48*time.Hour)
 	NoError(t, err)
-	return &Authority{Root: root, IssueTime: time.Now(), t: t}
+	return &Authority{Root: ca, IssueTime: time.Now(), t: t}
 }
 
 // Expired returns the same authority, but the leaves that it signs have expired.
@@ -49,7 +49,7 @@ func (a *Authority) SignLoopback(commonName string) (cert, key []byte) {
 	return a.Sign(pki.Leaf{CommonName: commonName, Hosts: []string{"127.0.0.1"}, Server: true, Client: true})
 }
 
-// Presenting returns the settings of a client that trusts any server. It presents the leaf, whatever roots the server
+// Presenting returns the settings of a client that trusts any server. It presents the leaf, whatever CAs the server
 // names.
 func (a *Authority) Presenting(leaf pki.Leaf) *tls.Config {
 	a.t.Helper()
@@ -155,7 +155,7 @@ type TLSCluster struct {
 	Files      map[string][]byte // what Publish writes, by file name
 }
 
-// NewTLSCluster returns a cluster with new roots and without members.
+// NewTLSCluster returns a cluster with new CAs and without members.
 func NewTLSCluster(t testing.TB) *TLSCluster {
 	t.Helper()
 	c := &TLSCluster{
@@ -172,11 +172,11 @@ func NewTLSCluster(t testing.TB) *TLSCluster {
 func (c *TLSCluster) WithTLS(cfg *node.Config) { cfg.TLSDir = c.Publish(cfg.Name) }
 
 // Renew replaces all leaves in Files, OperatorTLS and ClientTLS.
-func (c *TLSCluster) Renew(memberRoot, clientRoot *Authority) {
-	c.Files[pki.FileMemberCert], c.Files[pki.FileMemberKey] = memberRoot.Sign(MemberLeaf())
-	c.Files[pki.FileServerCert], c.Files[pki.FileServerKey] = clientRoot.Sign(ServerLeaf())
-	c.OperatorTLS = memberRoot.Presenting(OperatorLeaf())
-	c.ClientTLS = clientRoot.Client(clientRoot)
+func (c *TLSCluster) Renew(memberCA, clientCA *Authority) {
+	c.Files[pki.FileMemberCert], c.Files[pki.FileMemberKey] = memberCA.Sign(MemberLeaf())
+	c.Files[pki.FileServerCert], c.Files[pki.FileServerKey] = clientCA.Sign(ServerLeaf())
+	c.OperatorTLS = memberCA.Presenting(OperatorLeaf())
+	c.ClientTLS = clientCA.Client(clientCA)
 }
 
 // Publish writes Files to the TLS directory of a member, and returns its path.

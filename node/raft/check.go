@@ -4,7 +4,7 @@ import "fmt"
 
 const (
 	// MaxTermJump is by how much the term of a peer may exceed this member's term without further evidence. It keeps a
-	// single message from using up the terms. The transport has larger jumps confirmed (ClaimTerm).
+	// single message from using up the terms. The transport has larger jumps confirmed (ReportTerm).
 	MaxTermJump = 1 << 20
 	// maxCounter bounds indexes and terms from peers, so that sums of them cannot overflow. No cluster reaches it.
 	maxCounter = 1 << 62

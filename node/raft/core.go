@@ -273,7 +273,7 @@ func (c *Core) peer(id MemberID) *progress {
 	return nil
 }
 
-// Take returns the work that is to be done now, each piece once. The zero Output means that there is none.
+// Take returns the work that is to be done now, each item once. The zero Output means that there is none.
 func (c *Core) Take() Output {
 	if c.role == RoleLeader {
 		c.startReadRound()

@@ -53,7 +53,7 @@ func describeBody(b Body) string {
 	case Heartbeat:
 		return fmt.Sprintf(
 			" commit=%d%s%s", b.Commit, numbered(" read=", b.Read), describeSpace(b.Space)+describePoint(b.StateHash)+
-				flagged(" diverged", b.Diverged)+flagged(" quiet", b.NoReply))
+				flagged(" diverged", b.Diverged)+flagged(" no-reply", b.NoReply))
 	case HeartbeatReply:
 		return numbered(" read=", b.Read) + describeSpace(b.Space) + describePoint(b.StateHash)
 	case Forward:

@@ -164,8 +164,8 @@ func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
 // resolves two at the same time.
 func (c *Core) shortenElectionTimeout() {
 	if c.role == RoleFollower {
-		turns := max(1, len(c.voters.Incoming)-2)
-		c.timeout = min(c.timeout, c.elapsed+1+c.cfg.Rand.IntN(turns))
+		slots := max(1, len(c.voters.Incoming)-2)
+		c.timeout = min(c.timeout, c.elapsed+1+c.cfg.Rand.IntN(slots))
 	}
 }
 

@@ -229,7 +229,7 @@ type Output struct {
 	Refused              []Refused
 	Fetches              []Fetch    // read from the log, answer with Fetched
 	Snapshots            []MemberID // start a snapshot stream to each, answer with SnapshotSent
-	// A peer claims that this member was removed from the cluster, or it led its own removal.
+	// A peer reports that this member was removed from the cluster, or it led its own removal.
 	Removed bool
 	Events  []Event // state changes, for logs, metrics and golden tests
 }

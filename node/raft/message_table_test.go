@@ -172,7 +172,7 @@ func body(l *harness, kind string, term Term) Body {
 	case "AppendReply":
 		return AppendReply{Match: last.Index, Rejected: strings.HasSuffix(kind, " rejected"), Hint: Position{1, 1}}
 	case "Heartbeat":
-		return Heartbeat{NoReply: strings.HasSuffix(kind, " quiet")}
+		return Heartbeat{NoReply: strings.HasSuffix(kind, " no-reply")}
 	}
 
 	for _, b := range []Body{
@@ -427,13 +427,13 @@ func peerTable() []cell {
 			"enters the term, becomes follower, follows, answers",
 			"enters the term, becomes follower, follows, answers, refuses to clients",
 		}},
-		{"Heartbeat quiet", "lower", all("answers")},
+		{"Heartbeat no-reply", "lower", all("answers")},
 		{
-			"Heartbeat quiet",
+			"Heartbeat no-reply",
 			"same",
 			[4]string{"ignored", "becomes follower, follows", "becomes follower, follows", "malformed"},
 		},
-		{"Heartbeat quiet", "higher", [4]string{
+		{"Heartbeat no-reply", "higher", [4]string{
 			"enters the term",
 			"enters the term, becomes follower, follows",
 			"enters the term, becomes follower, follows",

@@ -22,8 +22,8 @@ type repair struct {
 
 	requestWaitTicks  int // ticks until entries are requested again
 	snapshotWaitTicks int // ticks until a snapshot is requested again
-	turn              int // selects the next peer for a request of entries
-	snapshotTurn      int // selects the next peer for a request of a snapshot
+	entryCursor       int // selects the next peer for a request of entries
+	snapshotCursor    int // selects the next peer for a request of a snapshot
 	// Requests for entries since the last one that restored some, or since compactedOnPeer was set.
 	failedRequests  int
 	compactedOnPeer bool // a peer has answered that its log begins after the first lost entry
@@ -114,7 +114,7 @@ func (c *Core) requestEntries(peer MemberID) {
 		return
 	}
 	if peer == 0 {
-		peer = c.nextPeer(&r.turn)
+		peer = c.nextPeer(&r.entryCursor)
 	}
 	if peer == 0 {
 		return
@@ -140,7 +140,7 @@ func (c *Core) requestSnapshot() {
 	if !ok {
 		return
 	}
-	if peer := c.nextPeer(&c.repair.snapshotTurn); peer != 0 {
+	if peer := c.nextPeer(&c.repair.snapshotCursor); peer != 0 {
 		c.repair.snapshotWaitTicks = snapshotTimeoutElections * c.cfg.ElectionTicks
 		committed := min(from, c.commit)
 		term, _ := c.log.term(committed)
@@ -160,14 +160,14 @@ func (c *Core) snapshotNeeded() (Index, bool) {
 	return max(first, c.applying), needed
 }
 
-// nextPeer returns the peer whose turn it is, or 0 if there is none.
-func (c *Core) nextPeer(turn *int) MemberID {
+// nextPeer returns the next peer in round-robin order, or 0 if there is none.
+func (c *Core) nextPeer(cursor *int) MemberID {
 	peers := c.others()
 	if len(peers) == 0 {
 		return 0
 	}
-	*turn++
-	return peers[*turn%len(peers)]
+	*cursor++
+	return peers[*cursor%len(peers)]
 }
 
 // others returns all members that this one knows of, in order. The membership in force is not enough: it may be among

@@ -478,9 +478,9 @@ func TestTransferAvoidsFailedTarget(t *testing.T) {
 	}
 }
 
-// TestStartReadsPieces: entries that are committed at the start need not be in memory. The member reads them from the
-// log in pieces, and at most two pieces wait to be applied.
-func TestStartReadsPieces(t *testing.T) {
+// TestStartReadsChunks: entries that are committed at the start need not be in memory. The member reads them from the
+// log in chunks, and at most two chunks wait to be applied.
+func TestStartReadsChunks(t *testing.T) {
 	start := LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)}
 	entries := commands(10, slices.Repeat([]Term{1}, 20)...)
 	for i := range 16 {
@@ -503,11 +503,11 @@ func TestStartReadsPieces(t *testing.T) {
 	}
 
 	next := Index(11)
-	for pieces := 0; next <= 26; pieces++ {
+	for chunks := 0; next <= 26; chunks++ {
 		out := c.Take()
-		if pieces >= 2 {
+		if chunks >= 2 {
 			if len(out.Fetches) > 0 {
-				t.Fatalf("fetches %+v while the store has two pieces to apply", out.Fetches)
+				t.Fatalf("fetches %+v while the store has two chunks to apply", out.Fetches)
 			}
 			c.Applied(next-5, nil, false)
 			out = c.Take()

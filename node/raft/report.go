@@ -1,32 +1,32 @@
 package raft
 
-// Claim is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they are
-// part of the peer protocol.
-type Claim uint8
+// Report is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they
+// are part of the peer protocol.
+type Report uint8
 
 const (
-	// ClaimAdded: this member, which has no cluster yet, is in the membership.
-	ClaimAdded Claim = iota + 1
-	// ClaimRemoved: a committed membership at Question.Index or later does not contain this member.
-	ClaimRemoved
-	// ClaimConflict: the entry with Question's Index and Term, and its Sum unless that is 0, is committed.
-	ClaimConflict
-	// ClaimDiverged: the state checksum at Question.Index is not Question.Sum.
-	ClaimDiverged
-	// ClaimTerm: the cluster has reached Question.Term, or campaigns for it.
-	ClaimTerm
-	// ClaimRolledBack: the volume of this member is an older copy. The handshake answers it.
-	ClaimRolledBack
-	// ClaimCopy: another process runs with the ID of this member. The handshake answers it.
-	ClaimCopy
-	// ClaimStoreReplaceable: this member may replace its store by a snapshot at Question.Index or later.
+	// ReportAdded: this member, which has no cluster yet, is in the membership.
+	ReportAdded Report = iota + 1
+	// ReportRemoved: a committed membership at Question.Index or later does not contain this member.
+	ReportRemoved
+	// ReportConflict: the entry with Question's Index and Term, and its Sum unless that is 0, is committed.
+	ReportConflict
+	// ReportDiverged: the state checksum at Question.Index is not Question.Sum.
+	ReportDiverged
+	// ReportTerm: the cluster has reached Question.Term, or campaigns for it.
+	ReportTerm
+	// ReportRolledBack: the volume of this member is an older copy. The handshake answers it.
+	ReportRolledBack
+	// ReportCopy: another process runs with the ID of this member. The handshake answers it.
+	ReportCopy
+	// ReportStoreReplaceable: this member may replace its store by a snapshot at Question.Index or later.
 	// Question.Term is a random number that names the question. Package repair answers it.
-	ClaimStoreReplaceable
+	ReportStoreReplaceable
 )
 
-// String returns the name of the claim.
-func (c Claim) String() string {
-	if c > ClaimStoreReplaceable {
+// String returns the name of the report.
+func (c Report) String() string {
+	if c > ReportStoreReplaceable {
 		c = 0
 	}
 	return [...]string{
@@ -34,15 +34,15 @@ func (c Claim) String() string {
 	}[c]
 }
 
-// Question asks another member whether a claim is true.
+// Question asks another member whether a report is true.
 type Question struct {
-	Claim Claim
-	Index Index
-	Term  Term
-	Sum   uint32
+	Report Report
+	Index  Index
+	Term   Term
+	Sum    uint32
 }
 
-// Verdict says whether a claim is true. Its values are frozen.
+// Verdict says whether a report is true. Its values are frozen.
 type Verdict uint8
 
 // The verdicts.
@@ -61,20 +61,20 @@ type Answer struct {
 // Answer answers the question of another member from this member's own state. It changes nothing.
 func (c *Core) Answer(from MemberID, q Question) Answer {
 	known, yes := true, false
-	switch q.Claim {
-	case ClaimAdded:
+	switch q.Report {
+	case ReportAdded:
 		yes = c.isMember(from)
-	case ClaimRemoved:
+	case ReportRemoved:
 		// An older membership may be from before the member was added.
 		yes = !c.isMember(from)
 		known = !yes || c.log.configUpTo(c.commit).index >= q.Index
-	case ClaimConflict:
+	case ReportConflict:
 		yes = c.hasCommitted(Position{q.Index, q.Term}, q.Sum)
-	case ClaimDiverged:
+	case ReportDiverged:
 		own := c.stateCheck.at(q.Index)
 		known = own.Index != 0
 		yes = own.Sum != q.Sum
-	case ClaimTerm:
+	case ReportTerm:
 		yes = q.Term <= c.hard.Term+1
 	default:
 		known = false

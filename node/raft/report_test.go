@@ -18,22 +18,22 @@ func TestAnswers(t *testing.T) {
 		q    Question
 		want Verdict
 	}{
-		{3, Question{Claim: ClaimAdded}, VerdictYes},
-		{4, Question{Claim: ClaimAdded}, VerdictNo},
-		{3, Question{Claim: ClaimRemoved, Index: 1}, VerdictNo},
-		{4, Question{Claim: ClaimRemoved, Index: 1}, VerdictYes},
-		{4, Question{Claim: ClaimRemoved, Index: 2}, VerdictUnknown}, // it may have been added later
-		{3, Question{ClaimConflict, 2, 2, 0}, VerdictYes},
-		{3, Question{ClaimConflict, 2, 2, sum}, VerdictYes},
-		{3, Question{ClaimConflict, 2, 2, sum + 1}, VerdictNo},
-		{3, Question{ClaimConflict, 2, 3, 0}, VerdictNo},
-		{3, Question{ClaimConflict, 3, 2, 0}, VerdictNo}, // not committed
-		{3, Question{ClaimDiverged, 2, 0, 7}, VerdictNo},
-		{3, Question{ClaimDiverged, 2, 0, 8}, VerdictYes},
-		{3, Question{ClaimDiverged, 4, 0, 8}, VerdictUnknown},
-		{3, Question{Claim: ClaimTerm, Term: 3}, VerdictYes},
-		{3, Question{Claim: ClaimTerm, Term: 4}, VerdictNo},
-		{3, Question{Claim: 200}, VerdictUnknown},
+		{3, Question{Report: ReportAdded}, VerdictYes},
+		{4, Question{Report: ReportAdded}, VerdictNo},
+		{3, Question{Report: ReportRemoved, Index: 1}, VerdictNo},
+		{4, Question{Report: ReportRemoved, Index: 1}, VerdictYes},
+		{4, Question{Report: ReportRemoved, Index: 2}, VerdictUnknown}, // it may have been added later
+		{3, Question{ReportConflict, 2, 2, 0}, VerdictYes},
+		{3, Question{ReportConflict, 2, 2, sum}, VerdictYes},
+		{3, Question{ReportConflict, 2, 2, sum + 1}, VerdictNo},
+		{3, Question{ReportConflict, 2, 3, 0}, VerdictNo},
+		{3, Question{ReportConflict, 3, 2, 0}, VerdictNo}, // not committed
+		{3, Question{ReportDiverged, 2, 0, 7}, VerdictNo},
+		{3, Question{ReportDiverged, 2, 0, 8}, VerdictYes},
+		{3, Question{ReportDiverged, 4, 0, 8}, VerdictUnknown},
+		{3, Question{Report: ReportTerm, Term: 3}, VerdictYes},
+		{3, Question{Report: ReportTerm, Term: 4}, VerdictNo},
+		{3, Question{Report: 200}, VerdictUnknown},
 	} {
 		if got := l.Answer(c.from, c.q).Verdict; got != c.want {
 			t.Errorf("%+v of member %d: verdict %d, want %d", c.q, c.from, got, c.want)
@@ -185,7 +185,7 @@ func FuzzStep(f *testing.F) {
 			case 1:
 				l.SnapshotReceived(from, LogStart{in.position(), in.index(), in.membership()})
 			case 2:
-				l.Answer(from, Question{Claim(in.number()), in.index(), Term(in.number()), uint32(in.number())})
+				l.Answer(from, Question{Report(in.number()), in.index(), Term(in.number()), uint32(in.number())})
 			default:
 				m := Message{
 					From:     from,

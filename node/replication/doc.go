@@ -6,7 +6,7 @@
 //	repair      finds damage in a running store, and decides when the member replaces that store
 //	transport   the connections between members, their handshake and their frames
 //	snapshot    the transfer of a member's state to another one, with resume and a rate limit
-//	membership  bootstraps a cluster, changes its members, and has a quorum confirm what a peer claims
+//	membership  bootstraps a cluster, changes its members, and has a quorum confirm what a peer reports
 //	activity    records elections, membership changes and traces of entries, for the live page
 //	wait        sleeps for a duration, or waits for a notification
 //

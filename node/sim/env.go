@@ -121,23 +121,23 @@ func (h *host) apply() {
 		return
 	}
 
-	turn, err := h.replica.Applier().Run()
+	result, err := h.replica.Applier().Run()
 	if h.stoppedBy(err) {
 		return
 	}
-	if turn.Index == 0 {
+	if result.Index == 0 {
 		h.applying = false
 		return
 	}
 
-	if turn.Installed {
+	if result.Installed {
 		h.w.countFault("snapshot installed")
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log
 		log.restarting = true
-		log.restartAt = turn.Index
-		log.covered = turn.Index
+		log.restartAt = result.Index
+		log.covered = result.Index
 	}
 
 	if !h.diskFault.flushFails {
@@ -146,7 +146,7 @@ func (h *host) apply() {
 
 	h.w.checker.check(h)
 	h.deliverResult(func() {
-		h.replica.HandleApplied(turn)
+		h.replica.HandleApplied(result)
 		h.rebuilding = h.replica.BasicStatus().Rebuilding
 		h.deleteReplacedStore()
 	})

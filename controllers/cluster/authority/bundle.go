@@ -9,15 +9,15 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// bundle is a list of trusted roots.
-type bundle []trustedRoot
+// bundle is a list of trusted CAs.
+type bundle []trustedCA
 
-// trustedRoot is a root in a bundle, with its progress through the steps of a rotation.
-type trustedRoot struct {
+// trustedCA is a CA in a bundle, with its progress through the steps of a rotation.
+type trustedCA struct {
 	Cert []byte `json:"cert"`
-	// Own is true for a root from a user's Secret.
+	// Own is true for a CA from a user's Secret.
 	Own bool `json:"own,omitempty"`
-	// Shared is true for a root whose key another program holds.
+	// Shared is true for a CA whose key another program holds.
 	Shared bool `json:"shared,omitempty"`
 	// DeliveredAt is when it had reached all members and Secrets. Established says that its certificates may be used.
 	DeliveredAt time.Time `json:"deliveredAt,omitzero"`
@@ -30,7 +30,7 @@ type trustedRoot struct {
 	PodLifetime time.Duration `json:"podLifetime,omitempty"`
 }
 
-// PEM returns all roots.
+// PEM returns all CAs.
 func (b bundle) PEM() (text []byte) {
 	for _, r := range b {
 		text = append(text, r.Cert...)
@@ -38,26 +38,26 @@ func (b bundle) PEM() (text []byte) {
 	return text
 }
 
-// established returns the roots whose certificates may be used.
+// established returns the CAs whose certificates may be used.
 func (b bundle) established() bundle {
-	return slices.DeleteFunc(slices.Clone(b), func(r trustedRoot) bool { return !r.Established })
+	return slices.DeleteFunc(slices.Clone(b), func(r trustedCA) bool { return !r.Established })
 }
 
 func (b bundle) index(cert []byte) int {
-	return slices.IndexFunc(b, func(r trustedRoot) bool { return bytes.Equal(r.Cert, cert) })
+	return slices.IndexFunc(b, func(r trustedCA) bool { return bytes.Equal(r.Cert, cert) })
 }
 
-// isEstablished reports whether the certificates of a root may be used.
-func (b bundle) isEstablished(root *pki.Root) bool {
-	return b.established().index(pki.EncodeCertificates(root.Certificate)) >= 0
+// isEstablished reports whether the certificates of a CA may be used.
+func (b bundle) isEstablished(ca *pki.Root) bool {
+	return b.established().index(pki.EncodeCertificates(ca.Certificate)) >= 0
 }
 
-// add adds roots, or takes them into use again.
-func (b *bundle) add(roots []*x509.Certificate, own bool) {
-	for _, root := range roots {
-		cert := pki.EncodeCertificates(root)
+// add adds CAs, or takes them into use again.
+func (b *bundle) add(cas []*x509.Certificate, own bool) {
+	for _, ca := range cas {
+		cert := pki.EncodeCertificates(ca)
 		if b.index(cert) < 0 {
-			*b = append(*b, trustedRoot{Cert: cert})
+			*b = append(*b, trustedCA{Cert: cert})
 		}
 		r := &(*b)[b.index(cert)]
 		r.Own = own
@@ -66,19 +66,19 @@ func (b *bundle) add(roots []*x509.Certificate, own bool) {
 	}
 }
 
-// want adds the roots of an issuer and of a user's Secret, and marks all others as replaced. While the user's Secret is
-// unusable, its previous roots stay as they are.
+// want adds the CAs of an issuer and of a user's Secret, and marks all others as replaced. While the user's Secret is
+// unusable, its previous CAs stay as they are.
 func (b *bundle) want(from issuer, own ownSecret) {
 	for i, r := range *b {
 		if !r.Own || own.err == nil {
 			(*b)[i].Replaced = true
 		}
 	}
-	b.add(own.roots, true)
-	b.add(append(parse(from.Root.Cert), parse(from.Next.Cert)...), false)
+	b.add(own.cas, true)
+	b.add(append(parse(from.CA.Cert), parse(from.Next.Cert)...), false)
 }
 
-// establish is called while the bundle is delivered. It establishes the roots that have been delivered for some time.
+// establish is called while the bundle is delivered. It establishes the CAs that have been delivered for some time.
 func (b bundle) establish(now time.Time, delay time.Duration) {
 	for i := range b {
 		r := &b[i]
@@ -89,7 +89,7 @@ func (b bundle) establish(now time.Time, delay time.Duration) {
 	}
 }
 
-// retire is called while the given certificates are delivered. It removes the replaced roots that none of them has
+// retire is called while the given certificates are delivered. It removes the replaced CAs that none of them has
 // needed for some time.
 func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate) {
 	for i, r := range *b {
@@ -98,11 +98,11 @@ func (b *bundle) retire(now time.Time, keep time.Duration, inUse ...certificate)
 			(*b)[i].UnusedAt = now
 		}
 	}
-	*b = slices.DeleteFunc(*b, func(r trustedRoot) bool {
+	*b = slices.DeleteFunc(*b, func(r trustedCA) bool {
 		return !r.UnusedAt.IsZero() && !now.Before(r.removalTime(keep))
 	})
 }
 
-func (r trustedRoot) removalTime(keep time.Duration) time.Time {
+func (r trustedCA) removalTime(keep time.Duration) time.Time {
 	return r.UnusedAt.Add(max(keep, r.PodLifetime))
 }

@@ -98,12 +98,12 @@ func TestPasswordsLeaveRequireWithAuthentication(t *testing.T) {
 func (w *world) tenant() Data {
 	w.t.Helper()
 	first := pki.EncodeCertificates(parse(w.client[keyCA])[0])
-	root, err := pki.ParseRoot(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
+	ca, err := pki.ParseRoot(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 
-	pair, err := root.Issue(pki.Leaf{CommonName: "tenant", Client: true}, w.Now, 3650*day)
+	pair, err := ca.Issue(pki.Leaf{CommonName: "tenant", Client: true}, w.Now, 3650*day)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -117,12 +117,12 @@ func (w *world) wantAccepted(what string, client Data, want bool) {
 	}
 }
 
-func TestSharedRoot(t *testing.T) {
+func TestSharedCA(t *testing.T) {
 	w := running(t)
 	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
 	w.reconcile()
 	if w.Published[clientName][keyCAKey] != nil {
-		t.Error("the key is published before the members trust the root")
+		t.Error("the key is published before the members trust the CA")
 	}
 
 	w.settle()
@@ -132,27 +132,27 @@ func TestSharedRoot(t *testing.T) {
 	w.rotate()
 	w.settle()
 	second := w.tenant()
-	w.wantAccepted("a tenant of the previous root", first, true)
-	w.wantAccepted("a tenant of the new root", second, true)
+	w.wantAccepted("a tenant of the previous CA", first, true)
+	w.wantAccepted("a tenant of the new CA", second, true)
 
 	w.pass(Lifetime(w.Cluster) + day)
-	w.wantAccepted("a tenant of the retired root", first, false)
-	w.wantAccepted("a tenant of the new root, later", second, true)
+	w.wantAccepted("a tenant of the retired CA", first, false)
+	w.wantAccepted("a tenant of the new CA, later", second, true)
 
 	w.Cluster.Spec.TLS.SharedRootSecretName = ""
 	w.settle()
 	w.wantAccepted("a tenant after the removal of the field", second, false)
 }
 
-func TestOtherClientsNeverTrustTheSharedRoot(t *testing.T) {
+func TestOtherClientsNeverTrustTheSharedCA(t *testing.T) {
 	w := newWorld(t)
 	w.Cluster.Spec.TLS.SharedRootSecretName = clientName
 	w.settle()
-	shared := Decode(w.stored).Shared.Root.Cert
+	shared := Decode(w.stored).Shared.CA.Cert
 
-	for _, when := range []string{"at first", "after the loss of the roots"} {
+	for _, when := range []string{"at first", "after the loss of the CAs"} {
 		if bytes.Contains(Decode(w.stored).ClientSecret("other")[keyCA], shared) {
-			t.Errorf("%s, the holder of the shared root can pose as the cluster", when)
+			t.Errorf("%s, the holder of the shared CA can pose as the cluster", when)
 		}
 		w.stored = nil
 		w.reconcile()
@@ -162,8 +162,8 @@ func TestOtherClientsNeverTrustTheSharedRoot(t *testing.T) {
 // revoke returns a Secret with a list that revokes the certificate of a client.
 func (w *world) revoke(client Data) Data {
 	w.t.Helper()
-	root := Decode(w.stored).ClientIssuer.Root
-	signer, err := tls.X509KeyPair(root.Cert, root.Key)
+	ca := Decode(w.stored).ClientIssuer.CA
+	signer, err := tls.X509KeyPair(ca.Cert, ca.Key)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -238,8 +238,8 @@ func TestRevocationWaitsForMembers(t *testing.T) {
 	want("after a renewal", false)
 }
 
-// TestRemovedFieldWithdrawsRoots: members close the connections of a CA that is removed, until it is added again.
-func TestRemovedFieldWithdrawsRoots(t *testing.T) {
+// TestRemovedFieldWithdrawsCAs: members close the connections of a CA that is removed, until it is added again.
+func TestRemovedFieldWithdrawsCAs(t *testing.T) {
 	w := running(t)
 	w.Own["company"] = w.foreignSecret(pki.Leaf{CommonName: "root", Client: true}, day)
 

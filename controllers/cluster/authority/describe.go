@@ -37,7 +37,7 @@ func Describe(s *State, in Input) plan.TLS {
 	t.Clients = api.TLSMode(s.ConfirmedMode)
 	t.Status.Clients = cmp.Or(t.Clients, t.Status.Clients)
 	t.Status.PlainTextClients, t.Status.RotationRequest = plainTextClients(in.Seen), s.RotationRequest
-	t.Status.RootsExpireAt = new(metav1.NewTime(expiry(s.MemberIssuer.Root.Cert, s.ClientIssuer.Root.Cert)))
+	t.Status.RootsExpireAt = new(metav1.NewTime(expiry(s.MemberIssuer.CA.Cert, s.ClientIssuer.CA.Cert)))
 	t.Status.Rotation, t.Status.Message = s.rotation(in)
 	if s.ConfirmedMode != want || s.Mode != want {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
@@ -48,9 +48,9 @@ func Describe(s *State, in Input) plan.TLS {
 	s.describeExpiry(in, &t)
 	notOverdue := func(c *x509.Certificate) bool { return !overdue(c, in.Now) }
 	for _, o := range []ownSecret{own.member, own.server, own.clientCA} {
-		if o.usable() && !slices.ContainsFunc(o.roots, notOverdue) {
-			t.Warn(fmt.Sprintf("the root in Secret %s expires at %s: replace it",
-				o.name, formatTime(o.roots[0].NotAfter)))
+		if o.usable() && !slices.ContainsFunc(o.cas, notOverdue) {
+			t.Warn(fmt.Sprintf("the CA in Secret %s expires at %s: replace it",
+				o.name, formatTime(o.cas[0].NotAfter)))
 		}
 	}
 	return t
@@ -97,14 +97,14 @@ func (s *State) describeExpiry(in Input, t *plan.TLS) {
 	}
 }
 
-// rotation returns the earliest step that some root is in, and what it waits for.
+// rotation returns the earliest step that some CA is in, and what it waits for.
 func (s *State) rotation(in Input) (api.RotationStep, string) {
 	all := slices.Concat(s.MemberCA, s.ClientCA, s.ServerCA)
 	for _, r := range all {
 		switch {
 		case r.Established || r.Replaced:
 		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= trustDelay(in.Cluster):
-			return api.RotationTrusting, "adding a root: " + s.waitingFor(in)
+			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
 		default:
 			until := formatTime(r.DeliveredAt.Add(trustDelay(in.Cluster)))
 			return api.RotationTrusting, fmt.Sprintf(
@@ -112,18 +112,18 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 		}
 	}
 
-	if slices.ContainsFunc(all, func(r trustedRoot) bool { return r.Replaced && r.UnusedAt.IsZero() }) {
-		return api.RotationIssuing, "replacing the certificates of the previous root: " + s.waitingFor(in)
+	if slices.ContainsFunc(all, func(r trustedCA) bool { return r.Replaced && r.UnusedAt.IsZero() }) {
+		return api.RotationIssuing, "replacing the certificates of the previous CA: " + s.waitingFor(in)
 	}
 	for _, r := range all {
 		if r.Replaced {
 			until := formatTime(r.removalTime(Lifetime(in.Cluster)))
-			return api.RotationRetiring, fmt.Sprintf("members accept client certificates of the previous root until %s",
+			return api.RotationRetiring, fmt.Sprintf("members accept client certificates of the previous CA until %s",
 				until)
 		}
 	}
 	if in.Cluster.Status.TLS.Rotation != "" && !s.delivered(in) {
-		return api.RotationRetiring, "removing the previous root: " + s.waitingFor(in)
+		return api.RotationRetiring, "removing the previous CA: " + s.waitingFor(in)
 	}
 	return "", ""
 }

@@ -13,8 +13,8 @@ import (
 const (
 	// seriesLength is the number of random characters in pki.Grants.Series: 60 bits.
 	seriesLength = 12
-	// maxWithdrawnRoots bounds pki.Grants.WithdrawnRoots. A member needs an entry only until it has loaded it once.
-	maxWithdrawnRoots = 256
+	// maxWithdrawnCAs bounds pki.Grants.WithdrawnRoots. A member needs an entry only until it has loaded it once.
+	maxWithdrawnCAs = 256
 )
 
 // secretHolder returns the holder of the certificates in a Secret. Another name or another user is another holder.
@@ -78,8 +78,8 @@ func (s *State) hasUnwantedGrant(in Input) bool {
 	return false
 }
 
-// withdrawRoots removes roots of clients at once, and makes the members close the connections of their certificates.
-func (s *State) withdrawRoots(matches func(trustedRoot) bool) {
+// withdrawCAs removes CAs of clients at once, and makes the members close the connections of their certificates.
+func (s *State) withdrawCAs(matches func(trustedCA) bool) {
 	withdrawn := slices.Clone(s.Grants.WithdrawnRoots)
 	for _, r := range s.ClientCA {
 		if !matches(r) {
@@ -92,11 +92,11 @@ func (s *State) withdrawRoots(matches func(trustedRoot) bool) {
 	}
 
 	s.ClientCA = slices.DeleteFunc(s.ClientCA, matches)
-	s.Grants.WithdrawnRoots = withdrawn[max(len(withdrawn)-maxWithdrawnRoots, 0):]
+	s.Grants.WithdrawnRoots = withdrawn[max(len(withdrawn)-maxWithdrawnCAs, 0):]
 }
 
-// readmitRoots ends the withdrawal of the roots that are trusted again.
-func (s *State) readmitRoots() {
+// readmitCAs ends the withdrawal of the CAs that are trusted again.
+func (s *State) readmitCAs() {
 	withdrawn := slices.Clone(s.Grants.WithdrawnRoots)
 	for _, c := range parse(s.ClientCA.PEM()) {
 		fingerprint := pki.Fingerprint(c)

@@ -12,7 +12,7 @@ import (
 // Data is the contents of a Secret.
 type Data = map[string][]byte
 
-// The keys of a client's Secret and of a user's own Secret. Only the Secret with the shared root has keyCAKey.
+// The keys of a client's Secret and of a user's own Secret. Only the Secret with the shared CA has keyCAKey.
 const (
 	keyCA    = "ca.crt"
 	keyCert  = "tls.crt"
@@ -29,8 +29,8 @@ func ChosenKeys(c *api.CertificateSecret) KeyNames {
 	return KeyNames{keyCA: string(c.CAKey), keyCert: string(c.CertificateKey), keyKey: string(c.PrivateKeyKey)}
 }
 
-// SharedRootKeys returns the keys of the Secret with the shared root.
-func SharedRootKeys() KeyNames {
+// SharedCAKeys returns the keys of the Secret with the shared CA.
+func SharedCAKeys() KeyNames {
 	return KeyNames{keyCA: keyCA, keyCert: keyCert, keyKey: keyKey, keyCAKey: keyCAKey}
 }
 
@@ -55,7 +55,7 @@ type Input struct {
 	// Published are the cluster's existing client Secrets by name, including those that are no longer in Clients.
 	// They have the keys of State.ClientSecret.
 	Published map[string]Data
-	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the roots of the stored State.
+	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the CAs of the stored State.
 	TrustBundleOutdated bool
 	// Own are the Secrets in OwnSecretNames that could be read.
 	Own map[string]Data

@@ -15,16 +15,16 @@ import (
 type certificate struct {
 	Cert []byte `json:"cert,omitempty"`
 	Key  []byte `json:"key,omitempty"`
-	// Request identifies the root, holder and lifetime with which it was issued; empty if it was taken from a Secret.
+	// Request identifies the CA, holder and lifetime with which it was issued; empty if it was taken from a Secret.
 	Request string `json:"request,omitempty"`
 }
 
-// verify checks the key, and that one of the roots accepts the certificate at that time.
-func (c certificate) verify(roots []byte, now time.Time) error {
-	return c.verifyFor(x509.ExtKeyUsageAny, roots, now)
+// verify checks the key, and that one of the CAs accepts the certificate at that time.
+func (c certificate) verify(cas []byte, now time.Time) error {
+	return c.verifyFor(x509.ExtKeyUsageAny, cas, now)
 }
 
-func (c certificate) verifyFor(usage x509.ExtKeyUsage, roots []byte, now time.Time) error {
+func (c certificate) verifyFor(usage x509.ExtKeyUsage, cas []byte, now time.Time) error {
 	chain, err := pki.ParseCertificates(c.Cert)
 	if err != nil {
 		return err
@@ -32,10 +32,10 @@ func (c certificate) verifyFor(usage x509.ExtKeyUsage, roots []byte, now time.Ti
 	if _, err := tls.X509KeyPair(c.Cert, c.Key); err != nil {
 		return err
 	}
-	return pki.VerifyChain(chain, parse(roots), now, usage)
+	return pki.VerifyChain(chain, parse(cas), now, usage)
 }
 
-// canWait reports whether the certificate may stay in use while the root of its successor is not established.
+// canWait reports whether the certificate may stay in use while the CA of its successor is not established.
 func (c certificate) canWait(trust bundle, now time.Time) bool {
 	return c.verify(trust.PEM(), now) == nil && !overdue(parse(c.Cert)[0], now)
 }
@@ -46,42 +46,42 @@ func overdue(c *x509.Certificate, now time.Time) bool {
 	return c.NotAfter.Sub(now) <= c.NotAfter.Sub(pki.RenewalTime(c))/2
 }
 
-// issuer is the root that signs and, in the first step of a rotation, its successor.
+// issuer is the CA that signs and, in the first step of a rotation, its successor.
 type issuer struct {
-	Root *pki.Root   `json:"-"`
+	CA   *pki.Root   `json:"-"`
 	Next certificate `json:"next,omitzero"`
 }
 
-// newRoot creates a root. Its name contains the time, because some TLS libraries try only the first root of a name.
-func newRoot(in Input, purpose string) (*pki.Root, error) {
-	name := fmt.Sprintf("Raftsman %s root %s", purpose, in.Now.Format(time.RFC3339Nano))
+// newCA creates a CA. Its name contains the time, because some TLS libraries try only the first CA of a name.
+func newCA(in Input, purpose string) (*pki.Root, error) {
+	name := fmt.Sprintf("Raftsman %s CA %s", purpose, in.Now.Format(time.RFC3339Nano))
 	return pki.NewRoot(name, in.Now, rootLifetime(in.Cluster))
 }
 
 // rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or
-// when the root can no longer renew certificates.
+// when the CA can no longer renew certificates.
 func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bundle) error {
-	root := i.Root.Certificate
+	ca := i.CA.Certificate
 	usable := func(c *x509.Certificate) bool {
 		return !in.Now.Before(c.NotBefore) && c.NotAfter.Sub(in.Now) > min(Lifetime(in.Cluster)/3, time.Hour)
 	}
-	otherLifetime := (root.NotAfter.Sub(root.NotBefore) - pki.Backdate - rootLifetime(in.Cluster)).Abs() > time.Second
-	due := otherLifetime || !usable(root) || !in.Now.Before(pki.RenewalTime(root))
+	otherLifetime := (ca.NotAfter.Sub(ca.NotBefore) - pki.Backdate - rootLifetime(in.Cluster)).Abs() > time.Second
+	due := otherLifetime || !usable(ca) || !in.Now.Before(pki.RenewalTime(ca))
 	if !requested && !due && i.Next.Cert == nil {
 		return nil
 	}
 
 	next, err := pki.ParseRoot(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
 	if requested || err != nil || !usable(next.Certificate) {
-		if next, err = newRoot(in, purpose); err != nil {
+		if next, err = newCA(in, purpose); err != nil {
 			return err
 		}
 		i.Next = certificate{Cert: next.Cert, Key: next.Key}
 	}
 
 	pending := slices.ContainsFunc(bundles, func(b bundle) bool { return !b.isEstablished(next) })
-	if !pending || !usable(root) {
-		*i = issuer{Root: next}
+	if !pending || !usable(ca) {
+		*i = issuer{CA: next}
 	}
 	return nil
 }
@@ -90,17 +90,17 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 // verifies it.
 func (i issuer) renew(in Input, current certificate, leaf pki.Leaf, trust bundle) (certificate, error) {
 	lifetime := Lifetime(in.Cluster)
-	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.Root.Cert, leaf, lifetime)))
+	request := fmt.Sprintf("%.8x", sha256.Sum256(fmt.Appendf(nil, "%s %v %s", i.CA.Cert, leaf, lifetime)))
 
-	valid := current.Request == request && current.verify(i.Root.Cert, in.Now) == nil
+	valid := current.Request == request && current.verify(i.CA.Cert, in.Now) == nil
 	if valid && in.Now.Before(pki.RenewalTime(parse(current.Cert)[0])) {
 		return current, nil
 	}
-	if current.Request != request && !trust.isEstablished(i.Root) && current.canWait(trust, in.Now) {
+	if current.Request != request && !trust.isEstablished(i.CA) && current.canWait(trust, in.Now) {
 		return current, nil
 	}
 
-	pair, err := i.Root.Issue(leaf, in.Now, lifetime)
+	pair, err := i.CA.Issue(leaf, in.Now, lifetime)
 	return certificate{Cert: pair.Cert, Key: pair.Key, Request: request}, err
 }
 

@@ -37,9 +37,9 @@ func Next(stored *State, in Input) (*State, error) {
 	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
 }
 
-// first returns a state with new roots. It keeps the roots and certificates that the cluster's Secrets still hold, so
-// that lost roots are replaced like in a rotation. Of Secrets that were copied from another cluster it keeps only the
-// client mode: their certificates name that cluster, and its roots must not give access to this one.
+// first returns a state with new CAs. It keeps the CAs and certificates that the cluster's Secrets still hold, so
+// that lost CAs are replaced like in a rotation. Of Secrets that were copied from another cluster it keeps only the
+// client mode: their certificates name that cluster, and its CAs must not give access to this one.
 func first(in Input, own ownSecrets) (*State, error) {
 	mode := firstMode(in)
 	if in.hasCopiedSecrets() {
@@ -71,8 +71,8 @@ func first(in Input, own ownSecrets) (*State, error) {
 	s.recoverServerCA(in)
 
 	var memberErr, clientErr error
-	s.MemberIssuer.Root, memberErr = newRoot(in, "member")
-	s.ClientIssuer.Root, clientErr = newRoot(in, "client")
+	s.MemberIssuer.CA, memberErr = newCA(in, "member")
+	s.ClientIssuer.CA, clientErr = newCA(in, "client")
 	if err := errors.Join(memberErr, clientErr, s.rotateShared(in, false)); err != nil {
 		return nil, err
 	}
@@ -97,13 +97,13 @@ func (in Input) hasCopiedSecrets() bool {
 	return named && id.Cluster != Name(in.Cluster)
 }
 
-// recoverServerCA keeps the root of the server certificate, and the roots that clients and members both trust: some
-// members may still have the previous server certificate. Other roots in the Secret of one client must not spread to
+// recoverServerCA keeps the CA of the server certificate, and the CAs that clients and members both trust: some
+// members may still have the previous server certificate. Other CAs in the Secret of one client must not spread to
 // all clients.
 func (s *State) recoverServerCA(in Input) {
 	var ofClients bundle
 	for _, data := range in.Published {
-		if len(data[keyCAKey]) == 0 { // the shared root is trusted by both, but must not sign for servers
+		if len(data[keyCAKey]) == 0 { // the shared CA is trusted by both, but must not sign for servers
 			ofClients.add(parse(data[keyCA]), false)
 		}
 	}
@@ -161,7 +161,7 @@ func (s *State) rotate(in Input) error {
 		s.rotateShared(in, requested))
 }
 
-// trust puts the roots that sign, or are about to, into the bundles, and takes over the revocation list.
+// trust puts the CAs that sign, or are about to, into the bundles, and takes over the revocation list.
 func (s *State) trust(in Input, own ownSecrets) {
 	s.MemberCA.want(s.MemberIssuer, own.member)
 	s.ServerCA.want(s.ClientIssuer, own.server)
@@ -171,9 +171,9 @@ func (s *State) trust(in Input, own ownSecrets) {
 		s.RevocationList = own.revocationList
 	}
 	if own.clientCA.name == "" { // removing the field revokes access
-		s.withdrawRoots(func(r trustedRoot) bool { return r.Own })
+		s.withdrawCAs(func(r trustedCA) bool { return r.Own })
 	}
-	s.readmitRoots()
+	s.readmitCAs()
 
 	for i, r := range s.ClientCA {
 		if len(in.Cluster.Spec.Access) > 0 && !r.Own && !r.Shared && r.UnusedAt.IsZero() {

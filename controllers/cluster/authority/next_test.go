@@ -14,9 +14,9 @@ import (
 	"raftsman.dev/hack/seeds"
 )
 
-// TestClusterOutlivesItsCertificatesAndRoots runs a cluster with the defaults for eleven years, in which no person
+// TestClusterOutlivesItsCertificatesAndCAs runs a cluster with the defaults for eleven years, in which no person
 // acts.
-func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
+func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
 	w := running(t)
 	w.wantMode(pki.ModeRequire)
 	first := w.Directory
@@ -30,7 +30,7 @@ func TestClusterOutlivesItsCertificatesAndRoots(t *testing.T) {
 		}
 	}
 
-	w.wantOnlyNewRoots(first)
+	w.wantOnlyNewCAs(first)
 }
 
 func TestRenewalAfterTwoThirds(t *testing.T) {
@@ -93,7 +93,7 @@ func TestSpecChangesReplaceCertificates(t *testing.T) {
 	}
 
 	w.pass(4 * time.Minute)
-	w.wantOnlyNewRoots(first)
+	w.wantOnlyNewCAs(first)
 	w.pass(10 * time.Minute)
 }
 
@@ -114,7 +114,7 @@ func TestRotationWaits(t *testing.T) {
 	w.pass(30*day - time.Second)
 	w.wantRotation(api.RotationTrusting)
 	if !bytes.Equal(w.Directory[pki.FileServerCert], first[pki.FileServerCert]) {
-		t.Fatal("the server certificate has changed before clients had time to load the new root")
+		t.Fatal("the server certificate has changed before clients had time to load the new CA")
 	}
 
 	w.Now = w.Now.Add(time.Second)
@@ -128,11 +128,11 @@ func TestRotationWaits(t *testing.T) {
 	w.pass(90*day - time.Second)
 	w.wantRotation(api.RotationRetiring)
 	if !bytes.Contains(w.Directory[pki.FileClientCA], first[pki.FileClientCA]) {
-		t.Fatal("the previous client root was removed while its certificates may be valid")
+		t.Fatal("the previous client CA was removed while its certificates may be valid")
 	}
 
 	w.pass(time.Second)
-	w.wantOnlyNewRoots(first)
+	w.wantOnlyNewCAs(first)
 }
 
 func TestRotationWaitsForClientSecrets(t *testing.T) {
@@ -158,7 +158,7 @@ func TestRotationWaitsForTheTrustBundle(t *testing.T) {
 	w.wantRotation(api.RotationRetiring)
 }
 
-func TestRootOutlivesPodCertificates(t *testing.T) {
+func TestCAOutlivesPodCertificates(t *testing.T) {
 	w := running(t)
 	first := w.Directory
 	w.Cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
@@ -170,11 +170,11 @@ func TestRootOutlivesPodCertificates(t *testing.T) {
 	w.pass(day - time.Second)
 	w.wantRotation(api.RotationRetiring)
 	w.pass(time.Second)
-	w.wantOnlyNewRoots(first)
+	w.wantOnlyNewCAs(first)
 }
 
-func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
-	for _, key := range []string{keyState, keyMemberRootKey, keyClientRoot} {
+func TestLostCAsAreReplacedWithoutFailure(t *testing.T) {
+	for _, key := range []string{keyState, keyMemberCAKey, keyClientCA} {
 		w := running(t)
 		first := w.Directory
 		w.stored[key] = []byte("damaged")
@@ -182,15 +182,15 @@ func TestLostRootsAreReplacedWithoutFailure(t *testing.T) {
 		w.Published[clientName][keyCA] = slices.Concat(w.client[keyCA], planted)
 		w.settle()
 		if bytes.Contains(w.client[keyCA], planted) {
-			t.Error("a root that was added to a client's Secret is trusted")
+			t.Error("a CA that was added to a client's Secret is trusted")
 		}
 		w.pass(90 * day)
-		w.wantOnlyNewRoots(first)
+		w.wantOnlyNewCAs(first)
 	}
 }
 
 // TestCopiedSecrets gives a cluster the Secrets of another one. Its first certificates must work without any member's
-// report, and no root or key of the original may stay.
+// report, and no CA or key of the original may stay.
 func TestCopiedSecrets(t *testing.T) {
 	for _, name := range [][2]string{{"staging", "demo"}, {"shop", "other"}} {
 		original, copied := running(t), newWorld(t)
@@ -302,7 +302,7 @@ func TestOwnSecrets(t *testing.T) {
 		t.Fatalf("a new cluster does not wait for its Secrets: %q", w.tls.Refusal)
 	}
 	var clients []Data
-	for _, delay := range []time.Duration{0, day} { // the second set has other roots
+	for _, delay := range []time.Duration{0, day} { // the second set has other CAs
 		w.Own = map[string]Data{
 			"m": w.foreignSecret(pki.Leaf{URI: w.memberIdentity().URI(), Server: true, Client: true}, 60*day),
 			"s": w.foreignSecret(pki.Leaf{Server: true}, 60*day),
@@ -323,12 +323,12 @@ func TestOwnSecrets(t *testing.T) {
 		t.Helper()
 		a, b := w.accepts(w.Directory, clients[0]), w.accepts(w.Directory, clients[1])
 		if (a == nil) != old || (b == nil) != current {
-			t.Fatalf("clients of the previous root: %v; of the current root: %v", a, b)
+			t.Fatalf("clients of the previous CA: %v; of the current CA: %v", a, b)
 		}
 	}
 	wantAccepted(true, true)
 	if w.accepts(w.Directory, w.Own["s"]) == nil {
-		t.Error("the root of the server certificate may sign client certificates")
+		t.Error("the CA of the server certificate may sign client certificates")
 	}
 
 	own := w.Own["s"]
@@ -344,7 +344,7 @@ func TestOwnSecrets(t *testing.T) {
 	w.Cluster.Spec.TLS = api.TLSSpec{}
 	w.settle()
 	wantAccepted(false, false)
-	w.wantOnlyNewRoots(nil)
+	w.wantOnlyNewCAs(nil)
 }
 
 func TestUnusableOwnSecrets(t *testing.T) {
@@ -378,7 +378,7 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	}
 }
 
-// TestRandomOrder mixes rotations, lost roots and changes of the mode with operators that stop between two writes, and
+// TestRandomOrder mixes rotations, lost CAs and changes of the mode with operators that stop between two writes, and
 // with members and a client that load their files late. No connection may ever fail.
 func TestRandomOrder(t *testing.T) {
 	for seed := range uint64(seeds.Count(4)) {
@@ -411,7 +411,7 @@ func TestRandomOrder(t *testing.T) {
 
 			w.Cluster.Spec.TLS.CertificateLifetime = duration(day)
 			w.pass(2 * day)
-			w.wantOnlyNewRoots(nil)
+			w.wantOnlyNewCAs(nil)
 		})
 	}
 }

@@ -25,8 +25,8 @@ var errMissing = errors.New("it does not exist or cannot be read")
 type ownSecret struct {
 	name string
 	certificate
-	roots []*x509.Certificate
-	// err says why it cannot be used. It has no certificate and no roots then.
+	cas []*x509.Certificate
+	// err says why it cannot be used. It has no certificate and no CAs then.
 	err error
 }
 
@@ -71,7 +71,7 @@ func (in Input) ownSecrets() ownSecrets {
 
 		err := c.verifyFor(x509.ExtKeyUsageServerAuth, ca, in.Now)
 		if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-			return errors.New("the root has expired or is not valid yet")
+			return errors.New("the CA has expired or is not valid yet")
 		}
 		return err
 	}
@@ -85,7 +85,7 @@ func (in Input) ownSecrets() ownSecrets {
 
 	own := ownSecrets{
 		member: readOwn("memberSecretName", spec.MemberSecretName, in.Own[spec.MemberSecretName], member),
-		server: readOwn("serverSecretName", spec.ServerSecretName, withRoot(in.Own[spec.ServerSecretName]), server),
+		server: readOwn("serverSecretName", spec.ServerSecretName, withCACert(in.Own[spec.ServerSecretName]), server),
 		clientCA: readOwn("clientCASecretName", spec.ClientCASecretName, in.Own[spec.ClientCASecretName],
 			func(certificate, []byte) error { return nil }),
 	}
@@ -120,10 +120,10 @@ func unusable(name, field string, cause error) error {
 	return fmt.Errorf("cannot use Secret %s: %w: correct it, or remove %s", name, cause, field)
 }
 
-// withRoot returns the Secret of a server certificate with a ca.crt. ACME issuers and kubectl create secret tls write
+// withCACert returns the Secret of a server certificate with a ca.crt. ACME issuers and kubectl create secret tls write
 // none. The last certificate of tls.crt then takes its place: the highest issuer, or the server certificate itself.
-// The roots of members and clients are never derived like this, because they grant access.
-func withRoot(data Data) Data {
+// The CAs of members and clients are never derived like this, because they grant access.
+func withCACert(data Data) Data {
 	chain := parse(data[keyCert])
 	if len(data[keyCA]) > 0 || len(chain) == 0 {
 		return data
@@ -141,7 +141,7 @@ func readOwn(field, name string, data Data, check func(c certificate, ca []byte)
 	}
 
 	c := certificate{Cert: data[keyCert], Key: data[keyKey]}
-	roots, err := pki.ParseCertificates(data[keyCA])
+	cas, err := pki.ParseCertificates(data[keyCA])
 	switch {
 	case data == nil:
 		err = errMissing
@@ -157,7 +157,7 @@ func readOwn(field, name string, data Data, check func(c certificate, ca []byte)
 		return ownSecret{name: name, err: unusable(name, "spec.tls."+field, err)}
 	}
 
-	return ownSecret{name: name, certificate: c, roots: roots}
+	return ownSecret{name: name, certificate: c, cas: cas}
 }
 
 func (in Input) memberIdentity() pki.Identity {

@@ -53,7 +53,7 @@ func (w *world) newCA(name string, parent *pki.Root) *pki.Root {
 
 // TestOwnServerCertificates: whatever names and chain the user's certificate has, it is used, and a client with a
 // Secret of the operator can connect by all of the cluster's names. That holds through renewals, a rotation, and the
-// loss of the roots. The world checks it at every step.
+// loss of the CAs. The world checks it at every step.
 func TestOwnServerCertificates(t *testing.T) {
 	for name, x := range map[string]struct {
 		host          string
@@ -70,8 +70,8 @@ func TestOwnServerCertificates(t *testing.T) {
 			w.Hosts = []string{"demo", "demo.shop.svc", "demo-0.demo-peer.shop.svc", "localhost"}
 			w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s", ClientCASecretName: "c", TrustDelay: duration(day)}
 
-			root := w.newCA("root", nil)
-			intermediate := w.newCA("intermediate", root)
+			ca := w.newCA("root", nil)
+			intermediate := w.newCA("intermediate", ca)
 			pair, err := intermediate.Issue(pki.Leaf{Hosts: []string{x.host}, Server: true}, w.Now, 365*day)
 			if err != nil {
 				t.Fatal(err)
@@ -82,9 +82,9 @@ func TestOwnServerCertificates(t *testing.T) {
 				own[keyCert] = slices.Concat(pair.Cert, intermediate.Cert)
 			}
 			if x.withCA {
-				own[keyCA] = root.Cert
+				own[keyCA] = ca.Cert
 			}
-			w.Own = map[string]Data{"s": own, "c": {keyCA: root.Cert}}
+			w.Own = map[string]Data{"s": own, "c": {keyCA: ca.Cert}}
 
 			w.settle()
 			w.rotate()

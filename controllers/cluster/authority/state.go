@@ -10,12 +10,12 @@ import (
 	"raftsman.dev/api/pki"
 )
 
-// State is the roots, certificates, password hashes and client mode of one cluster. Its JSON form is stored: do not
+// State is the CAs, certificates, password hashes and client mode of one cluster. Its JSON form is stored: do not
 // rename fields.
 type State struct {
-	MemberIssuer issuer     `json:"memberIssuer"`
-	ClientIssuer issuer     `json:"clientIssuer"`
-	Shared       sharedRoot `json:"shared,omitzero"`
+	MemberIssuer issuer   `json:"memberIssuer"`
+	ClientIssuer issuer   `json:"clientIssuer"`
+	Shared       sharedCA `json:"shared,omitzero"`
 	// Members and the operator verify each other with MemberCA. Members verify clients with ClientCA. Clients verify
 	// members with ServerCA.
 	MemberCA bundle `json:"memberCA"`
@@ -46,23 +46,23 @@ type State struct {
 	RotationRequest string `json:"rotationRequest,omitempty"`
 }
 
-// The keys of the Secret that stores a State. The roots that sign have keys of their own, for use with other tools.
+// The keys of the Secret that stores a State. The CAs that sign have keys of their own, for use with other tools.
 const (
-	keyState                        = "state.json"
-	keyMemberRoot, keyMemberRootKey = "member-root.crt", "member-root.key"
-	keyClientRoot, keyClientRootKey = "client-root.crt", "client-root.key"
+	keyState                    = "state.json"
+	keyMemberCA, keyMemberCAKey = "member-root.crt", "member-root.key"
+	keyClientCA, keyClientCAKey = "client-root.crt", "client-root.key"
 )
 
 // Encode returns the contents of the Secret that stores the state.
 func (s *State) Encode() (Data, error) {
 	text, err := json.Marshal(s)
-	member, client := s.MemberIssuer.Root, s.ClientIssuer.Root
+	member, client := s.MemberIssuer.CA, s.ClientIssuer.CA
 	return Data{
-		keyState:         text,
-		keyMemberRoot:    member.Cert,
-		keyMemberRootKey: member.Key,
-		keyClientRoot:    client.Cert,
-		keyClientRootKey: client.Key,
+		keyState:       text,
+		keyMemberCA:    member.Cert,
+		keyMemberCAKey: member.Key,
+		keyClientCA:    client.Cert,
+		keyClientCAKey: client.Key,
 	}, err
 }
 
@@ -73,8 +73,8 @@ func Decode(data Data) *State {
 		return nil
 	}
 	var memberErr, clientErr error
-	s.MemberIssuer.Root, memberErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyMemberRoot], Key: data[keyMemberRootKey]})
-	s.ClientIssuer.Root, clientErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyClientRoot], Key: data[keyClientRootKey]})
+	s.MemberIssuer.CA, memberErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyMemberCA], Key: data[keyMemberCAKey]})
+	s.ClientIssuer.CA, clientErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyClientCA], Key: data[keyClientCAKey]})
 	if memberErr != nil || clientErr != nil {
 		return nil
 	}
@@ -107,17 +107,17 @@ func (s *State) Directory() Data {
 	}
 }
 
-// TrustBundle returns the roots of the server certificates for a ClusterTrustBundle, which accepts only CA
+// TrustBundle returns the CAs of the server certificates for a ClusterTrustBundle, which accepts only CA
 // certificates.
 func (s *State) TrustBundle() string {
-	roots := slices.DeleteFunc(parse(s.ServerCA.PEM()), func(c *x509.Certificate) bool { return !c.IsCA })
-	return string(pki.EncodeCertificates(roots...))
+	cas := slices.DeleteFunc(parse(s.ServerCA.PEM()), func(c *x509.Certificate) bool { return !c.IsCA })
+	return string(pki.EncodeCertificates(cas...))
 }
 
 // ClientSecret returns the contents of a client's Secret.
 func (s *State) ClientSecret(name string) Data {
 	data := Data{keyCA: s.ServerCA.PEM(), keyCert: s.Clients[name].Cert, keyKey: s.Clients[name].Key}
-	s.addSharedRoot(name, data)
+	s.addSharedCA(name, data)
 	return data
 }
 

@@ -216,30 +216,30 @@ func (w *world) wantMode(want pki.Mode) {
 	}
 }
 
-// wantOnlyNewRoots checks that each bundle has one root, which an earlier directory did not have.
-func (w *world) wantOnlyNewRoots(old Data) {
+// wantOnlyNewCAs checks that each bundle has one CA, which an earlier directory did not have.
+func (w *world) wantOnlyNewCAs(old Data) {
 	w.t.Helper()
 	w.wantRotation("")
-	for i, roots := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
-		if len(parse(roots)) != 1 || bytes.Equal(roots, old[pki.FileMemberCA]) ||
-			bytes.Equal(roots, old[pki.FileClientCA]) {
-			w.t.Fatalf("bundle %d has %d roots, or an old one", i, len(parse(roots)))
+	for i, cas := range [][]byte{w.Directory[pki.FileMemberCA], w.Directory[pki.FileClientCA], w.client[keyCA]} {
+		if len(parse(cas)) != 1 || bytes.Equal(cas, old[pki.FileMemberCA]) ||
+			bytes.Equal(cas, old[pki.FileClientCA]) {
+			w.t.Fatalf("bundle %d has %d CAs, or an old one", i, len(parse(cas)))
 		}
 	}
 }
 
-// foreignSecret returns a Secret with a new root, as cert-manager writes it.
+// foreignSecret returns a Secret with a new CA, as cert-manager writes it.
 func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
 	w.t.Helper()
-	root, err := pki.NewRoot("company", w.Now, 3650*day)
+	ca, err := pki.NewRoot("company", w.Now, 3650*day)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	pair, err := root.Issue(leaf, w.Now, lifetime)
+	pair, err := ca.Issue(leaf, w.Now, lifetime)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return Data{keyCA: root.Cert, keyCert: pair.Cert, keyKey: pair.Key}
+	return Data{keyCA: ca.Cert, keyCert: pair.Cert, keyKey: pair.Key}
 }
 
 func modeOf(d Data) pki.Mode { return pki.Mode(d[pki.FileClientMode]) }

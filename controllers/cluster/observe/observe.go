@@ -320,7 +320,7 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			Foreign:       s.isForeign(&c, pod),
 			OtherClass:    !resource.HasClass(s.Cluster, &c),
 			Empty:         IsEmpty(&c),
-			Fresh:         isFresh(s.Cluster, &c),
+			CreatedEmpty:  wasCreatedEmpty(s.Cluster, &c),
 		}
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]

@@ -56,8 +56,8 @@ func (s *Observation) isForeign(claim *corev1.PersistentVolumeClaim, pod string)
 	return !marked && !accepted && !IsEmpty(claim)
 }
 
-// isFresh reports whether a claim was created without a source after the cluster was initialized.
-func isFresh(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
+// wasCreatedEmpty reports whether a claim was created without a source after the cluster was initialized.
+func wasCreatedEmpty(c *api.RaftCluster, claim *corev1.PersistentVolumeClaim) bool {
 	initialized := meta.FindStatusCondition(c.Status.Conditions, api.ConditionInitialized)
 	if initialized == nil || initialized.Status != metav1.ConditionTrue {
 		return false

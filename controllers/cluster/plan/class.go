@@ -24,7 +24,7 @@ func (s Spec) changesClassOf(c Claim) bool {
 // discardsClassOf is changesClassOf for a Pod without a voter. A new volume may be what keeps it from becoming one, so
 // that volume also goes if its class was removed from the spec.
 func (o Observation) discardsClassOf(want Spec, c Claim) bool {
-	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.Fresh))
+	return o.providesClass() && (want.changesClassOf(c) || (c.OtherClass && c.CreatedEmpty))
 }
 
 // providesClass reports whether new claims get the StorageClass of the spec.

@@ -52,7 +52,7 @@ func votersOfSameName(m *Membership, e admin.Member) []string {
 
 // newLearners returns the learners with desired names: those that replace a voter whose data is lost, and those that
 // enlarge the cluster.
-func newLearners(want Spec, seen Observation, m *Membership) (replacing, fresh []string) {
+func newLearners(want Spec, seen Observation, m *Membership) (replacing, additional []string) {
 	for _, e := range m.Members {
 		if e.Suffrage != admin.SuffrageLearner || !want.isDesired(e.Name) || seen.superseded(e) {
 			continue
@@ -60,10 +60,10 @@ func newLearners(want Spec, seen Observation, m *Membership) (replacing, fresh [
 		if len(votersOfSameName(m, e)) > 0 {
 			replacing = append(replacing, e.ID)
 		} else {
-			fresh = append(fresh, e.ID)
+			additional = append(additional, e.ID)
 		}
 	}
-	return replacing, fresh
+	return replacing, additional
 }
 
 // replaceLostMembers promotes the learners that have caught up in place of the voters whose data is lost. One joint
@@ -131,16 +131,16 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 		return Step{}, false
 	}
 
-	_, fresh := newLearners(want, seen, m)
+	_, additional := newLearners(want, seen, m)
 	s := Step{Reason: api.ReasonWaitingForLearnerCatchUp, Operation: bootstrapOr(seen, api.OperationScaleOut)}
-	for _, id := range fresh {
+	for _, id := range additional {
 		if !keepsUp(leader, id) {
 			return s.wait("waiting for learner %s to catch up", m.names([]string{id}))
 		}
 	}
 
-	after := slices.Concat(before, fresh)
-	if joined := len(staying) + len(fresh); joined < int(want.Replicas) {
+	after := slices.Concat(before, additional)
+	if joined := len(staying) + len(additional); joined < int(want.Replicas) {
 		s.Reason = api.ReasonAddingLearner
 		return s.wait("%d of %d members have joined: waiting for the other Pods", joined, want.Replicas)
 	}
@@ -154,9 +154,9 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 		return s, true
 	}
 
-	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh}
+	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: additional}
 	s.Reason, s.Event = api.ReasonPromotingLearners, api.EventMemberPromoted
-	s.Message = "promoting learners to voters: " + m.names(fresh)
+	s.Message = "promoting learners to voters: " + m.names(additional)
 	return s, true
 }
 

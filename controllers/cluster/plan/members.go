@@ -180,9 +180,9 @@ func restartRemovedMember(want Spec, seen Observation, _ Pod, _ *Membership) (St
 // transfers leadership first. Learners that stay and have caught up become voters in the same change.
 func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	removed := m.ids(func(e admin.Member) bool { return want.Ordinal(e.Name) >= want.Replicas })
-	_, fresh := newLearners(want, seen, m)
-	fresh = slices.DeleteFunc(fresh, func(id string) bool { return !keepsUp(leader, id) })
-	before, after := m.Voters(), append(without(m.Voters(), removed), fresh...)
+	_, additional := newLearners(want, seen, m)
+	additional = slices.DeleteFunc(additional, func(id string) bool { return !keepsUp(leader, id) })
+	before, after := m.Voters(), append(without(m.Voters(), removed), additional...)
 	if len(removed) == 0 || len(after) == 0 {
 		return Step{}, false
 	}
@@ -216,7 +216,7 @@ func removeMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step
 		}
 	}
 
-	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: fresh, Remove: removed}
+	s.Action = ChangeMembership{Leader: leader, Index: m.Index, Promote: additional, Remove: removed}
 	s.Event = api.EventMemberRemoved
 	return s, true
 }

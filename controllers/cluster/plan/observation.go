@@ -254,9 +254,9 @@ type Claim struct {
 	OtherClass bool
 	// Empty reports that it cannot have data: it has no volume, and names neither a volume nor a source.
 	Empty bool
-	// Fresh reports that it was created without a source after the cluster was initialized, so it has no other data
-	// than the cluster's.
-	Fresh bool
+	// CreatedEmpty reports that it was created without a source after the cluster was initialized, so it has no other
+	// data than the cluster's.
+	CreatedEmpty bool
 	// Refusal is why the API server rejects the desired size, quoted; empty if it does not.
 	Refusal string
 	// RefusedByQuota reports that the Refusal is a quota's.

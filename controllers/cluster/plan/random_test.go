@@ -25,12 +25,12 @@ var (
 	seed   = flag.Uint64("plan.seed", 0, "seed of the first random world, the others follow; 0 draws one")
 )
 
-// maxTurns is the maximum number of turns until a world without faults is in its desired state.
-const maxTurns = 400
+// maxIterations is the maximum number of iterations until a world without faults is in its desired state.
+const maxIterations = 400
 
 // runUntilDone runs a world without faults until the planner returns None.
 func (w *world) runUntilDone() error {
-	for range maxTurns {
+	for range maxIterations {
 		w.tick()
 		s := w.operate(false)
 		if s.Done() && s.Stalled == "" && (s.Reason == api.ReasonQuorumHealthy || s.Reason == api.ReasonHibernated) {
@@ -50,7 +50,7 @@ func (w *world) runUntilDone() error {
 			w.resourceVersion++
 		}
 	}
-	return fmt.Errorf("not at rest after %d turns, broken %v", maxTurns, w.violations)
+	return fmt.Errorf("not at rest after %d iterations, broken %v", maxIterations, w.violations)
 }
 
 // requireDone checks that a world without faults reaches its desired state.
@@ -150,8 +150,8 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 		w.startCluster()
 	}
 
-	turns, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
-	for range turns {
+	iterations, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
+	for range iterations {
 		w.tick()
 		if rng.IntN(hurry) == 0 {
 			w.injectFault(all)
@@ -228,7 +228,8 @@ func TestRandomWorlds(t *testing.T) {
 		t.Fatalf("seed=%d: %v\n%s\n(again with -plan.seed %d -plan.worlds 1)", failed[0], err, w.recentLog(), failed[0])
 	}
 
-	t.Logf("seed=%d: %d worlds, %d turns in %.0f s", first, sum.worlds, sum.turns, time.Since(began).Seconds())
+	t.Logf("seed=%d: %d worlds, %d iterations in %.0f s",
+		first, sum.worlds, sum.iterations, time.Since(began).Seconds())
 	if *worlds < 1000 {
 		return // too few worlds to cover every fault and step
 	}

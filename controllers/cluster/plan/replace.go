@@ -133,7 +133,7 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 		return ""
 	case want.GivesUpNode(p) && c.Terminating:
 		return causeNodeLoss
-	case movesOffLostNode(want, seen, p) && (c.MemberID != "" || c.Fresh):
+	case movesOffLostNode(want, seen, p) && (c.MemberID != "" || c.CreatedEmpty):
 		return causeNodeLoss
 	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
 		return causeClass
@@ -151,7 +151,7 @@ func hasSpareCopy(leader Pod) bool {
 // may delete a copy, or the data of another cluster.
 func (o Observation) hasNoOtherData(p Pod, c Claim) bool {
 	if p.Report == nil {
-		return c.Fresh
+		return c.CreatedEmpty
 	}
 	return p.Report.State == admin.StateUnjoined || p.Report.State == admin.StateRemoved || o.isMember(p)
 }

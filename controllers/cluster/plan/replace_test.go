@@ -33,7 +33,7 @@ func TestNoAutomaticReplacement(t *testing.T) {
 		}},
 		{"a later claim may belong to another program", loseNode, "DeleteClaim", func(seen *Observation, _ Pod) {
 			seen.Claims[2].MemberID = ""
-			seen.Claims[2].Fresh = true
+			seen.Claims[2].CreatedEmpty = true
 			seen.Claims[2].Foreign = true
 		}},
 		{"the data does not fit", changeClass, "ChangeMembership", func(_ *Observation, leader Pod) {
@@ -58,7 +58,7 @@ func TestNoAutomaticReplacement(t *testing.T) {
 // runUntilDue runs the world, and returns the first observation for which a kind of step is planned.
 func (w *world) runUntilDue(t *testing.T, kind string) *snapshot {
 	t.Helper()
-	for range maxTurns {
+	for range maxIterations {
 		w.tick()
 		if at := w.observe(); w.next(at).Kind() == kind {
 			return at

@@ -20,8 +20,8 @@ import (
 // the expected output: go test ./controllers/cluster/plan -args -rewrite.
 //
 //	world replicas=N seed=N [keep]   a new, empty world; with started, one with a running cluster
-//	settle [turns=N]                 run until the planner returns None, at most N turns; prints each new step
-//	step [half]                      run one turn; with half the operator crashes after announcing
+//	settle [iterations=N]            run until the planner returns None, at most N iterations; prints each new step
+//	step [half]                      run one iteration; with half the operator crashes after announcing
 //	want replicas=N [paused]         change the spec
 //	template NAME [bad]              change the Pod template
 //	break-sidecars                   the Pods of the current template are no longer ready, but their members serve
@@ -93,9 +93,9 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 
 	switch d.Cmd {
 	case "settle":
-		turns := 200
-		d.MaybeScanArgs(t, "turns", &turns)
-		for range turns {
+		iterations := 200
+		d.MaybeScanArgs(t, "iterations", &iterations)
+		for range iterations {
 			w.tick()
 			if s := w.operate(false); s.Done() {
 				break
@@ -222,7 +222,7 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.persisted = PersistedState{}
 		w.serving = nil
 		w.stale = true
-		w.garbageTurns = 3
+		w.garbageIterations = 3
 	case "status":
 		return w.status()
 	default:

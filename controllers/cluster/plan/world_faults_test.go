@@ -189,7 +189,7 @@ func (w *world) deleteRaftCluster(int) bool {
 	if w.serving == nil || w.rng.IntN(3) > 0 {
 		return false
 	}
-	w.want.Deleting, w.deletionTurns = true, 4
+	w.want.Deleting, w.deletionIterations = true, 4
 	w.resourceVersion++
 	return true
 }

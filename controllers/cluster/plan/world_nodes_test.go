@@ -14,7 +14,7 @@ func (w *world) togglePower(n int) bool {
 		w.claims[n].nodeLostAt = time.Time{}
 	default:
 		w.claims[n].nodeLostAt = w.now
-		w.claims[n].missedTurns = 0
+		w.claims[n].missedIterations = 0
 		w.pods[n].running = false
 	}
 	return true
@@ -31,7 +31,7 @@ func (w *world) cutPower(n int) bool {
 
 // loseTwoNodes powers two nodes off while the operator runs, for longer than any random world waits. One comes back.
 func (w *world) loseTwoNodes(n int) bool {
-	const turns = 5
+	const iterations = 5
 	runs := func(n int) bool { return w.pods[n] != nil && !w.claims[n].isLost() }
 	if w.serving == nil || !runs(n) || !runs(n+1) {
 		return false
@@ -40,7 +40,7 @@ func (w *world) loseTwoNodes(n int) bool {
 	first := w.claims[n]
 	w.togglePower(n)
 	w.togglePower(n + 1)
-	for range turns {
+	for range iterations {
 		w.tick()
 		w.operate(false)
 	}
@@ -54,11 +54,11 @@ func (w *world) observeNodes(s *snapshot) {
 	for n, c := range w.claims {
 		if c != nil && c.isLost() {
 			if w.serving != nil && w.serving.leader != "" {
-				c.missedTurns++
+				c.missedIterations++
 			}
-			s.missedTurns[n] = c.missedTurns
+			s.missedIterations[n] = c.missedIterations
 		} else {
-			s.missedTurns[n] = 0
+			s.missedIterations[n] = 0
 		}
 	}
 
@@ -83,9 +83,9 @@ func (w *world) readyNodes() (nodes []Node) {
 }
 
 // mayGiveUpNode reports whether the operator has seen a quorum without a member for as long as the spec says, at one
-// turn a second, and the cluster would still survive the loss of a node with its successor.
+// iteration a second, and the cluster would still survive the loss of a node with its successor.
 func (s *snapshot) mayGiveUpNode(name string) bool {
-	missed := time.Duration(s.missedTurns[s.want.Ordinal(name)]) * time.Second
+	missed := time.Duration(s.missedIterations[s.want.Ordinal(name)]) * time.Second
 	hasPlace := !s.noSpareNode || s.want.Replicas >= 5
 	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss && hasPlace
 }

@@ -24,9 +24,9 @@ type snapshot struct {
 	// specifiedStorage is storage.size, before NeededStorage has raised want.Storage.
 	specifiedStorage resource.Quantity
 	// The remaining fields are copied from the world, for the checks.
-	missedTurns [slots]int
-	noSpareNode bool
-	refusedKind string
+	missedIterations [slots]int
+	noSpareNode      bool
+	refusedKind      string
 }
 
 // observe returns what the operator sees now. The result is overwritten after a few more calls.
@@ -75,7 +75,7 @@ func (w *world) observe() *snapshot {
 	w.observeVolumes(s)
 	w.observeNodes(s)
 
-	if w.garbageTurns > 0 {
+	if w.garbageIterations > 0 {
 		s.seen.Garbage = []string{"StatefulSet db"}
 	}
 

@@ -17,8 +17,8 @@ import (
 const slots = 16
 
 // world simulates Kubernetes with one RaftCluster: Pods, claims with disks, and Raft groups whose membership is stored
-// in one place. It models exactly what the planner can observe. The tests spend their time in turns, so the state is
-// stored in arrays by ordinal, and the log is written only if it is needed.
+// in one place. It models exactly what the planner can observe. The tests spend their time in iterations, so the state
+// is stored in arrays by ordinal, and the log is written only if it is needed.
 type world struct {
 	rng       *rand.Rand
 	now       time.Time
@@ -76,11 +76,11 @@ type world struct {
 	snapshots     [4]*snapshot
 	snapshotCount int
 	healthy       ids
-	// deletionTurns counts the turns until a RaftCluster that is being deleted no longer exists.
-	deletionTurns int
-	// garbageTurns counts the turns until the objects of a deleted RaftCluster are deleted, whose name is already in
-	// use again.
-	garbageTurns int
+	// deletionIterations counts the iterations until a RaftCluster that is being deleted no longer exists.
+	deletionIterations int
+	// garbageIterations counts the iterations until the objects of a deleted RaftCluster are deleted, whose name is
+	// already in use again.
+	garbageIterations int
 	// violations are the violated invariants.
 	violations []string
 	tally      *tally
@@ -90,10 +90,10 @@ type world struct {
 
 // tally counts what happened in the worlds.
 type tally struct {
-	worlds, turns int
-	events        map[string]int
-	kinds         map[string]int
-	faults        map[string]int
+	worlds, iterations int
+	events             map[string]int
+	kinds              map[string]int
+	faults             map[string]int
 }
 
 func newTally() *tally {
@@ -101,7 +101,7 @@ func newTally() *tally {
 }
 
 func (t *tally) add(o *tally) {
-	t.worlds, t.turns = t.worlds+o.worlds, t.turns+o.turns
+	t.worlds, t.iterations = t.worlds+o.worlds, t.iterations+o.iterations
 	for k, n := range o.events {
 		t.events[k] += n
 	}
@@ -133,11 +133,11 @@ type claimState struct {
 	sickness      sickness
 	copied        bool // of another member's disk
 	class         string
-	fresh         bool
+	createdEmpty  bool
 	// nodeLostAt is when the node of the volume was powered off; zero while it runs.
 	nodeLostAt time.Time
-	// missedTurns counts the operator's observations since then in which the cluster had a quorum.
-	missedTurns int
+	// missedIterations counts the operator's observations since then in which the cluster had a quorum.
+	missedIterations int
 	// size is the requested size, capacity the size of the volume.
 	size, capacity resource.Quantity
 	boot           uint64
@@ -227,10 +227,10 @@ func count[T any](all [slots]*T) int {
 	return n
 }
 
-// tick advances the world by one turn, except for the operator.
+// tick advances the world by one iteration, except for the operator.
 func (w *world) tick() {
 	w.now = w.now.Add(time.Second)
-	w.tally.turns++
+	w.tally.iterations++
 	w.runCollector()
 	w.runStatefulSet()
 
@@ -247,9 +247,9 @@ func (w *world) tick() {
 
 // runCollector deletes the objects of a deleted RaftCluster, and then creates a new one with the same name.
 func (w *world) runCollector() {
-	if w.garbageTurns > 0 {
-		w.garbageTurns--
-		if w.garbageTurns == 0 {
+	if w.garbageIterations > 0 {
+		w.garbageIterations--
+		if w.garbageIterations == 0 {
 			w.statefulSet, w.minAvailable = nil, nil
 			for n, p := range w.pods {
 				if p != nil {
@@ -270,8 +270,8 @@ func (w *world) runCollector() {
 		}
 	}
 
-	w.deletionTurns--
-	if w.deletionTurns > 0 || count(w.pods) > 0 {
+	w.deletionIterations--
+	if w.deletionIterations > 0 || count(w.pods) > 0 {
 		return
 	}
 
@@ -331,11 +331,11 @@ func (w *world) runStatefulSet() {
 		}
 		if w.claims[n] == nil {
 			w.claims[n] = &claimState{
-				uid:      w.id("claim"),
-				class:    w.templateClass,
-				fresh:    w.persisted.Initialized,
-				size:     w.statefulSet.Storage,
-				capacity: w.statefulSet.Storage,
+				uid:          w.id("claim"),
+				class:        w.templateClass,
+				createdEmpty: w.persisted.Initialized,
+				size:         w.statefulSet.Storage,
+				capacity:     w.statefulSet.Storage,
 			}
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
@@ -363,9 +363,9 @@ func (w *world) runMember(n int32) {
 		return
 	}
 
-	fresh := !p.running
+	starting := !p.running
 	p.running = true
-	if fresh {
+	if starting {
 		c.boot++
 	}
 	if c.member == "" {
@@ -382,17 +382,17 @@ func (w *world) runMember(n int32) {
 
 	if _, member := g.membership.Find(c.member); !member {
 		// A running member that learns of its removal chooses a new ID only at the next start.
-		if c.removed = w.delays && !fresh; !c.removed {
+		if c.removed = w.delays && !starting; !c.removed {
 			*c = claimState{
-				uid:         c.uid,
-				annotated:   c.annotated,
-				terminating: c.terminating,
-				member:      w.id("m"),
-				class:       c.class,
-				fresh:       c.fresh,
-				size:        c.size,
-				capacity:    c.capacity,
-				boot:        c.boot,
+				uid:          c.uid,
+				annotated:    c.annotated,
+				terminating:  c.terminating,
+				member:       w.id("m"),
+				class:        c.class,
+				createdEmpty: c.createdEmpty,
+				size:         c.size,
+				capacity:     c.capacity,
+				boot:         c.boot,
 			}
 		}
 	}

@@ -53,7 +53,7 @@ func (w *world) observeVolumes(s *snapshot) {
 			Capacity:      c.capacity,
 			Bound:         !c.isEmpty(),
 			Empty:         c.isEmpty(),
-			Fresh:         c.fresh,
+			CreatedEmpty:  c.createdEmpty,
 			OtherClass:    c.class != w.want.Class,
 		})
 	}

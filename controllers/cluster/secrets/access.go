@@ -19,7 +19,7 @@ import (
 func (s *Set) addChosenClients() {
 	if name := string(s.cluster.Spec.TLS.SharedRootSecretName); name != "" {
 		s.clients[name] = userLeaf(api.RootUser)
-		s.keyNames[name] = authority.SharedRootKeys()
+		s.keyNames[name] = authority.SharedCAKeys()
 	}
 
 	for _, e := range s.cluster.AccessEntries() {
@@ -86,7 +86,7 @@ func (s *Set) readTrustBundle(ctx context.Context) trustBundle {
 	return trustBundle{object: b, err: client.IgnoreNotFound(s.session.Get(ctx, client.ObjectKeyFromObject(b), b))}
 }
 
-// trustBundleOutdated reports whether the trust bundle should have other roots than it is known to have.
+// trustBundleOutdated reports whether the trust bundle should have other CAs than it is known to have.
 func (s *Set) trustBundleOutdated() bool {
 	return s.bundle.object != nil && s.state != nil &&
 		s.bundle.object.Spec.TrustBundle != s.state.TrustBundle()

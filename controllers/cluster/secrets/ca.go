@@ -16,27 +16,27 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// These labels and api.LabelCluster name the RaftCluster of a Secret with roots: an owner reference cannot cross
+// These labels and api.LabelCluster name the RaftCluster of a Secret with CAs: an owner reference cannot cross
 // namespaces.
 const (
 	labelNamespace = "raftsman.dev/cluster-namespace"
 	labelUID       = "raftsman.dev/cluster-uid"
 )
 
-// ErrNoRoots means that the operator has not created the roots of a RaftCluster yet.
-var ErrNoRoots = errors.New("the RaftCluster has no roots yet")
+// ErrNoCAs means that the operator has not created the CAs of a RaftCluster yet.
+var ErrNoCAs = errors.New("the RaftCluster has no CAs yet")
 
-// RootsName returns the name of the Secret in the operator's namespace that holds the roots of a RaftCluster.
-func RootsName(cluster client.ObjectKey) string {
+// CASecretName returns the name of the Secret in the operator's namespace that holds the CAs of a RaftCluster.
+func CASecretName(cluster client.ObjectKey) string {
 	return "raftsman-roots." + cluster.Namespace + "." + cluster.Name
 }
 
-func rootsSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1.Secret {
+func caSecret(namespace string, c *api.RaftCluster, data authority.Data) *corev1.Secret {
 	return &corev1.Secret{
 		Data: data,
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: namespace,
-			Name:      RootsName(client.ObjectKeyFromObject(c)),
+			Name:      CASecretName(client.ObjectKeyFromObject(c)),
 			Labels: map[string]string{
 				api.LabelManagedBy: resource.FieldOwner,
 				api.LabelCluster:   c.Name,
@@ -47,28 +47,28 @@ func rootsSecret(namespace string, c *api.RaftCluster, data authority.Data) *cor
 	}
 }
 
-// getRoots returns the Secret with the roots of a RaftCluster; nil if there is none.
-func getRoots(
+// getCASecret returns the Secret with the CAs of a RaftCluster; nil if there is none.
+func getCASecret(
 	ctx context.Context,
 	from client.Reader,
 	namespace string,
 	cluster client.ObjectKey,
 ) (*corev1.Secret, error) {
-	secret, err := get(ctx, from, namespace, RootsName(cluster))
+	secret, err := get(ctx, from, namespace, CASecretName(cluster))
 	if secret != nil && secret.Labels[labelNamespace] != cluster.Namespace && authority.Decode(secret.Data) == nil {
 		return nil, foreign(namespace+"/"+secret.Name, "the RaftCluster")
 	}
 	return secret, err
 }
 
-// PodIssuer returns the root that signs the client certificates of a RaftCluster now, and describes the certificates of
+// PodIssuer returns the CA that signs the client certificates of a RaftCluster now, and describes the certificates of
 // the Pods of a ServiceAccount. namespace is the operator's. Certificates may live for up to
-// authority.PodCertificateLifetime. It returns ErrNoRoots if the roots do not exist yet or the ServiceAccount has no
+// authority.PodCertificateLifetime. It returns ErrNoCAs if the CAs do not exist yet or the ServiceAccount has no
 // grant yet, and another error if their Secret cannot be read or has another owner.
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
 ) (*pki.Root, pki.Leaf, error) {
-	secret, err := getRoots(ctx, live, namespace, client.ObjectKeyFromObject(c))
+	secret, err := getCASecret(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
 		return nil, pki.Leaf{}, err
 	}
@@ -78,32 +78,32 @@ func PodIssuer(
 		state = authority.Decode(secret.Data)
 	}
 	if state == nil {
-		return nil, pki.Leaf{}, ErrNoRoots
+		return nil, pki.Leaf{}, ErrNoCAs
 	}
 
 	leaf, granted := state.PodLeaf(account)
 	if !granted { // a certificate without a grant could not be revoked
-		return nil, pki.Leaf{}, fmt.Errorf("%w for ServiceAccount %s", ErrNoRoots, account.Name)
+		return nil, pki.Leaf{}, fmt.Errorf("%w for ServiceAccount %s", ErrNoCAs, account.Name)
 	}
-	return state.ClientIssuer.Root, leaf, nil
+	return state.ClientIssuer.CA, leaf, nil
 }
 
-// Release deletes the roots of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan:
+// Release deletes the CAs of a RaftCluster if it no longer exists. They stay while its members' Secret is an orphan:
 // the members may still run, and a new RaftCluster adopts them. It returns the errors of the API server, except for
 // missing objects.
 func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
-	// The roots are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
-	roots, rootsErr := getRoots(ctx, s.Live, s.Namespace, cluster)
+	// The CAs are read first: if a new RaftCluster takes them over after the checks, the deletion fails.
+	secret, caErr := getCASecret(ctx, s.Live, s.Namespace, cluster)
 	if live, err := s.getCluster(ctx, cluster); live != nil || err != nil {
 		return err
 	}
 
 	s.http.forget(cluster)
-	if errors.Is(rootsErr, errForeign) {
+	if errors.Is(caErr, errForeign) {
 		return nil
 	}
-	if roots == nil {
-		return rootsErr
+	if secret == nil {
+		return caErr
 	}
 
 	member, err := get(ctx, s.Live, cluster.Namespace, resource.MemberSecretName(cluster.Name))
@@ -114,20 +114,20 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 		return nil
 	}
 
-	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the roots
+	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the CAs
 		return err
 	}
-	return deleteSecret(ctx, s.Cache.Session(s.Live, s.Objects), roots)
+	return deleteSecret(ctx, s.Cache.Session(s.Live, s.Objects), secret)
 }
 
-// ReleaseAll calls Release for all roots of a namespace's RaftClusters; "" stands for all namespaces. It finds those
+// ReleaseAll calls Release for all CAs of a namespace's RaftClusters; "" stands for all namespaces. It finds those
 // that were deleted while no operator ran. A finalizer would block their deletion instead. It continues after an error,
 // and returns all of them. It skips the RaftClusters for which exists returns true, without a request.
 func (s *Store) ReleaseAll(ctx context.Context, namespace string, exists func(client.ObjectKey) bool) error {
 	list := &metav1.PartialObjectMetadataList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "SecretList"}}
 	err := s.Live.List(ctx, list, client.InNamespace(s.Namespace), client.HasLabels{labelNamespace, api.LabelCluster})
 	if err != nil {
-		return fmt.Errorf("list the roots in namespace %s: %w", s.Namespace, err)
+		return fmt.Errorf("list the CAs in namespace %s: %w", s.Namespace, err)
 	}
 
 	var errs []error

@@ -35,9 +35,9 @@ func (w stalledWatch) Watch(ctx context.Context, _ metav1.ListOptions) (watch.In
 	return events, nil
 }
 
-// TestOutdatedRootsAreNotPublished lets another operator renew the certificates. The cache then has the old state, but
+// TestOutdatedCAsAreNotPublished lets another operator renew the certificates. The cache then has the old state, but
 // a new copy, which looks like a Secret that needs a repair.
-func TestOutdatedRootsAreNotPublished(t *testing.T) {
+func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, reconcileOther := start(t)
 		store := &Store{Objects: s, Live: s, Cache: readcache.New(scheme.Scheme, nil), Namespace: "operator"}

@@ -28,59 +28,59 @@ const (
 )
 
 // httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the
-// roots cannot be read. The zero value is ready to use.
+// CAs cannot be read. The zero value is ready to use.
 type httpClients struct {
 	mu  sync.Mutex
 	all map[client.ObjectKey]httpClient
 }
 
-// httpClient is an HTTP client with the roots from which it was made.
+// httpClient is an HTTP client with the CAs from which it was made.
 type httpClient struct {
 	http     *http.Client
 	uid      types.UID
-	roots    memberRoots
+	cas      memberCAs
 	issuedAt time.Time
 }
 
-// memberRoots is the part of a state that connections to the members need. The zero value stands for none.
-type memberRoots struct {
+// memberCAs is the part of a state that connections to the members need. The zero value stands for none.
+type memberCAs struct {
 	issuer *pki.Root
-	// trusted stays in PEM: it may have the user's roots, which take several times the memory when they are parsed.
+	// trusted stays in PEM: it may have the user's CAs, which take several times the memory when they are parsed.
 	trusted []byte
 }
 
-func (r memberRoots) equal(other memberRoots) bool {
+func (r memberCAs) equal(other memberCAs) bool {
 	if r.issuer == nil || other.issuer == nil {
 		return r.issuer == other.issuer
 	}
 	return bytes.Equal(r.issuer.Cert, other.issuer.Cert) && bytes.Equal(r.trusted, other.trusted)
 }
 
-// client returns the client for a cluster, also with an error. The client is replaced when the roots change or its
+// client returns the client for a cluster, also with an error. The client is replaced when the CAs change or its
 // certificate must be renewed. If state is nil, the previous one applies; without any, the client trusts no
 // certificate.
 func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now time.Time) (*http.Client, error) {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 
-	var roots memberRoots
+	var cas memberCAs
 	if state != nil {
-		roots = memberRoots{issuer: state.MemberIssuer.Root, trusted: state.MemberCA.PEM()}
+		cas = memberCAs{issuer: state.MemberIssuer.CA, trusted: state.MemberCA.PEM()}
 	}
 
 	key := client.ObjectKeyFromObject(c)
 	if last, exists := cs.all[key]; exists && last.uid == c.UID {
 		if state == nil {
-			roots = last.roots
+			cas = last.cas
 		}
 		age := now.Sub(last.issuedAt)
-		fresh := age >= 0 && age < operatorLifetime*2/3
-		if fresh && roots.equal(last.roots) {
+		recent := age >= 0 && age < operatorLifetime*2/3
+		if recent && cas.equal(last.cas) {
 			return last.http, nil
 		}
 	}
 
-	config, err := roots.dialConfig(authority.Name(c), now)
+	config, err := cas.dialConfig(authority.Name(c), now)
 	// Requests to members never use a proxy. The admin port serves one request per connection.
 	transport := &http.Transport{
 		TLSClientConfig:        config,
@@ -100,7 +100,7 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 		cs.all = map[client.ObjectKey]httpClient{}
 	}
 	// Certificates expire by the wall clock, so the monotonic reading is removed.
-	cs.all[key] = httpClient{http: next, uid: c.UID, roots: roots, issuedAt: now.Round(0)}
+	cs.all[key] = httpClient{http: next, uid: c.UID, cas: cas, issuedAt: now.Round(0)}
 	return next, nil
 }
 
@@ -112,7 +112,7 @@ func (cs *httpClients) forget(key client.ObjectKey) {
 
 // dialConfig returns the configuration for connections to the members of a cluster, with a new certificate of the
 // operator. After an error it has no certificate.
-func (r memberRoots) dialConfig(cluster string, now time.Time) (*tls.Config, error) {
+func (r memberCAs) dialConfig(cluster string, now time.Time) (*tls.Config, error) {
 	own, err := r.issue(cluster, now)
 	config := pki.DialConfig(cluster, own, nil, time.Now)
 	config.VerifyConnection = func(s tls.ConnectionState) error {
@@ -123,7 +123,7 @@ func (r memberRoots) dialConfig(cluster string, now time.Time) (*tls.Config, err
 	return config, err
 }
 
-func (r memberRoots) issue(cluster string, now time.Time) (tls.Certificate, error) {
+func (r memberCAs) issue(cluster string, now time.Time) (tls.Certificate, error) {
 	if r.issuer == nil {
 		return tls.Certificate{}, nil
 	}

@@ -44,9 +44,9 @@ type Store struct {
 	Live    client.Reader
 	// Cache saves the reads of unchanged objects. It may be nil.
 	Cache *readcache.Cache
-	// Namespace is the operator's own, which holds the roots.
+	// Namespace is the operator's own, which holds the CAs.
 	Namespace string
-	// Metadata is added to the roots and to ClusterTrustBundles. The metadata of a RaftCluster is not: other
+	// Metadata is added to the CAs and to ClusterTrustBundles. The metadata of a RaftCluster is not: other
 	// controllers act on labels and annotations, and its owner has no rights outside its namespace.
 	Metadata api.Metadata
 	// Signer says that the operator signs Pod certificates. spec.access then needs a ClusterTrustBundle instead of
@@ -73,14 +73,14 @@ type Set struct {
 	// provides.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
-	// roots is the Secret that stores state. Each is nil if there is none.
-	roots *corev1.Secret
-	state *authority.State
+	// caSecret is the Secret that stores state. Each is nil if there is none.
+	caSecret *corev1.Secret
+	state    *authority.State
 	// err is why the Secrets could not be read. Nothing is written then.
 	err error
 }
 
-// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the roots that it
+// Load reads the Secrets of a RaftCluster. If that fails, the operator connects to the members with the CAs that it
 // has read before.
 func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -100,14 +100,14 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	// keep this one from publishing an older state after it.
 	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
 	set.bundle = set.readTrustBundle(ctx)
-	rootsErr := set.readRoots(ctx)
+	caErr := set.readCAs(ctx)
 	unwantedErr := set.read(ctx, set.unwanted())
 	set.addAccessClients() // now those that a signer keeps
 	set.readOwn(ctx)
 
 	var err error
 	set.HTTP, err = s.http.client(c, set.state, time.Now())
-	set.err = errors.Join(copiesErr, rootsErr, unwantedErr, err)
+	set.err = errors.Join(copiesErr, caErr, unwantedErr, err)
 	return set
 }
 
@@ -142,19 +142,19 @@ func (s *Set) readOwn(ctx context.Context) {
 	}
 }
 
-// readRoots reads the state. The state of a deleted RaftCluster of the same name counts only if its members' Secret was
+// readCAs reads the state. The state of a deleted RaftCluster of the same name counts only if its members' Secret was
 // kept, as by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new
 // one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
 // of the previous one.
-func (s *Set) readRoots(ctx context.Context) (err error) {
-	s.roots, err = getRoots(ctx, s.session, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
-	if s.roots == nil {
+func (s *Set) readCAs(ctx context.Context) (err error) {
+	s.caSecret, err = getCASecret(ctx, s.session, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
+	if s.caSecret == nil {
 		return err
 	}
 
-	state, member := authority.Decode(s.roots.Data), s.memberSecret()
+	state, member := authority.Decode(s.caSecret.Data), s.memberSecret()
 	kept := state != nil && member != nil && bytes.Equal(member.Data[pki.FileMemberKey], state.Member.Key)
-	if kept || s.roots.Labels[labelUID] == string(s.cluster.UID) {
+	if kept || s.caSecret.Labels[labelUID] == string(s.cluster.UID) {
 		s.state = state
 	}
 	return nil

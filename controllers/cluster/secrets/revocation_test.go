@@ -13,12 +13,12 @@ import (
 // podCertificate returns a certificate as the signer issues it.
 func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 	name := pki.ServiceAccount{Namespace: s.cluster.Namespace, Name: account}
-	root, leaf, err := PodIssuer(t.Context(), s, "operator", s.cluster, name)
+	ca, leaf, err := PodIssuer(t.Context(), s, "operator", s.cluster, name)
 	if err != nil {
 		return nil, err
 	}
 
-	pair, err := root.Issue(leaf, time.Now(), time.Hour)
+	pair, err := ca.Issue(leaf, time.Now(), time.Hour)
 	return pair.Cert, err
 }
 
@@ -26,14 +26,14 @@ func (s *server) podCertificate(t *testing.T, account string) ([]byte, error) {
 func (s *server) admit(text []byte) error {
 	files := s.secrets["demo-member"].Data
 	chain, chainErr := pki.ParseCertificates(text)
-	roots, rootsErr := pki.ParseCertificates(files[pki.FileClientCA])
+	cas, caErr := pki.ParseCertificates(files[pki.FileClientCA])
 	grants, grantsErr := pki.ParseGrants(files[pki.FileClientGrants])
-	if err := errors.Join(chainErr, rootsErr, grantsErr); err != nil {
+	if err := errors.Join(chainErr, caErr, grantsErr); err != nil {
 		return err
 	}
 
 	issuedAt := chain[0].NotBefore.Add(pki.Backdate)
-	return errors.Join(grants.Check(chain), pki.VerifyChain(chain, roots, issuedAt, x509.ExtKeyUsageClientAuth))
+	return errors.Join(grants.Check(chain), pki.VerifyChain(chain, cas, issuedAt, x509.ExtKeyUsageClientAuth))
 }
 
 func certificateEntry(user, secret string) api.AccessEntry {
@@ -46,7 +46,7 @@ func certificateEntry(user, secret string) api.AccessEntry {
 }
 
 // TestChangedEntryRevokes: all certificates that an entry has ever got are revoked when it changes its holder, also
-// after the entry is back and the roots are lost. No other certificate is.
+// after the entry is back and the CAs are lost. No other certificate is.
 func TestChangedEntryRevokes(t *testing.T) {
 	root, shop := certificateEntry("root", "app"), certificateEntry("shop", "app")
 	password := api.AccessEntry{User: "shop", Password: &api.PasswordSource{SecretName: "login", Key: "p"}}
@@ -105,16 +105,16 @@ func TestChangedEntryRevokes(t *testing.T) {
 			others = append(others, inSecret("app"))
 			check("with the entry back", c.revoked)
 
-			delete(s.secrets, rootsName)
+			delete(s.secrets, caSecretName)
 			apply(61, c.before)
-			check("after the loss of the roots", c.revoked)
+			check("after the loss of the CAs", c.revoked)
 		})
 	}
 }
 
 func TestPodCertificatesStayRevoked(t *testing.T) {
 	s, _, reconcile := start(t)
-	if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoRoots) {
+	if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoCAs) {
 		t.Errorf("a certificate without a grant: %v", err)
 	}
 
@@ -144,7 +144,7 @@ func TestRevocationIsNotConfirmedEarly(t *testing.T) {
 	reconcile(0)
 
 	s.cluster.Spec.Access = nil
-	for _, s.unwritable = range []string{rootsName, "demo-member", ""} {
+	for _, s.unwritable = range []string{caSecretName, "demo-member", ""} {
 		if got := reconcile(0).Revoking; (got != "") != (s.unwritable != "") {
 			t.Errorf("Secret %q cannot be written, and the revocation waits for %q", s.unwritable, got)
 		}

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-const rootsName = "raftsman-roots.shop.demo"
+const caSecretName = "raftsman-roots.shop.demo"
 
 // server is an API server with one RaftCluster. It rejects reads of the Secret unreadable and writes of the Secret
 // unwritable.
@@ -90,12 +90,12 @@ func start(t *testing.T) (*server, *Store, func(days time.Duration) plan.TLS) {
 	return s, store, reconcile
 }
 
-func TestUnreadableRootsAreNotLost(t *testing.T) {
+func TestUnreadableCAsAreNotLost(t *testing.T) {
 	s, store, reconcile := start(t)
 	before := store.Load(t.Context(), s.cluster).HTTP
-	s.unreadable = rootsName
+	s.unreadable = caSecretName
 	got := reconcile(0).Status
-	if s.writes != 0 || !strings.Contains(got.Problem, rootsName) || got.CertificatesExpireAt == nil {
+	if s.writes != 0 || !strings.Contains(got.Problem, caSecretName) || got.CertificatesExpireAt == nil {
 		t.Errorf("%d writes, status %+v", s.writes, got)
 	}
 	if store.Load(t.Context(), s.cluster).HTTP != before {
@@ -106,7 +106,7 @@ func TestUnreadableRootsAreNotLost(t *testing.T) {
 func TestFailedWrites(t *testing.T) {
 	s, _, reconcile := start(t)
 	key := s.clientKey()
-	s.unwritable = rootsName
+	s.unwritable = caSecretName
 	delete(s.secrets, "demo-client")
 	reconcile(80)
 	if !bytes.Equal(s.clientKey(), key) {
@@ -121,33 +121,33 @@ func TestFailedWrites(t *testing.T) {
 	}
 }
 
-func TestOnlyOrphansPassOnTheirRoots(t *testing.T) {
+func TestOnlyOrphansPassOnTheirCAs(t *testing.T) {
 	for _, orphaned := range []bool{false, true} {
 		s, _, reconcile := start(t)
 		s.cluster.Spec.Access = []api.AccessEntry{{ServiceAccount: "app"}}
 		reconcile(0)
-		root := s.secrets[rootsName].Data["client-root.crt"]
+		ca := s.secrets[caSecretName].Data["client-root.crt"]
 		s.cluster.UID = "2"
 		if orphaned {
 			s.secrets["demo-member"].OwnerReferences = nil
 		}
-		if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoRoots) {
+		if _, err := s.podCertificate(t, "app"); !errors.Is(err, ErrNoCAs) {
 			t.Errorf("before the first reconcile: %v", err)
 		}
 
 		reconcile(0)
 		member := s.secrets["demo-member"]
-		if bytes.Contains(member.Data[pki.FileClientCA], root) != orphaned ||
+		if bytes.Contains(member.Data[pki.FileClientCA], ca) != orphaned ||
 			!metav1.IsControlledBy(member, s.cluster) {
-			t.Errorf("orphaned %t: the members' Secret has the wrong roots or owner", orphaned)
+			t.Errorf("orphaned %t: the members' Secret has the wrong CAs or owner", orphaned)
 		}
-		if kept := bytes.Equal(s.secrets[rootsName].Data["client-root.crt"], root); kept != orphaned {
-			t.Errorf("orphaned %t: the previous root still signs: %t", orphaned, kept)
+		if kept := bytes.Equal(s.secrets[caSecretName].Data["client-root.crt"], ca); kept != orphaned {
+			t.Errorf("orphaned %t: the previous CA still signs: %t", orphaned, kept)
 		}
 	}
 }
 
-// TestForgedOrphanReceivesNoKeys recreates the namespace before the roots are deleted. Its new owner knows all but the
+// TestForgedOrphanReceivesNoKeys recreates the namespace before the CAs are deleted. Its new owner knows all but the
 // keys.
 func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	s, _, reconcile := start(t)
@@ -156,7 +156,8 @@ func TestForgedOrphanReceivesNoKeys(t *testing.T) {
 	forged.OwnerReferences = nil
 	forged.Data[pki.FileMemberKey] = nil
 	forged.Data[pki.FileServerKey] = nil
-	s.cluster.UID, s.secrets = "2", map[string]*corev1.Secret{rootsName: s.secrets[rootsName], forged.Name: forged}
+	s.cluster.UID = "2"
+	s.secrets = map[string]*corev1.Secret{caSecretName: s.secrets[caSecretName], forged.Name: forged}
 	reconcile(0)
 	if bytes.Equal(s.secrets[forged.Name].Data[pki.FileServerKey], serverKey) || bytes.Equal(s.clientKey(), clientKey) {
 		t.Error("the new RaftCluster has the keys of the deleted one")

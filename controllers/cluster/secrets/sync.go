@@ -143,15 +143,15 @@ func (s *Set) advance(ctx context.Context, in authority.Input) error {
 
 	data, err := next.Encode()
 	if err != nil {
-		return fmt.Errorf("encode the roots: %w", err)
+		return fmt.Errorf("encode the CAs: %w", err)
 	}
 
-	written, err := s.write(ctx, s.roots, rootsSecret(s.store.Namespace, s.cluster, data), s.store.Metadata)
+	written, err := s.write(ctx, s.caSecret, caSecret(s.store.Namespace, s.cluster, data), s.store.Metadata)
 	if err != nil {
 		return err
 	}
 
-	s.roots, s.state = written, next
+	s.caSecret, s.state = written, next
 	return nil
 }
 

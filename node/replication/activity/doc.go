@@ -3,6 +3,6 @@
 // values, and keeps everything in memory.
 //
 // The core has no clock, so the times are taken here. The runner's main loop shows a Recorder the messages that enter
-// the core, the events that leave it, and the status after each turn. Unless a trace is requested, a turn costs a few
-// comparisons per message, reads no clock, takes no lock and allocates nothing.
+// the core, the events that leave it, and the status after each iteration. Unless a trace is requested, an iteration
+// costs a few comparisons per message, reads no clock, takes no lock and allocates nothing.
 package activity

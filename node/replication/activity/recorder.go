@@ -58,8 +58,8 @@ func (r *Recorder) Tick() {
 	r.tracer.tick()
 }
 
-// BeginTurn takes the messages that the core is about to receive.
-func (r *Recorder) BeginTurn(messages []raft.Message) {
+// BeginIteration takes the messages that the core is about to receive.
+func (r *Recorder) BeginIteration(messages []raft.Message) {
 	fromLeader := false
 	for i := range messages {
 		m := &messages[i]
@@ -72,7 +72,7 @@ func (r *Recorder) BeginTurn(messages []raft.Message) {
 	if fromLeader {
 		r.resetSilence()
 	}
-	r.tracer.beginTurn(messages)
+	r.tracer.beginIteration(messages)
 }
 
 // isFromLeader reports whether only a leader sends such a message. A former leader that has restarted sends others.
@@ -90,9 +90,9 @@ func (r *Recorder) resetSilence() {
 	r.election.leaderStopped = false
 }
 
-// EndTurn takes the status of the core and the applied index after a turn.
-func (r *Recorder) EndTurn(status *raft.BasicStatus, applied raft.Index) {
-	r.tracer.endTurn(status, applied, r.membership)
+// EndIteration takes the status of the core and the applied index after an iteration.
+func (r *Recorder) EndIteration(status *raft.BasicStatus, applied raft.Index) {
+	r.tracer.endIteration(status, applied, r.membership)
 }
 
 // Unreachable takes the report that the connection to a peer has failed.

@@ -39,7 +39,7 @@ func newFollower() *Recorder {
 }
 
 func receive(r *Recorder, from raft.MemberID, term raft.Term, body raft.Body) {
-	r.BeginTurn([]raft.Message{{From: from, Term: term, Body: body}})
+	r.BeginIteration([]raft.Message{{From: from, Term: term, Body: body}})
 }
 
 func tickTimes(r *Recorder, n int) {

@@ -20,8 +20,8 @@ const (
 	traceTimeout     = time.Second
 )
 
-// tracer follows one entry at a time through a leader. Everything that the main loop learns in one turn gets the time
-// at which the turn began.
+// tracer follows one entry at a time through a leader. Everything that the main loop learns in one iteration gets the
+// time at which the iteration began.
 type tracer struct {
 	self         raft.MemberID
 	tickInterval time.Duration
@@ -30,8 +30,8 @@ type tracer struct {
 	pauseTicks   int64        // left until the next trace may begin
 	finished     atomic.Pointer[admin.Trace]
 
-	last      raft.Index // of the log, before this turn
-	turnBegan time.Time  // zero unless this turn may begin or continue a trace
+	last           raft.Index // of the log, before this iteration
+	iterationBegan time.Time  // zero unless this iteration may begin or continue a trace
 
 	current *admin.Trace
 	members []raft.MemberID // of current.Copies
@@ -50,15 +50,15 @@ func (t *tracer) tick() {
 	t.pauseTicks--
 }
 
-func (t *tracer) beginTurn(messages []raft.Message) {
-	t.turnBegan = time.Time{}
+func (t *tracer) beginIteration(messages []raft.Message) {
+	t.iterationBegan = time.Time{}
 
 	switch {
 	case t.current != nil:
-		t.turnBegan = time.Now()
+		t.iterationBegan = time.Now()
 		t.noteAcknowledgements(messages)
 	case t.requestTicks.Load() > 0 && t.pauseTicks <= 0:
-		t.turnBegan = time.Now()
+		t.iterationBegan = time.Now()
 	}
 }
 
@@ -74,9 +74,9 @@ func (t *tracer) noteAcknowledgements(messages []raft.Message) {
 	}
 }
 
-func (t *tracer) endTurn(status *raft.BasicStatus, applied raft.Index, membership raft.Membership) {
+func (t *tracer) endIteration(status *raft.BasicStatus, applied raft.Index, membership raft.Membership) {
 	switch {
-	case t.turnBegan.IsZero():
+	case t.iterationBegan.IsZero():
 	case t.current != nil:
 		t.advance(status, applied)
 	case status.Role == raft.RoleLeader && status.Last > t.last:
@@ -85,12 +85,12 @@ func (t *tracer) endTurn(status *raft.BasicStatus, applied raft.Index, membershi
 	t.last = status.Last
 }
 
-// begin starts to trace the first entry that this turn has appended.
+// begin starts to trace the first entry that this iteration has appended.
 func (t *tracer) begin(term raft.Term, membership raft.Membership) {
 	t.requestTicks.Store(0)
 	t.pauseTicks = t.ticks(tracePause)
 
-	t.current = &admin.Trace{Index: uint64(t.last + 1), Term: uint64(term), Proposed: t.turnBegan}
+	t.current = &admin.Trace{Index: uint64(t.last + 1), Term: uint64(term), Proposed: t.iterationBegan}
 	t.members = nil
 	for _, m := range membership.Members {
 		t.members = append(t.members, m.ID)
@@ -101,7 +101,7 @@ func (t *tracer) begin(term raft.Term, membership raft.Membership) {
 	}
 }
 
-// advance notes the steps that the entry has taken in this turn, and ends the trace after the last one.
+// advance notes the steps that the entry has taken in this iteration, and ends the trace after the last one.
 func (t *tracer) advance(status *raft.BasicStatus, applied raft.Index) {
 	// In a later term, another entry may have the same index.
 	if uint64(status.Term) != t.current.Term {
@@ -126,7 +126,7 @@ func (t *tracer) advance(status *raft.BasicStatus, applied raft.Index) {
 }
 
 func (t *tracer) isComplete() bool {
-	age := t.turnBegan.Sub(t.current.Proposed)
+	age := t.iterationBegan.Sub(t.current.Proposed)
 	if t.current.Applied == 0 {
 		return age >= traceTimeout
 	}
@@ -141,10 +141,10 @@ func (t *tracer) noteDurable(member raft.MemberID) {
 	}
 }
 
-// note sets the time of a step, unless the step was taken in an earlier turn.
+// note sets the time of a step, unless the step was taken in an earlier iteration.
 func (t *tracer) note(step *time.Duration) {
 	if *step == 0 {
-		*step = max(t.turnBegan.Sub(t.current.Proposed), time.Nanosecond)
+		*step = max(t.iterationBegan.Sub(t.current.Proposed), time.Nanosecond)
 	}
 }
 

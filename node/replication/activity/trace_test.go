@@ -19,27 +19,27 @@ type leader struct {
 
 func newLeader() *leader {
 	l := &leader{Recorder: newFollower(), status: raft.BasicStatus{Role: raft.RoleLeader, Term: 2, Last: 9}}
-	l.EndTurn(&l.status, 0)
+	l.EndIteration(&l.status, 0)
 	return l
 }
 
-// turn lets a millisecond pass, and takes a turn.
-func (l *leader) turn(messages ...raft.Message) {
+// iterate lets a millisecond pass, and runs an iteration.
+func (l *leader) iterate(messages ...raft.Message) {
 	<-time.After(time.Millisecond)
-	l.BeginTurn(messages)
-	l.EndTurn(&l.status, l.applied)
+	l.BeginIteration(messages)
+	l.EndIteration(&l.status, l.applied)
 }
 
 func (l *leader) propose() {
 	l.status.Last++
-	l.turn()
+	l.iterate()
 }
 
 func (l *leader) commitAndApply() {
 	l.status.Durable = l.status.Last
 	l.status.Commit = l.status.Last
 	l.applied = l.status.Last
-	l.turn(ack(2, l.status.Last), ack(3, l.status.Last))
+	l.iterate(ack(2, l.status.Last), ack(3, l.status.Last))
 }
 
 func (l *leader) requestTrace()       { l.Report(leading, admin.ActivityOptions{Trace: true}) }
@@ -57,12 +57,12 @@ func TestTrace(t *testing.T) {
 		proposed := time.Now()
 
 		l.status.Durable = 10
-		l.turn(ack(2, 9), raft.Message{From: 3, Term: 2, Body: raft.AppendReply{Match: 10, Rejected: true}})
+		l.iterate(ack(2, 9), raft.Message{From: 3, Term: 2, Body: raft.AppendReply{Match: 10, Rejected: true}})
 		l.status.Commit = 10
-		l.turn(ack(3, 10))
+		l.iterate(ack(3, 10))
 		l.applied = 10
-		l.turn(ack(3, 11))
-		l.turn(ack(2, 12))
+		l.iterate(ack(3, 11))
+		l.iterate(ack(2, 12))
 
 		want := &admin.Trace{
 			Index:    10,
@@ -86,7 +86,7 @@ func TestTraceOfAnEntryThatIsNotCommitted(t *testing.T) {
 	endings := map[string]func(*leader){
 		"no quorum": func(l *leader) {
 			<-time.After(traceTimeout)
-			l.turn()
+			l.iterate()
 		},
 		"another leader commits the same index": func(l *leader) {
 			l.status.Role = raft.RoleFollower
@@ -145,16 +145,16 @@ func TestTracesNeedARequestAndAPause(t *testing.T) {
 	})
 }
 
-func TestTurnWithoutTraceIsFree(t *testing.T) {
+func TestIterationWithoutTraceIsFree(t *testing.T) {
 	l := newLeader()
 	messages := []raft.Message{ack(2, 9), ack(3, 9)}
 
 	allocations := testing.AllocsPerRun(100, func() {
 		l.status.Last++
-		l.BeginTurn(messages)
-		l.EndTurn(&l.status, 0)
+		l.BeginIteration(messages)
+		l.EndIteration(&l.status, 0)
 	})
-	if allocations != 0 || !l.tracer.turnBegan.IsZero() {
-		t.Errorf("a turn allocates %v times, and has read the time %v", allocations, l.tracer.turnBegan)
+	if allocations != 0 || !l.tracer.iterationBegan.IsZero() {
+		t.Errorf("an iteration allocates %v times, and has read the time %v", allocations, l.tracer.iterationBegan)
 	}
 }

@@ -98,7 +98,7 @@ func (b *Bootstrapper) Run(ctx context.Context) {
 		return
 	}
 
-	log := obstacleLog{logger: s.Logger, patience: s.ElectionTimeout}
+	log := obstacleLog{logger: s.Logger, delay: s.ElectionTimeout}
 	pause := firstPause
 	for ctx.Err() == nil && !b.done() {
 		blocked := b.step(ctx)
@@ -177,7 +177,7 @@ func (b *Bootstrapper) joinOnly() bool { return len(b.InitialCluster) == 0 }
 func (b *Bootstrapper) done() bool {
 	s := b.service
 	hasLog := s.Runner.Status().Last > 0
-	return b.IsOpen() || (b.joinOnly() && hasLog) || s.Claims.Isolation.Load() != nil
+	return b.IsOpen() || (b.joinOnly() && hasLog) || s.PendingReports.Isolation.Load() != nil
 }
 
 // step takes the next step. It returns nil if the following one can be tried at once.

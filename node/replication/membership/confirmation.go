@@ -13,80 +13,80 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Claim is a peer's statement about this member that would stop the member or change its data directory.
-type Claim struct {
-	// Question is sent to the other members. For a removal and a divergence only its Claim must be set.
+// Report is a peer's statement about this member that would stop the member or change its data directory.
+type Report struct {
+	// Question is sent to the other members. For a removal and a divergence only its Report must be set.
 	Question raft.Question
 	// Supported, if set, is called whenever at least one member at a known address agrees. Its effect must be
 	// reversible.
 	Supported func()
-	// Confirmed is called when a quorum agrees, at most once for each kind of claim.
+	// Confirmed is called when a quorum agrees, at most once for each kind of report.
 	Confirmed func()
 }
 
 // Isolation says why a member has closed its peer connections until its next start.
 type Isolation struct {
-	Claim   raft.Claim
+	Report  raft.Report
 	Problem string
 }
 
-// Claims holds claims until a quorum has confirmed or refuted them. It is safe for concurrent use.
-type Claims struct {
+// PendingReports holds reports until a quorum has confirmed or refuted them. It is safe for concurrent use.
+type PendingReports struct {
 	// Isolation is nil while the member takes part in its cluster.
 	Isolation atomic.Pointer[Isolation]
 
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		added map[raft.Claim]Claim
+		added map[raft.Report]Report
 	}
 }
 
-func newClaims() *Claims {
-	c := &Claims{wake: make(chan struct{}, 1)}
-	c.mu.added = map[raft.Claim]Claim{}
+func newPendingReports() *PendingReports {
+	c := &PendingReports{wake: make(chan struct{}, 1)}
+	c.mu.added = map[raft.Report]Report{}
 	return c
 }
 
-// Add adds a claim, which replaces an earlier one of its kind. It returns at once.
-func (c *Claims) Add(claim Claim) {
+// Add adds a report, which replaces an earlier one of its kind. It returns at once.
+func (c *PendingReports) Add(report Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.added[claim.Question.Claim] = claim
+	c.mu.added[report.Question.Report] = report
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-func (c *Claims) moveTo(open map[raft.Claim]Claim) {
+func (c *PendingReports) moveTo(open map[raft.Report]Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.Copy(open, c.mu.added)
 	clear(c.mu.added)
 }
 
-// CheckClaims polls the other members about the open claims until ctx ends: at once, and then twice per election
+// CheckReports polls the other members about the open reports until ctx ends: at once, and then twice per election
 // timeout.
-func (s *Service) CheckClaims(ctx context.Context) {
-	open := map[raft.Claim]Claim{}
-	confirmed := map[raft.Claim]bool{}
+func (s *Service) CheckReports(ctx context.Context) {
+	open := map[raft.Report]Report{}
+	confirmed := map[raft.Report]bool{}
 	for ctx.Err() == nil {
 		if len(open) == 0 {
 			select {
 			case <-ctx.Done():
-			case <-s.Claims.wake:
+			case <-s.PendingReports.wake:
 			}
 		}
-		s.Claims.moveTo(open)
+		s.PendingReports.moveTo(open)
 
-		for kind, claim := range open {
+		for kind, report := range open {
 			if confirmed[kind] {
 				delete(open, kind)
 				continue
 			}
 
-			result := s.checkClaim(ctx, claim)
+			result := s.checkReport(ctx, report)
 			confirmed[kind] = result.Confirmed
 			if result.Confirmed || result.Refuted {
 				delete(open, kind)
@@ -97,14 +97,14 @@ func (s *Service) CheckClaims(ctx context.Context) {
 	}
 }
 
-// checkClaim polls the other members about a claim once, and starts the effects of the result.
-func (s *Service) checkClaim(ctx context.Context, claim Claim) transport.PollResult {
-	result := s.poll(ctx, claim.Question)
-	if result.Supported && claim.Supported != nil {
-		claim.Supported()
+// checkReport polls the other members about a report once, and starts the effects of the result.
+func (s *Service) checkReport(ctx context.Context, report Report) transport.PollResult {
+	result := s.poll(ctx, report.Question)
+	if result.Supported && report.Supported != nil {
+		report.Supported()
 	}
 	if result.Confirmed {
-		claim.Confirmed()
+		report.Confirmed()
 	}
 	return result
 }
@@ -116,13 +116,13 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 		return transport.PollResult{}
 	}
 
-	switch q.Claim {
-	case raft.ClaimRemoved:
+	switch q.Report {
+	case raft.ReportRemoved:
 		if _, listed := own.Membership.Find(own.ID); !listed && own.ConfigCommitted {
 			return transport.PollResult{Confirmed: true} // this member has seen a quorum commit its removal
 		}
 		q.Index = own.Config
-	case raft.ClaimDiverged:
+	case raft.ReportDiverged:
 		if own.Diverged == (raft.Divergence{}) {
 			return transport.PollResult{Refuted: true} // a snapshot has replaced the state
 		}
@@ -132,8 +132,8 @@ func (s *Service) poll(ctx context.Context, q raft.Question) transport.PollResul
 
 	result := s.Transport.Poll(ctx, q, own.Membership)
 	if result.Refuted {
-		logging.Warn(s.Logger, "a quorum refutes the claim of a peer about this member", "claim", q.Claim.String())
-		if q.Claim == raft.ClaimDiverged {
+		logging.Warn(s.Logger, "a quorum refutes the report of a peer about this member", "report", q.Report.String())
+		if q.Report == raft.ReportDiverged {
 			runner.Peers{Runner: s.Runner}.ClearDivergence()
 		}
 	}

@@ -22,18 +22,18 @@ func (s *testService) reports() (Reports, *atomic.Int64) {
 	}, &rejections
 }
 
-// A false claim of a removal has no effect, and does not keep a true one from being confirmed later.
+// A false report of a removal has no effect, and does not keep a true one from being confirmed later.
 func TestRemovalTakesEffectOnlyOnceItIsTrue(t *testing.T) {
 	t.Parallel()
 	a := startLeader(t, "a")
 	b := a.addVoter("b")
 	reports, rejections := b.reports()
-	inBackground(t, b.CheckClaims)
+	inBackground(t, b.CheckReports)
 
 	reports.Removed()
-	b.awaitLogged("a quorum refutes the claim")
+	b.awaitLogged("a quorum refutes the report")
 	if b.Runner.Status().Removed || rejections.Load() != 0 {
-		t.Fatal("the member acts on a false claim")
+		t.Fatal("the member acts on a false report")
 	}
 
 	_, err := a.Remove(testContext(t), b.Self.ID)
@@ -54,8 +54,8 @@ func TestFirstReportIsolates(t *testing.T) {
 	reports.Copied(errors.New("another process answers"))
 	reports.RolledBack(errors.New("a later boot was seen"))
 
-	isolation := s.Claims.Isolation.Load()
-	if isolation == nil || isolation.Claim != raft.ClaimCopy || rejections.Load() != 1 {
+	isolation := s.PendingReports.Isolation.Load()
+	if isolation == nil || isolation.Report != raft.ReportCopy || rejections.Load() != 1 {
 		t.Errorf("isolation %+v, and clients were rejected %d times", isolation, rejections.Load())
 	}
 }
@@ -75,13 +75,13 @@ func TestConfirmedReportsStopTheMember(t *testing.T) {
 		t.Fatalf("the member stops without a confirmation: %v", failure)
 	}
 
-	open := map[raft.Claim]Claim{}
-	s.Claims.moveTo(open)
-	wanted := map[raft.Claim]error{raft.ClaimCopy: datadir.ErrCopy, raft.ClaimRolledBack: datadir.ErrCorrupt}
-	for claim, want := range wanted {
-		open[claim].Confirmed()
+	open := map[raft.Report]Report{}
+	s.PendingReports.moveTo(open)
+	wanted := map[raft.Report]error{raft.ReportCopy: datadir.ErrCopy, raft.ReportRolledBack: datadir.ErrCorrupt}
+	for report, want := range wanted {
+		open[report].Confirmed()
 		if !errors.Is(failure, want) || !errors.Is(failure, reason) {
-			t.Errorf("claim %v: the member stops with %v, want %v and the reason", claim, failure, want)
+			t.Errorf("report %v: the member stops with %v, want %v and the reason", report, failure, want)
 		}
 	}
 }

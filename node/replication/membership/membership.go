@@ -5,7 +5,7 @@
 // leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint
 // configuration is complete once the final configuration is committed.
 //
-// A member does not believe a single peer that it was removed, or that its data cannot be used: see Claims.
+// A member does not believe a single peer that it was removed, or that its data cannot be used: see PendingReports.
 package membership
 
 import (
@@ -43,12 +43,12 @@ type Config struct {
 // Service changes the membership. It is safe for concurrent use.
 type Service struct {
 	Config
-	Claims        *Claims
-	bootstrapping sync.Mutex
+	PendingReports *PendingReports
+	bootstrapping  sync.Mutex
 }
 
 // New creates the service of a member.
-func New(cfg Config) *Service { return &Service{Config: cfg, Claims: newClaims()} }
+func New(cfg Config) *Service { return &Service{Config: cfg, PendingReports: newPendingReports()} }
 
 // Members returns the current membership.
 func (s *Service) Members() raft.Membership { return s.Runner.Status().Membership }

@@ -39,8 +39,8 @@ const repeatInterval = 30 * time.Second
 
 // obstacleLog logs the obstacles that last. Others are normal while members start or elect a leader.
 type obstacleLog struct {
-	logger   logr.Logger
-	patience time.Duration
+	logger logr.Logger
+	delay  time.Duration
 
 	current string
 	due     time.Time
@@ -55,7 +55,7 @@ func (l *obstacleLog) report(o *obstacle, now time.Time) {
 
 	if text := fmt.Sprint(o.message, o.values); text != l.current {
 		l.current = text
-		l.due = now.Add(l.patience)
+		l.due = now.Add(l.delay)
 	}
 	if now.Before(l.due) {
 		return

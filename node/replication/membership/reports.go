@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/replication/runner"
 )
 
-// Reports turns the reports of peers about this member into claims, and defines the effect of each.
+// Reports submits the reports of peers about this member for confirmation, and defines the effect of each.
 type Reports struct {
 	Service *Service
 	Boot    raft.Boot
@@ -31,9 +31,9 @@ func (r Reports) RolledBack(reason error) {
 		"otherwise remove this member from the cluster and add a new one: %w",
 		r.Service.Self.Name, r.DataDir, reason, datadir.ErrCorrupt)
 
-	r.isolated(raft.ClaimRolledBack, err)
-	r.Service.Claims.Add(Claim{
-		Question: raft.Question{Claim: raft.ClaimRolledBack},
+	r.isolated(raft.ReportRolledBack, err)
+	r.Service.PendingReports.Add(Report{
+		Question: raft.Question{Report: raft.ReportRolledBack},
 		Confirmed: func() {
 			markErr := r.Service.Local.dir.MarkRolledBack(err.Error())
 			r.Fail(errors.Join(err, markErr))
@@ -51,16 +51,17 @@ func (r Reports) Copied(reason error) {
 		"to make it a separate cluster: %w",
 		self.Name, self.ID, reason, r.Program, r.DataDir, self.PeerAddress, datadir.ErrCopy)
 
-	r.isolated(raft.ClaimCopy, err)
-	r.Service.Claims.Add(Claim{
-		Question:  raft.Question{Claim: raft.ClaimCopy},
+	r.isolated(raft.ReportCopy, err)
+	r.Service.PendingReports.Add(Report{
+		Question:  raft.Question{Report: raft.ReportCopy},
 		Confirmed: func() { r.Fail(err) },
 	})
 }
 
 // isolated makes a member whose transport is isolated reject clients, and report the problem on its admin port.
-func (r Reports) isolated(claim raft.Claim, problem error) {
-	first := r.Service.Claims.Isolation.CompareAndSwap(nil, &Isolation{Claim: claim, Problem: problem.Error()})
+func (r Reports) isolated(report raft.Report, problem error) {
+	isolation := &Isolation{Report: report, Problem: problem.Error()}
+	first := r.Service.PendingReports.Isolation.CompareAndSwap(nil, isolation)
 	if !first {
 		return
 	}
@@ -68,7 +69,7 @@ func (r Reports) isolated(claim raft.Claim, problem error) {
 	r.RejectClients()
 	log := r.Service.Logger
 	log.Error(problem, "member is isolated: it serves neither peers nor clients until it is restarted",
-		"claim", claim.String())
+		"report", report.String())
 
 	if err := r.Service.Local.dir.RecordBootGap(r.Boot); err != nil {
 		log.Error(err, "cannot record this start: the next one may not detect a rollback of the volume")
@@ -78,8 +79,8 @@ func (r Reports) isolated(claim raft.Claim, problem error) {
 // Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used
 // again. Its clients must move to other members at once: the process may run much longer.
 func (r Reports) Removed() {
-	r.Service.Claims.Add(Claim{
-		Question: raft.Question{Claim: raft.ClaimRemoved},
+	r.Service.PendingReports.Add(Report{
+		Question: raft.Question{Report: raft.ReportRemoved},
 		Confirmed: func() {
 			r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(),
 				"next", "restart the process: it archives its data and gets a new member ID")
@@ -100,11 +101,11 @@ func (r Reports) Conflict(e raft.CommittedConflict) {
 		"all members, run `%s new-cluster` on that member's data directory, "+
 		"and start the others with empty data directories",
 		r.Service.Self.Name, r.Service.Self.ID, e.Index, r.Service.Runner.Status().Name(e.Leader), r.Program)
-	r.Service.Claims.Add(Claim{
-		Question: raft.Question{Claim: raft.ClaimConflict, Index: e.Index, Term: e.Term, Sum: e.Sum},
+	r.Service.PendingReports.Add(Report{
+		Question: raft.Question{Report: raft.ReportConflict, Index: e.Index, Term: e.Term, Sum: e.Sum},
 		Supported: func() {
 			r.Service.Transport.Isolate()
-			r.isolated(raft.ClaimConflict, err)
+			r.isolated(raft.ReportConflict, err)
 		},
 		Confirmed: func() { r.Fail(err) },
 	})

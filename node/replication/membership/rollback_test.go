@@ -63,7 +63,7 @@ func TestRolledBackOnOnePeersWord(t *testing.T) {
 	for range 2 { // the second start would fail after a mark, and must detect the rollback again
 		m := cluster.Restart("c")
 		awaitIsolated(t, cluster, "c", unknownBoot)
-		result := m.Transport.Poll(t.Context(), raft.Question{Claim: raft.ClaimRolledBack}, m.Membership.Members())
+		result := m.Transport.Poll(t.Context(), raft.Question{Report: raft.ReportRolledBack}, m.Membership.Members())
 		if result.Confirmed {
 			t.Error("one peer of three confirms the rollback")
 		}
@@ -218,7 +218,7 @@ func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, ma
 
 	nodetest.Eventually(t, name+" ready or rejected", func() error {
 		reason := m.Readiness.UnreadyReason()
-		refused = m.Membership.Claims.Isolation.Load() != nil
+		refused = m.Membership.PendingReports.Isolation.Load() != nil
 		if reason == "" || refused {
 			return nil
 		}
@@ -304,7 +304,7 @@ func TestRestartsAreNoRollback(t *testing.T) {
 	checkRunning := func() {
 		t.Helper()
 		for name, m := range cluster.Members() {
-			if isolation := m.Membership.Claims.Isolation.Load(); isolation != nil {
+			if isolation := m.Membership.PendingReports.Isolation.Load(); isolation != nil {
 				t.Fatalf("%s is rejected on its own volume: %v", name, isolation.Problem)
 			}
 		}

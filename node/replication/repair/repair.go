@@ -17,8 +17,8 @@
 //     store if it is in the way. Two damaged members of three have no quorum of intact stores to wait for.
 //   - It is this member's turn. No other member is replacing its store, and none with a lower ID is about to.
 //
-// Until then the member serves what it can read, and asks again once per election timeout (raft.ClaimStoreReplaceable).
-// Then it restarts, and package storage replaces the store.
+// Until then the member serves what it can read, and asks again once per election timeout
+// (raft.ReportStoreReplaceable). Then it restarts, and package storage replaces the store.
 package repair
 
 import (
@@ -49,9 +49,9 @@ const (
 	// calmPolls is how many consecutive polls must find that it is this member's turn. A member that restarts does not
 	// answer for a moment, and members that find their damage together must first learn of each other.
 	calmPolls = 3
-	// patientPolls is for how many polls a member waits for its turn if its own log is the only source. The member
+	// maxWaitingPolls is for how many polls a member waits for its turn if its own log is the only source. The member
 	// that it waits for may need a snapshot of this one.
-	patientPolls = 60
+	maxWaitingPolls = 60
 	// checkPolls is for how many polls OthersHold waits, unless its context ends earlier.
 	checkPolls = 10
 )
@@ -96,7 +96,7 @@ func New(cfg Config) *Service {
 	return &Service{
 		cfg:         cfg,
 		checker:     newChecker(cfg.Disk.Store, cfg.Logger),
-		question:    raft.Question{Claim: raft.ClaimStoreReplaceable, Term: raft.Term(datadir.RandomID())},
+		question:    raft.Question{Report: raft.ReportStoreReplaceable, Term: raft.Term(datadir.RandomID())},
 		logIsIntact: sync.OnceValue(cfg.Disk.HasWholeLog),
 	}
 }
@@ -136,7 +136,7 @@ func (s *Service) awaitTurn(ctx context.Context) {
 
 		calm++
 		waited++
-		mustWait := others.Denied && (others.Supported || waited < patientPolls)
+		mustWait := others.Denied && (others.Supported || waited < maxWaitingPolls)
 		if !replaceable || mustWait {
 			calm = 0
 		}
@@ -215,7 +215,7 @@ func (s *Service) isQuarantining() bool {
 	return exists
 }
 
-// Answer answers raft.ClaimStoreReplaceable: yes if this member is a source, and no if the other one must wait for it.
+// Answer answers raft.ReportStoreReplaceable: yes if this member is a source, and no if the other one must wait for it.
 // While this member checks its store, and if that is damaged, the verdict is unknown.
 func (s *Service) Answer(from raft.MemberID, q raft.Question) raft.Answer {
 	status := s.cfg.Runner.Status()

@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Applier applies committed entries to the store: in each turn as many of the queued ones as fit into one store batch.
-// The owner of the Replica queues entries, and the applier's own goroutine calls Run.
+// Applier applies committed entries to the store: in each iteration as many of the queued ones as fit into one store
+// batch. The owner of the Replica queues entries, and the applier's own goroutine calls Run.
 type Applier struct {
 	store     *kv.Store
 	proposals *proposalTracker
@@ -36,11 +36,11 @@ type applyWork struct {
 	install *kv.Import
 }
 
-// ApplyResult reports the applied index after a turn, and whether the turn switched to a snapshot.
+// ApplyResult reports the applied index after an iteration, and whether the iteration switched to a snapshot.
 type ApplyResult struct {
 	Index       raft.Index
 	Installed   bool
-	StateHashes []raft.StateHash // state checksums computed in this turn
+	StateHashes []raft.StateHash // state checksums computed in this iteration
 }
 
 // maxApplyBytes bounds the payload of one store batch.
@@ -60,7 +60,7 @@ func (a *Applier) backlog() int {
 	return a.mu.bytes
 }
 
-// Run takes one turn. It returns a zero Index if there was nothing to do. It returns the errors of the store, after
+// Run does one iteration. It returns a zero Index if there was nothing to do. It returns the errors of the store, after
 // which the member must stop.
 func (a *Applier) Run() (ApplyResult, error) {
 	if len(a.taken.entries) == 0 {
@@ -73,7 +73,7 @@ func (a *Applier) Run() (ApplyResult, error) {
 		a.proposals.answers(a.taken.entries)
 	}
 
-	// The turn ends with the store's batch, so that reads do not wait for entries after their read index.
+	// The iteration ends with the store's batch, so that reads do not wait for entries after their read index.
 	n, err := a.apply(a.taken.entries, a.taken.config, a.taken.membership)
 	if err != nil {
 		return ApplyResult{}, err
@@ -117,8 +117,9 @@ func (a *Applier) apply(entries []kv.Entry, config uint64, membership []byte) (n
 	return len(results), nil
 }
 
-// gcFactor is how many events of compacted history a turn removes for each one that it adds: more than one, so that
-// history is removed faster than it grows. gcIdleEvents is how many a turn removes if there is nothing to apply.
+// gcFactor is how many events of compacted history an iteration removes for each one that it adds: more than one, so
+// that history is removed faster than it grows. gcIdleEvents is how many an iteration removes if there is nothing to
+// apply.
 const (
 	gcFactor     = 2
 	gcIdleEvents = 256

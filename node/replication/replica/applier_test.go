@@ -23,8 +23,8 @@ func payloads(behind raft.Index, sizes ...int) applyWork {
 	return w
 }
 
-// TestApplyBatchIsBounded: a turn takes at least one whole run of entries, and as many as fit. They then no longer
-// count as backlog.
+// TestApplyBatchIsBounded: an iteration takes at least one whole run of entries, and as many as fit. They then no
+// longer count as backlog.
 func TestApplyBatchIsBounded(t *testing.T) {
 	var a Applier
 	half := maxApplyBytes/2 + 1
@@ -45,13 +45,13 @@ func TestApplyBatchIsBounded(t *testing.T) {
 		entries := a.taken.entries
 		config, membership := a.taken.config, a.taken.membership
 		if install != nil || config != 0 || membership != nil {
-			t.Fatalf("turn %d: %v, %d, %v beside commands", i, install, config, membership)
+			t.Fatalf("iteration %d: %v, %d, %v beside commands", i, install, config, membership)
 		}
 		if n := len(entries); n == 0 || entries[0].Index != want.first || entries[n-1].Index != want.last {
-			t.Fatalf("turn %d takes %d entries, want %d to %d", i, n, want.first, want.last)
+			t.Fatalf("iteration %d takes %d entries, want %d to %d", i, n, want.first, want.last)
 		}
 		if got := a.backlog(); got != want.left {
-			t.Fatalf("after turn %d %d bytes wait, want %d", i, got, want.left)
+			t.Fatalf("after iteration %d %d bytes wait, want %d", i, got, want.left)
 		}
 	}
 
@@ -59,8 +59,8 @@ func TestApplyBatchIsBounded(t *testing.T) {
 	if entries := a.taken.entries; len(entries) != 0 || len(a.mu.work) != 0 {
 		t.Fatalf("%d entries out of nothing, %d runs kept", len(entries), len(a.mu.work))
 	}
-	if turn, err := a.Run(); err != nil || turn.Index != 0 || turn.Installed || turn.StateHashes != nil {
-		t.Fatalf("a turn without work: %+v, %v", turn, err)
+	if result, err := a.Run(); err != nil || result.Index != 0 || result.Installed || result.StateHashes != nil {
+		t.Fatalf("an iteration without work: %+v, %v", result, err)
 	}
 }
 
@@ -83,12 +83,12 @@ func TestSnapshotIsAppliedInOrder(t *testing.T) {
 	}
 
 	if got[0] != 2 || got[1] != image || got[2] != 1 || got[3] != 0 {
-		t.Fatalf("turns %v, want two entries, the switch, one entry, nothing", got)
+		t.Fatalf("iterations %v, want two entries, the switch, one entry, nothing", got)
 	}
 }
 
 // TestEntriesForTheStore: the store receives every entry with its index and term, commands with their payload, and
-// beside them the newest membership of the turn.
+// beside them the newest membership of the iteration.
 func TestEntriesForTheStore(t *testing.T) {
 	var a Applier
 	a.queue(applyWork{entries: []raft.Entry{
@@ -116,8 +116,8 @@ func TestEntriesForTheStore(t *testing.T) {
 	}
 }
 
-// TestTurnEndsWithTheBatch: if small entries fill several batches of the store, each batch is reported by itself.
-func TestTurnEndsWithTheBatch(t *testing.T) {
+// TestIterationEndsWithTheBatch: if small entries fill several batches of the store, each batch is reported by itself.
+func TestIterationEndsWithTheBatch(t *testing.T) {
 	store, err := kv.Open("store", kv.Options{Engine: memory.New()})
 	if err != nil {
 		t.Fatal(err)
@@ -138,14 +138,14 @@ func TestTurnEndsWithTheBatch(t *testing.T) {
 	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
 	a.queue(run)
 	for _, want := range []raft.Index{1, 2, 3, 0} {
-		if turn, err := a.Run(); err != nil || turn.Index != want {
-			t.Fatalf("a turn ends at index %d with error %v, want index %d", turn.Index, err, want)
+		if result, err := a.Run(); err != nil || result.Index != want {
+			t.Fatalf("an iteration ends at index %d with error %v, want index %d", result.Index, err, want)
 		}
 	}
 }
 
 // TestGCKeepsUpWithWrites: compacted history is removed as fast as it grows, even under large transactions,
-// several in each turn, with no pause between turns.
+// several in each iteration, with no pause between iterations.
 func TestGCKeepsUpWithWrites(t *testing.T) {
 	store, err := kv.Open("store", kv.Options{Engine: memory.New()})
 	if err != nil {
@@ -162,7 +162,7 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 		return raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
 	}
 
-	turn := func() {
+	iterate := func() {
 		var run applyWork
 		for n := range 8 {
 			var puts kv.Txn
@@ -181,12 +181,12 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 		}
 	}
 
-	const turns, events = 50, 50 * 8 * 64
-	for range turns {
-		turn()
+	const iterations, events = 50, 50 * 8 * 64
+	for range iterations {
+		iterate()
 	}
 
-	if at := store.Compacted(); at < 8*(turns-2) {
+	if at := store.Compacted(); at < 8*(iterations-2) {
 		t.Fatalf("compacted at %d of %d", at, store.Revision())
 	}
 

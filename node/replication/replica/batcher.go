@@ -6,16 +6,16 @@ import "raftsman.dev/node/raft"
 const maxDelayedProposals = 512
 
 // proposalBatcher batches proposals on the leader. While the Writer writes a batch, the next batch cannot begin anyway:
-// new proposals wait for it, and then share one append to each peer, one fsync and one turn of every member. A batch
-// that follows another one before that is committed must also be at least as large as the entries in flight. So with
-// many clients few batches are in flight, and with few clients no proposal waits. No timer is involved: with nothing in
-// flight a proposal passes at once. Where a disk or a quorum hangs, proposals pass with the next tick, or when there
-// are maxDelayedProposals of them.
+// new proposals wait for it, and then share one append to each peer, one fsync and one iteration of every member. A
+// batch that follows another one before that is committed must also be at least as large as the entries in flight. So
+// with many clients few batches are in flight, and with few clients no proposal waits. No timer is involved: with
+// nothing in flight a proposal passes at once. Where a disk or a quorum hangs, proposals pass with the next tick, or
+// when there are maxDelayedProposals of them.
 type proposalBatcher struct {
 	proposals []*Proposal
 	forwards  []raft.Message // proposals of other members
 	count     int            // of proposals in both
-	ticked    bool           // since the last turn
+	ticked    bool           // since the last iteration
 	throttled bool           // see Throttle
 	lastBusy  uint64         // last tick at which the log had entries to apply, or proposals passed
 }
@@ -95,7 +95,7 @@ func (r *Replica) delaysProposals(waiting int) bool {
 	return b.Role == raft.RoleLeader && (r.written < r.queued || uint64(b.Last-b.Commit) > uint64(waiting))
 }
 
-// Reuse empties a slice for the next turn. It keeps the memory, unless a burst has made it large.
+// Reuse empties a slice for the next iteration. It keeps the memory, unless a burst has made it large.
 func Reuse[T any](s []T) []T {
 	if cap(s) > 1<<12 {
 		return nil

@@ -2,9 +2,9 @@
 //
 // A Replica has one owner. The owner passes every input to a method and then calls Pump, which starts the effects that
 // the core returns. Pump never waits for a disk or a peer. Two parts run beside it: the Writer makes all batches
-// durable that were queued since its last turn, and the Applier applies all entries that were committed since its last
-// turn in one store batch. Both report back with inputs for the Replica. The environment decides when they run:
-// goroutines in package runner, a seeded schedule in the simulator. The package reads no clock and draws no random
+// durable that were queued since its last iteration, and the Applier applies all entries that were committed since its
+// last iteration in one store batch. Both report back with inputs for the Replica. The environment decides when they
+// run: goroutines in package runner, a seeded schedule in the simulator. The package reads no clock and draws no random
 // numbers.
 //
 // The order of effects:

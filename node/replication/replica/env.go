@@ -21,7 +21,7 @@ type Env interface {
 	CompactLog(start raft.LogStart)
 	// MembershipChanged reports the membership in force, for the transport.
 	MembershipChanged(m raft.Membership)
-	// Removed reports the claim that this member was removed from the cluster.
+	// Removed passes on a report that this member was removed from the cluster.
 	Removed()
 	// Events reports changes of the core's state.
 	Events(events []raft.Event)

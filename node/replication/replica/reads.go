@@ -61,7 +61,7 @@ func (r *readRounds) add(bs []*Barrier, deadline uint64) {
 	}
 }
 
-// begin starts a round for all fresh barriers. ok is false if there are none, or if too many rounds are in flight.
+// begin starts a round for all waiting barriers. ok is false if there are none, or if too many rounds are in flight.
 func (r *readRounds) begin(now uint64) (ref uint64, ok bool) {
 	if len(r.waiting) == 0 || len(r.rounds) >= maxRounds {
 		return 0, false

@@ -108,7 +108,7 @@ func TestReadsAreRetried(t *testing.T) {
 
 	r.tick(30, 20)
 	if _, still := r.rounds[second]; still || len(r.waiting) != 1 {
-		t.Fatalf("round %d of 10 is still out at 30, %d barriers are fresh", second, len(r.waiting))
+		t.Fatalf("round %d of 10 is still out at 30, %d barriers are waiting", second, len(r.waiting))
 	}
 
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // an answer that comes too late
@@ -153,9 +153,9 @@ func TestStoppedReads(t *testing.T) {
 	granted = addBarrier(&r, 50)
 	ref, _ = r.begin(1)
 	r.grant(raft.ReadGrant{Ref: ref, Index: 9}, 1)
-	fresh := addBarrier(&r, 50)
+	waiting := addBarrier(&r, 50)
 	r.stop()
-	for name, b := range map[string]*Barrier{"out": out, "refused": refused, "granted": granted, "fresh": fresh} {
+	for name, b := range map[string]*Barrier{"out": out, "refused": refused, "granted": granted, "waiting": waiting} {
 		wantAnswer(t, name, b, true, outcome.ErrStopped)
 	}
 }

@@ -253,7 +253,7 @@ func (r *Replica) propose(ps []*Proposal) {
 	}
 }
 
-// reportBacklog precedes each call that can add entries to the core's log, and follows each turn of the Applier.
+// reportBacklog precedes each call that can add entries to the core's log, and follows each iteration of the Applier.
 func (r *Replica) reportBacklog() {
 	r.core.Backlogged(r.applier.backlog() > r.tuning.MaxApplyBacklogBytes)
 }
@@ -330,7 +330,7 @@ func (r *Replica) InstallSnapshot(from raft.MemberID, start raft.LogStart, image
 	r.core.SnapshotReceived(from, start)
 }
 
-// HandleWritten handles the result of a turn of the Writer.
+// HandleWritten handles the result of an iteration of the Writer.
 func (r *Replica) HandleWritten(w WriteResult) {
 	if w.Seq != 0 {
 		r.written = w.Seq
@@ -339,7 +339,7 @@ func (r *Replica) HandleWritten(w WriteResult) {
 	}
 }
 
-// HandleApplied handles the result of a turn of the Applier.
+// HandleApplied handles the result of an iteration of the Applier.
 func (r *Replica) HandleApplied(t ApplyResult) {
 	r.applied = max(r.applied, t.Index)
 	if t.Installed {

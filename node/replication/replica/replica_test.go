@@ -295,7 +295,7 @@ func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
 
 	var writes []*write
 	for i := range 1500 {
-		w.turn(10)
+		w.iterate(10)
 		w.injectFault()
 		if i%4 == 0 {
 			if h := w.hosts[w.ids[w.rng.IntN(3)]]; h.up() {

@@ -157,7 +157,7 @@ func (h *host) Events(events []raft.Event) {
 	h.events = append(h.events, events...)
 }
 
-// step lets one part of a member take one turn: its writer, its applier, its disk, its snapshots, or none.
+// step lets one part of a member run one iteration: its writer, its applier, its disk, its snapshots, or none.
 func (h *host) step() {
 	switch {
 	case !h.up():
@@ -190,20 +190,20 @@ func (h *host) write() {
 }
 
 func (h *host) apply() {
-	turn, err := h.replica.Applier().Run()
+	result, err := h.replica.Applier().Run()
 	h.must(err)
-	if turn.Index == 0 {
+	if result.Index == 0 {
 		h.applying = false
 		return
 	}
-	if turn.Installed {
+	if result.Installed {
 		h.installed++
 	}
-	if turn.Installed && h.replica.BasicStatus().Rebuilding {
+	if result.Installed && h.replica.BasicStatus().Rebuilding {
 		h.w.damages.rebuilt++
 	}
 
-	h.replica.HandleApplied(turn)
+	h.replica.HandleApplied(result)
 	h.replica.Pump()
 }
 
@@ -297,8 +297,8 @@ func (w *world) deliver(loss int) {
 	h.replica.Pump()
 }
 
-// turn delivers some messages, lets every member take a step, and may tick one of them.
-func (w *world) turn(loss int) {
+// iterate delivers some messages, lets every member take a step, and may tick one of them.
+func (w *world) iterate(loss int) {
 	for range 4 + len(w.inflight)/2 {
 		w.deliver(loss)
 	}
@@ -319,7 +319,7 @@ func (w *world) until(what string, holds func() bool) {
 		if holds() {
 			return
 		}
-		w.turn(0)
+		w.iterate(0)
 	}
 
 	for _, id := range w.ids {

@@ -9,8 +9,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Writer makes batches durable: everything that was queued since its last turn with one write and one fdatasync. The
-// owner of the Replica queues batches, and the writer's own goroutine calls Run. They share only the queue.
+// Writer makes batches durable: everything that was queued since its last iteration with one write and one fdatasync.
+// The owner of the Replica queues batches, and the writer's own goroutine calls Run. They share only the queue.
 type Writer struct {
 	log *wal.Log
 	mu  struct {
@@ -18,12 +18,12 @@ type Writer struct {
 		batches []raft.Batch
 		delayed []raft.Message
 	}
-	// Slices of the last turn, reused so that a steady load allocates nothing.
+	// Slices of the last iteration, reused so that a steady load allocates nothing.
 	batches []raft.Batch
 	delayed []raft.Message
 }
 
-// WriteResult reports what a turn of the Writer has made durable: every batch up to Seq. The messages in
+// WriteResult reports what an iteration of the Writer has made durable: every batch up to Seq. The messages in
 // MessagesAfterPersist may be sent now.
 type WriteResult struct {
 	Seq                  uint64
@@ -58,10 +58,10 @@ func supersedes(m, before *raft.Message) bool {
 	return ok && was && !a.Rejected && !b.Rejected && a.Match >= b.Match
 }
 
-// Run takes one turn. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was
-// written: the writer has kept everything, and the next turn tries it again. After any other error the log is unusable
-// and the process must stop. Nothing that was acknowledged is lost. The messages of a turn are valid until the next
-// one.
+// Run does one iteration. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was
+// written: the writer has kept everything, and the next iteration tries it again. After any other error the log is
+// unusable and the process must stop. Nothing that was acknowledged is lost. The messages of an iteration are valid
+// until the next one.
 func (w *Writer) Run() (WriteResult, error) {
 	clear(w.batches[:cap(w.batches)]) // while the writer owns them: after the exchange below the owner fills them again
 	w.mu.Lock()
@@ -93,7 +93,8 @@ func (w *Writer) Run() (WriteResult, error) {
 	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
 }
 
-// putBack puts the batches of a turn, except for the written ones, and all its messages back at the front of the queue.
+// putBack puts the batches of an iteration, except for the written ones, and all its messages back at the front of the
+// queue.
 func (w *Writer) putBack(written int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

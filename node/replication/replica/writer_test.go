@@ -63,7 +63,7 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 	}
 }
 
-// TestWriterKeepsWhatIsQueuedMeanwhile queues batches while the writer takes its turns. Then it reads the log: all
+// TestWriterKeepsWhatIsQueuedMeanwhile queues batches while the writer runs its iterations. Then it reads the log: all
 // entries that were reported durable must be there.
 func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	entries := seeds.Count(20_000)
@@ -87,11 +87,11 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	}()
 
 	for seq := uint64(0); seq < uint64(entries); {
-		turn, err := w.Run()
+		result, err := w.Run()
 		if err != nil {
 			t.Fatal(err)
 		}
-		seq = max(seq, turn.Seq)
+		seq = max(seq, result.Seq)
 	}
 
 	<-done

@@ -7,10 +7,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// ApplierStatus says how long the applier has been working on its current turn. Times are counted in ticks, so a pause
-// of the whole process does not count.
+// ApplierStatus says how long the applier has been working on its current iteration. Times are counted in ticks, so a
+// pause of the whole process does not count.
 type ApplierStatus struct {
-	// Busy is the time since the turn began or last applied an entry; 0 between turns.
+	// Busy is the time since the iteration began or last applied an entry; 0 between iterations.
 	Busy time.Duration
 	// Stalled is the last part of Busy, in which the store has written nothing and has not waited for disk space.
 	Stalled time.Duration
@@ -18,9 +18,9 @@ type ApplierStatus struct {
 	Replaying bool
 }
 
-// applierWatch measures the applier's turns.
+// applierWatch measures the applier's iterations.
 type applierWatch struct {
-	edges atomic.Uint64 // beginnings and ends of turns: odd during a turn
+	edges atomic.Uint64 // beginnings and ends of iterations: odd during an iteration
 
 	// Only the main loop uses these.
 	lastAtStart raft.Index
@@ -51,8 +51,8 @@ func (r *Runner) watchApplier() {
 	w.seenWork = work
 }
 
-// watched runs one turn of the applier.
-func watched[T any](r *Runner, turn func() (T, error)) (T, error) {
+// watched runs one iteration of the applier.
+func watched[T any](r *Runner, iterate func() (T, error)) (T, error) {
 	if r.cfg.OnApply != nil {
 		r.cfg.OnApply(true)
 		defer r.cfg.OnApply(false)
@@ -60,5 +60,5 @@ func watched[T any](r *Runner, turn func() (T, error)) (T, error) {
 
 	r.applierWatch.edges.Add(1)
 	defer r.applierWatch.edges.Add(1)
-	return turn()
+	return iterate()
 }

@@ -43,8 +43,8 @@ func TestStuckApplierIsReported(t *testing.T) {
 	if err := r.disk.Store.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	await("progress within the turn", func(s *Status) bool { return s.Applier.Busy-s.Applier.Stalled > long })
+	await("progress within the iteration", func(s *Status) bool { return s.Applier.Busy-s.Applier.Stalled > long })
 
 	release()
-	await("the end of the turn", func(s *Status) bool { return s.Applier == ApplierStatus{} })
+	await("the end of the iteration", func(s *Status) bool { return s.Applier == ApplierStatus{} })
 }

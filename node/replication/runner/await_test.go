@@ -67,7 +67,7 @@ func TestAwaitStatusEndsWithTheContextAndAtStop(t *testing.T) {
 	}
 }
 
-// The purge of a long history takes many turns of an idle applier, which do not change the status.
+// The purge of a long history takes many iterations of an idle applier, which do not change the status.
 func TestAwaitPurged(t *testing.T) {
 	r := newRunner(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -6,10 +6,10 @@ import "time"
 // of its writes, but entries can take long and write little. The flusher therefore also flushes by time.
 
 // flushEvery is the applier's working time between two checks. A start repeats at most twice as much work, and one
-// turn. It decides only when a state becomes durable, never what that state is.
+// iteration. It decides only when a state becomes durable, never what that state is.
 const flushEvery = 1500 * time.Millisecond
 
-// noteApplyTime records the duration of one turn of the applier. Only the applier calls it.
+// noteApplyTime records the duration of one iteration of the applier. Only the applier calls it.
 func (r *Runner) noteApplyTime(took time.Duration) {
 	r.uncheckedWork += took
 	if r.uncheckedWork >= flushEvery {

@@ -17,7 +17,7 @@ type inbox struct {
 	}
 }
 
-// arrivals is the input that has arrived since the main loop's last turn.
+// arrivals is the input that has arrived since the main loop's last iteration.
 type arrivals struct {
 	written   []replica.WriteResult
 	applied   []replica.ApplyResult
@@ -38,7 +38,7 @@ func (i *inbox) put(add func(*arrivals)) {
 	signal(i.wake)
 }
 
-// call runs f on the main loop, after the other input of that turn.
+// call runs f on the main loop, after the other input of that iteration.
 func (i *inbox) call(f func(*replica.Replica)) {
 	i.put(func(a *arrivals) { a.calls = append(a.calls, f) })
 }

@@ -31,14 +31,15 @@ func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, ended func()) (k
 
 func (r *Runner) propose(ctx context.Context, c kv.Command, ended func()) (kv.Result, error) {
 	status := r.Status()
-	claimed, err := r.disk.Claim(ctx, &c, storage.Cluster{Members: len(status.Membership.Members), Space: status.Space})
+	cluster := storage.Cluster{Members: len(status.Membership.Members), Space: status.Space}
+	reserved, err := r.disk.ReserveFor(ctx, &c, cluster)
 	if err != nil {
 		ended()
 		return kv.Result{}, err
 	}
 
 	release := func() {
-		r.disk.Release(claimed)
+		r.disk.Release(reserved)
 		ended()
 	}
 

@@ -32,14 +32,14 @@ func (r *Runner) runReplica() {
 		}
 
 		in = r.inbox.take(in)
-		r.activity.BeginTurn(in.messages)
+		r.activity.BeginIteration(in.messages)
 		in.deliver(r.replica)
 		r.replica.Pump()
-		r.counters.turns.Add(1)
+		r.counters.iterations.Add(1)
 		r.publish()
 
 		s := r.Status()
-		r.activity.EndTurn(&s.BasicStatus, s.Applied)
+		r.activity.EndIteration(&s.BasicStatus, s.Applied)
 		if r.disk.Recovered(s.Applied, s.Rebuilding) {
 			r.loops.Go(r.deleteQuarantined)
 		}
@@ -165,17 +165,17 @@ func (r *Runner) runApplier() {
 func (r *Runner) applyAll() error {
 	for {
 		began := time.Now()
-		turn, err := watched(r, r.replica.Applier().Run)
-		if err != nil || turn.Index == 0 {
+		result, err := watched(r, r.replica.Applier().Run)
+		if err != nil || result.Index == 0 {
 			return err
 		}
 
 		r.noteApplyTime(time.Since(began))
-		r.storeChanged.Notify() // each turn purges, too, and the applier may never become idle
-		if turn.Installed {
+		r.storeChanged.Notify() // each iteration purges, too, and the applier may never become idle
+		if result.Installed {
 			r.counters.installed.Add(1)
 		}
-		r.inbox.put(func(a *arrivals) { a.applied = append(a.applied, turn) })
+		r.inbox.put(func(a *arrivals) { a.applied = append(a.applied, result) })
 	}
 }
 

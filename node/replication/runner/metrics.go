@@ -79,8 +79,8 @@ func (r *Runner) registerLogMetrics(to *metrics.Registry) {
 		"Snapshots installed from a peer.",
 		r.counters.installed.Load)
 	to.Counter("raftsman_main_loop_turns_total",
-		"Turns of the main loop. Each turn processes all input since the previous one.",
-		r.counters.turns.Load)
+		"Iterations of the main loop. Each iteration processes all input since the previous one.",
+		r.counters.iterations.Load)
 	to.Flag("raftsman_no_space",
 		"1 while commands that add data are rejected, because the leader's disk or too many disks are low on space.",
 		func() bool { return r.Status().Space.Low })

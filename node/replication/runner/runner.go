@@ -43,7 +43,7 @@ type Env interface {
 	SendSnapshot(ctx context.Context, to raft.MemberID, protocol func(io.ReadWriter) error) error
 	// MembershipChanged receives the new membership.
 	MembershipChanged(m raft.Membership)
-	// Removed is called for each claim that the cluster has removed this member. See Peers.ConfirmRemoval.
+	// Removed is called for each report that the cluster has removed this member. See Peers.ConfirmRemoval.
 	Removed()
 	// Events receives the events of the core.
 	Events(events []raft.Event)
@@ -96,10 +96,10 @@ type Runner struct {
 
 // counters are documented at Stats and at RegisterMetrics.
 type counters struct {
-	turns     atomic.Uint64
-	forwarded atomic.Uint64
-	installed atomic.Uint64
-	reads     atomic.Uint64
+	iterations atomic.Uint64
+	forwarded  atomic.Uint64
+	installed  atomic.Uint64
+	reads      atomic.Uint64
 
 	leaderChanges   atomic.Uint64
 	lateHeartbeats  atomic.Uint64

@@ -7,8 +7,8 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// Status is the state of the replica after a turn of the main loop. It is immutable; Runner.Status returns the newest
-// one.
+// Status is the state of the replica after an iteration of the main loop. It is immutable; Runner.Status returns the
+// newest one.
 type Status struct {
 	raft.BasicStatus
 	Self       raft.MemberID
@@ -88,7 +88,7 @@ func (r *Runner) Committed() (raft.Index, raft.Term) {
 	return now.Commit, now.Term
 }
 
-// publish updates the status after a turn. Only the main loop and New call it.
+// publish updates the status after an iteration. Only the main loop and New call it.
 func (r *Runner) publish() {
 	last := r.status.Load()
 	next := r.state

@@ -11,7 +11,7 @@ import (
 
 const (
 	// smallCommand and smallDeletion are the bytes that a command, and the keys that it deletes, may need whatever is
-	// free. So data can be deleted piece by piece as long as the cluster accepts the command at all. A small command
+	// free. So data can be deleted in small batches as long as the cluster accepts the command at all. A small command
 	// fits into a short segment of the log.
 	smallCommand  = 48 << 10
 	smallDeletion = 256 << 10
@@ -20,15 +20,15 @@ const (
 	maxDeletionGrowth = 64
 )
 
-// Cluster is what Claim must know about the cluster.
+// Cluster is what ReserveFor must know about the cluster.
 type Cluster struct {
 	// Members is the number of members, all of which propose commands at the same time.
 	Members int
 	Space   raft.Space
 }
 
-// Claim claims the disk space that a command needs in log and store. The caller passes the returned bytes to Release
-// once the command has its outcome.
+// ReserveFor reserves the disk space that a command needs in log and store. The caller passes the returned bytes to
+// Release once the command has its outcome.
 //
 // Commands share this member's part of the space above OutBound. Each gets at most half of what is left, so that large
 // commands cannot keep small ones out. Commands that repair the cluster never wait for others while space is low, and
@@ -37,7 +37,7 @@ type Cluster struct {
 // The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
 // fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
 // the context's.
-func (d *Disk) Claim(ctx context.Context, c *kv.Command, cluster Cluster) (bytes int64, err error) {
+func (d *Disk) ReserveFor(ctx context.Context, c *kv.Command, cluster Cluster) (bytes int64, err error) {
 	repairs := d.Store.Repairs(c)
 	bytes, deletesMany := c.DiskBytes()
 	room := d.room(d.Space.Free(), false, cluster)
@@ -57,18 +57,18 @@ func (d *Disk) Claim(ctx context.Context, c *kv.Command, cluster Cluster) (bytes
 		bytes += deletion
 	}
 
-	others := d.Space.claimed.Add(bytes) - bytes
+	others := d.Space.reserved.Add(bytes) - bytes
 	if others > 0 && bytes > (room-others)/2 && !preferred {
 		d.Release(bytes)
-		return 0, fmt.Errorf("commands in progress have claimed %d bytes of disk space: %w", others, outcome.ErrBusy)
+		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
 	}
 	return bytes, nil
 }
 
-// Release ends a claim.
-func (d *Disk) Release(bytes int64) { d.Space.claimed.Add(-bytes) }
+// Release ends a reservation.
+func (d *Disk) Release(bytes int64) { d.Space.reserved.Add(-bytes) }
 
-// room returns how many of the free bytes the commands of one kind may claim on this member.
+// room returns how many of the free bytes the commands of one kind may reserve on this member.
 func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 	room := free - d.Space.FlushBound()
 	if !repairs {
@@ -88,7 +88,7 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 }
 
 // measureDeletion returns the bytes that a command writes to delete its ranges or leases, and the room for it. Errors
-// as for Claim.
+// as for ReserveFor.
 func (d *Disk) measureDeletion(
 	ctx context.Context,
 	c *kv.Command,

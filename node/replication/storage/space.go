@@ -41,7 +41,7 @@ type Space struct {
 	low, out         atomic.Bool
 	logFull          atomic.Bool  // the log could not allocate its next segment
 	unwritten        atomic.Bool  // the log writer holds a batch for which there was no space
-	claimed          atomic.Int64 // bytes, see Disk.Claim
+	reserved         atomic.Int64 // bytes, see Disk.ReserveFor
 	measureRequested chan struct{}
 	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
 	measuredAtBytes uint64

@@ -28,7 +28,7 @@
 //
 // Space measures, and the leader decides for the cluster (raft.Space). A measurement shows a command only after it was
 // written, and a deletion writes history for every key before a compaction can free anything. So each command first
-// claims the space that it needs (Disk.Claim).
+// reserves the space that it needs (Disk.ReserveFor).
 //
 // # Copies
 //

@@ -124,7 +124,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 
 	err = t.handshaker.answer(c, &in, r, adopt)
 	if errors.Is(err, ErrRolledBack) {
-		t.checkRollbackClaim(in.Cluster, adopt, err)
+		t.checkRollbackReport(in.Cluster, adopt, err)
 	}
 	if err != nil {
 		return hello{}, err
@@ -156,10 +156,10 @@ func (t *Transport) checkBoot(dialer Identity) (refusal, error) {
 	return notRefused, nil
 }
 
-// checkRollbackClaim polls the other members because a dialer claims that this member's volume was rolled back. If the
-// claim is true, a handshake of the poll isolates this member.
-func (t *Transport) checkRollbackClaim(cluster raft.ClusterID, unjoined bool, claim error) {
-	result, _ := t.pollForDialer(cluster, raft.Question{Claim: raft.ClaimRolledBack})
+// checkRollbackReport polls the other members because a dialer reports that this member's volume was rolled back. If
+// the report is true, a handshake of the poll isolates this member.
+func (t *Transport) checkRollbackReport(cluster raft.ClusterID, unjoined bool, report error) {
+	result, _ := t.pollForDialer(cluster, raft.Question{Report: raft.ReportRolledBack})
 	if !result.alone {
 		return
 	}
@@ -167,7 +167,7 @@ func (t *Transport) checkRollbackClaim(cluster raft.ClusterID, unjoined bool, cl
 	// No other member answers. Two kinds of member then believe the dialer: one without a cluster has no data to lose,
 	// and an only voter would serve clients on its own.
 	if unjoined || isOnlyVoter(t.ctx, t.cfg.Self().Member, t.cfg.Handler) {
-		t.handleRefusal(hello{}, claim)
+		t.handleRefusal(hello{}, report)
 	}
 }
 

@@ -52,18 +52,18 @@ func (t *Transport) connect(
 	return c, answer, nil
 }
 
-// handleRefusal returns the claim about this member with which a handshake has failed, or 0. After a claim it isolates
-// this member, which may contradict votes and acknowledgements that its volume does not contain.
-func (t *Transport) handleRefusal(answer hello, err error) raft.Claim {
+// handleRefusal returns the report about this member with which a handshake has failed, or 0. After a report it
+// isolates this member, which may contradict votes and acknowledgements that its volume does not contain.
+func (t *Transport) handleRefusal(answer hello, err error) raft.Report {
 	switch {
 	case errors.Is(err, ErrRolledBack):
 		t.Isolate()
 		t.cfg.Handler.RolledBack(err)
-		return raft.ClaimRolledBack
+		return raft.ReportRolledBack
 	case answer.refusal == refusedDuplicate:
 		t.Isolate()
 		t.cfg.Handler.Copied(err)
-		return raft.ClaimCopy
+		return raft.ReportCopy
 	}
 	return 0
 }

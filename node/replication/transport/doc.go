@@ -72,8 +72,8 @@
 //
 // A member whose volume was restored from an older copy may vote twice in a term, or lack entries that it has
 // acknowledged. Peers detect this, because they remember what they have received from each member. An accepted hello of
-// any kind but 3 and 6 is followed by one recollection from the dialer, and then one from the other side. Nothing else
-// is sent before them.
+// any kind but 3 and 6 is followed by one last-seen message from the dialer, and then one from the other side. Nothing
+// else is sent before them.
 //
 //	offset size
 //	0      8    run ID of the sender
@@ -86,10 +86,10 @@
 //	            join this one, 5 a newer boot of the dialer has been seen, or another run ID in the same boot
 //	49     4    CRC-32C of all bytes before
 //
-// A member compares the recollection of its peer with its own disk. Its volume is an older copy if the peer has seen a
-// boot that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that the
-// disk did not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents which
-// reports count, and why a volume that is up to date is never rejected.
+// A member compares the last-seen message of its peer with its own disk. Its volume is an older copy if the peer has
+// seen a boot that the disk does not contain, another run ID in the same boot, or durable state of an earlier boot that
+// the disk did not hold at the start. The member then isolates itself, see Trust. PeerRecord.RecordMessage documents
+// which reports count, and why a volume that is up to date is never rejected.
 //
 // A boot counts as seen once it has accepted a connection at a known address. Before that the peer sends it nothing
 // there. An older copy that is detected by its first peer therefore leaves no trace, and the original volume can be
@@ -114,10 +114,11 @@
 // appends, commands and snapshots in the name of a member. These are obeyed, and can destroy data. The rules below
 // limit the harm of faulty, outdated and misdirected peers, and of all other frames.
 //
-// Impossible input closes its connection. A claim about this member starts a poll: the member dials all known addresses
-// and asks. A quorum must agree, without this member, before any irreversible step and before the process stops:
+// Impossible input closes its connection. A report about this member starts a poll: the member dials all known
+// addresses and asks. A quorum must agree, without this member, before any irreversible step and before the process
+// stops:
 //
-//	claim                     before that                                  with a quorum
+//	report                    before that                                  with a quorum
 //	added to a cluster        the dialer is refused                        joins
 //	removed                   nothing                                      gives up its ID
 //	volume rolled back        isolated if one known address agrees         marks the volume, stops
@@ -138,7 +139,7 @@
 //
 // # Questions (integers are little-endian)
 //
-// After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: claim
+// After the handshake of kind 5, which a dialer without a cluster may use too, the dialer sends a raft.Question: report
 // (1 byte), index (8), term (8), checksum (4), and the CRC-32C of these (4). The other side sends a raft.Answer and
 // closes the connection: verdict (1), membership in the encoding of package raft, and the CRC-32C of both (4). A member
 // with a damaged store asks a question too, before it replaces that store (package repair).
@@ -177,7 +178,7 @@
 //	3     Append            a index and b term of the previous entry, c commit index; raw entries
 //	4     AppendReply       a match index, b index and c term of the hint; flags 1 rejected
 //	5     Heartbeat         a commit index, b read round, c replicated index; flags 1 low on space, 2 out of space,
-//	                        4 diverged, 8 quiet; refs index and checksum of the state, or nil
+//	                        4 diverged, 8 no reply; refs index and checksum of the state, or nil
 //	6     HeartbeatReply    a read round, b delay; flags 1 low on space, 2 out of space; refs as in Heartbeat
 //	7     TimeoutNow
 //	8     Forward           refs and payloads of the proposals; raw one byte for each: 1 lets the data grow, 2 repairs

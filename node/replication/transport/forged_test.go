@@ -49,7 +49,7 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 	return b
 }
 
-// handshake returns a hello, and a recollection that has seen this boot of the receiver.
+// handshake returns a hello, and a last-seen message that has seen this boot of the receiver.
 func (f forger) handshake(kind byte, seenBoot uint64) []byte {
 	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 6, 6), uint64(f.as.Cluster), uint64(f.as.Member),
 		uint64(f.to.Identity.Member), uint64(f.as.Boot))
@@ -224,9 +224,9 @@ func TestForgedFrames(t *testing.T) {
 	}
 
 	for want, x := range map[string]forgedFrame{
-		`"claim"="removed"`:  {kind: 12, a: math.MaxUint64},
-		`"claim"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
-		`"claim"="diverged"`: {kind: 5, flags: 4, refs: []uint64{kv.StateHashInterval, 1}},
+		`"report"="removed"`:  {kind: 12, a: math.MaxUint64},
+		`"report"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
+		`"report"="diverged"`: {kind: 5, flags: 4, refs: []uint64{kv.StateHashInterval, 1}},
 	} {
 		nodetest.Eventually(t, "the refutation of "+want, func() error {
 			for line := range logged.Range {

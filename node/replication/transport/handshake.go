@@ -43,7 +43,7 @@ const (
 	refusedCluster
 	refusedVersion
 	refusedBusy      // for later versions: this one does not send it
-	refusedRollback  // only in a recollection
+	refusedRollback  // only in a last-seen message
 	refusedDuplicate // another process with the member ID of the dialer answers at its address
 )
 
@@ -55,7 +55,7 @@ type Identity struct {
 	Member  raft.MemberID
 	Cluster raft.ClusterID
 	Boot    raft.Boot
-	RunID   uint64 // run ID, drawn at the start of the process; sent in the recollection
+	RunID   uint64 // run ID, drawn at the start of the process; sent in the last-seen message
 	Name    string
 	// Address is the address at which peers reach the member. It is a hint.
 	Address string

@@ -42,7 +42,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 		return answer, err
 	}
 	if !isInquiry(kind) {
-		if err := h.exchangeRecollections(c, &answer); err != nil {
+		if err := h.exchangeLastSeen(c, &answer); err != nil {
 			return answer, err
 		}
 	}
@@ -70,7 +70,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 
 	if r == notRefused && !isInquiry(in.kind) {
 		var err error
-		if r, err = h.answerRecollection(c, in, adopt); err != nil {
+		if r, err = h.answerLastSeen(c, in, adopt); err != nil {
 			return err
 		}
 	}
@@ -84,7 +84,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 // joinCluster adds this member, which has no cluster yet, to the cluster of a dialer, if a quorum of that cluster
 // confirms it. A member that knows no other member can ask only the dialer, and joins.
 func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
-	result, ok := h.poll(cluster, raft.Question{Claim: raft.ClaimAdded})
+	result, ok := h.poll(cluster, raft.Question{Report: raft.ReportAdded})
 	if !result.Confirmed && !result.alone {
 		if ok {
 			h.cfg.Warn("not joining a cluster yet: no quorum confirms that it has added this member",
@@ -100,17 +100,17 @@ func (h *handshaker) joinCluster(cluster raft.ClusterID) refusal {
 	return notRefused
 }
 
-// exchangeRecollections exchanges recollections with a peer that has accepted the hello of this member, and sets the
+// exchangeLastSeen exchanges last-seen messages with a peer that has accepted the hello of this member, and sets the
 // run ID of the peer in answer. After an error nothing more may be sent on the connection.
-func (h *handshaker) exchangeRecollections(c net.Conn, answer *hello) error {
+func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 	self := h.cfg.Self()
 	known := h.records.of(answer.Member)
-	mine := recollection{RunID: self.RunID, Record: known}
+	mine := lastSeen{RunID: self.RunID, Record: known}
 	if _, err := c.Write(mine.encode()); err != nil {
 		return err
 	}
 
-	theirs, err := h.readRecollectionOf(c, &answer.Identity)
+	theirs, err := h.readLastSeenOf(c, &answer.Identity)
 	if err != nil {
 		return err
 	}
@@ -127,15 +127,15 @@ func (h *handshaker) exchangeRecollections(c net.Conn, answer *hello) error {
 	return nil
 }
 
-// answerRecollection exchanges recollections with a dialer whose hello this member has accepted. This member answers
-// last and has both recollections. It therefore decides here whether to refuse the dialer, or whether to join its
+// answerLastSeen exchanges last-seen messages with a dialer whose hello this member has accepted. This member answers
+// last and has both last-seen messages. It therefore decides here whether to refuse the dialer, or whether to join its
 // cluster if adopt is set. After an error nothing more may be sent or read on the connection.
-func (h *handshaker) answerRecollection(c net.Conn, in *hello, adopt bool) (refusal, error) {
-	if _, err := h.readRecollectionOf(c, &in.Identity); err != nil {
+func (h *handshaker) answerLastSeen(c net.Conn, in *hello, adopt bool) (refusal, error) {
+	if _, err := h.readLastSeenOf(c, &in.Identity); err != nil {
 		return notRefused, err
 	}
 
-	mine := recollection{RunID: h.cfg.Self().RunID, Record: h.records.of(in.Member)}
+	mine := lastSeen{RunID: h.cfg.Self().RunID, Record: h.records.of(in.Member)}
 	switch {
 	case mine.Record.Supersedes(in.Identity):
 		mine.Refusal = refusedRollback
@@ -147,10 +147,10 @@ func (h *handshaker) answerRecollection(c net.Conn, in *hello, adopt bool) (refu
 	return mine.Refusal, err
 }
 
-// readRecollectionOf reads the recollection of a peer and sets its run ID. The error matches ErrRolledBack if the peer
+// readLastSeenOf reads the last-seen message of a peer and sets its run ID. The error matches ErrRolledBack if the peer
 // has seen a newer state of this member than its volume holds.
-func (h *handshaker) readRecollectionOf(c net.Conn, peer *Identity) (recollection, error) {
-	theirs, err := readRecollection(c)
+func (h *handshaker) readLastSeenOf(c net.Conn, peer *Identity) (lastSeen, error) {
+	theirs, err := readLastSeen(c)
 	if err != nil {
 		return theirs, err
 	}

@@ -6,24 +6,24 @@ import (
 	"io"
 )
 
-// recollection is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver.
+// lastSeen is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver.
 // The fields are sent in this order.
-type recollection struct {
+type lastSeen struct {
 	RunID   uint64
 	Record  PeerRecord
 	Refusal refusal // in the answer only
 }
 
-const recollectionSize = 53
+const lastSeenSize = 53
 
-func (r *recollection) encode() []byte {
-	b := make([]byte, recollectionSize-4, recollectionSize)
+func (r *lastSeen) encode() []byte {
+	b := make([]byte, lastSeenSize-4, lastSeenSize)
 	_, _ = binary.Encode(b, binary.LittleEndian, r) // fails only if b is too small
 	return appendSum(b)
 }
 
-func readRecollection(r io.Reader) (in recollection, err error) {
-	b := make([]byte, recollectionSize)
+func readLastSeen(r io.Reader) (in lastSeen, err error) {
+	b := make([]byte, lastSeenSize)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return in, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}

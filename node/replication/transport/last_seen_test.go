@@ -41,8 +41,8 @@ func TestGoldenHello(t *testing.T) {
 	}
 }
 
-func TestGoldenRecollection(t *testing.T) {
-	r := recollection{
+func TestGoldenLastSeen(t *testing.T) {
+	r := lastSeen{
 		RunID:   6,
 		Record:  PeerRecord{Boot: 7, RunID: 8, Reported: ReportedState{Boot: 10, Term: 11, DurableIndex: 12}},
 		Refusal: refusedRollback,
@@ -52,29 +52,29 @@ func TestGoldenRecollection(t *testing.T) {
 		"0c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the recollection has changed (version 6 is frozen): %s", got)
+		t.Errorf("the last-seen message has changed (version 6 is frozen): %s", got)
 	}
-	if got, err := readRecollection(bytes.NewReader(b)); err != nil || got != r {
+	if got, err := readLastSeen(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
 	}
 
 	for i := range b {
 		flipped := bytes.Clone(b)
 		flipped[i] ^= 1
-		if _, err := readRecollection(bytes.NewReader(flipped)); !errors.Is(err, ErrHandshake) {
+		if _, err := readLastSeen(bytes.NewReader(flipped)); !errors.Is(err, ErrHandshake) {
 			t.Errorf("byte %d is changed: %v", i, err)
 		}
 	}
 }
 
-func FuzzRecollection(f *testing.F) {
-	r := recollection{
+func FuzzLastSeen(f *testing.F) {
+	r := lastSeen{
 		RunID:  1,
 		Record: PeerRecord{Boot: 5, RunID: 6, Reported: ReportedState{Boot: 7, Term: 8, DurableIndex: 9}},
 	}
 	f.Add(r.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		r, err := readRecollection(bytes.NewReader(b))
+		r, err := readLastSeen(bytes.NewReader(b))
 		switch {
 		case err != nil && !errors.Is(err, ErrHandshake):
 			t.Fatalf("error %v does not match %v", err, ErrHandshake)
@@ -262,9 +262,9 @@ func TestNoCommonVersion(t *testing.T) {
 	}
 }
 
-// TestRecollectionComesFirst: no message is accepted before the recollection of the dialer. A
+// TestLastSeenComesFirst: no message is accepted before the last-seen message of the dialer. A
 // dialer is refused if a later boot of it has been seen.
-func TestRecollectionComesFirst(t *testing.T) {
+func TestLastSeenComesFirst(t *testing.T) {
 	a := start(t, Identity{
 		Member:  1,
 		Cluster: 9,
@@ -275,22 +275,22 @@ func TestRecollectionComesFirst(t *testing.T) {
 
 	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
 	c := dialHello(t, a)
-	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, recollectionSize))); err != nil {
+	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, lastSeenSize))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); err == nil {
-		t.Error("received an answer without a recollection")
+		t.Error("received an answer without a last-seen message")
 	}
 
 	c = dialHello(t, a)
-	stale := recollection{RunID: 40}
+	stale := lastSeen{RunID: 40}
 	if _, err := c.Write(stale.encode()); err != nil {
 		t.Fatal(err)
 	}
 
-	r, err := readRecollection(c)
+	r, err := readLastSeen(c)
 	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Boot != 5 {
-		t.Errorf("recollection %+v, %v", r, err)
+		t.Errorf("last-seen message %+v, %v", r, err)
 	}
 
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already

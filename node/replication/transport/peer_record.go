@@ -145,8 +145,8 @@ func (r *records) of(id raft.MemberID) PeerRecord {
 }
 
 // update records that a member takes part in the cluster, and what its messages have reported. Its boot must have
-// answered at a known address. A peer that sends messages has not been rejected by the recollection of this member.
-// Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
+// answered at a known address. A peer that sends messages has not been rejected by the last-seen message of this
+// member. Nothing is recorded of an older copy that was rejected, so that the original volume can still be used.
 func (r *records) update(from Identity, reported ReportedState) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -24,9 +24,9 @@ const (
 	maxAnswerSize = 1 << 20
 )
 
-// PollResult is what the other members say about a claim.
+// PollResult is what the other members say about a report.
 type PollResult struct {
-	// Supported: at least one member says that the claim is true. Denied: at least one says that it is false.
+	// Supported: at least one member says that the report is true. Denied: at least one says that it is false.
 	Supported, Denied bool
 	// DeniedBy are those that say that it is false.
 	DeniedBy []raft.MemberID
@@ -38,14 +38,14 @@ type PollResult struct {
 	alone bool // discovery works, and no other member of any cluster answers at a known address
 }
 
-// Poll asks the members at all known addresses whether a claim is true. own is the membership in force on this member.
+// Poll asks the members at all known addresses whether a report is true. own is the membership in force on this member.
 // Poll also works after Isolate.
 func (t *Transport) Poll(ctx context.Context, q raft.Question, own raft.Membership) PollResult {
 	p := poll{t: t, cluster: t.cfg.Self().Cluster, question: q, own: own}
 	return p.run(ctx)
 }
 
-// pollForDialer polls because of a claim on an accepted connection. Only one such poll runs at a time, so that dialers
+// pollForDialer polls because of a report on an accepted connection. Only one such poll runs at a time, so that dialers
 // cannot use up the file descriptors. ok is false if another one runs: a real member dials again.
 func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (result PollResult, ok bool) {
 	if !t.polling.TryLock() {
@@ -113,8 +113,8 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 // whose store is outdated, may not have the current membership. It uses the one in the reply, and asks those members,
 // too.
 func (p *poll) askVoters(ctx context.Context, r reply) raft.Membership {
-	mayBeOutdated := []raft.Claim{raft.ClaimAdded, raft.ClaimRemoved, raft.ClaimStoreReplaceable}
-	if !slices.Contains(mayBeOutdated, p.question.Claim) {
+	mayBeOutdated := []raft.Report{raft.ReportAdded, raft.ReportRemoved, raft.ReportStoreReplaceable}
+	if !slices.Contains(mayBeOutdated, p.question.Report) {
 		return p.own
 	}
 
@@ -178,7 +178,7 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 
 	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
 	if err != nil {
-		if p.t.handleRefusal(peer, err) == p.question.Claim {
+		if p.t.handleRefusal(peer, err) == p.question.Report {
 			r.Verdict = raft.VerdictYes
 		}
 		return r
@@ -213,7 +213,7 @@ func answerQuestion(ctx context.Context, c net.Conn, from raft.MemberID, h Handl
 }
 
 func encodeQuestion(q raft.Question) []byte {
-	b := binary.LittleEndian.AppendUint64([]byte{byte(q.Claim)}, uint64(q.Index))
+	b := binary.LittleEndian.AppendUint64([]byte{byte(q.Report)}, uint64(q.Index))
 	b = binary.LittleEndian.AppendUint64(b, uint64(q.Term))
 	return appendSum(binary.LittleEndian.AppendUint32(b, q.Sum))
 }
@@ -225,10 +225,10 @@ func readQuestion(r io.Reader) (raft.Question, error) {
 	}
 	le := binary.LittleEndian
 	return raft.Question{
-		Claim: raft.Claim(b[0]),
-		Index: raft.Index(le.Uint64(b[1:])),
-		Term:  raft.Term(le.Uint64(b[9:])),
-		Sum:   le.Uint32(b[17:]),
+		Report: raft.Report(b[0]),
+		Index:  raft.Index(le.Uint64(b[1:])),
+		Term:   raft.Term(le.Uint64(b[9:])),
+		Sum:    le.Uint32(b[17:]),
 	}, checkSum(b)
 }
 

@@ -39,30 +39,30 @@ func TestPoll(t *testing.T) {
 		unknown = raft.VerdictUnknown
 	)
 	for name, c := range map[string]struct {
-		claim              raft.Claim
+		report             raft.Report
 		verdicts           [2]raft.Verdict
 		theirs             raft.Membership
 		confirmed, refuted bool
 	}{
-		"both agree":    {raft.ClaimDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
-		"one agrees":    {raft.ClaimDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
-		"they disagree": {raft.ClaimDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
+		"both agree":    {raft.ReportDiverged, [2]raft.Verdict{yes, yes}, votersOf(1, 2, 3), true, false},
+		"one agrees":    {raft.ReportDiverged, [2]raft.Verdict{yes, unknown}, votersOf(2), false, false},
+		"they disagree": {raft.ReportDiverged, [2]raft.Verdict{yes, no}, votersOf(1, 2, 3), false, false},
 		"one denies": {
-			raft.ClaimDiverged,
+			raft.ReportDiverged,
 			[2]raft.Verdict{unknown, no},
 			votersOf(1, 2, 3),
 			false,
 			true,
 		},
-		"none knows": {raft.ClaimDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
+		"none knows": {raft.ReportDiverged, [2]raft.Verdict{}, votersOf(1, 2, 3), false, false},
 		"one of two remaining members": {
-			raft.ClaimRemoved,
+			raft.ReportRemoved,
 			[2]raft.Verdict{yes, unknown},
 			votersOf(2, 3),
 			false,
 			false,
 		},
-		"the only remaining member": {raft.ClaimRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
+		"the only remaining member": {raft.ReportRemoved, [2]raft.Verdict{yes, unknown}, votersOf(2), true, false},
 	} {
 		a := start(t, Identity{Member: 1, Cluster: 9, Boot: 1}, nil)
 		for i, verdict := range c.verdicts {
@@ -70,7 +70,7 @@ func TestPoll(t *testing.T) {
 			x.answer.Store(&raft.Answer{Verdict: verdict, Membership: c.theirs})
 			a.know(x.self().Member, x.address)
 		}
-		got := a.Poll(t.Context(), raft.Question{Claim: c.claim}, votersOf(1, 2, 3))
+		got := a.Poll(t.Context(), raft.Question{Report: c.report}, votersOf(1, 2, 3))
 		if got.Confirmed != c.confirmed || got.Refuted != c.refuted {
 			t.Errorf("%s: %+v", name, got)
 		}
@@ -134,8 +134,8 @@ func TestBootJump(t *testing.T) {
 	}
 }
 
-// TestClaimFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
-func TestClaimFromAnUnknownAddress(t *testing.T) {
+// TestReportFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
+func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
 	liar.handshaker.records.update(Identity{Member: 2, Boot: 99}, ReportedState{})
 	b.know(1)
@@ -148,7 +148,7 @@ func TestClaimFromAnUnknownAddress(t *testing.T) {
 }
 
 func TestGoldenQuestion(t *testing.T) {
-	b := encodeQuestion(raft.Question{Claim: raft.ClaimConflict, Index: 4, Term: 5, Sum: 6})
+	b := encodeQuestion(raft.Question{Report: raft.ReportConflict, Index: 4, Term: 5, Sum: 6})
 	if got := hex.EncodeToString(b[:questionSize-4]); got != "030400000000000000050000000000000006000000" {
 		t.Errorf("the question has changed (version 5 is frozen): %s", got)
 	}
@@ -156,7 +156,7 @@ func TestGoldenQuestion(t *testing.T) {
 
 func FuzzQuestionAndAnswer(f *testing.F) {
 	for _, b := range [][]byte{
-		encodeQuestion(raft.Question{Claim: 1, Index: 2, Term: 3, Sum: 4}),
+		encodeQuestion(raft.Question{Report: 1, Index: 2, Term: 3, Sum: 4}),
 		encodeAnswer(raft.Answer{Verdict: 1, Membership: votersOf(1, 2)}),
 	} {
 		f.Add(b[:len(b)-4])

@@ -217,7 +217,7 @@ func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 		return nil
 	}
 
-	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Claim: raft.ClaimTerm, Term: m.Term})
+	result, ok := r.t.pollForDialer(r.from.Cluster, raft.Question{Report: raft.ReportTerm, Term: m.Term})
 	plausible := ok && !result.Denied && m.Term < maxUnconfirmedTerm
 	if result.Supported || plausible {
 		r.confirmedTerm = m.Term

@@ -19,12 +19,12 @@ import (
 func dialMessages(t *testing.T, to *testMember) net.Conn {
 	t.Helper()
 	c := dialHello(t, to)
-	mine := recollection{RunID: 20}
+	mine := lastSeen{RunID: 20}
 	if _, err := c.Write(mine.encode()); err != nil {
 		t.Fatal(err)
 	}
-	if theirs, err := readRecollection(c); err != nil || theirs.Refusal != notRefused {
-		t.Fatalf("recollection %+v, %v", theirs, err)
+	if theirs, err := readLastSeen(c); err != nil || theirs.Refusal != notRefused {
+		t.Fatalf("last-seen message %+v, %v", theirs, err)
 	}
 	return c
 }
@@ -134,7 +134,7 @@ func FuzzHandshake(f *testing.F) {
 			intended: 1,
 		}).encode()
 		for _, seen := range []raft.Boot{0, 99} {
-			r := (&recollection{Record: PeerRecord{Boot: seen}}).encode()
+			r := (&lastSeen{Record: PeerRecord{Boot: seen}}).encode()
 			f.Add(h[:len(h)-4], r[:len(r)-4], frames(f, pingFrame(framePing, 1, 1)))
 			f.Add(h[:len(h)-4], r[:len(r)-4], encodeQuestion(raft.Question{}))
 		}

@@ -63,7 +63,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	if st.State == admin.StateRemoved {
 		st.Problem = "the cluster has removed this member: restart the process, and it gets a new member ID"
 	}
-	if isolation := m.Membership.Claims.Isolation.Load(); isolation != nil {
+	if isolation := m.Membership.PendingReports.Isolation.Load(); isolation != nil {
 		st.Problem = isolation.Problem
 	}
 	if st.State == admin.StateCorrupt || st.State == admin.StateCopied {
@@ -148,13 +148,13 @@ func (m Member) snapshotStreams() (all []admin.SnapshotStream) {
 }
 
 func (m Member) state() admin.State {
-	isolation := m.Membership.Claims.Isolation.Load()
+	isolation := m.Membership.PendingReports.Isolation.Load()
 	switch {
 	case m.Runner.Status().Removed:
 		return admin.StateRemoved
-	case isolation != nil && isolation.Claim == raft.ClaimRolledBack:
+	case isolation != nil && isolation.Report == raft.ReportRolledBack:
 		return admin.StateCorrupt
-	case isolation != nil && isolation.Claim == raft.ClaimCopy:
+	case isolation != nil && isolation.Report == raft.ReportCopy:
 		return admin.StateCopied
 	case m.Membership.Local.Cluster() == 0:
 		return admin.StateUnjoined
