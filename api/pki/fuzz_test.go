@@ -18,7 +18,7 @@ func FuzzPEM(f *testing.F) {
 	f.Add(ca.Cert[:len(ca.Cert)/2], ca.Key)
 
 	f.Fuzz(func(t *testing.T, cert, key []byte) {
-		if r, err := ParseRoot(KeyPair{Cert: cert, Key: key}); err == nil && !r.Certificate.IsCA {
+		if r, err := ParseCA(KeyPair{Cert: cert, Key: key}); err == nil && !r.Certificate.IsCA {
 			t.Error("a leaf is accepted as a CA")
 		}
 

@@ -35,9 +35,9 @@ type Grants struct {
 	Last uint64 `json:"last"`
 	// Holders has the numbers that are in force. Members do not interpret its keys.
 	Holders map[string]uint64 `json:"holders"`
-	// WithdrawnRoots are the fingerprints of CAs that were removed from the spec. Members close the connections of
+	// WithdrawnCAs are the fingerprints of CAs that were removed from the spec. Members close the connections of
 	// their certificates, unlike after a rotation.
-	WithdrawnRoots []string `json:"withdrawnRoots,omitempty"`
+	WithdrawnCAs []string `json:"withdrawnRoots,omitempty"`
 }
 
 // ParseGrants parses the file FileClientGrants, which may be empty. The error comes from json.Unmarshal.
@@ -68,7 +68,7 @@ func (g Grants) prefix() string { return "grant " + g.Series + "-" }
 // Check returns ErrGrantEnded if a certificate of the chain has a grant that has ended, or is a withdrawn CA.
 func (g Grants) Check(chain []*x509.Certificate) error {
 	for _, c := range chain {
-		withdrawn := len(g.WithdrawnRoots) > 0 && slices.Contains(g.WithdrawnRoots, Fingerprint(c))
+		withdrawn := len(g.WithdrawnCAs) > 0 && slices.Contains(g.WithdrawnCAs, Fingerprint(c))
 		if withdrawn || slices.ContainsFunc(c.Subject.OrganizationalUnit, g.hasEnded) {
 			return ErrGrantEnded
 		}

@@ -21,16 +21,16 @@ const Backdate = 2 * time.Minute
 // KeyPair is a certificate and its private key, both in PEM.
 type KeyPair struct{ Cert, Key []byte }
 
-// Root is a certificate authority with its private key.
-type Root struct {
+// CA is a certificate authority with its private key.
+type CA struct {
 	KeyPair
 	Certificate *x509.Certificate
 	key         crypto.PrivateKey
 }
 
-// NewRoot creates a self-signed CA with a new ECDSA P-256 key. It expires at now + lifetime. It fails only if
+// NewCA creates a self-signed CA with a new ECDSA P-256 key. It expires at now + lifetime. It fails only if
 // crypto/x509 cannot encode these values.
-func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) {
+func NewCA(name string, now time.Time, lifetime time.Duration) (*CA, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
 		return nil, err
@@ -50,11 +50,11 @@ func NewRoot(name string, now time.Time, lifetime time.Duration) (*Root, error) 
 	if err != nil {
 		return nil, err
 	}
-	return ParseRoot(KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM})
+	return ParseCA(KeyPair{Cert: EncodeCertificates(cert), Key: keyPEM})
 }
 
-// ParseRoot parses a CA. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
-func ParseRoot(pair KeyPair) (*Root, error) {
+// ParseCA parses a CA. It fails if the key does not belong to the certificate, or the certificate is not a CA's.
+func ParseCA(pair KeyPair) (*CA, error) {
 	parsed, err := tls.X509KeyPair(pair.Cert, pair.Key)
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func ParseRoot(pair KeyPair) (*Root, error) {
 	if !parsed.Leaf.IsCA {
 		return nil, fmt.Errorf("certificate %q is not a CA certificate", parsed.Leaf.Subject)
 	}
-	return &Root{KeyPair: pair, Certificate: parsed.Leaf, key: parsed.PrivateKey}, nil
+	return &CA{KeyPair: pair, Certificate: parsed.Leaf, key: parsed.PrivateKey}, nil
 }
 
 // Leaf describes the holder of a certificate.
@@ -79,7 +79,7 @@ type Leaf struct {
 }
 
 // Issue creates an ECDSA P-256 key and a certificate for it, as Sign does. It fails like Sign.
-func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, error) {
+func (r *CA) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair, error) {
 	key, keyPEM, err := newKey()
 	if err != nil {
 		return KeyPair{}, err
@@ -93,7 +93,7 @@ func (r *Root) Issue(leaf Leaf, now time.Time, lifetime time.Duration) (KeyPair,
 
 // Sign creates a certificate for a public key. It expires at now + lifetime, or with the CA if that is earlier. It
 // fails if the type of the key is not supported, or if a name cannot be encoded.
-func (r *Root) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
+func (r *CA) Sign(leaf Leaf, key crypto.PublicKey, now time.Time, lifetime time.Duration) (*x509.Certificate, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: leaf.CommonName},
 		KeyUsage:              x509.KeyUsageDigitalSignature,

@@ -18,9 +18,9 @@ func must[T any](v T, err error) T {
 }
 
 // testCA returns a new CA. All have the same name, as during a rotation.
-func testCA() *Root { return must(NewRoot("root", issuedAt, 24*time.Hour)) }
+func testCA() *CA { return must(NewCA("root", issuedAt, 24*time.Hour)) }
 
-func chainOf(r *Root, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
+func chainOf(r *CA, leaf Leaf, lifetime time.Duration) []*x509.Certificate {
 	return must(ParseCertificates(must(r.Issue(leaf, issuedAt, lifetime)).Cert))
 }
 
@@ -29,7 +29,7 @@ func TestVerify(t *testing.T) {
 	two := testCA()
 	untrusted := testCA()
 	member := Identity{"ns.a", RoleMember}
-	of := func(r *Root, id Identity) []*x509.Certificate { return chainOf(r, Leaf{URI: id.URI()}, time.Hour) }
+	of := func(r *CA, id Identity) []*x509.Certificate { return chainOf(r, Leaf{URI: id.URI()}, time.Hour) }
 
 	for name, c := range map[string]struct {
 		chain []*x509.Certificate
@@ -103,7 +103,7 @@ func TestParse(t *testing.T) {
 		"another key": {one.Cert, two.Key},
 		"a leaf":      must(one.Issue(Leaf{}, issuedAt, time.Hour)),
 	} {
-		if _, err := ParseRoot(pair); err == nil {
+		if _, err := ParseCA(pair); err == nil {
 			t.Errorf("%s: accepted as a CA", name)
 		}
 	}

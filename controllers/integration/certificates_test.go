@@ -208,7 +208,7 @@ func TestSecretProblemsStopNoRescue(t *testing.T) {
 		t.Error("the operator has changed a Secret of another owner")
 	}
 
-	ca, err := pki.NewRoot("company", time.Now(), time.Hour)
+	ca, err := pki.NewCA("company", time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -54,7 +54,7 @@ func serverTLS(dir string) (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13}
 	if dir == "" {
 		const lifetime = 10 * 365 * 24 * time.Hour // the key exists only as long as the process
-		self, err := pki.NewRoot("raftsman-operator", time.Now(), lifetime)
+		self, err := pki.NewCA("raftsman-operator", time.Now(), lifetime)
 		if err != nil {
 			return nil, err
 		}

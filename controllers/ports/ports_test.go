@@ -139,7 +139,7 @@ func TestCertificateDirectory(t *testing.T) {
 	}
 
 	write := func(name string) {
-		pair, err := pki.NewRoot(name, time.Now(), time.Hour)
+		pair, err := pki.NewCA(name, time.Now(), time.Hour)
 		if err == nil {
 			err = errors.Join(os.WriteFile(filepath.Join(dir, "tls.crt"), pair.Cert, 0o600),
 				os.WriteFile(filepath.Join(dir, "tls.key"), pair.Key, 0o600))

@@ -186,7 +186,7 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 // sign sets the certificate of a request. It takes nothing but the public key from the PKCS #10 request. The API server
 // has checked the type of this key, and that the kubelet holds it.
 func sign(
-	r *certificatesv1.PodCertificateRequest, ca *pki.Root, leaf pki.Leaf, lifetime time.Duration, now time.Time,
+	r *certificatesv1.PodCertificateRequest, ca *pki.CA, leaf pki.Leaf, lifetime time.Duration, now time.Time,
 ) error {
 	stub, err := x509.ParseCertificateRequest(r.Spec.StubPKCS10Request)
 	if err != nil {

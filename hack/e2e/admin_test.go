@@ -50,7 +50,7 @@ func (c cluster) operatorCertificate(ctx context.Context) (pki.KeyPair, error) {
 		return pki.KeyPair{}, err
 	}
 
-	root, err := pki.ParseRoot(pki.KeyPair{Cert: roots["member-root.crt"], Key: roots["member-root.key"]})
+	root, err := pki.ParseCA(pki.KeyPair{Cert: roots["member-root.crt"], Key: roots["member-root.key"]})
 	if err != nil {
 		return pki.KeyPair{}, err
 	}

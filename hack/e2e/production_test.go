@@ -111,7 +111,7 @@ func (c cluster) productionRelease(t *testing.T) productionRelease {
 	text, readErr := os.ReadFile(filepath.Join(c.repo, "config/samples/production.yaml"))
 	identity, identityErr := age.GenerateX25519Identity()
 	signingKey, _, signingErr := pki.NewSigningKey()
-	root, rootErr := pki.NewRoot("company", time.Now(), 24*time.Hour)
+	root, rootErr := pki.NewCA("company", time.Now(), 24*time.Hour)
 	if err := errors.Join(readErr, identityErr, signingErr, rootErr); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 
 // Authority is a certificate authority. Its leaves are valid for an hour from IssueTime.
 type Authority struct {
-	*pki.Root
+	*pki.CA
 	IssueTime time.Time
 	t         testing.TB
 }
@@ -25,14 +25,14 @@ type Authority struct {
 // NewAuthority creates a CA with the given common name.
 func NewAuthority(t testing.TB, name string) *Authority {
 	t.Helper()
-	ca, err := pki.NewRoot(name, time.Now().Add(-24*time.Hour), 48*time.Hour)
+	ca, err := pki.NewCA(name, time.Now().Add(-24*time.Hour), 48*time.Hour)
 	NoError(t, err)
-	return &Authority{Root: ca, IssueTime: time.Now(), t: t}
+	return &Authority{CA: ca, IssueTime: time.Now(), t: t}
 }
 
 // Expired returns the same authority, but the leaves that it signs have expired.
 func (a *Authority) Expired() *Authority {
-	return &Authority{Root: a.Root, IssueTime: time.Now().Add(-2 * time.Hour), t: a.t}
+	return &Authority{CA: a.CA, IssueTime: time.Now().Add(-2 * time.Hour), t: a.t}
 }
 
 // Sign returns a certificate and its key as PEM.
@@ -150,21 +150,21 @@ func (c *Cluster) RequireCertificates() func(user string) *tls.Config {
 //	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
 type TLSCluster struct {
 	*Cluster
-	MemberRoot *Authority
-	ClientRoot *Authority
-	Files      map[string][]byte // what Publish writes, by file name
+	MemberCA *Authority
+	ClientCA *Authority
+	Files    map[string][]byte // what Publish writes, by file name
 }
 
 // NewTLSCluster returns a cluster with new CAs and without members.
 func NewTLSCluster(t testing.TB) *TLSCluster {
 	t.Helper()
 	c := &TLSCluster{
-		Cluster:    NewCluster(t),
-		MemberRoot: NewAuthority(t, "members"),
-		ClientRoot: NewAuthority(t, "clients"),
+		Cluster:  NewCluster(t),
+		MemberCA: NewAuthority(t, "members"),
+		ClientCA: NewAuthority(t, "clients"),
 	}
-	c.Files = map[string][]byte{pki.FileMemberCA: c.MemberRoot.Cert, pki.FileClientCA: c.ClientRoot.Cert}
-	c.Renew(c.MemberRoot, c.ClientRoot)
+	c.Files = map[string][]byte{pki.FileMemberCA: c.MemberCA.Cert, pki.FileClientCA: c.ClientCA.Cert}
+	c.Renew(c.MemberCA, c.ClientCA)
 	return c
 }
 

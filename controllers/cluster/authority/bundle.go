@@ -48,7 +48,7 @@ func (b bundle) index(cert []byte) int {
 }
 
 // isEstablished reports whether the certificates of a CA may be used.
-func (b bundle) isEstablished(ca *pki.Root) bool {
+func (b bundle) isEstablished(ca *pki.CA) bool {
 	return b.established().index(pki.EncodeCertificates(ca.Certificate)) >= 0
 }
 

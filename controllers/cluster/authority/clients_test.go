@@ -98,7 +98,7 @@ func TestPasswordsLeaveRequireWithAuthentication(t *testing.T) {
 func (w *world) tenant() Data {
 	w.t.Helper()
 	first := pki.EncodeCertificates(parse(w.client[keyCA])[0])
-	ca, err := pki.ParseRoot(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
+	ca, err := pki.ParseCA(pki.KeyPair{Cert: first, Key: w.client[keyCAKey]})
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 const (
 	// seriesLength is the number of random characters in pki.Grants.Series: 60 bits.
 	seriesLength = 12
-	// maxWithdrawnCAs bounds pki.Grants.WithdrawnRoots. A member needs an entry only until it has loaded it once.
+	// maxWithdrawnCAs bounds pki.Grants.WithdrawnCAs. A member needs an entry only until it has loaded it once.
 	maxWithdrawnCAs = 256
 )
 
@@ -80,7 +80,7 @@ func (s *State) hasUnwantedGrant(in Input) bool {
 
 // withdrawCAs removes CAs of clients at once, and makes the members close the connections of their certificates.
 func (s *State) withdrawCAs(matches func(trustedCA) bool) {
-	withdrawn := slices.Clone(s.Grants.WithdrawnRoots)
+	withdrawn := slices.Clone(s.Grants.WithdrawnCAs)
 	for _, r := range s.ClientCA {
 		if !matches(r) {
 			continue
@@ -92,17 +92,17 @@ func (s *State) withdrawCAs(matches func(trustedCA) bool) {
 	}
 
 	s.ClientCA = slices.DeleteFunc(s.ClientCA, matches)
-	s.Grants.WithdrawnRoots = withdrawn[max(len(withdrawn)-maxWithdrawnCAs, 0):]
+	s.Grants.WithdrawnCAs = withdrawn[max(len(withdrawn)-maxWithdrawnCAs, 0):]
 }
 
 // readmitCAs ends the withdrawal of the CAs that are trusted again.
 func (s *State) readmitCAs() {
-	withdrawn := slices.Clone(s.Grants.WithdrawnRoots)
+	withdrawn := slices.Clone(s.Grants.WithdrawnCAs)
 	for _, c := range parse(s.ClientCA.PEM()) {
 		fingerprint := pki.Fingerprint(c)
 		withdrawn = slices.DeleteFunc(withdrawn, func(w string) bool { return w == fingerprint })
 	}
-	s.Grants.WithdrawnRoots = withdrawn
+	s.Grants.WithdrawnCAs = withdrawn
 }
 
 // revocationWaitsFor returns why members may still accept a certificate that the spec revokes; empty if none does. A

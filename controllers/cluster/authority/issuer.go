@@ -48,14 +48,14 @@ func overdue(c *x509.Certificate, now time.Time) bool {
 
 // issuer is the CA that signs and, in the first step of a rotation, its successor.
 type issuer struct {
-	CA   *pki.Root   `json:"-"`
+	CA   *pki.CA     `json:"-"`
 	Next certificate `json:"next,omitzero"`
 }
 
 // newCA creates a CA. Its name contains the time, because some TLS libraries try only the first CA of a name.
-func newCA(in Input, purpose string) (*pki.Root, error) {
+func newCA(in Input, purpose string) (*pki.CA, error) {
 	name := fmt.Sprintf("Raftsman %s CA %s", purpose, in.Now.Format(time.RFC3339Nano))
-	return pki.NewRoot(name, in.Now, rootLifetime(in.Cluster))
+	return pki.NewCA(name, in.Now, rootLifetime(in.Cluster))
 }
 
 // rotate creates a successor if it is requested or due. The successor signs once it is established in all bundles, or
@@ -71,7 +71,7 @@ func (i *issuer) rotate(in Input, purpose string, requested bool, bundles ...bun
 		return nil
 	}
 
-	next, err := pki.ParseRoot(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
+	next, err := pki.ParseCA(pki.KeyPair{Cert: i.Next.Cert, Key: i.Next.Key})
 	if requested || err != nil || !usable(next.Certificate) {
 		if next, err = newCA(in, purpose); err != nil {
 			return err

@@ -17,7 +17,7 @@ import (
 )
 
 // newCA returns a CA that may sign other CAs. It is self-signed if parent is nil.
-func (w *world) newCA(name string, parent *pki.Root) *pki.Root {
+func (w *world) newCA(name string, parent *pki.CA) *pki.CA {
 	w.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -41,7 +41,7 @@ func (w *world) newCA(name string, parent *pki.Root) *pki.Root {
 
 	cert, certErr := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), signer)
 	der, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	ca, parseErr := pki.ParseRoot(pki.KeyPair{
+	ca, parseErr := pki.ParseCA(pki.KeyPair{
 		Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}),
 		Key:  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
 	})

@@ -27,7 +27,7 @@ func (s *State) rotateShared(in Input, requested bool) (err error) {
 	}
 
 	i := issuer{Next: s.Shared.Next}
-	if i.CA, err = pki.ParseRoot(pki.KeyPair{Cert: s.Shared.CA.Cert, Key: s.Shared.CA.Key}); err == nil {
+	if i.CA, err = pki.ParseCA(pki.KeyPair{Cert: s.Shared.CA.Cert, Key: s.Shared.CA.Key}); err == nil {
 		err = i.rotate(in, "shared", requested, s.ClientCA)
 	} else {
 		i.CA, err = newCA(in, "shared")

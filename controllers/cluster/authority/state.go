@@ -73,8 +73,8 @@ func Decode(data Data) *State {
 		return nil
 	}
 	var memberErr, clientErr error
-	s.MemberIssuer.CA, memberErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyMemberCA], Key: data[keyMemberCAKey]})
-	s.ClientIssuer.CA, clientErr = pki.ParseRoot(pki.KeyPair{Cert: data[keyClientCA], Key: data[keyClientCAKey]})
+	s.MemberIssuer.CA, memberErr = pki.ParseCA(pki.KeyPair{Cert: data[keyMemberCA], Key: data[keyMemberCAKey]})
+	s.ClientIssuer.CA, clientErr = pki.ParseCA(pki.KeyPair{Cert: data[keyClientCA], Key: data[keyClientCAKey]})
 	if memberErr != nil || clientErr != nil {
 		return nil
 	}

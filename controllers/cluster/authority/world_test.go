@@ -231,7 +231,7 @@ func (w *world) wantOnlyNewCAs(old Data) {
 // foreignSecret returns a Secret with a new CA, as cert-manager writes it.
 func (w *world) foreignSecret(leaf pki.Leaf, lifetime time.Duration) Data {
 	w.t.Helper()
-	ca, err := pki.NewRoot("company", w.Now, 3650*day)
+	ca, err := pki.NewCA("company", w.Now, 3650*day)
 	if err != nil {
 		w.t.Fatal(err)
 	}

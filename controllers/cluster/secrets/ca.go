@@ -67,7 +67,7 @@ func getCASecret(
 // grant yet, and another error if their Secret cannot be read or has another owner.
 func PodIssuer(
 	ctx context.Context, live client.Reader, namespace string, c *api.RaftCluster, account pki.ServiceAccount,
-) (*pki.Root, pki.Leaf, error) {
+) (*pki.CA, pki.Leaf, error) {
 	secret, err := getCASecret(ctx, live, namespace, client.ObjectKeyFromObject(c))
 	if err != nil {
 		return nil, pki.Leaf{}, err

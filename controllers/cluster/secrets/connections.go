@@ -44,7 +44,7 @@ type httpClient struct {
 
 // memberCAs is the part of a state that connections to the members need. The zero value stands for none.
 type memberCAs struct {
-	issuer *pki.Root
+	issuer *pki.CA
 	// trusted stays in PEM: it may have the user's CAs, which take several times the memory when they are parsed.
 	trusted []byte
 }

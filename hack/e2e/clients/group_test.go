@@ -37,7 +37,7 @@ type group struct {
 	cluster uint64
 	members []*member
 	// root and tls are nil in plain text. tls is for the clients of dial.
-	root *pki.Root
+	root *pki.CA
 	tls  *tls.Config
 }
 

@@ -39,7 +39,7 @@ func (g *group) followRecipe(heading string) (user string) {
 func (g *group) requireCertificates() {
 	g.t.Helper()
 	var err error
-	if g.root, err = pki.NewRoot("clients", time.Now(), time.Hour); err != nil {
+	if g.root, err = pki.NewCA("clients", time.Now(), time.Hour); err != nil {
 		g.t.Fatal(err)
 	}
 

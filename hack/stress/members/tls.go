@@ -69,7 +69,7 @@ func (g *Group) ClientTLS(name string) (*tls.Config, error) {
 		return nil, err
 	}
 
-	root, err := pki.ParseRoot(pki.KeyPair{Cert: cert, Key: key})
+	root, err := pki.ParseCA(pki.KeyPair{Cert: cert, Key: key})
 	if err != nil {
 		return nil, err
 	}

@@ -71,9 +71,9 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 // issueAll returns the files of Create, by their paths below its directory.
 func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Duration) (contents, error) {
 	all := contents{}
-	roots := map[string]*pki.Root{}
+	roots := map[string]*pki.CA{}
 	for _, name := range []string{"member", "client"} {
-		root, err := pki.NewRoot("raftsman "+name+" root", now, lifetime)
+		root, err := pki.NewCA("raftsman "+name+" root", now, lifetime)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +99,7 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 
 	holders := []struct {
 		files Files
-		root  *pki.Root
+		root  *pki.CA
 		leaf  pki.Leaf
 	}{
 		{Options{Dir: DirMember}.Files(Peer), roots["member"], member},

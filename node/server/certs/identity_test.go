@@ -98,9 +98,9 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 		root, otherRoot *nodetest.Authority
 		ports           []string
 	}{
-		{nodetest.MemberLeaf(), cluster.MemberRoot, cluster.ClientRoot, []string{"peer"}},
-		{nodetest.OperatorLeaf(), cluster.MemberRoot, cluster.ClientRoot, []string{"admin"}},
-		{nodetest.ClientLeaf(), cluster.ClientRoot, cluster.MemberRoot, []string{"client", "metrics"}},
+		{nodetest.MemberLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"peer"}},
+		{nodetest.OperatorLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"admin"}},
+		{nodetest.ClientLeaf(), cluster.ClientCA, cluster.MemberCA, []string{"client", "metrics"}},
 	} {
 		who := x.leaf.CommonName
 		old := x.root.Presenting(x.leaf)
@@ -114,17 +114,17 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	}
 
 	wantPorts(t, cluster, "member of another cluster",
-		cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
+		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
 	wantPorts(t, cluster, "operator of another cluster",
-		cluster.MemberRoot.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
-	wantPorts(t, cluster, "server", cluster.ClientRoot.Presenting(nodetest.ServerLeaf()))
+		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
+	wantPorts(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
 	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
 }
 
 // TestOrdinaryPeerCertificates: members with certificates as for etcd form a cluster, and accept only their like.
 func TestOrdinaryPeerCertificates(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	root := cluster.MemberRoot
+	root := cluster.MemberCA
 	leaf := func(name, host string) pki.Leaf {
 		return pki.Leaf{CommonName: name, Hosts: []string{host}, Server: true, Client: true}
 	}
@@ -134,8 +134,8 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 		cfg.PeerNames.CommonNames = []string{"a", "b"}
 		cfg.PeerNames.Hosts = []string{"peer.example"}
 
-		cert, key = cluster.ClientRoot.Sign(nodetest.ServerLeaf())
-		cfg.ClientTLS = cluster.WriteTLSFiles(cfg.Name+"-client", cert, key, cluster.ClientRoot)
+		cert, key = cluster.ClientCA.Sign(nodetest.ServerLeaf())
+		cfg.ClientTLS = cluster.WriteTLSFiles(cfg.Name+"-client", cert, key, cluster.ClientCA)
 		cfg.MetricsOnlyTLS = true
 	}, "a", "b")
 	nodetest.Put(t, cluster.KV("b"), "k", "v")
@@ -167,7 +167,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 func TestOperatorRequiresIdentities(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
-	ordinary := cluster.MemberRoot.Presenting(pki.Leaf{CommonName: "b", Server: true, Client: true})
+	ordinary := cluster.MemberCA.Presenting(pki.Leaf{CommonName: "b", Server: true, Client: true})
 	wantPorts(t, cluster, "without the operator", ordinary, "peer")
 
 	cluster.Stop("a")
@@ -175,7 +175,7 @@ func TestOperatorRequiresIdentities(t *testing.T) {
 	cfg.Managed = true
 	cluster.Start(cfg)
 	wantPorts(t, cluster, "under the operator", ordinary)
-	wantPorts(t, cluster, "member", cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), "peer")
+	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
 }
 
 // TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect.
@@ -197,7 +197,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	for who, config := range map[string]*tls.Config{
 		"plain text":     nil,
 		"no certificate": {InsecureSkipVerify: true},
-		"client":         cluster.ClientRoot.Presenting(nodetest.ClientLeaf()),
+		"client":         cluster.ClientCA.Presenting(nodetest.ClientLeaf()),
 		"operator":       cluster.OperatorTLS,
 	} {
 		if sendToPeerPort(t, target, config, forged) {
@@ -212,7 +212,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	}
 
 	nodetest.Eventually(t, "the effect of the frame with a member's certificate", func() error {
-		sendToPeerPort(t, target, cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), forged)
+		sendToPeerPort(t, target, cluster.MemberCA.Presenting(nodetest.MemberLeaf()), forged)
 		if term := cluster.Status("a").Term; term < forgedTerm {
 			return fmt.Errorf("term %d", term)
 		}
@@ -340,7 +340,7 @@ func TestPortsServeDuringFlood(t *testing.T) {
 	}
 
 	wantProbe(t, cluster, "/livez", 200, "ok")
-	wantPorts(t, cluster, "member", cluster.MemberRoot.Presenting(nodetest.MemberLeaf()), "peer")
+	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
 	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
 	wantPorts(t, cluster, "client", cluster.ClientTLS, "client", "metrics")
 }

@@ -349,7 +349,7 @@ func TestCreate(t *testing.T) {
 // TestFallbackCertificate: a client gets the fallback only for a name that this has and the server certificate lacks.
 func TestFallbackCertificate(t *testing.T) {
 	f := newFixture(t)
-	root := must(pki.NewRoot("company", f.clock, time.Hour))
+	root := must(pki.NewCA("company", f.clock, time.Hour))
 	issue := func(name, certFile, keyFile string, hosts ...string) {
 		pair := must(root.Issue(pki.Leaf{CommonName: name, Hosts: hosts, Server: true}, f.clock, time.Hour))
 		f.update(keyFile, string(pair.Key))

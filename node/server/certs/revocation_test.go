@@ -117,9 +117,9 @@ func TestRevocation(t *testing.T) {
 func TestRevocationInDirectory(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
-	stolen := clientOf(t, cluster.ClientRoot)
+	stolen := clientOf(t, cluster.ClientCA)
 
-	cluster.RollOut(map[string][]byte{pki.FileClientCRL: revocationList(t, cluster.ClientRoot, stolen)}, func() {
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: revocationList(t, cluster.ClientCA, stolen)}, func() {
 		checkRejected(t, cluster.Cluster, "a revoked certificate", "a", stolen)
 		nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
 	})
@@ -132,7 +132,7 @@ func TestRevocationInDirectory(t *testing.T) {
 // certificates of the same user keep working.
 func TestGrants(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	own, company := cluster.ClientRoot, nodetest.NewAuthority(t, "company")
+	own, company := cluster.ClientCA, nodetest.NewAuthority(t, "company")
 	cluster.Files[pki.FileClientCA] = slices.Concat(own.Cert, company.Cert)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 
@@ -164,10 +164,10 @@ func TestGrants(t *testing.T) {
 	}
 
 	grants := pki.Grants{
-		Series:         "own",
-		Last:           2,
-		Holders:        map[string]uint64{"kept": 2},
-		WithdrawnRoots: []string{pki.Fingerprint(company.Certificate)},
+		Series:       "own",
+		Last:         2,
+		Holders:      map[string]uint64{"kept": 2},
+		WithdrawnCAs: []string{pki.Fingerprint(company.Certificate)},
 	}
 	cluster.RollOut(map[string][]byte{pki.FileClientGrants: grants.Encode()}, func() {})
 

@@ -163,16 +163,16 @@ func TestNewRootsNeedNoRestart(t *testing.T) {
 	progress := startLoad(t, cluster)
 
 	cluster.RollOut(map[string][]byte{
-		pki.FileMemberCA: slices.Concat(cluster.MemberRoot.Cert, members.Cert),
-		pki.FileClientCA: slices.Concat(cluster.ClientRoot.Cert, clients.Cert),
+		pki.FileMemberCA: slices.Concat(cluster.MemberCA.Cert, members.Cert),
+		pki.FileClientCA: slices.Concat(cluster.ClientCA.Cert, clients.Cert),
 	}, progress)
 	cluster.Renew(members, clients)
 	cluster.RollOut(nil, progress)
 	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
 
-	wantPorts(t, cluster, "old member", cluster.MemberRoot.Presenting(nodetest.MemberLeaf()))
-	wantPorts(t, cluster, "old operator", cluster.MemberRoot.Presenting(nodetest.OperatorLeaf()))
-	wantPorts(t, cluster, "old client", cluster.ClientRoot.Presenting(nodetest.ClientLeaf()))
+	wantPorts(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
+	wantPorts(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
+	wantPorts(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
 	wantPorts(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
 	wantMetric(t, cluster, "a", `raftsman_tls_root_expiry_timestamp_seconds{port="peer"}`,
 		members.Certificate.NotAfter.Unix())
@@ -188,7 +188,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.Stop("b", "a")
 
-	cluster.Renew(cluster.MemberRoot.Expired(), cluster.ClientRoot.Expired())
+	cluster.Renew(cluster.MemberCA.Expired(), cluster.ClientCA.Expired())
 	for _, name := range []string{"a", "b"} {
 		cluster.Publish(name)
 		cluster.Restart(name)
@@ -197,7 +197,7 @@ func TestStartWithExpiredCertificates(t *testing.T) {
 	wantProbe(t, cluster, "/livez", 200, "ok")
 	wantProbe(t, cluster, "/readyz", 503, "failed")
 
-	cluster.Renew(cluster.MemberRoot, cluster.ClientRoot)
+	cluster.Renew(cluster.MemberCA, cluster.ClientCA)
 	cluster.Publish("a")
 	cluster.Publish("b")
 	cluster.AwaitKeyCount("a", 1)

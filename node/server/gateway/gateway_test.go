@@ -77,7 +77,7 @@ func newServer(options ...grpc.ServerOption) *grpc.Server {
 // issue creates a certificate for 127.0.0.1 and for clients, and a pool with its root.
 func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
-	root, err := pki.NewRoot("root of "+name, time.Now(), time.Hour)
+	root, err := pki.NewCA("root of "+name, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
