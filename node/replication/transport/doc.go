@@ -45,7 +45,7 @@
 // # Handshake (integers are little-endian)
 //
 // The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the
-// protocol. The other formats belong to version 6, the only one that this program supports. After a refusal neither
+// protocol. The other formats belong to version 7, the only one that this program supports. After a refusal neither
 // side sends anything more.
 //
 //	offset size

@@ -51,7 +51,7 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 
 // handshake returns a hello, and a last-seen message that has seen this boot of the receiver.
 func (f forger) handshake(kind byte, seenBoot uint64) []byte {
-	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 6, 6), uint64(f.as.Cluster), uint64(f.as.Member),
+	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 7, 7), uint64(f.as.Cluster), uint64(f.as.Member),
 		uint64(f.to.Identity.Member), uint64(f.as.Boot))
 	return append(withChecksum(append(hello, 0, 0, 0, 0)),
 		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)

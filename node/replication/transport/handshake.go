@@ -17,8 +17,8 @@ const (
 
 	// The versions of the protocol that this program supports. They also stand for the commands and snapshots that
 	// members exchange, so a new version of those needs a new version here.
-	lowestVersion  = 6
-	highestVersion = 6
+	lowestVersion  = 7
+	highestVersion = 7
 
 	kindMessages    = 1
 	kindSnapshot    = 2

@@ -52,7 +52,7 @@ func TestGoldenLastSeen(t *testing.T) {
 		"0c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the last-seen message has changed (version 6 is frozen): %s", got)
+		t.Errorf("the last-seen message has changed (version 7 is frozen): %s", got)
 	}
 	if got, err := readLastSeen(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
@@ -257,7 +257,7 @@ func TestNoCommonVersion(t *testing.T) {
 	a, b := startTwo(t, versions{1, 3}, supportedVersions(), 1, DiskState{})
 	_, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
 	if !errors.Is(err, ErrHandshake) ||
-		!strings.Contains(err.Error(), "versions 6 to 6, but this member supports 1 to 3") {
+		!strings.Contains(err.Error(), "versions 7 to 7, but this member supports 1 to 3") {
 		t.Errorf("connected: %v", err)
 	}
 }
