@@ -17,6 +17,7 @@ import (
 
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
@@ -80,13 +81,13 @@ func measureManyKeys(b *testing.B, sizes config.Sizes, keys int) {
 	reportCost(b, "backup", keys, func() {
 		source := cluster.BackupSource()
 		source.BytesPerSecond = 0
-		ok(repository.Create(b.Context(), backup.Request{Name: "all", Source: source}))
+		ok(backup.Create(b.Context(), repository.Repository, backup.Request{Name: "all", Source: source}))
 	})
 	cluster.Stop("a")
 	nodetest.NoError(b, os.RemoveAll(cfg.DataDir))
 
 	reportCost(b, "restore", keys, func() {
-		ok(repository.Restore(b.Context(), backup.Restore{Target: nodetest.RestoreTarget(cfg)}))
+		ok(restore.Run(b.Context(), repository.Repository, restore.Request{Target: nodetest.RestoreTarget(cfg)}))
 	})
 }
 

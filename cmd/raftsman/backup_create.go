@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/disk/vfs"
@@ -26,7 +27,7 @@ type createOptions struct {
 	repository     repositoryFlags
 	request        backup.Request
 	bytesPerSecond int64
-	keep           backup.Keep
+	keep           catalog.Keep
 	startBefore    time.Time
 	verify         bool
 	salvage        bool
@@ -93,7 +94,7 @@ func (o *createOptions) validate() error {
 		return errors.New("--salvage needs --data-dir: stop the member first")
 	}
 
-	keepsWithoutSchedule := o.keep != backup.Keep{} && o.request.Schedule == ""
+	keepsWithoutSchedule := o.keep != catalog.Keep{} && o.request.Schedule == ""
 	if o.keep.Count < 0 || o.keep.MaxAge < 0 || keepsWithoutSchedule {
 		return errors.New("--keep and --keep-for must be positive, and need --schedule")
 	}
@@ -124,7 +125,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 
 	create := o.createFromCluster
 	if o.dataDir != "" {
-		create = func(ctx context.Context, r backup.Repository) (backup.Created, []string, error) {
+		create = func(ctx context.Context, r catalog.Repository) (backup.Created, []string, error) {
 			return o.createFromDirectory(ctx, r, cmd.OutOrStdout())
 		}
 	}
@@ -155,7 +156,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		Warnings:  shorten(warnings, 3),
 	}
 
-	if o.keep != (backup.Keep{}) {
+	if o.keep != (catalog.Keep{}) {
 		const mostNames = 20
 		pruned, err := r.Prune(ctx, m, o.keep)
 		result.Pruned = pruned.Backups[:min(len(pruned.Backups), mostNames)]
@@ -166,7 +167,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 }
 
 func (o *createOptions) createFromCluster(
-	ctx context.Context, r backup.Repository,
+	ctx context.Context, r catalog.Repository,
 ) (_ backup.Created, warnings []string, _ error) {
 	config, err := o.client.config()
 	if err != nil {
@@ -174,7 +175,7 @@ func (o *createOptions) createFromCluster(
 	}
 
 	o.request.Source = &backup.ClusterSource{Config: config, BytesPerSecond: o.bytesPerSecond}
-	created, err := r.Create(ctx, o.request)
+	created, err := backup.Create(ctx, r, o.request)
 	return created, nil, err
 }
 
@@ -200,7 +201,7 @@ func (o *createOptions) openDirectory(out io.Writer) (*newcluster.Stopped, error
 }
 
 func (o *createOptions) createFromDirectory(
-	ctx context.Context, r backup.Repository, out io.Writer,
+	ctx context.Context, r catalog.Repository, out io.Writer,
 ) (_ backup.Created, warnings []string, _ error) {
 	r.Progress.Printf("reading %s", o.dataDir)
 	member, err := o.openDirectory(out)
@@ -217,7 +218,7 @@ func (o *createOptions) createFromDirectory(
 		Scratch:   &extsort.Scratch{FS: vfs.OS(), Dir: os.TempDir()},
 		StoppedAt: member.LastWrite,
 	}
-	created, err := r.Create(ctx, o.request)
+	created, err := backup.Create(ctx, r, o.request)
 	if err != nil && member.Store.Damage() != nil {
 		err = fmt.Errorf("%w; %s", err, newcluster.SalvageAdvice("raftsman", o.dataDir))
 	}

@@ -11,7 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/restore"
 )
 
 func newBackupListCommand() *cobra.Command {
@@ -48,10 +50,10 @@ reads all of them.`,
 			return err
 		}
 
-		lines := backup.Lines(all)
+		lines := catalog.Lines(all)
 		if len(lines) == 0 {
 			reason := r.ExplainNoBackup(cmd.Context(), all)
-			if errors.Is(reason, backup.ErrUnreachable) {
+			if errors.Is(reason, catalog.ErrUnreachable) {
 				return reason
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), reason)
@@ -70,7 +72,7 @@ reads all of them.`,
 	return cmd
 }
 
-func printLines(to io.Writer, lines []backup.Line) error {
+func printLines(to io.Writer, lines []catalog.Line) error {
 	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
 	for _, line := range lines {
 		for _, c := range line {
@@ -89,7 +91,7 @@ func printLines(to io.Writer, lines []backup.Line) error {
 	return out.Flush()
 }
 
-func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
+func printBranch(out io.Writer, b *catalog.Branch, line catalog.Line) {
 	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, line.Standing(b))
 	if b.Number > 1 {
 		revision, began := b.Beginning()
@@ -113,7 +115,7 @@ func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
 		}
 
 		schedule := m.Schedule
-		if schedule == backup.AnySchedule {
+		if schedule == format.AnySchedule {
 			schedule = "(archive)"
 		}
 		fmt.Fprintf(out, "    %s\t%s\t%d\t%d\t%v\t%v\t%v\t%v\t%s\n", m.Name, formatTime(m.Started), m.Revision, m.Bytes,
@@ -121,7 +123,7 @@ func printBranch(out io.Writer, b *backup.Branch, line backup.Line) {
 	}
 }
 
-func printFindings(cmd *cobra.Command, f backup.Findings) {
+func printFindings(cmd *cobra.Command, f catalog.Findings) {
 	printAll(cmd, "problem", f.Problems)
 	printAll(cmd, "warning", f.Warnings)
 
@@ -135,7 +137,7 @@ func printFindings(cmd *cobra.Command, f backup.Findings) {
 	}
 }
 
-func warnIfUnverified(cmd *cobra.Command, r backup.Repository) {
+func warnIfUnverified(cmd *cobra.Command, r catalog.Repository) {
 	if !r.Keys.Verifies() {
 		fmt.Fprintln(cmd.OutOrStdout(), "warning: no signature was verified, because --public-key is not set")
 	}
@@ -143,7 +145,7 @@ func warnIfUnverified(cmd *cobra.Command, r backup.Repository) {
 
 func newBackupVerifyCommand() *cobra.Command {
 	var repository repositoryFlags
-	var point backup.Point
+	var point catalog.Point
 	cmd := &cobra.Command{
 		Use:   "verify --from LOCATION",
 		Short: "Check all backups and the archive, and try to restore the newest state",
@@ -164,7 +166,7 @@ damaged. With --backup it verifies only that backup.`,
 			return admin.JobResult{}, err
 		}
 
-		v, err := r.Verify(ctx, point, os.TempDir())
+		v, err := restore.Verify(ctx, r, point, os.TempDir())
 		printFindings(cmd, v.Findings)
 		if err != nil {
 			return admin.JobResult{}, err

@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
@@ -203,7 +204,7 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 // repositoryFlags describe a backup repository.
 type repositoryFlags struct {
 	location string
-	keys     backup.Keys
+	keys     format.Keys
 	// signingKey and publicKeys are files.
 	signingKey, publicKeys string
 }
@@ -223,23 +224,23 @@ func (r *repositoryFlags) registerPublicKey(cmd *cobra.Command) {
 		"file with one or more public keys; only backups and segments that one of them verifies are used")
 }
 
-func (r *repositoryFlags) open(cmd *cobra.Command) (backup.Repository, error) {
+func (r *repositoryFlags) open(cmd *cobra.Command) (catalog.Repository, error) {
 	if r.keys.IdentityFile != "" {
 		if _, err := os.Stat(r.keys.IdentityFile); err != nil {
-			return backup.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
+			return catalog.Repository{}, fmt.Errorf("--identity must name a file with private keys of age: %w", err)
 		}
 	}
 
 	if err := errors.Join(r.keys.ReadSigningKey(r.signingKey), r.keys.ReadPublicKeys(r.publicKeys)); err != nil {
-		return backup.Repository{}, err
+		return catalog.Repository{}, err
 	}
 
 	store, err := objectstore.Open(r.location)
-	return backup.Repository{Store: store, Keys: r.keys, Progress: progress.New(cmd.ErrOrStderr())}, err
+	return catalog.Repository{Store: store, Keys: r.keys, Progress: progress.New(cmd.ErrOrStderr())}, err
 }
 
 // registerPoint adds the flags that select a cluster, a branch and a backup.
-func registerPoint(cmd *cobra.Command, p *backup.Point) {
+func registerPoint(cmd *cobra.Command, p *catalog.Point) {
 	f := cmd.Flags()
 	f.StringVar(&p.Cluster, "from-cluster", "",
 		"ID of a cluster, if the location has several; it also stands for those that were restored or "+
@@ -320,7 +321,7 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 				cmd.CommandPath(), err)
 		}
 		if err != nil {
-			result = admin.JobResult{Unreachable: errors.Is(err, backup.ErrUnreachable)}
+			result = admin.JobResult{Unreachable: errors.Is(err, catalog.ErrUnreachable)}
 			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {
 				result.FullVolumeBytes = full.SizeBytes
 			}

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
 )
@@ -19,7 +19,7 @@ import (
 type restoreOptions struct {
 	repository repositoryFlags
 	target     targetFlags
-	request    backup.Restore
+	request    restore.Request
 	cluster    idFlag[raft.ClusterID]
 	time       string
 }
@@ -88,7 +88,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		}
 	}
 
-	done, err := r.Restore(ctx, o.request)
+	done, err := restore.Run(ctx, r, o.request)
 	if errors.Is(err, datadir.ErrImported) {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s is already restored\n", o.target.Name)
 		return result, nil
@@ -113,7 +113,7 @@ func (o *restoreOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func printRestored(cmd *cobra.Command, done backup.Restored) {
+func printRestored(cmd *cobra.Command, done restore.Result) {
 	out, id := cmd.OutOrStdout(), done.Identity
 	switch {
 	case done.Empty:

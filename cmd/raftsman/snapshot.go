@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/cmd/internal/help"
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/backup/restore"
 )
 
 // newSnapshotCommand is `raftsman snapshot`: it works with files that `etcdctl snapshot save` has written.
@@ -30,7 +30,7 @@ const skipLongKeysUsage = "leave out the keys of a snapshot file that have more 
 
 func newImportCommand() *cobra.Command {
 	var target targetFlags
-	var request backup.Import
+	var request restore.Import
 
 	cmd := &cobra.Command{
 		Use:   "import FILE --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
@@ -68,7 +68,7 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 			request.Path = args[0]
 			request.Target = target.Target
 			request.Progress = progress.New(cmd.OutOrStdout())
-			done, err := backup.ImportFile(ctx, request)
+			done, err := restore.ImportFile(ctx, request)
 			if err != nil {
 				return err
 			}

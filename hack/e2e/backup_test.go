@@ -18,7 +18,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/stress/history"
 	"raftsman.dev/hack/stress/load"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/format"
 )
 
 // s3Target is the target of the examples in docs/backup.md.
@@ -52,7 +52,7 @@ func (s *suite) backedUp(t *testing.T) {
 
 	c.put(t, "before", "1")
 	second := time.Now().Truncate(time.Second).Add(time.Second)
-	<-time.After(time.Until(second.Add(backup.MarkTolerance)))
+	<-time.After(time.Until(second.Add(format.MarkTolerance)))
 	c.put(t, "after", "1")
 	c.archivedUntil(t, time.Now())
 	result := r.judged()
@@ -121,7 +121,7 @@ func checkRestoredTo(t *testing.T, result load.Result, keys map[string]bool, at 
 
 	t.Logf("%d writes before the second are there, %d after it are not; the latest restored write began %v after it",
 		before, after, latest)
-	if before < 100 || after < 100 || latest > backup.MarkTolerance {
+	if before < 100 || after < 100 || latest > format.MarkTolerance {
 		t.Error("too few writes were checked, or a later one was restored")
 	}
 }

@@ -86,7 +86,7 @@ func suites(o options, b bug) []suite {
 
 	all := []suite{unit(home, "./"+home)}
 	if strings.HasPrefix(home+"/", "node/backup/") {
-		for _, pkg := range []string{"node/backup", "node/backup/archive"} {
+		for _, pkg := range []string{"node/backup/catalog", "node/backup", "node/backup/archive"} {
 			if pkg != home {
 				all = append(all, unit(pkg, "./"+pkg))
 			}

@@ -3,7 +3,6 @@ package backup_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -14,8 +13,11 @@ import (
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
 )
@@ -39,15 +41,16 @@ func TestBackupAndRestore(t *testing.T) {
 
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	restore := backup.Restore{Target: nodetest.RestoreTarget(cfg)}
-	restore.Target.Cluster = 9
-	first, err := r.Restore(t.Context(), restore)
+	restoring := restore.Request{Target: nodetest.RestoreTarget(cfg)}
+	restoring.Target.Cluster = 9
+	first, err := restore.Run(t.Context(), r.Repository, restoring)
 	if err != nil || first.Revision != 3 || first.NewRevision < 1_000_000_000 {
 		t.Fatalf("%+v, %v", first, err)
 	}
 
 	// A repeated restore is recognized, even with an empty repository.
-	nodetest.Expect(t, datadir.ErrImported)(nodetest.NewRepository(t).Restore(t.Context(), restore))
+	empty := nodetest.NewRepository(t)
+	nodetest.Expect(t, datadir.ErrImported)(restore.Run(t.Context(), empty.Repository, restoring))
 
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
@@ -60,29 +63,29 @@ func TestBackupAndRestore(t *testing.T) {
 	nodetest.Expect(t, nil)(leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7}))
 	cluster.AwaitKeyCount("a", 1)
 
-	second := r.CheckRestore(backup.Restore{}, want)
+	second := r.CheckRestore(restore.Request{}, want)
 	if second.NewRevision <= int64(cluster.Member("a").Disk.Store.Revision()) {
 		t.Errorf("the second restore begins at revision %d, the first one at %d", second.NewRevision, first.NewRevision)
 	}
-	if done := r.CheckRestore(backup.Restore{KeepRevision: true}, want); done.NewRevision != 3 {
+	if done := r.CheckRestore(restore.Request{KeepRevision: true}, want); done.NewRevision != 3 {
 		t.Errorf("with KeepRevision: %+v", done)
 	}
 
-	r.CheckRestore(backup.Restore{File: m.ClusterID + "/data/" + m.Data}, want)
-	r.CheckRestoreFails(backup.Restore{File: "none.db"}, "has no file")
+	r.CheckRestore(restore.Request{File: m.ClusterID + "/data/" + m.Data}, want)
+	r.CheckRestoreFails(restore.Request{File: "none.db"}, "has no file")
 
 	// The restored cluster continues the old one.
 	r.MustCreate(cluster.BackupRequest("first"))
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
-	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID}}, cluster.LeaderState())
-	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: m.ClusterID, Backup: "first"}}, want)
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: m.ClusterID}}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: m.ClusterID, Backup: "first"}}, want)
 
-	if unused := r.CheckRestore(backup.Restore{}, cluster.LeaderState()).Unused; len(unused) > 0 {
+	if unused := r.CheckRestore(restore.Request{}, cluster.LeaderState()).Unused; len(unused) > 0 {
 		t.Errorf("the new cluster has all that the old one has backed up, but %q", unused)
 	}
 
 	r.MustCreate(old.BackupRequest("second"))
-	r.CheckRestoreFails(backup.Restore{}, "several histories")
+	r.CheckRestoreFails(restore.Request{}, "several histories")
 }
 
 // TestRestoreAfterOneOfAnOldBackup: the writes that the first restore has left out are still reported.
@@ -96,13 +99,13 @@ func TestRestoreAfterOneOfAnOldBackup(t *testing.T) {
 
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
-	restore := backup.Restore{Target: nodetest.RestoreTarget(cfg), Point: backup.Point{Backup: "older"}}
-	nodetest.Expect(t, nil)(r.Restore(t.Context(), restore))
+	req := restore.Request{Target: nodetest.RestoreTarget(cfg), Point: catalog.Point{Backup: "older"}}
+	nodetest.Expect(t, nil)(restore.Run(t.Context(), r.Repository, req))
 	cluster.Start(cfg)
 	cluster.AwaitReady("a")
 	r.MustCreate(cluster.BackupRequest("successor"))
 
-	unused := strings.Join(r.CheckRestore(backup.Restore{}, cluster.LeaderState()).Unused, "; ")
+	unused := strings.Join(r.CheckRestore(restore.Request{}, cluster.LeaderState()).Unused, "; ")
 	if !strings.Contains(unused, "has writes up to revision 2") || !strings.Contains(unused, "began from revision 1 ") {
 		t.Errorf("not used: %q", unused)
 	}
@@ -113,20 +116,20 @@ func TestEncryptedBackup(t *testing.T) {
 	r := nodetest.NewRepository(t)
 	r.Keys = nodetest.NewBackupKeys(t)
 	req := cluster.BackupRequest("first")
-	if _, err := r.Create(t.Context(), req); err == nil {
+	if _, err := backup.Create(t.Context(), r.Repository, req); err == nil {
 		t.Error("a backup has succeeded without a user")
 	}
 
 	req = cluster.RootBackupRequest("first")
 	req.VerifyIn = t.TempDir()
 	r.MustCreate(req)
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 
 	r.Keys = nodetest.NewBackupKeys(t)
-	r.CheckRestoreFails(backup.Restore{}, "encrypted to other keys")
+	r.CheckRestoreFails(restore.Request{}, "encrypted to other keys")
 
-	r.Keys = backup.Keys{}
-	r.CheckRestoreFails(backup.Restore{}, "set the private key")
+	r.Keys = format.Keys{}
+	r.CheckRestoreFails(restore.Request{}, "set the private key")
 }
 
 func TestDamagedBackup(t *testing.T) {
@@ -145,27 +148,27 @@ func TestDamagedBackup(t *testing.T) {
 			want = "the object is missing"
 		}
 
-		r.CheckRestoreFails(backup.Restore{}, want)
-		r.CheckRestoreFails(backup.Restore{}, "to revision 1 or earlier")
-		_, err := r.Verify(t.Context(), backup.Point{}, t.TempDir())
+		r.CheckRestoreFails(restore.Request{}, want)
+		r.CheckRestoreFails(restore.Request{}, "to revision 1 or earlier")
+		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("verify: %v, want %q", err, want)
 		}
 	})
 
 	nodetest.WhileDamaged(t, r.Files("backups")[1], func(missing bool) {
-		r.CheckRestoreFails(backup.Restore{Point: backup.Point{Backup: "second"}}, "has no backup second")
+		r.CheckRestoreFails(restore.Request{Point: catalog.Point{Backup: "second"}}, "has no backup second")
 		if !missing {
-			r.CheckRestoreFails(backup.Restore{}, "second.json: the object is damaged")
+			r.CheckRestoreFails(restore.Request{}, "second.json: the object is damaged")
 		}
-		done := r.CheckRestore(backup.Restore{Point: backup.Point{Backup: "first"}}, older)
+		done := r.CheckRestore(restore.Request{Point: catalog.Point{Backup: "first"}}, older)
 		if !strings.Contains(strings.Join(done.Unused, "; "), "second") {
 			t.Errorf("not used: %q", done.Unused)
 		}
 	})
 
 	m.KeysSum = "1:0000000000000000"
-	err := r.VerifyBackup(t.Context(), m, t.TempDir())
+	err := restore.VerifyBackup(t.Context(), r.Repository, m, t.TempDir())
 	if err == nil || !strings.Contains(err.Error(), "do not use this backup") {
 		t.Errorf("verify with another checksum: %v", err)
 	}
@@ -192,7 +195,8 @@ func TestRepeatedBackup(t *testing.T) {
 
 	wantError := func(req backup.Request, want string, backups int, intercept func(io.Reader) io.Reader) {
 		t.Helper()
-		_, err := backup.Repository{Store: interceptedStore{r.Store, intercept}}.Create(nodetest.Context(t), req)
+		intercepted := catalog.Repository{Store: interceptedStore{r.Store, intercept}}
+		_, err := backup.Create(nodetest.Context(t), intercepted, req)
 		if err == nil || !strings.Contains(err.Error(), want) || len(r.Files("data")) != backups ||
 			len(r.Files("backups")) != backups {
 			t.Errorf("%v, want %q; files %v", err, want, r.Files("*"))
@@ -205,9 +209,9 @@ func TestRepeatedBackup(t *testing.T) {
 	wantError(req, "the object is damaged", 0, func(in io.Reader) io.Reader {
 		return io.MultiReader(in, strings.NewReader("x"))
 	})
-	r.CheckRestoreFails(backup.Restore{}, "has no backup")
+	r.CheckRestoreFails(restore.Request{}, "has no backup")
 
-	var first backup.Manifest
+	var first format.Manifest
 	other := cluster.BackupRequest("first")
 	// Another request takes the name while this one uploads.
 	wantError(other, "choose another name", 1, func(in io.Reader) io.Reader {
@@ -243,7 +247,7 @@ func TestSnapshotOfAnotherCluster(t *testing.T) {
 		other:  nodetest.StartCluster(t, nil, "a").BackupSource(),
 	}
 
-	_, err := r.Create(nodetest.Context(t), backup.Request{Name: "b", Source: source})
+	_, err := backup.Create(nodetest.Context(t), r.Repository, backup.Request{Name: "b", Source: source})
 	if err == nil || !strings.Contains(err.Error(), "use the endpoints of one cluster") || len(r.Files("*")) > 0 {
 		t.Errorf("%v; files %v", err, r.Files("*"))
 	}
@@ -266,11 +270,11 @@ func TestBackupAfterARollback(t *testing.T) {
 		for range writes {
 			nodetest.Put(t, cluster.KV("a"), "k", "new")
 		}
-		created, err := r.Create(nodetest.Context(t), cluster.BackupRequest("current"))
+		created, err := backup.Create(nodetest.Context(t), r.Repository, cluster.BackupRequest("current"))
 		if err != nil || !created.Diverged || created.Branch != 2 {
 			t.Errorf("after %d writes: %+v, %v", writes, created, err)
 		}
-		r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+		r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	}
 }
 
@@ -279,7 +283,7 @@ func TestNewSigningKeyAfterARollback(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)
-	var reader backup.Keys
+	var reader format.Keys
 	changeKey := func() {
 		file, public := nodetest.NewSigningKey(t)
 		nodetest.NoError(t, r.Keys.ReadSigningKey(file))
@@ -301,7 +305,7 @@ func TestNewSigningKeyAfterARollback(t *testing.T) {
 	backUp("second-key", 2)
 
 	r.Keys = reader
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
 // TestReplacedSnapshot: whatever is put in the place of a snapshot is damage, and not a wrong key or a full disk.
@@ -317,41 +321,10 @@ func TestReplacedSnapshot(t *testing.T) {
 	r.MustCreate(cluster.BackupRequest("older"))
 	nodetest.WriteFile(t, r.Location(r.MustCreate(cluster.BackupRequest("replaced"))), foreign)
 
-	done := r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	if !strings.Contains(done.Warnings[0], "the object is damaged") {
 		t.Errorf("%+v", done)
 	}
-}
-
-// TestFallbackInALongArchive: a restore lists the older segments once it needs an older backup.
-func TestFallbackInALongArchive(t *testing.T) {
-	t.Parallel()
-	r := nodetest.NewRepository(t)
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Archive.Location = r.Dir }, "a")
-	nodetest.Eventually(t, "the first backup", func() error {
-		if len(r.Files("backups")) == 0 {
-			return errors.New("there is none")
-		}
-		return nil
-	})
-	nodetest.Put(t, cluster.KV("a"), "k", "1")
-	cluster.RestartWith("a", func(*node.Config) {}) // ends a segment
-	nodetest.Put(t, cluster.KV("a"), "k", "2")
-	newest := r.MustCreate(cluster.BackupRequest("newest"))
-	nodetest.Eventually(t, "the archive", func() error {
-		if status := cluster.Status("a").Archive; status == nil || status.Revision != 3 {
-			return fmt.Errorf("its status is %+v", status)
-		}
-		return nil
-	})
-	cluster.Stop("a")
-
-	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
-		done, err := r.RestoreWithoutOldSegments(t.Context(), nodetest.NewMemoryLoader(t))
-		if err != nil || done.Revision != 3 {
-			t.Errorf("%+v, %v", done, err)
-		}
-	})
 }
 
 // backUpStopped backs up the data directory of a stopped member.
@@ -391,7 +364,7 @@ func TestBackupOfAnAbandonedVolume(t *testing.T) {
 	r.MustCreate(cluster.BackupRequest("new"))
 
 	backUpStopped(t, r, "abandoned", abandoned)
-	r.CheckRestoreFails(backup.Restore{}, "several histories")
+	r.CheckRestoreFails(restore.Request{}, "several histories")
 }
 
 // TestBackupOfAStoppedMember: it needs no quorum. A member that has missed writes does not pass for a rollback.
@@ -411,8 +384,8 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 		backUpStopped(t, r, name, cluster.Config(name).DataDir)
 	}
 
-	r.CheckRestore(backup.Restore{}, onTwo)
-	r.CheckRestore(backup.Restore{Point: backup.Point{Backup: follower}}, onAll)
+	r.CheckRestore(restore.Request{}, onTwo)
+	r.CheckRestore(restore.Request{Point: catalog.Point{Backup: follower}}, onAll)
 }
 
 // TestRecoveredClusterContinuesTheLine: a cluster that was made from a survivor replaces the old one at the location.
@@ -431,5 +404,5 @@ func TestRecoveredClusterContinuesTheLine(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "k", "recovered")
 	r.MustCreate(cluster.BackupRequest("new"))
 
-	r.CheckRestore(backup.Restore{Point: backup.Point{Cluster: old.ClusterID}}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Cluster: old.ClusterID}}, cluster.LeaderState())
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
 )
@@ -24,14 +26,14 @@ func (w *world) requireFault(format string, args ...any) {
 }
 
 // forget removes pruned backups from the model, and checks that the others are those which the schedule keeps.
-func (w *world) forget(pruned []string, newest backup.Manifest, keep backup.Keep) {
-	inSchedule := func(m backup.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
-	want := slices.DeleteFunc(slices.Clone(w.backups), func(m backup.Manifest) bool { return !inSchedule(m) })
+func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Keep) {
+	inSchedule := func(m format.Manifest) bool { return m.Schedule != "" && m.Schedule == newest.Schedule }
+	want := slices.DeleteFunc(slices.Clone(w.backups), func(m format.Manifest) bool { return !inSchedule(m) })
 	want = want[:max(len(want)-keep.Count, 0)]
 
-	w.backups = slices.DeleteFunc(w.backups, func(m backup.Manifest) bool {
+	w.backups = slices.DeleteFunc(w.backups, func(m format.Manifest) bool {
 		isPruned := slices.Contains(pruned, m.Name)
-		isExpired := slices.ContainsFunc(want, func(other backup.Manifest) bool { return other.Name == m.Name })
+		isExpired := slices.ContainsFunc(want, func(other format.Manifest) bool { return other.Name == m.Name })
 		if isPruned && (!inSchedule(m) || m.Name == newest.Name) {
 			w.t.Fatalf("backup %s was pruned", m.Name)
 		}
@@ -43,9 +45,10 @@ func (w *world) forget(pruned []string, newest backup.Manifest, keep backup.Keep
 }
 
 // restore restores a point, and checks the result against the model.
-func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
+func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
-	done, err := w.repository(w.readerKeys).RestoreInto(w.t.Context(), into, backup.Restore{Point: p, Scratch: noRoom})
+	from := w.repository(w.readerKeys)
+	done, err := restore.Into(w.t.Context(), from, into, restore.Request{Point: p, Scratch: noRoom})
 	if err != nil {
 		w.logf("restore of %+v is refused: %v", p, err)
 		w.totals.refused.Add(1)
@@ -66,7 +69,7 @@ func (w *world) restore(p backup.Point) (*kv.Store, backup.Restored, error) {
 }
 
 // judge returns what is wrong with a restored state, or "".
-func (w *world) judge(p backup.Point, done backup.Restored, got *state) string {
+func (w *world) judge(p catalog.Point, done restore.Result, got *state) string {
 	cluster, _, _ := strings.Cut(done.Branch, "-")
 	switch {
 	case w.neighbor != nil && cluster == w.neighbor.cluster:
@@ -94,7 +97,7 @@ func (w *world) judge(p backup.Point, done backup.Restored, got *state) string {
 }
 
 // judgeIn is judge for a history that has had the restored keys.
-func (w *world) judgeIn(h *history, p backup.Point, reported time.Time, got *state) string {
+func (w *world) judgeIn(h *history, p catalog.Point, reported time.Time, got *state) string {
 	// Roles have no revision. A restore to a revision gets them from that moment, or from a little later.
 	fits := func(s *state) bool { return got.hasKeysOf(s) && slices.Equal(got.roles, s.roles) }
 	if p.Revision != 0 {
@@ -107,7 +110,7 @@ func (w *world) judgeIn(h *history, p backup.Point, reported time.Time, got *sta
 		return ""
 	}
 
-	if !p.Time.IsZero() && !slices.ContainsFunc(h.during(p.Time, p.Time.Add(backup.MarkTolerance)), fits) {
+	if !p.Time.IsZero() && !slices.ContainsFunc(h.during(p.Time, p.Time.Add(format.MarkTolerance)), fits) {
 		return fmt.Sprintf("differs from the state at that time, %v", h.during(p.Time, p.Time))
 	}
 	for _, s := range h.states {
@@ -140,7 +143,7 @@ func (s *state) hasLeasesOfKeys() bool {
 
 // checkRandomRestore restores any point after a fault, and otherwise one that must be restorable.
 func (w *world) checkRandomRestore() {
-	p := backup.Point{Cluster: pick(w, []string{w.firstCluster, w.cluster.cluster})}
+	p := catalog.Point{Cluster: pick(w, []string{w.firstCluster, w.cluster.cluster})}
 	if w.faults.happened {
 		w.restore(w.anyPoint(p))
 		return
@@ -176,17 +179,17 @@ func (w *world) checkRandomRestore() {
 
 // oldestRestorable returns the state from which the archive has not been pruned.
 func (w *world) oldestRestorable() *state {
-	if i := slices.IndexFunc(w.backups, func(m backup.Manifest) bool { return m.Schedule != "" }); i >= 0 {
+	if i := slices.IndexFunc(w.backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
 		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
 	}
 	return w.cluster.states[0]
 }
 
 // anyPoint adds a random part of any history to a point.
-func (w *world) anyPoint(p backup.Point) backup.Point {
+func (w *world) anyPoint(p catalog.Point) catalog.Point {
 	h := pick(w, w.genuine)
 	if w.chance(3) && (w.neighbor == nil || h != w.neighbor.history) {
-		p = backup.Point{Branch: backup.BranchID(h.cluster, 1+w.rand.IntN(2))}
+		p = catalog.Point{Branch: format.BranchID(h.cluster, 1+w.rand.IntN(2))}
 	}
 
 	switch w.rand.IntN(5) {
@@ -203,7 +206,7 @@ func (w *world) anyPoint(p backup.Point) backup.Point {
 }
 
 // restoresLastState reports whether a point is restored to the cluster's current state.
-func (w *world) restoresLastState(p backup.Point) bool {
+func (w *world) restoresLastState(p catalog.Point) bool {
 	store, done, err := w.restore(p)
 	if err != nil {
 		return false
@@ -231,7 +234,7 @@ func (w *world) checkStatus() {
 		return
 	}
 
-	_, done, err := w.restore(backup.Point{Cluster: w.cluster.cluster})
+	_, done, err := w.restore(catalog.Point{Cluster: w.cluster.cluster})
 	if err != nil || done.Branch != status.Branch || done.Revision < status.Revision {
 		w.t.Fatalf("the leader reports %+v, but a restore returns %+v: %v", status, done, err)
 	}
@@ -255,7 +258,7 @@ func (w *world) checkRecovery() {
 	for range rounds {
 		w.write(w.cluster)
 		w.settle()
-		if w.restoresLastState(backup.Point{Cluster: w.cluster.cluster}) {
+		if w.restoresLastState(catalog.Point{Cluster: w.cluster.cluster}) {
 			return
 		}
 		w.requireFault("the newest state is not %v", w.cluster.last())

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
 )
 
 // faults are the kinds of faults that a world may have, and what has happened so far.
@@ -74,7 +74,7 @@ func (w *world) restartOn(v volume) {
 	_, healthy := w.healthyStatus()
 	kill := w.chance(2)
 	w.cluster.shutDown(kill)
-	if healthy && !kill && !w.restoresLastState(backup.Point{Cluster: w.cluster.cluster}) {
+	if healthy && !kill && !w.restoresLastState(catalog.Point{Cluster: w.cluster.cluster}) {
 		w.t.Fatalf("after a clean stop the newest state is not %v", w.cluster.last())
 	}
 

@@ -13,6 +13,8 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -82,7 +84,7 @@ type modelTotals struct{ exact, refused atomic.Int64 }
 
 // modelKeys are the files of the keys that all seeds share.
 type modelKeys struct {
-	encryption          backup.Keys
+	encryption          format.Keys
 	signing, forgersKey string
 }
 
@@ -106,7 +108,7 @@ type world struct {
 	volumeBytes int64
 	// signingKeyFile is "" if the world does not sign.
 	signingKeyFile         string
-	writerKeys, readerKeys backup.Keys
+	writerKeys, readerKeys format.Keys
 
 	// cluster is the one that is backed up, and firstCluster the ID with which its line has begun.
 	cluster      *modelCluster
@@ -120,7 +122,7 @@ type world struct {
 	genuine []*history
 	saved   []volume
 	// backups are those of the cluster that have not been pruned.
-	backups []backup.Manifest
+	backups []format.Manifest
 	counter int64
 
 	faults faults
@@ -309,8 +311,8 @@ func (w *world) compact() {
 }
 
 // repository returns the repository of a command that runs beside the cluster.
-func (w *world) repository(keys backup.Keys) backup.Repository {
-	return backup.Repository{
+func (w *world) repository(keys format.Keys) catalog.Repository {
+	return catalog.Repository{
 		Store: connection{bucket: w.bucket, latency: w.newLatency(), killed: new(atomic.Bool)},
 		Keys:  keys,
 	}
@@ -319,7 +321,7 @@ func (w *world) repository(keys backup.Keys) backup.Repository {
 // takeBackup takes a backup by hand, or for a schedule that then prunes.
 func (w *world) takeBackup() {
 	r := w.repository(w.writerKeys)
-	created, err := r.Create(w.t.Context(), backup.Request{
+	created, err := backup.Create(w.t.Context(), r, backup.Request{
 		Source:   pick(w, w.cluster.members).source(),
 		Name:     fmt.Sprint("backup", w.unique()),
 		Schedule: pick(w, []string{"", "often", "often", "seldom"}),
@@ -335,7 +337,7 @@ func (w *world) takeBackup() {
 	}
 	w.backups = append(w.backups, created.Manifest)
 
-	keep := backup.Keep{Count: 1 + w.rand.IntN(3)}
+	keep := catalog.Keep{Count: 1 + w.rand.IntN(3)}
 	pruned, err := r.Prune(w.t.Context(), created.Manifest, keep)
 	w.logf("kept %d, pruned %+v: %v", keep.Count, pruned, err)
 	if err != nil {
@@ -352,7 +354,7 @@ func (w *world) disaster() {
 	w.cluster.shutDown(true)
 	pause(time.Second)
 
-	store, done, err := w.restore(backup.Point{Cluster: w.firstCluster})
+	store, done, err := w.restore(catalog.Point{Cluster: w.firstCluster})
 	if err != nil {
 		w.runCluster(last)
 		return

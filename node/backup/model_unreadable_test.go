@@ -5,7 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 )
 
 // hideObject makes an object inaccessible, as cold storage or the loss of a KMS key does. If nothing else is wrong, it
@@ -16,7 +17,7 @@ import (
 //   - Pruning keeps what a backup with an unreadable manifest may need.
 func (w *world) hideObject() {
 	w.settle()
-	newest := backup.Point{Cluster: w.cluster.cluster}
+	newest := catalog.Point{Cluster: w.cluster.cluster}
 	_, healthy := w.healthyStatus()
 	isOnlyFault := healthy && len(w.others) == 0 && w.restoresLastState(newest)
 
@@ -38,8 +39,8 @@ func (w *world) hideObject() {
 
 	earlier := slices.Clone(w.backups)
 	w.takeBackup()
-	isNew := func(m backup.Manifest) bool {
-		return !slices.ContainsFunc(earlier, func(old backup.Manifest) bool { return old.Name == m.Name })
+	isNew := func(m format.Manifest) bool {
+		return !slices.ContainsFunc(earlier, func(old format.Manifest) bool { return old.Name == m.Name })
 	}
 	if !slices.ContainsFunc(w.backups, isNew) || !w.restoresLastState(newest) {
 		w.t.Fatalf("%s prevents a new backup or its restore", hidden)

@@ -15,9 +15,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node"
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/nodetest"
 )
@@ -149,8 +149,8 @@ func TestRestoreOntoAnEqualVolume(t *testing.T) {
 			cfg := cluster.NewConfig("a")
 			cfg.DataDir = filepath.Join(equal.Dir, "data")
 			cfg.SegmentBytes = 0
-			restore := backup.Restore{Target: nodetest.RestoreTarget(cfg)}
-			nodetest.Expect(t, nil)(old.repository.Restore(t.Context(), restore))
+			req := restore.Request{Target: nodetest.RestoreTarget(cfg)}
+			nodetest.Expect(t, nil)(restore.Run(t.Context(), old.repository.Repository, req))
 
 			if got := keysSumOf(t, cluster.Start(cfg)); got != want {
 				t.Errorf("the keys have the checksum %v, want %v", got, want)

@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/disk/extsort"
@@ -42,7 +43,7 @@ type Snapshot struct {
 
 // Description is what a manifest records about a snapshot. A member sends it in the header of the gRPC stream.
 type Description struct {
-	Head
+	catalog.Head
 	Cluster   string   `json:"cluster"`
 	Ancestors []string `json:"ancestors,omitempty"`
 	Inherited int64    `json:"inherited,omitempty"`
@@ -62,7 +63,7 @@ const (
 func Describe(
 	ctx context.Context, cluster string, view *kv.View, export *etcdfile.Export, earlier []int64,
 ) (Description, error) {
-	head, err := HeadOf(ctx, view, earlier)
+	head, err := catalog.HeadOf(ctx, view, earlier)
 	if err != nil {
 		return Description{}, err
 	}

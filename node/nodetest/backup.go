@@ -15,8 +15,11 @@ import (
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
@@ -24,7 +27,7 @@ import (
 
 // Repository is a backup repository in a temporary directory.
 type Repository struct {
-	backup.Repository
+	catalog.Repository
 	Dir string
 	t   testing.TB
 }
@@ -35,22 +38,22 @@ func NewRepository(t testing.TB) Repository {
 	dir := filepath.Join(t.TempDir(), "repository")
 	store, err := objectstore.Open(dir)
 	NoError(t, err)
-	return Repository{Repository: backup.Repository{Store: store}, Dir: dir, t: t}
+	return Repository{Repository: catalog.Repository{Store: store}, Dir: dir, t: t}
 }
 
 // NewBackupKeys returns a new pair of keys for Repository.Keys.
-func NewBackupKeys(t testing.TB) backup.Keys {
+func NewBackupKeys(t testing.TB) format.Keys {
 	t.Helper()
 	identity, err := age.GenerateX25519Identity()
 	NoError(t, err)
 
 	file := filepath.Join(t.TempDir(), "identity")
 	WriteFile(t, file, []byte(identity.String()))
-	return backup.Keys{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}
+	return format.Keys{Recipients: []string{identity.Recipient().String()}, IdentityFile: file}
 }
 
 // NewSigningKey returns the file of a new signing key, and keys with only its public key.
-func NewSigningKey(t testing.TB) (file string, public backup.Keys) {
+func NewSigningKey(t testing.TB) (file string, public format.Keys) {
 	t.Helper()
 	privatePEM, _, err := pki.NewSigningKey()
 	NoError(t, err)
@@ -84,9 +87,9 @@ func (c *Cluster) RootBackupRequest(name string) backup.Request {
 }
 
 // MustCreate creates a backup.
-func (r Repository) MustCreate(req backup.Request) backup.Manifest {
+func (r Repository) MustCreate(req backup.Request) format.Manifest {
 	r.t.Helper()
-	created, err := r.Create(Context(r.t), req)
+	created, err := backup.Create(Context(r.t), r.Repository, req)
 	NoError(r.t, err)
 	return created.Manifest
 }
@@ -100,10 +103,10 @@ func (r Repository) Files(dir string) []string {
 }
 
 // CheckRestore restores into a new directory. The store there must have the state want, as DescribeStore returns it.
-func (r Repository) CheckRestore(req backup.Restore, want string) backup.Restored {
+func (r Repository) CheckRestore(req restore.Request, want string) restore.Result {
 	r.t.Helper()
 	req.Target = newcluster.Target{DataDir: r.t.TempDir(), Name: "a", PeerAddress: "localhost:1"}
-	done, err := r.Restore(Context(r.t), req)
+	done, err := restore.Run(Context(r.t), r.Repository, req)
 	NoError(r.t, err)
 
 	store, err := kv.Open(filepath.Join(req.Target.DataDir, "store"), kv.Options{CacheSlots: 16})
@@ -118,14 +121,14 @@ func (r Repository) CheckRestore(req backup.Restore, want string) backup.Restore
 
 // CheckRestoreFails checks that a restore fails with an error that contains the text, and that no member starts on what
 // it leaves.
-func (r Repository) CheckRestoreFails(req backup.Restore, text string) {
+func (r Repository) CheckRestoreFails(req restore.Request, text string) {
 	r.t.Helper()
 	cluster := NewCluster(r.t)
 	cfg := cluster.NewConfig("a")
 	cfg.InitialCluster = config.Alone(cfg.Name)
 	req.Target = RestoreTarget(cfg)
 
-	done, err := r.Restore(Context(r.t), req)
+	done, err := restore.Run(Context(r.t), r.Repository, req)
 	if err == nil || !strings.Contains(err.Error(), text) || done.NewRevision != 0 {
 		r.t.Errorf("%+v, %v; want %q", done, err, text)
 	}
@@ -134,7 +137,7 @@ func (r Repository) CheckRestoreFails(req backup.Restore, text string) {
 	}
 }
 
-// MemoryLoader is a backup.Loader for a store in memory, which is open to clients afterwards.
+// MemoryLoader is a restore.Loader for a store in memory, which is open to clients afterwards.
 type MemoryLoader struct {
 	*kv.Loader
 	Store *kv.Store
@@ -148,13 +151,13 @@ func NewMemoryLoader(t testing.TB) *MemoryLoader {
 	return &MemoryLoader{Store: store}
 }
 
-// Load implements backup.Loader.
+// Load implements restore.Loader.
 func (l *MemoryLoader) Load(c kv.Contents) (err error) {
 	l.Loader, err = l.Store.Load(c, kv.Applied{Index: 1, Term: 1})
 	return err
 }
 
-// Finish implements backup.Loader.
+// Finish implements restore.Loader.
 func (l *MemoryLoader) Finish(c kv.Completion) error {
 	defer l.Close()
 	c.Open = true

@@ -21,7 +21,7 @@ import (
 
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/stress/members"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -63,7 +63,7 @@ func TestBackupPage(t *testing.T) {
 	s3.run()
 	second := page.awaitArchive(0, time.Now())
 	page.until("the second is over", func(context.Context) error {
-		if time.Since(second) <= backup.MarkTolerance {
+		if time.Since(second) <= format.MarkTolerance {
 			return errors.New("not yet")
 		}
 		return nil

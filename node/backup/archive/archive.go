@@ -23,7 +23,8 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/replication/wait"
@@ -159,13 +160,13 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 }
 
 // openRepository opens the repository. It reads the CA and the signing key again, so that new ones take effect.
-func (a *Archiver) openRepository() (backup.Repository, error) {
+func (a *Archiver) openRepository() (catalog.Repository, error) {
 	store, err := a.member.OpenLocation(a.cfg.Location)
 	if err != nil {
-		return backup.Repository{}, err
+		return catalog.Repository{}, err
 	}
 
-	r := backup.Repository{Store: store, Keys: backup.Keys{Recipients: a.cfg.Recipients}, Clock: a.member.Clock}
+	r := catalog.Repository{Store: store, Keys: format.Keys{Recipients: a.cfg.Recipients}, Clock: a.member.Clock}
 	err = r.Keys.ReadSigningKey(a.cfg.SigningKeyFile)
 	return r, err
 }

@@ -23,10 +23,12 @@ import (
 	"github.com/go-logr/logr/testr"
 	"github.com/klauspost/compress/zstd"
 
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/engine/memory"
@@ -207,13 +209,13 @@ func advance(d time.Duration) {
 
 // storedSegment is the content of a segment.
 type storedSegment struct {
-	backup.Segment
-	marks []backup.Mark
+	format.Segment
+	marks []format.Mark
 	// revisions has the revision of each event.
 	revisions []int64
 }
 
-// segments reads the archive by the format in the documentation of package backup.
+// segments reads the archive by the format in the documentation of package format.
 func (m *soloMember) segments() []storedSegment {
 	m.t.Helper()
 	c, err := m.repository.Catalog(m.t.Context(), clusterID)
@@ -231,7 +233,7 @@ func (m *soloMember) segments() []storedSegment {
 	return all
 }
 
-func readSegment(t *testing.T, s backup.Segment, path string) storedSegment {
+func readSegment(t *testing.T, s format.Segment, path string) storedSegment {
 	t.Helper()
 	file, err := os.Open(path)
 	nodetest.NoError(t, err)
@@ -245,7 +247,7 @@ func readSegment(t *testing.T, s backup.Segment, path string) storedSegment {
 	in := bufio.NewReader(content)
 	line, err := in.ReadBytes('\n')
 	nodetest.NoError(t, err)
-	var header backup.SegmentHeader
+	var header format.SegmentHeader
 	nodetest.NoError(t, json.Unmarshal(line, &header))
 
 	stored := storedSegment{Segment: s, marks: header.Marks}
@@ -303,7 +305,7 @@ func TestSegmentsEndBetweenTransactions(t *testing.T) {
 			if int64(len(s.revisions)) != (s.End.Revision-s.Start.Revision)*int64(len(keys)) {
 				t.Errorf("the segment up to %d has events of the revisions %v", s.End.Revision, s.revisions)
 			}
-			if slices.ContainsFunc(s.marks, func(mark backup.Mark) bool { return mark.Revision > s.End.Revision }) {
+			if slices.ContainsFunc(s.marks, func(mark format.Mark) bool { return mark.Revision > s.End.Revision }) {
 				t.Errorf("the segment up to %d has the marks %+v", s.End.Revision, s.marks)
 			}
 			if len(s.revisions) > 0 {
@@ -334,7 +336,7 @@ func TestMarksFollowABarrier(t *testing.T) {
 			},
 			func() error { return errors.New("no leader") },
 			func() error {
-				<-time.After(backup.MarkTolerance + time.Millisecond)
+				<-time.After(format.MarkTolerance + time.Millisecond)
 				return nil
 			},
 			func() error { return nil },
@@ -466,7 +468,8 @@ func TestWrongClock(t *testing.T) {
 // restoredRevision restores a time into a store in memory.
 func (m *soloMember) restoredRevision(at time.Time) (int64, error) {
 	into := nodetest.NewMemoryLoader(m.t)
-	done, err := m.repository.RestoreInto(m.t.Context(), into, backup.Restore{Point: backup.Point{Time: at}})
+	done, err := restore.Into(m.t.Context(), m.repository.Repository, into,
+		restore.Request{Point: catalog.Point{Time: at}})
 	return done.Revision, err
 }
 
@@ -704,7 +707,7 @@ func TestRollbackOfUsers(t *testing.T) {
 		advance(uploadInterval)
 
 		into := nodetest.NewMemoryLoader(t)
-		done, err := repository.RestoreInto(t.Context(), into, backup.Restore{})
+		done, err := restore.Into(t.Context(), repository.Repository, into, restore.Request{})
 		if roles := into.Store.Auth().Roles(); err != nil || len(roles) > 0 {
 			t.Errorf("%+v has the roles %v: %v", done, roles, err)
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 )
 
 // The pause after an attempt to take a backup doubles, within these bounds, until the archive has one.
@@ -102,7 +104,7 @@ func (u *uploader) backupEnded(err error) {
 }
 
 // takeBackup backs up the member's own store.
-func (a *Archiver) takeBackup(ctx context.Context, repository backup.Repository) error {
+func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository) error {
 	m := a.member
 	sortBytes, release, err := m.Reserve(ctx)
 	if err != nil {
@@ -112,7 +114,7 @@ func (a *Archiver) takeBackup(ctx context.Context, repository backup.Repository)
 
 	// Two leaders may take one in the same second.
 	name := fmt.Sprintf("archive-%s-%s", m.Clock().UTC().Format("20060102150405"), strings.ToLower(rand.Text()[:4]))
-	created, err := repository.Create(ctx, backup.Request{
+	created, err := backup.Create(ctx, repository, backup.Request{
 		Source: backup.StoreSource{
 			Store:     m.Store,
 			Cluster:   m.Cluster(),
@@ -122,7 +124,7 @@ func (a *Archiver) takeBackup(ctx context.Context, repository backup.Repository)
 			Barrier:   m.Barrier,
 		},
 		Name:     name,
-		Schedule: backup.AnySchedule,
+		Schedule: format.AnySchedule,
 		Program:  m.Program,
 	})
 	if err != nil {

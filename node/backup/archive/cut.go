@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -21,7 +21,7 @@ var errTooLarge = errors.New("a revision deletes too many keys for the archive")
 
 // segment is the next segment.
 type segment struct {
-	*backup.Draft
+	*format.Draft
 	marks []mark
 	// more says that the store has events after its end.
 	more bool
@@ -60,7 +60,7 @@ func (u *uploader) cut() (*segment, error) {
 
 // collect returns a segment with the next events, up to a revision at most. It also returns the segment with an error.
 func (u *uploader) collect(view *kv.View, until kv.Revision) (*segment, error) {
-	s := &segment{Draft: backup.NewDraft(u.revision, u.historySum, u.member.Clock())}
+	s := &segment{Draft: format.NewDraft(u.revision, u.historySum, u.member.Clock())}
 	return s, s.addEvents(view, until)
 }
 
@@ -108,7 +108,7 @@ func (s *segment) addMarks(view *kv.View, marks []mark) error {
 		if m.revision > last {
 			return s.SetAuth(m.auth)
 		}
-		stored := backup.Mark{Time: m.time, Revision: int64(m.revision), Repeated: m.repeated}
+		stored := format.Mark{Time: m.time, Revision: int64(m.revision), Repeated: m.repeated}
 		if err := s.AddMark(stored, m.auth); err != nil {
 			return err
 		}

@@ -7,7 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -58,11 +59,11 @@ func (u *uploader) list(ctx context.Context) (err error) {
 }
 
 // resume places the store in the catalog, and moves the cursor to the end of what the catalog has of its history.
-func (u *uploader) resume(ctx context.Context, c *backup.Catalog) error {
+func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 	view := u.member.Store.View()
 	defer view.Close()
 
-	head, err := backup.HeadOf(ctx, view, c.NewestEnd())
+	head, err := catalog.HeadOf(ctx, view, c.NewestEnd())
 	if err != nil {
 		return err
 	}
@@ -71,12 +72,12 @@ func (u *uploader) resume(ctx context.Context, c *backup.Catalog) error {
 	u.rivals.problem = nil
 	if own := u.ownBranch(c); placement.Diverged && own != nil && u.rivals.stillWrite(c, own) {
 		// If both copies began new branches, each would replace the other forever.
-		placement = backup.Placement{Number: own.Number, Branch: own}
+		placement = catalog.Placement{Number: own.Number, Branch: own}
 	}
 
 	sources := c.Branches
 	if placement.Branch != nil {
-		sources = []*backup.Branch{placement.Branch}
+		sources = []*catalog.Branch{placement.Branch}
 	}
 	next, err := findCursor(ctx, view, sources, u.tooLarge)
 	if err != nil {
@@ -88,7 +89,7 @@ func (u *uploader) resume(ctx context.Context, c *backup.Catalog) error {
 }
 
 // ownBranch returns the branch to which this uploader has written; nil if it has not, or if its last segment is gone.
-func (u *uploader) ownBranch(c *backup.Catalog) *backup.Branch {
+func (u *uploader) ownBranch(c *catalog.Catalog) *catalog.Branch {
 	if u.previous == nil {
 		return nil
 	}
@@ -101,7 +102,7 @@ func (u *uploader) ownBranch(c *backup.Catalog) *backup.Branch {
 }
 
 // enter continues in a branch at a cursor.
-func (u *uploader) enter(placement backup.Placement, next cursor) {
+func (u *uploader) enter(placement catalog.Placement, next cursor) {
 	b := placement.Branch
 	runStart := int64(next.revision)
 	if b != nil {
@@ -118,7 +119,7 @@ func (u *uploader) enter(placement backup.Placement, next cursor) {
 
 	isNewBranch := placement.Number != u.branch
 	u.branch = placement.Number
-	u.status.Branch = backup.BranchID(u.member.Cluster(), u.branch)
+	u.status.Branch = format.BranchID(u.member.Cluster(), u.branch)
 	if placement.Diverged && isNewBranch {
 		u.notice("the location has another history of this cluster, beginning a new branch",
 			fmt.Sprintf("%s has another history of this cluster, as after a rollback of its volumes: began branch %s",
@@ -129,7 +130,7 @@ func (u *uploader) enter(placement backup.Placement, next cursor) {
 }
 
 // checkBase finds out whether the segments from a revision on continue a backup. b is nil for a new branch.
-func (u *uploader) checkBase(b *backup.Branch, runStart int64) {
+func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
 	missing := b == nil || !u.repository.HasBackupSince(b, runStart)
 	u.base.setState(missing, !missing && b.SegmentsAfterBackups() > maxReplay)
@@ -182,7 +183,7 @@ func (u *uploader) firstNewMark(c cursor, runStart kv.Revision) int {
 // findCursor returns the newest end of a segment in some branches that is part of a view's retained history. Without
 // one it returns the newest such backup, or else the view's own position. It ignores positions before the revision
 // oldest.
-func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch, oldest kv.Revision) (cursor, error) {
+func findCursor(ctx context.Context, view *kv.View, branches []*catalog.Branch, oldest kv.Revision) (cursor, error) {
 	var segments, backups []candidate
 	for _, b := range branches {
 		for i, s := range b.Segments {
@@ -209,8 +210,8 @@ func findCursor(ctx context.Context, view *kv.View, branches []*backup.Branch, o
 
 // candidate is the position of a backup, or the end of a segment.
 type candidate struct {
-	position backup.Position
-	segment  *backup.Segment
+	position format.Position
+	segment  *format.Segment
 }
 
 // newestInHistory returns the cursor at the newest candidate that is part of a view's retained history. Of equal ones
@@ -227,7 +228,7 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 
 	for i, c := range candidates {
 		sum, known := sums[revisions[i]]
-		if known && backup.PositionAt(revisions[i], sum) == c.position && revisions[i] >= newest.revision {
+		if known && format.PositionAt(revisions[i], sum) == c.position && revisions[i] >= newest.revision {
 			newest = cursor{revision: revisions[i], historySum: sum, previous: c.segment}
 			ok = true
 		}
@@ -241,22 +242,22 @@ const quietTime = 3 * idleInterval
 
 // rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.
 type rivals struct {
-	ends    []backup.End
+	ends    []format.End
 	changed time.Time
 	// problem is set while they grow.
 	problem error
 }
 
 // stillWrite reports whether a branch other than own has grown recently, or may have.
-func (r *rivals) stillWrite(c *backup.Catalog, own *backup.Branch) bool {
-	var ends []backup.End
+func (r *rivals) stillWrite(c *catalog.Catalog, own *catalog.Branch) bool {
+	var ends []format.End
 	for _, b := range c.Branches {
 		if b != own {
 			ends = append(ends, b.End)
 		}
 	}
 
-	if !slices.EqualFunc(ends, r.ends, backup.End.Equal) {
+	if !slices.EqualFunc(ends, r.ends, format.End.Equal) {
 		r.ends = ends
 		r.changed = time.Now()
 	}

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -14,7 +14,7 @@ import (
 // maxMarks is how many marks a member keeps: those of six hours.
 const maxMarks = 6 * 60 * 60
 
-// mark is a backup.Mark in memory.
+// mark is a format.Mark in memory.
 type mark struct {
 	// number counts the marks of this process. Unlike their times, numbers never go back.
 	number int
@@ -85,12 +85,12 @@ func (w *clockWatch) steady() bool {
 	now := reading{day: w.clock().Round(0), monotonic: time.Now()}
 	step := now.stepSince(w.believed)
 	isRecent := func(r reading) bool { return now.monotonic.Sub(r.monotonic) < doubtTime }
-	hasReturned := isRecent(w.beforeStep) && now.stepSince(w.beforeStep).Abs() <= backup.MarkTolerance
+	hasReturned := isRecent(w.beforeStep) && now.stepSince(w.beforeStep).Abs() <= format.MarkTolerance
 
 	switch {
-	case step < -backup.MarkTolerance:
+	case step < -format.MarkTolerance:
 		w.beforeStep = w.believed
-	case step > backup.MarkTolerance && isRecent(w.believed) && !hasReturned:
+	case step > format.MarkTolerance && isRecent(w.believed) && !hasReturned:
 		return false
 	}
 
@@ -115,7 +115,7 @@ func (a *Archiver) recordMarks(ctx context.Context) {
 
 // recordMark records the state at a second that has just begun, unless reading it takes too long.
 func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
-	ctx, cancel := context.WithTimeout(ctx, backup.MarkTolerance)
+	ctx, cancel := context.WithTimeout(ctx, format.MarkTolerance)
 	defer cancel()
 
 	began := time.Now()
@@ -125,7 +125,7 @@ func (a *Archiver) recordMark(ctx context.Context, second time.Time) {
 
 	m := mark{time: second.Unix(), recorded: began, revision: a.member.Store.Revision(), auth: a.member.Store.Auth()}
 	delay := a.member.Clock().Sub(second)
-	if delay < 0 || delay > backup.MarkTolerance {
+	if delay < 0 || delay > format.MarkTolerance {
 		return
 	}
 	a.marks.add(m)

@@ -12,8 +12,9 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -80,7 +81,7 @@ func TestRestoreToAnyMoment(t *testing.T) {
 	cluster.PutLeased(at, "old lease", 1)
 	awaitArchived(t, cluster)
 
-	states := map[backup.Point]string{}
+	states := map[catalog.Point]string{}
 	nodetest.Put(t, client, "k", "1")
 	cluster.PutLeased(at, "new lease", 2)
 	ok(client.Txn(ctx, &pb.TxnRequest{
@@ -89,26 +90,26 @@ func TestRestoreToAnyMoment(t *testing.T) {
 			nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("brief", "")}, nil),
 		},
 	}))
-	states[backup.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
 
 	ok(users.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: "former"}))
 	ok(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}))
 	nodetest.Put(t, client, "k", "2")
-	states[backup.Point{Revision: 7}] = cluster.LeaderState()
+	states[catalog.Point{Revision: 7}] = cluster.LeaderState()
 
 	// With this leader's mark: another member may have read its own after the next write.
 	awaitArchived(t, cluster)
 	nodetest.Put(t, client, "k", "3")
 	cluster.Stop(cluster.Leader())
 	nodetest.Put(t, client, "k", "4")
-	states[backup.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
 
 	nodetest.Put(t, client, "k", "5")
-	states[backup.Point{}] = cluster.LeaderState()
+	states[catalog.Point{}] = cluster.LeaderState()
 	awaitArchived(t, cluster)
 
 	for point, want := range states {
-		r.CheckRestore(backup.Restore{Point: point}, want)
+		r.CheckRestore(restore.Request{Point: point}, want)
 	}
 
 	leader := cluster.Leader()
@@ -140,7 +141,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	awaitMark(t, cluster.Cluster)
 	now := time.Now()
 	nodetest.NoError(t, os.Chtimes(r.Files("backups")[0], now, now)) // as if the upload had taken until now
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 
 	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
 
@@ -149,7 +150,7 @@ func TestArchiveOfUsers(t *testing.T) {
 	if r.MustCreate(cluster.RootBackupRequest("second")).Revision != m.Revision {
 		t.Fatal("the revision has changed")
 	}
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
 // archivedMember starts a member whose archive continues a backup.
@@ -173,7 +174,7 @@ func TestDamagedSegment(t *testing.T) {
 	for _, file := range r.Files("archive") {
 		if strings.Contains(file, fmt.Sprintf("/1-%016d-%016d-", 2, 2)) {
 			nodetest.WhileDamaged(t, file, func(bool) {
-				r.CheckRestoreFails(backup.Restore{}, "to revision 1 or earlier")
+				r.CheckRestoreFails(restore.Request{}, "to revision 1 or earlier")
 			})
 			return
 		}
@@ -192,26 +193,27 @@ func TestDamagedNewestBackup(t *testing.T) {
 	cluster.Stop("a")
 
 	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
-		done := r.CheckRestore(backup.Restore{}, want)
+		done := r.CheckRestore(restore.Request{}, want)
 		if !strings.Contains(done.Warnings[0], "backup newest cannot be used") || done.Time.Before(marked) ||
 			len(done.Unused) > 0 {
 			t.Errorf("%+v", done)
 		}
-		_, err := r.Verify(t.Context(), backup.Point{}, t.TempDir())
+		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), "revision 3 can still be restored") {
 			t.Errorf("verify: %v", err)
 		}
 	})
 
-	done, err := r.Restore(t.Context(), backup.Restore{
+	done, err := restore.Run(t.Context(), r.Repository, restore.Request{
 		Target: nodetest.RestoreTarget(cluster.NewConfig("b")),
-		Point:  backup.Point{Backup: "newest"},
+		Point:  catalog.Point{Backup: "newest"},
 	})
 	if err != nil || !done.Time.Equal(newest.Started) || len(done.Unused) != 1 ||
 		!strings.Contains(done.Unused[0], "up to revision 3") {
 		t.Errorf("with the name of a backup: %+v, %v", done, err)
 	}
-	if v, err := r.Verify(t.Context(), backup.Point{}, t.TempDir()); err != nil || v.Restored.Revision != 3 {
+	v, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
+	if err != nil || v.Restored.Revision != 3 {
 		t.Errorf("verify: %+v, %v", v, err)
 	}
 }
@@ -230,16 +232,16 @@ func TestArchiveTakesBackups(t *testing.T) {
 
 	cluster.RestartWith("a", archiveTo(r))
 	awaitArchived(t, cluster)
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
-	r.CheckRestore(backup.Restore{Point: backup.Point{Revision: 2}}, before)
-	r.CheckRestoreFails(backup.Restore{Point: backup.Point{Revision: 3}}, "to revision 2 or earlier")
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 2}}, before)
+	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 3}}, "to revision 2 or earlier")
 
 	for _, value := range []string{"first key", "second key"} {
 		r.Keys = nodetest.NewBackupKeys(t)
 		cluster.RestartWith("a", archiveTo(r))
 		nodetest.Put(t, cluster.KV("a"), "k", value)
 		awaitArchived(t, cluster)
-		r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+		r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	}
 }
 
@@ -252,7 +254,7 @@ func TestCompactionAtTheCurrentRevision(t *testing.T) {
 	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
 
 	awaitArchived(t, cluster)
-	r.CheckRestore(backup.Restore{Point: backup.Point{Revision: 3}}, compacted)
+	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 3}}, compacted)
 	nodetest.Eventually(t, "the purge", func() error {
 		view := cluster.Member("a").Disk.Store.View()
 		defer view.Close()
@@ -287,11 +289,11 @@ func TestRolledBackVolume(t *testing.T) {
 
 	cluster.RestartWith("a", func(*node.Config) {})
 	awaitArchived(t, cluster)
-	if done := r.CheckRestore(backup.Restore{}, current); done.Branch != status.Branch {
+	if done := r.CheckRestore(restore.Request{}, current); done.Branch != status.Branch {
 		t.Errorf("%+v", done)
 	}
-	r.CheckRestore(backup.Restore{Point: backup.Point{Branch: first}}, abandoned)
-	r.CheckRestoreFails(backup.Restore{Point: backup.Point{Revision: 4}}, "several histories")
+	r.CheckRestore(restore.Request{Point: catalog.Point{Branch: first}}, abandoned)
+	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 4}}, "several histories")
 }
 
 // TestForgedObjects: a copy of the member stands for someone who may write to the location, but lacks the signing key.
@@ -314,19 +316,19 @@ func TestForgedObjects(t *testing.T) {
 	awaitArchived(t, cluster)
 	r.MustCreate(cluster.BackupRequest("forged"))
 
-	done := r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	if done.SignaturesVerified || !strings.Contains(strings.Join(done.Warnings, "; "), "could have forged") {
 		t.Errorf("without the public key: %+v", done)
 	}
 
 	r.Keys = public
-	done = r.CheckRestore(backup.Restore{}, genuine)
+	done = r.CheckRestore(restore.Request{}, genuine)
 	if !done.SignaturesVerified || len(done.Warnings) > 0 || !strings.Contains(done.Unused[0], "not signed") {
 		t.Errorf("with the public key: %+v", done)
 	}
 
 	_, r.Keys = nodetest.NewSigningKey(t)
-	r.CheckRestoreFails(backup.Restore{}, "no backup that the given public keys verify")
+	r.CheckRestoreFails(restore.Request{}, "no backup that the given public keys verify")
 }
 
 // TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing
@@ -349,7 +351,7 @@ func TestArchiveLocationVanishes(t *testing.T) {
 	nodetest.NoError(t, os.Rename(away, r.Dir))
 	nodetest.Put(t, client, "returned", "v")
 	awaitArchived(t, cluster)
-	r.CheckRestore(backup.Restore{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 }
 
 // TestArchiveAtStop stops all members long before the next upload is due.
@@ -367,6 +369,6 @@ func TestArchiveAtStop(t *testing.T) {
 		nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "last")
 		want := cluster.LeaderState()
 		cluster.StopLeaderLast()
-		r.CheckRestore(backup.Restore{}, want)
+		r.CheckRestore(restore.Request{}, want)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
@@ -146,6 +146,6 @@ func (a *Archiver) newestArchived(ctx context.Context) (_ kv.Revision, found boo
 	defer view.Close()
 
 	end := segments[len(segments)-1].End
-	head, err := backup.HeadOf(ctx, view, []int64{end.Revision})
+	head, err := catalog.HeadOf(ctx, view, []int64{end.Revision})
 	return kv.Revision(end.Revision), err == nil && head.Includes(end)
 }

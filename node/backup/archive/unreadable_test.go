@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -60,8 +60,8 @@ func TestUnreadableObjects(t *testing.T) {
 			m.writeSlowlyFor(2 * uploadInterval)
 			advance(time.Minute + 2*uploadInterval)
 
-			done, err := m.repository.RestoreInto(t.Context(), nodetest.NewMemoryLoader(t),
-				backup.Restore{Scratch: t.TempDir()})
+			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
+				restore.Request{Scratch: t.TempDir()})
 			status := m.archiver.Status()
 			if err != nil || done.Revision != int64(m.store.Revision()) || status.Problem != "" {
 				t.Errorf("with an unreadable object in %s: %+v, %v; the leader reports %+v", dir, done, err, status)

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/kv"
 )
@@ -26,11 +27,11 @@ type uploader struct {
 	*Archiver
 	term uint64
 
-	repository backup.Repository
+	repository catalog.Repository
 	// nextListing is when the repository must be opened and listed again.
 	nextListing time.Time
 	// distrusted are segments that this uploader has found damaged.
-	distrusted []backup.Segment
+	distrusted []format.Segment
 	// readsBack says that the last check of a segment has failed, so that the next one is checked at once.
 	readsBack bool
 	rivals    rivals
@@ -50,7 +51,7 @@ type cursor struct {
 	revision   kv.Revision
 	historySum uint64
 	// previous is the segment that ends there; nil if the next one begins a run.
-	previous *backup.Segment
+	previous *format.Segment
 	// nextMark is the number of the first mark that is not uploaded.
 	nextMark int
 	// uploaded is when this uploader has stored previous; zero if another one has.
@@ -185,7 +186,7 @@ func (u *uploader) due(s *segment) bool {
 	}
 
 	last, _ := s.End()
-	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion()
+	hasChanges := last > u.revision || s.AuthVersion() != u.previous.AuthVersion
 	marksAreDue := len(s.marks) > 0 && (s.beforeGap || time.Since(u.uploaded) >= idleInterval)
 	return hasChanges || marksAreDue
 }
@@ -221,7 +222,7 @@ const maxDistrusted = 100
 
 // checkSegment reads a segment back, unless it is nil. It may be damaged, inaccessible, or gone, as when a volume is
 // unmounted or a bucket is emptied. The next upload would then succeed, and leave a gap.
-func (u *uploader) checkSegment(ctx context.Context, s *backup.Segment) error {
+func (u *uploader) checkSegment(ctx context.Context, s *format.Segment) error {
 	if s == nil {
 		return nil
 	}

@@ -1,0 +1,133 @@
+package catalog
+
+import (
+	"context"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// archived returns a repository with one backup and three segments that continue each other.
+func archived(t *testing.T) (fixture, format.Manifest, []format.Segment) {
+	f := newFixture(t)
+	m := f.add("base", "daily", 5, day)
+
+	var segments []format.Segment
+	var previous *format.Segment
+	for first := int64(2); first < 30; first += 10 {
+		s, err := f.PutSegment(t.Context(), testCluster, 1, previous, f.draft(first, first+9))
+		must(t, err)
+		segments = append(segments, s)
+		previous = &s
+	}
+	return f, m, segments
+}
+
+func (f fixture) check(readBytes int64) (Findings, *Branch) {
+	all, err := f.Catalogs(f.t.Context())
+	must(f.t, err)
+	findings, err := f.Check(f.t.Context(), all, readBytes)
+	must(f.t, err)
+	return findings, all[0].Branches[0]
+}
+
+func (f fixture) flipLastBit(object string) {
+	content, err := os.ReadFile(f.file(object))
+	must(f.t, err)
+	content[len(content)-1] ^= 1
+	f.put(object, content, 0)
+}
+
+// TestCheck: every kind of object is found missing or damaged, and no longer counts as restorable.
+func TestCheck(t *testing.T) {
+	remove := func(f fixture, object string) { must(t, os.Remove(f.file(object))) }
+	truncate := func(f fixture, object string) { must(t, os.Truncate(f.file(object), 3)) }
+
+	for name, test := range map[string]struct {
+		harm      func(fixture, string)
+		object    string
+		readBytes int64
+		want      string
+		lastState int64
+	}{
+		"missing snapshot":   {harm: remove, object: "snapshot", want: "is missing"},
+		"truncated snapshot": {harm: truncate, object: "snapshot", want: "is damaged"},
+		"flipped snapshot":   {harm: fixture.flipLastBit, object: "snapshot", readBytes: 1 << 20, want: "is damaged"},
+		"missing manifest":   {harm: remove, object: "manifest", want: "manifest of backup base"},
+		"truncated manifest": {harm: truncate, object: "manifest", want: "is damaged"},
+		"missing first":      {harm: remove, object: "first", want: "revision 11 is missing", lastState: 5},
+		"missing segment":    {harm: remove, object: "segment", want: "revision 21 is missing", lastState: 11},
+		"truncated segment":  {harm: truncate, object: "segment", want: "is damaged", lastState: 11},
+		"flipped segment": {
+			harm:      fixture.flipLastBit,
+			object:    "segment",
+			readBytes: 1 << 20,
+			want:      "is damaged",
+			lastState: 11,
+		},
+	} {
+		f, m, segments := archived(t)
+		if findings, _ := f.check(ReadEverything); len(findings.Problems)+len(findings.Warnings) > 0 ||
+			findings.Read != 4 {
+			t.Fatalf("without a fault: %+v", findings)
+		}
+
+		test.harm(f, map[string]string{
+			"snapshot": m.DataPath(),
+			"manifest": format.ManifestPath(testCluster, m.Name),
+			"first":    segments[0].Path,
+			"segment":  segments[1].Path,
+		}[test.object])
+
+		findings, branch := f.check(test.readBytes)
+		lastState := int64(0)
+		for _, r := range branch.Ranges() {
+			lastState = r.Last
+		}
+		if !strings.Contains(strings.Join(findings.Problems, "; "), test.want) || lastState != test.lastState {
+			t.Errorf("%s: %+v, restorable up to revision %d", name, findings, lastState)
+		}
+	}
+}
+
+// versionedStore has kept the original versions of its objects in another store.
+type versionedStore struct {
+	objectstore.Store
+	originals objectstore.Store
+}
+
+func (s versionedStore) GetOriginal(ctx context.Context, name string) (io.ReadCloser, error) {
+	return s.originals.Get(ctx, name)
+}
+
+// TestJunkOverVersionedObjects: every kind of object is read from its original version.
+func TestJunkOverVersionedObjects(t *testing.T) {
+	f, m, segments := archived(t)
+	originals := newFixture(t)
+	must(t, os.CopyFS(originals.Store.String(), os.DirFS(f.Store.String())))
+	f.Store = versionedStore{Store: f.Store, originals: originals.Store}
+
+	for _, object := range []string{format.ManifestPath(testCluster, m.Name), m.DataPath(), segments[1].Path} {
+		f.put(object, []byte("junk"), 0)
+	}
+
+	findings, branch := f.check(0)
+	if ranges := branch.Ranges(); len(findings.Problems) > 0 || len(ranges) != 1 || ranges[0].Last != 31 {
+		t.Errorf("%+v, with %v", findings, branch)
+	}
+}
+
+// TestCheckAfterPrune: pruned segments are not missing.
+func TestCheckAfterPrune(t *testing.T) {
+	f, _, _ := archived(t)
+	pruned, err := f.Prune(t.Context(), f.add("next", "daily", 25, 0), Keep{Count: 1})
+	must(t, err)
+
+	if findings, _ := f.check(ReadEverything); pruned.Segments != 2 || len(findings.Problems) > 0 {
+		t.Errorf("%+v, %+v", pruned, findings)
+	}
+}

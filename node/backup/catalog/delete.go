@@ -1,0 +1,90 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// Delete deletes the backup with a name, also if it is damaged, unreadable or not trusted. It returns the ID of its
+// cluster. cluster may be "" if only one has such a backup.
+//
+// It returns an error if there is not exactly one such backup, if it is the last intact one of a branch that is not
+// replaced, or if the store fails.
+func (r Repository) Delete(ctx context.Context, cluster, name string) (string, error) {
+	all, err := r.catalogs(ctx, RecentSegments)
+	if err != nil {
+		return "", err
+	}
+	owners := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool {
+		return (cluster != "" && c.Cluster != cluster) || !c.hasBackup(name)
+	})
+	switch {
+	case len(owners) == 0:
+		return "", fmt.Errorf("%s has no backup %s: see raftsman backup list", r.Store, name)
+	case len(owners) > 1:
+		return "", fmt.Errorf("clusters %s and %s both have a backup %s: %s",
+			owners[0].Cluster, owners[1].Cluster, name, chooseCluster)
+	}
+	c := owners[0]
+
+	// The first check protects the only backup even if it is in cold storage. The second one protects the only
+	// readable one.
+	if err := checkNotLast(all, c.Cluster, name); err != nil {
+		return "", err
+	}
+	if err := r.probeSnapshots(ctx, c); err != nil {
+		return "", err
+	}
+	if err := checkNotLast(all, c.Cluster, name); err != nil {
+		return "", err
+	}
+
+	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
+}
+
+// checkNotLast returns an error if a backup is the last intact one of a branch that is not replaced.
+func checkNotLast(all []*Catalog, cluster, name string) error {
+	for _, b := range unreplaced(branchesOf(all)) {
+		intact := b.intactBackups()
+		if b.Cluster == cluster && len(intact) == 1 && intact[0].Name == name {
+			return fmt.Errorf("backup %s is the last intact one of branch %s: take another one first", name, b.ID)
+		}
+	}
+	return nil
+}
+
+// hasBackup reports whether the catalog has a manifest or a snapshot with a name, in any condition.
+func (c *Catalog) hasBackup(name string) bool {
+	isNamed := func(m format.Manifest) bool { return m.Name == name }
+	isItsData := func(o objectstore.Object) bool { return format.BackupOfData(o.Name) == name }
+	return slices.ContainsFunc(c.untrusted, isNamed) ||
+		slices.ContainsFunc(c.orphans, isItsData) ||
+		slices.ContainsFunc(c.unreadable, func(u unreadableBackup) bool { return u.name == name }) ||
+		slices.ContainsFunc(c.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.Backups, isNamed) })
+}
+
+// deleteNamed deletes a manifest, and then all data that is named after it.
+func (r Repository) deleteNamed(ctx context.Context, cluster, name string) error {
+	if err := r.Store.Delete(ctx, format.ManifestPath(cluster, name)); err != nil {
+		return err
+	}
+
+	objects, err := r.Store.List(ctx, path.Join(cluster, format.DataDir))
+	if err != nil {
+		return err
+	}
+	for _, o := range objects {
+		if format.BackupOfData(o.Name) != name {
+			continue
+		}
+		if err := r.Store.Delete(ctx, path.Join(cluster, format.DataDir, o.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

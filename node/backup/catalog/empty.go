@@ -1,0 +1,222 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// A location without a usable backup may still have data, or be a mistake for one that has. This file finds that out,
+// so that a person does not give up, and so that no empty cluster takes the place of the data.
+
+const (
+	// searchDepth is how many directories below a location are searched: the operator's PREFIX/NAMESPACE/NAME.
+	searchDepth = 3
+	// maxSearched bounds the number of directories that are searched, and maxCandidates that of the clusters that are
+	// examined in each, because other programs may share the bucket.
+	maxSearched   = 100
+	maxCandidates = 10
+)
+
+var (
+	// snapshotFilePattern matches the usual names of snapshot files.
+	snapshotFilePattern = regexp.MustCompile(`\.db(\.zip|\.gz|\.zst)?(\.age)?$`)
+	// objectPattern matches the path of a cluster's object, at any depth.
+	objectPattern = regexp.MustCompile(`(^|/)[0-9a-f]{16}/(backups|data|archive)/[^/]+$`)
+)
+
+// ExplainNoBackup returns the error for a repository whose catalogs have no branch. It says what is there instead. It
+// matches ErrUnreachable if the store has failed.
+func (r Repository) ExplainNoBackup(ctx context.Context, all []*Catalog) error {
+	for _, c := range all {
+		if err := r.explainUnusable(c); err != nil {
+			return err
+		}
+	}
+
+	found, err := r.findHidden(ctx, all)
+	switch {
+	case found != "":
+		return fmt.Errorf("%s has no backup, but %s", r.Store, found)
+	case err != nil && !isInaccessible(err):
+		return fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	return fmt.Errorf("%s has no backup: check the location", r.Store)
+}
+
+// explainUnusable returns the error for a cluster whose objects cannot be read or trusted; nil if it has none.
+func (r Repository) explainUnusable(c *Catalog) error {
+	switch {
+	case len(c.untrusted) > 0:
+		m := slices.MaxFunc(c.untrusted, func(a, b format.Manifest) int { return a.Stored.Compare(b.Stored) })
+		return fmt.Errorf("%s has no backup that the given public keys verify: backup %s of cluster %s %s",
+			r.Store, m.Name, c.Cluster, describeSigner(m))
+	case len(c.unreadable) > 0:
+		return fmt.Errorf("%s has no backup whose manifest can be read: %w", r.Store, c.unreadable[0].err)
+	}
+	return c.unlisted
+}
+
+// CheckEmpty returns an error if a repository without a cluster must not be taken for a new one.
+func (r Repository) CheckEmpty(ctx context.Context) (warnings []string, _ error) {
+	found, err := r.findHidden(ctx, nil)
+	switch {
+	case found != "":
+		return nil, fmt.Errorf("%s has no backup, but %s; to begin empty nevertheless, "+
+			"start the member without a restore, or set bootstrap.empty", r.Store, found)
+	case isInaccessible(err):
+		return []string{"backups behind delete markers would not have been noticed, " +
+			"because the credentials lack the permission s3:ListBucketVersions"}, nil
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	return nil, nil
+}
+
+// findHidden describes the data that no catalog can restore, and how to reach it. It is "" if there is none. The error
+// matches objectstore.ErrInaccessible if everything but the deleted objects was searched.
+func (r Repository) findHidden(ctx context.Context, all []*Catalog) (string, error) {
+	var found []string
+	deleted, deletedErr := r.Store.FindDeleted(ctx, objectPattern.MatchString)
+	switch {
+	case deletedErr == nil:
+		cluster := path.Dir(path.Dir(deleted))
+		found = append(found, fmt.Sprintf("objects in %s are behind delete markers: remove those", r.URL(cluster)))
+	case errors.Is(deletedErr, objectstore.ErrNotFound):
+		deletedErr = nil
+	}
+
+	for _, c := range all {
+		found = append(found, c.describeRemains()...)
+	}
+	if len(found) > 0 {
+		return strings.Join(found, "; "), nil
+	}
+
+	for _, search := range []func(context.Context) (string, error){r.searchAbove, r.searchBelow} {
+		if nearby, err := search(ctx); nearby != "" || err != nil {
+			return nearby, err
+		}
+	}
+	return "", deletedErr
+}
+
+// describeRemains describes the objects that are left of a cluster without a usable backup.
+func (c *Catalog) describeRemains() []string {
+	var found []string
+	isIncomplete := func(o objectstore.Object) bool { return !format.IsSnapshot(o.Name) }
+	snapshots := slices.DeleteFunc(slices.Clone(c.orphans), isIncomplete)
+	if len(snapshots) > 0 {
+		newest := slices.MaxFunc(snapshots, func(a, b objectstore.Object) int { return a.Modified.Compare(b.Modified) })
+		found = append(found, fmt.Sprintf("%d snapshots have no manifest: to restore the newest, of %s, %s %s",
+			len(snapshots), format.Time(newest.Modified), chooseFile,
+			path.Join(c.Cluster, format.DataDir, newest.Name)))
+	}
+
+	if c.untrustedSegments > 0 {
+		found = append(found, fmt.Sprintf("%d segments of cluster %s are not signed by the given keys",
+			c.untrustedSegments, c.Cluster))
+	}
+	if c.unknownSegment.Name != "" {
+		found = append(found, c.describeUnknownSegment())
+	}
+	return found
+}
+
+// searchAbove looks for a repository that contains the location. It does not look further up than a mistake would
+// explain, because unrelated repositories may be nested:
+//
+//	REPOSITORY/CLUSTER, REPOSITORY/anything
+//	REPOSITORY/CLUSTER/backups
+//	NAMESPACE/NAME/NAMESPACE/NAME            the operator adds to a prefix what it already has
+func (r Repository) searchAbove(ctx context.Context) (string, error) {
+	dirs := []string{".."}
+	names := strings.Split(strings.TrimRight(r.Store.String(), "/"), "/")
+	n := len(names)
+	isInCluster := n >= 2 && format.IsClusterID(names[n-2])
+	isRepeated := n >= 4 && slices.Equal(names[n-4:n-2], names[n-2:])
+	if isInCluster || isRepeated {
+		dirs = append(dirs, "../..")
+	}
+
+	for _, dir := range dirs {
+		objects, err := r.listIfAccessible(ctx, dir)
+		if err != nil {
+			return "", err
+		}
+		if found, err := r.describeRepository(ctx, dir, objects); found != "" || err != nil {
+			return found, err
+		}
+	}
+	return "", nil
+}
+
+// searchBelow looks for a repository or a snapshot file in the location, the nearest first.
+func (r Repository) searchBelow(ctx context.Context) (string, error) {
+	dirs := []string{""}
+	for i := 0; i < min(len(dirs), maxSearched); i++ {
+		dir := dirs[i]
+		objects, err := r.listIfAccessible(ctx, dir)
+		if err != nil {
+			return "", err
+		}
+		if found, err := r.describeRepository(ctx, dir, objects); found != "" || err != nil {
+			return found, err
+		}
+
+		for _, o := range objects {
+			name := path.Join(dir, o.Name)
+			switch {
+			case !o.IsDir && snapshotFilePattern.MatchString(o.Name):
+				return "it has snapshot files: to restore one, " + chooseFile + " its path, such as " + name, nil
+			case o.IsDir && strings.Count(name, "/") < searchDepth:
+				dirs = append(dirs, name)
+			}
+		}
+	}
+	return "", nil
+}
+
+// describeRepository names another directory with its entries, if that is a repository. Otherwise it returns "".
+func (r Repository) describeRepository(ctx context.Context, dir string, entries []objectstore.Object) (string, error) {
+	if dir == "" {
+		return "", nil
+	}
+	scheme := ""
+	location, isBucket := strings.CutPrefix(r.Store.String(), "s3://")
+	if isBucket {
+		scheme = "s3://"
+	}
+
+	// Other programs, too, name directories with 16 hexadecimal digits.
+	candidates := slices.DeleteFunc(slices.Clone(entries), func(o objectstore.Object) bool { return !isClusterDir(o) })
+	isOfCluster := func(o objectstore.Object) bool {
+		return o.IsDir && (o.Name == format.ManifestDir || o.Name == format.ArchiveDir)
+	}
+	for _, cluster := range candidates[:min(len(candidates), maxCandidates)] {
+		inside, err := r.listIfAccessible(ctx, path.Join(dir, cluster.Name))
+		if err != nil {
+			return "", err
+		}
+		if slices.ContainsFunc(inside, isOfCluster) {
+			return scheme + path.Join(location, dir) + " has cluster " + cluster.Name + ": use that location", nil
+		}
+	}
+	return "", nil
+}
+
+// listIfAccessible lists a directory that the credentials need not have access to.
+func (r Repository) listIfAccessible(ctx context.Context, dir string) ([]objectstore.Object, error) {
+	objects, err := r.Store.List(ctx, dir)
+	if isInaccessible(err) {
+		return nil, nil
+	}
+	return objects, err
+}

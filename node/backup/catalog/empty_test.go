@@ -1,0 +1,168 @@
+package catalog
+
+import (
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"fmt"
+	"os"
+	"path"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// at returns the repository at a path relative to the fixture's.
+func (f fixture) at(dir string) fixture {
+	store, err := objectstore.Open(f.file(dir))
+	must(f.t, err)
+	f.Store = store
+	return f
+}
+
+// wantNotEmpty checks that a restore says where the data is, and that it does not begin empty instead.
+func (f fixture) wantNotEmpty(want string) {
+	f.t.Helper()
+	_, err := f.FindRoute(f.t.Context(), Point{})
+	errs := []error{err}
+
+	clusters, err := f.Clusters(f.t.Context())
+	must(f.t, err)
+	if len(clusters) == 0 {
+		_, err := f.CheckEmpty(f.t.Context())
+		errs = append(errs, err)
+	}
+
+	for _, err := range errs {
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "check the location") {
+			f.t.Errorf("%s: %v\nwant %s", f.Store, err, want)
+		}
+	}
+}
+
+// TestLocationIsALevelOff: the backups are just above or below. Those of a neighbor do not matter.
+func TestLocationIsALevelOff(t *testing.T) {
+	top := newFixture(t)
+	f := top.at("prod/shop/db")
+	f.add("a", "", 10, day)
+	f.put("../0123456789abcdef/of another program", nil, 0)
+
+	for _, dir := range []string{"..", "../..", "../../..", testCluster, testCluster + "/backups", "more", "shop/db"} {
+		f.at(dir).wantNotEmpty(f.Store.String() + " has cluster")
+	}
+
+	for _, dir := range []string{"../other", "../../other/db", "default/demo"} {
+		warnings, err := f.at(dir).CheckEmpty(t.Context())
+		if err != nil || len(warnings) > 0 {
+			t.Errorf("%s: %q, %v", dir, warnings, err)
+		}
+		f.at(dir).wantRoutes(map[Point]string{{}: "has no backup: check the location"})
+	}
+}
+
+func TestSnapshotsWithoutManifests(t *testing.T) {
+	f := newFixture(t)
+	f.add("z", "", 10, 2*day)
+	newest := f.add("a", "", 20, day)
+	must(t, os.RemoveAll(f.file(path.Join(testCluster, format.ManifestDir))))
+
+	remedy := "restore.file) to " + newest.DataPath()
+	f.wantNotEmpty(remedy)
+	f.segment(21, 30)
+	f.wantNotEmpty(remedy)
+
+	ofEtcd := newFixture(t).at("backups")
+	ofEtcd.put("README.txt", nil, 0)
+	_, err := ofEtcd.CheckEmpty(t.Context())
+	must(t, err)
+	ofEtcd.put("daily/etcd.db.gz", nil, 0)
+	ofEtcd.wantNotEmpty("such as daily/etcd.db.gz")
+}
+
+// markerStore has one deleted object, or fails to look for it.
+type markerStore struct {
+	objectstore.Store
+	deleted string
+	err     error
+}
+
+func (s markerStore) FindDeleted(_ context.Context, matches func(string) bool) (string, error) {
+	if s.err == nil && !matches(s.deleted) {
+		return "", objectstore.ErrNotFound
+	}
+	return s.deleted, s.err
+}
+
+func TestBackupsBehindDeleteMarkers(t *testing.T) {
+	f := newFixture(t)
+	empty := f.Store
+	f.Store = markerStore{Store: empty, deleted: format.ManifestPath(testCluster, "a")}
+	f.wantNotEmpty(testCluster + " are behind delete markers")
+
+	f.Store = markerStore{Store: empty, deleted: "of another program"}
+	_, err := f.CheckEmpty(t.Context())
+	must(t, err)
+
+	f.Store = markerStore{Store: empty, err: objectstore.ErrInaccessible}
+	warnings, err := f.CheckEmpty(t.Context())
+	must(t, err)
+	wantText(t, warnings, "s3:ListBucketVersions")
+
+	f.Store = markerStore{Store: empty, err: syscall.ECONNRESET}
+	if _, err := f.CheckEmpty(t.Context()); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("a failed search gives %v", err)
+	}
+}
+
+// TestRefusalNamesAUsableKey: the key in the message has the form of the custom resources, and works as a file.
+func TestRefusalNamesAUsableKey(t *testing.T) {
+	f := newFixture(t)
+	_, f.Keys.SigningKey = newSigningKey(t)
+	f.add("a", "", 10, day)
+
+	other, _ := newSigningKey(t)
+	f.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{other}}
+	_, err := f.FindRoute(t.Context(), Point{})
+	key := regexp.MustCompile(`MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=`).FindString(fmt.Sprint(err))
+
+	f.put("key", []byte(key), 0)
+	must(t, f.Keys.ReadPublicKeys(f.file("key")))
+	f.wantRoutes(map[Point]string{{}: "a+0=10"})
+}
+
+// TestUnusedDataOfEarlierClusters: only the branch whose end the restored cluster continues is not reported.
+func TestUnusedDataOfEarlierClusters(t *testing.T) {
+	for inherited, want := range map[int64]string{
+		10: "c1-1 has writes up to revision 30",
+		30: "",
+		35: "", // a survivor had writes that were not archived
+		0:  "c1-1 may have writes",
+	} {
+		first := newFixture(t)
+		first.add("a", "", 10, 3*day)
+		first.segment(11, 30)
+
+		next := first.restoredAs(otherCluster)
+		next.inherited = inherited
+		next.add("b", "", 100, 2*day)
+		last := next.restoredAs(thirdCluster)
+		last.inherited = 100
+		last.add("c", "", 200, day)
+
+		if got := last.unused(Point{}); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("from revision %d: %q, want %q", inherited, got, want)
+		}
+	}
+
+	// Two restores of the same cluster: the second one lacks the writes of the first.
+	first := newFixture(t)
+	first.add("a", "", 10, 3*day)
+	first.inherited = 10
+	first.restoredAs(otherCluster).add("b", "", 100, 2*day)
+	first.restoredAs(thirdCluster).add("c", "", 200, day)
+	wantText(t, first.unused(Point{}), "c2-1 has another history")
+}

@@ -1,0 +1,191 @@
+package catalog
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	testCluster  = "00000000000000c1"
+	otherCluster = "00000000000000c2"
+	thirdCluster = "00000000000000c3"
+	day          = 24 * time.Hour
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// fixture is a repository in a directory, whose objects have chosen ages. Its snapshots cannot be restored. It writes
+// one branch of a cluster; the methods that return a fixture return a writer of another one.
+type fixture struct {
+	Repository
+	t   testing.TB
+	now time.Time
+
+	cluster   string
+	branch    int
+	ancestors []string
+	inherited int64
+	replaces  map[string]format.End
+	// divergedAt is the last revision that the history has in common with that of the first branch; 0 is all.
+	divergedAt int64
+}
+
+func newFixture(t testing.TB) fixture {
+	store, err := objectstore.Open(t.TempDir())
+	must(t, err)
+	return fixture{
+		Repository: Repository{Store: store},
+		t:          t,
+		now:        time.Now(),
+		cluster:    testCluster,
+		branch:     1,
+	}
+}
+
+// copiedAt returns the writer of a copy that continues the same branch with other writes.
+func (f fixture) copiedAt(revision int64) fixture {
+	f.divergedAt = revision
+	return f
+}
+
+// rolledBackTo returns the writer of the next branch.
+func (f fixture) rolledBackTo(revision int64) fixture {
+	f.branch++
+	return f.copiedAt(revision).replacing()
+}
+
+// restoredAs returns the writer of a cluster that continues this one.
+func (f fixture) restoredAs(cluster string) fixture {
+	f.ancestors = append([]string{f.cluster}, f.ancestors...)
+	f.cluster = cluster
+	f.branch = 1
+	return f.replacing()
+}
+
+// unrelated returns the writer of another cluster.
+func (f fixture) unrelated(cluster string) fixture {
+	f.cluster = cluster
+	return f
+}
+
+func (f fixture) replacing() fixture {
+	m := format.Manifest{ClusterID: f.cluster, Branch: f.branch, Ancestors: f.ancestors, Started: f.now}
+	var err error
+	f.replaces, err = f.endsOfLine(f.t.Context(), f.catalog(), m)
+	must(f.t, err)
+	return f
+}
+
+func (f fixture) catalog() *Catalog {
+	c, err := f.Catalog(f.t.Context(), f.cluster)
+	must(f.t, err)
+	return c
+}
+
+// event returns the only event of a revision.
+func (f fixture) event(revision int64) kv.KeyValue {
+	value := "first"
+	if f.divergedAt != 0 && revision > f.divergedAt {
+		value = "diverged"
+	}
+	return kv.KeyValue{
+		Key:            []byte("k"),
+		Value:          []byte(value),
+		CreateRevision: 2,
+		ModRevision:    kv.Revision(revision),
+		Version:        revision - 1,
+	}
+}
+
+func (f fixture) historySum(revision int64) (sum uint64) {
+	for r := int64(2); r <= revision; r++ {
+		sum += kv.EventSum(new(f.event(r)))
+	}
+	return sum
+}
+
+// draft returns a segment with the revisions first to last.
+func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
+	d := format.NewDraft(kv.Revision(first-1), f.historySum(first-1), f.now)
+	for revision := first; revision <= last; revision++ {
+		must(f.t, d.AddEvent(f.event(revision)))
+	}
+	for _, m := range marks {
+		must(f.t, d.AddMark(m, auth.New()))
+	}
+	must(f.t, d.SetAuth(auth.New()))
+	return d
+}
+
+// segment stores a segment with the revisions first to last.
+func (f fixture) segment(first, last int64, marks ...format.Mark) format.Segment {
+	s, err := f.PutSegment(f.t.Context(), f.cluster, f.branch, nil, f.draft(first, last, marks...))
+	must(f.t, err)
+	return s
+}
+
+// at returns a mark.
+func at(second, revision int64) format.Mark { return format.Mark{Time: second, Revision: revision} }
+
+func (f fixture) file(object string) string { return filepath.Join(f.Store.String(), object) }
+
+func (f fixture) put(object string, content []byte, age time.Duration) {
+	must(f.t, os.MkdirAll(filepath.Dir(f.file(object)), 0o700))
+	must(f.t, os.WriteFile(f.file(object), content, 0o600))
+	must(f.t, os.Chtimes(f.file(object), f.now, f.now.Add(-age)))
+}
+
+// add stores a backup of an age. By the writer's clock, it was taken at the second of its revision.
+func (f fixture) add(name, schedule string, revision int64, age time.Duration) format.Manifest {
+	const data = "snapshot"
+	m := format.Manifest{
+		Version:     format.LayoutVersion,
+		ClusterID:   f.cluster,
+		Name:        name,
+		Schedule:    schedule,
+		Position:    format.PositionAt(kv.Revision(revision), f.historySum(revision)),
+		AuthVersion: auth.New().Version(),
+		Started:     format.Second(revision),
+		Branch:      f.branch,
+		Ancestors:   f.ancestors,
+		Inherited:   f.inherited,
+		Replaces:    f.replaces,
+		Data:        name + "-x.db.zst",
+		Bytes:       int64(len(data)),
+		SHA256:      fmt.Sprintf("%x", sha256.Sum256([]byte(data))),
+	}
+
+	text, err := f.Keys.EncodeManifest(m)
+	must(f.t, err)
+	f.put(format.ManifestPath(f.cluster, name), text, age)
+	f.put(m.DataPath(), []byte(data), age)
+	return m
+}
+
+// names returns the names in a directory of the cluster, up to their first dash or dot.
+func (f fixture) names(dir string) string {
+	objects, err := f.Store.List(f.t.Context(), path.Join(f.cluster, dir))
+	must(f.t, err)
+
+	var names []string
+	for _, o := range objects {
+		names = append(names, o.Name[:strings.IndexAny(o.Name, "-.")])
+	}
+	return strings.Join(names, " ")
+}

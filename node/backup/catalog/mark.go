@@ -1,0 +1,163 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/store/auth"
+)
+
+// disputeWindow is how many seconds before and after a time the marks must be in order for that time to be restored. A
+// clock that was once wrong by a year must not make that whole year unusable.
+const disputeWindow = 60 * 60
+
+// markedState is a mark with its users and roles.
+type markedState struct {
+	time     int64
+	revision int64
+	users    *auth.State
+	repeated bool
+}
+
+// compare orders two states as they have followed each other, whatever their times are.
+func (s markedState) compare(other markedState) int {
+	return cmp.Or(cmp.Compare(s.revision, other.revision), cmp.Compare(s.users.Version(), other.users.Version()))
+}
+
+func (s markedState) String() string {
+	return fmt.Sprintf("%s (revision %d)", format.Time(format.Second(s.time)), s.revision)
+}
+
+// stateAt returns the state of a branch at a second for which hasTime is true.
+func (r Repository) stateAt(ctx context.Context, b *Branch, at int64) (markedState, error) {
+	segments := slices.DeleteFunc(b.OwnSegments(), func(s format.Segment) bool { return s.Until == 0 })
+
+	var marks []markedState
+	for _, s := range around(segments, at) {
+		more, err := r.marks(ctx, s)
+		if err != nil {
+			return markedState{}, err
+		}
+		marks = append(marks, more...)
+	}
+
+	state, err := nearestState(marks, at)
+	if err != nil {
+		return markedState{}, err
+	}
+	return state, r.checkUndisputed(ctx, segments, state)
+}
+
+// marks reads the marks of a segment.
+func (r Repository) marks(ctx context.Context, s format.Segment) ([]markedState, error) {
+	h, err := r.ReadHeader(ctx, s)
+	if IsLost(err) {
+		return nil, fmt.Errorf("the times up to %s cannot be read: %w; restore to another time, or to a revision",
+			format.Time(format.Second(s.Until)), err)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	users := make([]*auth.State, len(h.Auth))
+	for i, encoded := range h.Auth {
+		if users[i], err = format.DecodeAuth(encoded); err != nil {
+			return nil, err
+		}
+	}
+
+	var all []markedState
+	for _, m := range h.Marks {
+		all = append(all, markedState{time: m.Time, revision: m.Revision, users: users[m.Auth], repeated: m.Repeated})
+	}
+	return all, nil
+}
+
+// around returns the segments whose marks span a second, or else the nearest ones on both sides.
+func around(segments []format.Segment, at int64) []format.Segment {
+	var spanning []format.Segment
+	var before, after format.Segment
+	for _, s := range segments {
+		switch {
+		case s.From <= at && at <= s.Until:
+			spanning = append(spanning, s)
+		case s.Until < at && s.Until > before.Until:
+			before = s
+		case s.From > at && (after.From == 0 || s.From < after.From):
+			after = s
+		}
+	}
+
+	if len(spanning) == 0 {
+		return []format.Segment{before, after} // hasTime has checked that both exist
+	}
+	return spanning
+}
+
+// nearestState returns the state at a second. A second without a mark has a state only if the marks around it agree.
+func nearestState(marks []markedState, at int64) (markedState, error) {
+	// Two members may have marked the same second. The earlier state has no later write.
+	slices.SortFunc(marks, func(a, b markedState) int { return cmp.Or(cmp.Compare(a.time, b.time), a.compare(b)) })
+	next, exact := slices.BinarySearchFunc(marks,
+		at, func(m markedState, at int64) int { return cmp.Compare(m.time, at) })
+	if exact {
+		return marks[next], nil
+	}
+	if next == 0 || next == len(marks) {
+		return markedState{}, fmt.Errorf("the archive does not record the state at %s: restore to a revision",
+			format.Time(format.Second(at)))
+	}
+
+	before, after := marks[next-1], marks[next]
+	if before.compare(after) != 0 {
+		return markedState{}, fmt.Errorf("the archive does not record the state at %s, "+
+			"for example because there was no leader: restore to %v, to %v, or to a revision between them",
+			format.Time(format.Second(at)), before, after)
+	}
+
+	before.time = at
+	return before, nil
+}
+
+// checkUndisputed returns an error if a later state has an earlier time, or an earlier state a later time. One of the
+// two marks then comes from a wrong clock, and nothing shows which one.
+func (r Repository) checkUndisputed(ctx context.Context, segments []format.Segment, state markedState) error {
+	for _, s := range segments {
+		if !mayDispute(s, state) {
+			continue
+		}
+		marks, err := r.marks(ctx, s)
+		if err != nil {
+			return err
+		}
+
+		if i := slices.IndexFunc(marks, state.disputedBy); i >= 0 {
+			return fmt.Errorf("the state at %s is uncertain, because a member's clock was wrong: "+
+				"the archive has both %v and %v; restore to a revision",
+				format.Time(format.Second(state.time)), state, marks[i])
+		}
+	}
+	return nil
+}
+
+func (s markedState) disputedBy(other markedState) bool {
+	if other.time == s.time { // two members differ by a few writes, but one member only after a step of its clock
+		return (s.repeated || other.repeated) && s.compare(other) != 0
+	}
+
+	near := max(s.time-other.time, other.time-s.time) <= disputeWindow
+	return near && cmp.Compare(s.time, other.time)*s.compare(other) < 0
+}
+
+// mayDispute reports whether the name of a segment leaves it open that one of its marks disputes a state.
+func mayDispute(s format.Segment, state markedState) bool {
+	near := s.From <= state.time+disputeWindow && s.Until >= state.time-disputeWindow
+	laterState := s.End.Revision > state.revision || s.AuthVersion > state.users.Version()
+	earlierState := s.Start.Revision < state.revision ||
+		(s.Start.Revision == state.revision && s.AuthVersion < state.users.Version())
+
+	return near && ((s.From <= state.time && laterState) || (s.Until > state.time && earlierState))
+}

@@ -1,0 +1,141 @@
+package catalog
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/store/kv"
+)
+
+// ReadManifest reads one manifest. With ErrUntrusted it also returns the name, the data, the ancestors and the signer
+// that the manifest claims. Other errors are those of Read.
+func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m format.Manifest, err error) {
+	err = r.Read(ctx, format.ManifestPath(cluster, name), func(in io.Reader) error {
+		text, err := io.ReadAll(io.LimitReader(in, format.MaxManifestBytes))
+		if err != nil {
+			return err
+		}
+
+		decoded, err := r.Keys.DecodeManifest(text, cluster, name)
+		if !errors.Is(err, format.ErrDamaged) {
+			m = decoded
+		}
+		return err
+	})
+	return m, err
+}
+
+// PutSegment stores a draft in a branch of a cluster. previous is the segment that it continues, or nil. It returns an
+// error if a recipient is invalid or the store fails. Storing the same segment twice is not an error.
+func (r Repository) PutSegment(
+	ctx context.Context, cluster string, branch int, previous *format.Segment, d *format.Draft,
+) (format.Segment, error) {
+	s, object, err := r.Keys.EncodeSegment(cluster, branch, previous, d)
+	if err != nil {
+		return format.Segment{}, err
+	}
+
+	// The name contains the checksum, so an existing object has the same content.
+	err = r.Store.PutIfAbsent(ctx, s.Path, object)
+	if err != nil && !errors.Is(err, objectstore.ErrExists) {
+		return format.Segment{}, err
+	}
+	return s, nil
+}
+
+// CheckSegment reads a segment. lost is the reason if it is missing, damaged or inaccessible. Other errors are those of
+// the store.
+func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, err error) {
+	_, err = r.fetch(ctx, s)
+	if IsLost(err) {
+		return err, nil
+	}
+	return nil, err
+}
+
+// fetch reads a whole segment, so that nothing of a damaged one is used. Errors are those of Read.
+func (r Repository) fetch(ctx context.Context, s format.Segment) (fetched format.FetchedSegment, err error) {
+	err = r.Read(ctx, s.Path, func(in io.Reader) error {
+		// A buffer that grows would take twice the memory. The size in the name may be forged.
+		object := bytes.NewBuffer(make([]byte, 0, min(s.Bytes, readAheadBytes)+bytes.MinRead))
+		_, err := object.ReadFrom(io.LimitReader(in, min(int64(s.Bytes)+1, format.MaxSegmentBytes)))
+		if err != nil {
+			return err
+		}
+		fetched, err = format.SplitSegment(s, object.Bytes())
+		return err
+	})
+	return fetched, err
+}
+
+// ReadHeader returns the header of a segment. Errors are those of fetch and OpenSegment.
+func (r Repository) ReadHeader(ctx context.Context, s format.Segment) (header format.SegmentHeader, err error) {
+	fetched, err := r.fetch(ctx, s)
+	if err != nil {
+		return format.SegmentHeader{}, err
+	}
+	err = r.OpenSegment(fetched, func(h format.SegmentHeader, _ iter.Seq2[kv.KeyValue, error]) error {
+		header = h
+		return nil
+	})
+	return header, err
+}
+
+// OpenSegment passes the content of a segment to visit. The error names the object.
+func (r Repository) OpenSegment(f format.FetchedSegment, visit format.SegmentVisitor) error {
+	if err := r.Keys.OpenSegment(f, visit); err != nil {
+		return fmt.Errorf("%s: %w", r.URL(f.Path), err)
+	}
+	return nil
+}
+
+// readAheadBytes bounds the size of the segments that a replay holds in memory, unless a single one is larger.
+const readAheadBytes = 12 << 20
+
+// FetchAll yields segments in order, each with the error of fetch. It reads ahead, up to parallelReads segments
+// and readAheadBytes.
+func (r Repository) FetchAll(ctx context.Context, segments []format.Segment) iter.Seq2[format.FetchedSegment, error] {
+	type result struct {
+		fetched format.FetchedSegment
+		err     error
+	}
+
+	return func(yield func(format.FetchedSegment, error) bool) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+
+		results := make([]chan result, len(segments))
+		start := func(i int) {
+			results[i] = make(chan result, 1)
+			go func() {
+				fetched, err := r.fetch(ctx, segments[i])
+				fetched.Segment = segments[i]
+				results[i] <- result{fetched: fetched, err: cmp.Or(err, ctx.Err())}
+			}()
+		}
+
+		started, held := 0, int64(0)
+		for i, s := range segments {
+			for ; started < min(i+parallelReads, len(segments)); started++ {
+				size := int64(segments[started].Bytes)
+				if started > i && held+size > readAheadBytes {
+					break
+				}
+				held += size
+				start(started)
+			}
+
+			if next := <-results[i]; !yield(next.fetched, next.err) {
+				return
+			}
+			held -= int64(s.Bytes)
+		}
+	}
+}

@@ -1,0 +1,337 @@
+package catalog
+
+import (
+	"crypto/ed25519"
+	"fmt"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// wantRoutes checks for each point that its route or its error contains a text. A route is written as
+// "BRANCH: BACKUP+SEGMENTS=REVISION", without the zeros of the cluster ID.
+func (f fixture) wantRoutes(want map[Point]string) {
+	f.t.Helper()
+	for p, text := range want {
+		way, err := f.FindRoute(f.t.Context(), p)
+		got := fmt.Sprint(err)
+		if err == nil {
+			base := way.Bases[0]
+			segments, _ := Chain(way.Branch.Segments, base.Revision, way.Revision)
+			got = fmt.Sprintf("%s: %s+%d=%d",
+				strings.TrimLeft(way.Branch.ID, "0"), base.Name, len(segments), way.Revision)
+		}
+		if !strings.Contains(got, text) {
+			f.t.Errorf("%+v: %s\nwant %s", p, got, text)
+		}
+	}
+}
+
+// TestRoute uses an archive with an overlap, seconds without a mark, and a gap.
+func TestRoute(t *testing.T) {
+	f := newFixture(t)
+	f.add("old", "", 10, 2*day)
+	f.add("new", "", 50, day)
+	f.segment(5, 20, at(100, 8), at(101, 12), at(102, 20))
+	f.segment(15, 30, at(102, 19), at(104, 25), at(106, 25))
+	f.segment(41, 60, at(110, 45), at(111, 55))
+
+	summary := f.catalog().Branches[0].String()
+	if !strings.Contains(summary, "revisions 10 to 30 (") || !strings.Contains(summary, "revisions 50 to 60 (") {
+		t.Errorf("the summary hides the gap: %s", summary)
+	}
+
+	f.wantRoutes(map[Point]string{
+		{}:                                       "new+1=60",
+		{Backup: "old"}:                          "old+0=10",
+		{Revision: 30}:                           "old+2=30",
+		{Time: format.Second(102)}:               "old+1=19",
+		{Time: format.Second(105)}:               "old+2=25",
+		{Time: format.Second(111)}:               "new+1=55",
+		{Time: format.Second(100)}:               "no backup precedes it",
+		{Time: format.Second(103)}:               "does not record the state",
+		{Time: format.Second(108)}:               "does not record the state",
+		{Time: format.Second(110)}:               "to revision 30 or earlier",
+		{Backup: "old", Revision: 55}:            "has a gap",
+		{Time: format.Second(112)}:               "does not have",
+		{Revision: 61}:                           "does not have",
+		{Backup: "none"}:                         "has no backup none",
+		{Cluster: otherCluster}:                  "does not have",
+		{Branch: testCluster + "-2"}:             "does not have",
+		{Time: format.Second(102), Revision: 19}: "not both",
+		{Time: time.Unix(102, 5)}:                "whole seconds",
+	})
+}
+
+// TestRouteAfterARollback: the newest state is in the later branch, although the abandoned one has higher revisions.
+func TestRouteAfterARollback(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 5, 3*day)
+	f.segment(2, 10, at(100, 10))
+	f.segment(11, 30, at(101, 20), at(102, 30))
+	f.add("abandoned", "", 15, 2*day)
+
+	next := f.rolledBackTo(10)
+	next.segment(11, 20, at(110, 12), at(111, 20))
+	f.wantRoutes(map[Point]string{
+		{}:                           "c1-2: base+2=20",
+		{Time: format.Second(101)}:   "c1-1: abandoned+1=20",
+		{Time: format.Second(111)}:   "c1-2: base+2=20",
+		{Time: format.Second(105)}:   "does not have",
+		{Revision: 8}:                "c1-1: base+1=8",
+		{Revision: 18}:               "in several histories",
+		{Revision: 25}:               "c1-1: abandoned+1=25",
+		{Backup: "abandoned"}:        "c1-1: abandoned+0=15",
+		{Branch: testCluster + "-1"}: "c1-1: abandoned+1=30",
+
+		{Branch: testCluster + "-2", Revision: 18}: "c1-2: base+2=18",
+	})
+
+	next.add("own", "", 19, day)
+	f.wantRoutes(map[Point]string{{}: "c1-2: own+1=20"})
+
+	f.segment(31, 31)
+	f.wantRoutes(map[Point]string{{}: "none began after all others had ended"})
+}
+
+// TestRouteBetweenCopies: two copies have continued one branch. Neither is the newest, and no route mixes them.
+func TestRouteBetweenCopies(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 5, day)
+	f.segment(2, 10)
+	f.segment(11, 20)
+	f.segment(21, 30)
+	rival := f.copiedAt(10)
+	rival.segment(11, 15)
+	rival.segment(16, 25)
+	rival.add("rival", "", 22, 0)
+
+	branches := f.catalog().Branches
+	if len(branches) != 2 {
+		t.Fatalf("branches: %v", branches)
+	}
+	f.wantRoutes(map[Point]string{
+		{}:                       "set the branch",
+		{Branch: branches[0].ID}: "base+3=30",
+		{Branch: branches[1].ID}: "rival+1=25",
+
+		{Branch: branches[1].ID, Revision: 20}: "base+3=20",
+	})
+}
+
+// TestRouteBesideAnotherCluster: a time or a revision that only one cluster has does not select that cluster.
+func TestRouteBesideAnotherCluster(t *testing.T) {
+	f := newFixture(t)
+	f.add("dead", "", 5, day)
+	f.segment(2, 10, at(100, 10))
+	other := f.unrelated(otherCluster)
+	other.add("alive", "", 5, day)
+	other.segment(2, 20, at(100, 10), at(101, 20))
+
+	f.wantRoutes(map[Point]string{
+		{}:                         "set the cluster ID",
+		{Time: format.Second(101)}: "set the cluster ID",
+		{Revision: 20}:             "set the cluster ID",
+		{Backup: "dead"}:           "c1-1: dead+0=5",
+		{Cluster: testCluster}:     "c1-1: dead+1=10",
+
+		{Cluster: testCluster, Time: format.Second(101)}: "does not have",
+	})
+}
+
+// TestRouteBesideAnUnusableCluster: a recovered cluster has an archive, but no backup yet. Its predecessor is not the
+// newest state.
+func TestRouteBesideAnUnusableCluster(t *testing.T) {
+	f := newFixture(t)
+	f.add("old", "", 10, day)
+	f.unrelated(otherCluster).segment(1000, 1005)
+
+	f.wantRoutes(map[Point]string{
+		{}:                     "set the cluster ID",
+		{Cluster: testCluster}: "has a newer archive",
+	})
+	way, err := f.FindRoute(t.Context(), Point{Branch: testCluster + "-1"})
+	if err != nil || way.Revision != 10 || way.KnownRevision() != 1005 {
+		t.Errorf("revision %d, known %d: %v", way.Revision, way.KnownRevision(), err)
+	}
+}
+
+// TestRouteFollowsTheLine: the ID of the first cluster means the newest state after any number of restores.
+func TestRouteFollowsTheLine(t *testing.T) {
+	first := newFixture(t)
+	first.add("a", "", 10, 3*day)
+	first.segment(11, 12, at(20, 12))
+	next := first.restoredAs(otherCluster)
+	next.add("b", "", 100, 2*day)
+	last := next.restoredAs(thirdCluster)
+	last.add("c", "", 200, day)
+	last.segment(201, 205, at(210, 205))
+
+	first.wantRoutes(map[Point]string{
+		{}:                           "c3-1: c+1=205",
+		{Cluster: testCluster}:       "c3-1: c+1=205",
+		{Cluster: otherCluster}:      "c3-1: c+1=205",
+		{Time: format.Second(20)}:    "c1-1: a+1=12",
+		{Branch: testCluster + "-1"}: "c1-1: a+1=12",
+
+		{Cluster: testCluster, Time: format.Second(210)}: "c3-1: c+1=205",
+	})
+
+	way, err := first.FindRoute(t.Context(), Point{Revision: 11})
+	must(t, err)
+	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
+	if !strings.Contains(unused, "c1-1 continues up to revision 12") || !strings.Contains(unused, "c3-1 has another") {
+		t.Errorf("not used: %s", unused)
+	}
+}
+
+// TestRouteBesideACopy: a cluster that was restored while the original went on does not replace it, even if the
+// original was idle.
+func TestRouteBesideACopy(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "", 10, 3*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("b", "", 100, 2*day)
+
+	original.segment(11, 10, at(50, 10))
+	original.wantRoutes(map[Point]string{
+		{}:                      "set the branch",
+		{Cluster: testCluster}:  "set the branch",
+		{Cluster: otherCluster}: "c2-1: b+0=100",
+	})
+
+	original.segment(11, 12, at(150, 12))
+	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: a+1=12"})
+}
+
+func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
+	public, private, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	return public, private
+}
+
+// TestRouteToASuccessorWithAnotherKey: the old cluster does not pass for the newest one because only its key is known.
+func TestRouteToASuccessorWithAnotherKey(t *testing.T) {
+	firstPublic, firstKey := newSigningKey(t)
+	nextPublic, nextKey := newSigningKey(t)
+	first := newFixture(t)
+	first.Keys.SigningKey = firstKey
+	first.add("a", "", 10, 2*day)
+	next := first
+	next.Keys.SigningKey = nextKey
+	next.restoredAs(otherCluster).add("b", "", 100, day)
+
+	reader := first
+	reader.Keys = format.Keys{PublicKeys: []ed25519.PublicKey{firstPublic}}
+	reader.wantRoutes(map[Point]string{
+		{Cluster: testCluster}:       "add the public key of that cluster",
+		{Branch: testCluster + "-1"}: "c1-1: a+0=10",
+	})
+
+	withBoth := reader
+	withBoth.Keys.PublicKeys = []ed25519.PublicKey{firstPublic, nextPublic}
+	withBoth.wantRoutes(map[Point]string{{Cluster: testCluster}: "c2-1: b+0=100"})
+
+	first.add("went-on", "", 200, 0)
+	reader.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: went-on+0=200"})
+}
+
+// TestRouteBesideAForgedEnd: an unsigned segment in the future does not hide that the original has gone on.
+func TestRouteBesideAForgedEnd(t *testing.T) {
+	forger := newFixture(t)
+	forger.now = format.Second(50)
+	forger.segment(11, 900, at(4_000_000_000, 900))
+	original := forger
+	_, original.Keys.SigningKey = newSigningKey(t)
+	original.add("a", "own", 10, 3*day)
+
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 55, 2*day)
+	original.add("b", "own", 60, day)
+	original.wantRoutes(map[Point]string{{Cluster: testCluster}: "c1-1: b+0=60"})
+}
+
+// TestRouteBesideJunk: what looks like a damaged backup stops the restore of the newest state only until a branch is
+// named.
+func TestRouteBesideJunk(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, day)
+	f.put(format.ManifestPath(otherCluster, "x"), nil, 0)
+	f.put(path.Join(otherCluster, format.DataDir, "x-1"), nil, 0)
+
+	f.wantRoutes(map[Point]string{
+		{}:                           "set the branch",
+		{Branch: testCluster + "-1"}: "a+0=10",
+	})
+}
+
+// TestUnusedData: later users, and a cluster that may have been imported from this one, are reported.
+func TestUnusedData(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, day)
+	f.unrelated(otherCluster).add("imported", "", 100, 0)
+
+	way, err := f.FindRoute(t.Context(), Point{Cluster: testCluster})
+	must(t, err)
+	unused := strings.Join(way.Unused(format.Second(10), 0), "; ")
+	if !strings.Contains(unused, "later users and roles") || !strings.Contains(unused, otherCluster+" began") {
+		t.Errorf("not used: %s", unused)
+	}
+}
+
+// TestRouteToARepeatedSecond: a member has marked one second twice, and only the second mark has the last write.
+func TestRouteToARepeatedSecond(t *testing.T) {
+	f := newFixture(t)
+	f.add("base", "", 2, day)
+	f.segment(2, 10, at(140, 10))
+	f.segment(11, 11,
+		format.Mark{Time: 139, Revision: 10, Repeated: true},
+		format.Mark{Time: 140, Revision: 11, Repeated: true})
+
+	f.wantRoutes(map[Point]string{{Time: format.Second(140)}: "clock was wrong"})
+}
+
+// TestRouteWithAWrongClock: seconds about which two clocks disagree are refused. The others stay usable.
+func TestRouteWithAWrongClock(t *testing.T) {
+	const year = 365 * 24 * 60 * 60
+	for name, test := range map[string]struct {
+		wrong int64 // the time of the mark at revision 11
+		want  map[Point]string
+	}{
+		"ahead": {
+			wrong: 140,
+			want: map[Point]string{
+				{Time: format.Second(100)}: "=10",
+				{Time: format.Second(140)}: "clock was wrong",
+				{Time: format.Second(150)}: "=30",
+			},
+		},
+		"behind": {
+			wrong: 90,
+			want: map[Point]string{
+				{Time: format.Second(90)}:  "=5", // the earlier of two states has no later write
+				{Time: format.Second(91)}:  "clock was wrong",
+				{Time: format.Second(140)}: "=20",
+			},
+		},
+		"a year ahead": {
+			wrong: year,
+			want: map[Point]string{
+				{Time: format.Second(140)}:  "=20",
+				{Time: format.Second(year)}: "does not have",
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.add("base", "", 2, day)
+			f.segment(2, 10, at(90, 5), at(91, 6), at(100, 10))
+			f.segment(11, 11, at(test.wrong, 11))
+			f.segment(12, 30, at(110, 15), at(140, 20), at(150, 30))
+			f.wantRoutes(test.want)
+		})
+	}
+}

@@ -1,0 +1,412 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// Keep says which backups of a schedule are kept. A field that is 0 is no limit. The newest backup is always kept.
+type Keep struct {
+	// Count is the greatest number of backups.
+	Count int
+	// MaxAge is measured from the newest backup, by the clock of the store. So nothing expires while backups fail.
+	MaxAge time.Duration
+}
+
+// expires reports whether a backup of an age is beyond the limits, if that many newer ones are kept.
+func (k Keep) expires(newer int, age time.Duration) bool {
+	tooMany := k.Count > 0 && newer >= k.Count
+	tooOld := k.MaxAge > 0 && age > k.MaxAge
+	return tooMany || tooOld
+}
+
+// orphanAge is the age from which data without a manifest cannot belong to a backup in progress.
+const orphanAge = 7 * 24 * time.Hour
+
+// Pruned is the result of Prune.
+type Pruned struct {
+	// Backups are the names of the deleted backups.
+	Backups []string
+	// Segments is the number of deleted segments.
+	Segments int
+	// Locked is the number of backups that are kept only because of Object Lock.
+	Locked int
+	// Unreadable are the names of the backups that are kept because their manifests cannot be read now. The archives of
+	// their clusters are kept too.
+	Unreadable []string
+}
+
+// Describe says what was deleted and what was not. err is that of Prune.
+func (p Pruned) Describe(err error) string {
+	text := fmt.Sprintf("deleted %d older backups and %d segments of the archive", len(p.Backups), p.Segments)
+	if p.Locked > 0 {
+		text += fmt.Sprintf("; %d backups are still protected by Object Lock", p.Locked)
+	}
+	if n := len(p.Unreadable); n > 0 {
+		text += fmt.Sprintf("; kept %d backups whose manifests cannot be read, such as %.128s, and the archive that "+
+			"they may need: see raftsman backup list, and make them readable or delete them", n, p.Unreadable[0])
+	}
+	if err != nil {
+		text += fmt.Sprintf("; the rest could not be deleted: %.500v", err)
+	}
+	return text
+}
+
+// Prune deletes the backups of newest's schedule that are not to be kept, and what failed backups have left. It also
+// deletes the archive before the oldest backup of any schedule. Manifests go first, so that an interruption leaves no
+// incomplete backup.
+//
+// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line,
+// once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown that by
+// then, and is not replaced.
+//
+// A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
+// manifest cannot be read, because it may be of another schedule, or of none.
+//
+// Errors are those of the store. The result then says what was deleted. An object that the store refuses to delete does
+// not prevent the deletion of the others.
+func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
+	catalogs, series, err := r.series(ctx, newest)
+	if err != nil || len(series) == 0 || newest.Schedule == "" {
+		return Pruned{}, err
+	}
+	for _, c := range catalogs {
+		if err := r.probeSnapshots(ctx, c); err != nil {
+			return Pruned{}, err
+		}
+	}
+	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
+	if !slices.ContainsFunc(series[0].intactBackups(), isNewest) {
+		return Pruned{}, fmt.Errorf("the snapshot of backup %s cannot be read: see raftsman backup list", newest.Name)
+	}
+
+	p := pruner{Repository: r, plan: planPrune(series, newest, keep, r.Store.LockPeriod())}
+	p.pruned.Locked = p.plan.locked
+	err = p.run(ctx, catalogs)
+	return p.pruned, cmp.Or(err, p.refused)
+}
+
+// pruner carries out a plan.
+type pruner struct {
+	Repository
+	plan   *prunePlan
+	pruned Pruned
+	// refused is the error of the first object that the store has refused to delete.
+	refused error
+}
+
+func (p *pruner) run(ctx context.Context, catalogs []*Catalog) error {
+	for _, m := range p.plan.expired {
+		if err := p.deleteBackup(ctx, m); err != nil {
+			return err
+		}
+	}
+
+	for _, c := range catalogs {
+		if err := p.deleteOrphans(ctx, c); err != nil {
+			return err
+		}
+
+		// The revision of an unreadable backup is unknown, so it may need any segment.
+		unreadable := c.returningBackups()
+		p.pruned.Unreadable = append(p.pruned.Unreadable, unreadable...)
+		if len(unreadable) > 0 {
+			continue
+		}
+		if err := p.deleteSegments(ctx, c); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// delete deletes an object. It returns no error if the store refuses only that object.
+func (p *pruner) delete(ctx context.Context, object string) (deleted bool, _ error) {
+	err := p.Store.Delete(ctx, object)
+	if isInaccessible(err) {
+		p.refused = cmp.Or(p.refused, err)
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// series returns the branch of a backup and those that it has replaced, the newest first, with their catalogs. It
+// returns nothing if the backup is not listed.
+func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Catalog, []*Branch, error) {
+	own, err := r.RecentCatalog(ctx, newest.ClusterID)
+	if err != nil {
+		return nil, nil, err
+	}
+	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
+	i := slices.IndexFunc(own.Branches, func(b *Branch) bool { return slices.ContainsFunc(b.OwnBackups(), isNewest) })
+	if i < 0 {
+		return nil, nil, nil
+	}
+	current := own.Branches[i]
+
+	catalogs := []*Catalog{own}
+	hasRunBefore := func(m format.Manifest) bool { return m.Schedule == newest.Schedule && !isNewest(m) }
+	if slices.ContainsFunc(current.Backups, hasRunBefore) {
+		for _, cluster := range replacedClusters(newest) {
+			c, err := r.unverified().RecentCatalog(ctx, cluster)
+			if isInaccessible(err) {
+				continue
+			}
+			if err != nil {
+				return nil, nil, err
+			}
+			if c.hasMissed(newest.Schedule, current.lastStored()) && !c.mayHaveGrown() {
+				catalogs = append(catalogs, c)
+			}
+		}
+	}
+
+	replaced := slices.DeleteFunc(branchesOf(catalogs), func(b *Branch) bool { return !current.Replaces(b) })
+	slices.SortStableFunc(replaced, func(a, b *Branch) int { return b.End.Time.Compare(a.End.Time) })
+	return catalogs, slices.Insert(replaced, 0, current), nil
+}
+
+// mayHaveGrown reports whether an unreadable backup may show that the cluster still runs.
+func (c *Catalog) mayHaveGrown() bool {
+	return len(c.Branches) > 0 && c.unreadableSince(c.Branches[len(c.Branches)-1].lastStored()) != nil
+}
+
+// hasMissed reports whether the cluster has missed a backup of a schedule by some time, as the last two let expect it.
+func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
+	var times []time.Time
+	for _, b := range c.Branches {
+		for _, m := range b.OwnBackups() {
+			if m.Schedule == schedule {
+				times = append(times, m.Stored)
+			}
+		}
+	}
+	if len(times) < 2 {
+		return true
+	}
+
+	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
+	period := times[0].Sub(times[1])
+	return now.Sub(times[0]) > period+period/2
+}
+
+// replacedClusters returns the other clusters that have a branch in Replaces.
+func replacedClusters(m format.Manifest) []string {
+	var clusters []string
+	for _, id := range slices.Sorted(maps.Keys(m.Replaces)) {
+		cluster, _, _ := strings.Cut(id, "-")
+		if cluster != m.ClusterID && format.IsClusterID(cluster) {
+			clusters = append(clusters, cluster)
+		}
+	}
+	return slices.Compact(clusters)
+}
+
+// prunePlan says what Prune deletes.
+type prunePlan struct {
+	schedule   string
+	keep       Keep
+	lockPeriod time.Duration
+	// now is when the newest backup was stored.
+	now time.Time
+
+	// expired are the backups to delete, the newest first.
+	expired []format.Manifest
+	// counted is the number of kept intact backups that count for the limit, and suspect that of the other ones.
+	counted, suspect int
+	// locked is the number of backups that are kept only because of Object Lock.
+	locked int
+	// oldest has the backup before which the archive of a branch is deleted. ended are the branches whose whole archive
+	// is.
+	oldest map[*Branch]format.Manifest
+	ended  map[*Branch]bool
+	// continued has the segment after which the archive of a branch continues.
+	continued map[*Branch]format.Segment
+}
+
+// planPrune decides about the backups that precede newest. They are sorted by revision, because times are wrong after
+// a jump of the clock, or in a copy of the repository.
+func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod time.Duration) *prunePlan {
+	own := series[0].OwnBackups()
+	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
+
+	plan := &prunePlan{
+		schedule:   newest.Schedule,
+		keep:       keep,
+		lockPeriod: lockPeriod,
+		now:        own[i].Stored,
+		counted:    1, // newest
+		oldest:     map[*Branch]format.Manifest{},
+		ended:      map[*Branch]bool{},
+		continued:  map[*Branch]format.Segment{},
+	}
+	plan.decide(own[:i])
+
+	// The archive of a branch without scheduled backups lasts as long as a backup at its end would.
+	for _, b := range series[1:] {
+		plan.ended[b] = keep.expires(plan.counted, plan.age(b.lastStored()))
+		first := len(plan.expired)
+		plan.decide(b.OwnBackups())
+
+		if !plan.ended[b] {
+			plan.keepBase(b, first)
+		}
+	}
+
+	for _, b := range series {
+		plan.continued[b] = b.continuedSegment()
+		if kept := plan.kept(b); len(kept) > 0 {
+			plan.oldest[b] = kept[0]
+			plan.ended[b] = false
+		}
+	}
+	return plan
+}
+
+func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
+
+// keepBase makes sure that an archive that stays has a backup, and an intact one if there is any. The expired backups
+// of its branch begin at the index first.
+func (p *prunePlan) keepBase(b *Branch, first int) {
+	kept := p.kept(b)
+	spared := slices.IndexFunc(p.expired[first:], format.Manifest.Intact)
+	if len(kept) == 0 && first < len(p.expired) {
+		spared = max(spared, 0)
+	}
+
+	if spared >= 0 && !slices.ContainsFunc(kept, format.Manifest.Intact) {
+		p.expired = slices.Delete(p.expired, first+spared, first+spared+1)
+	}
+}
+
+// decide decides about the backups of a branch, which are older than all that it has seen before.
+//
+// Only intact backups push out an intact one. But any backups push out one that is not, or those in cold storage would
+// never expire. With a count of 3, the newest first:
+//
+//	intact  cold  cold  cold     intact  intact  intact
+//	kept    kept  kept  expired  kept    kept    expired
+func (p *prunePlan) decide(backups []format.Manifest) {
+	for _, m := range slices.Backward(backups) {
+		if m.Schedule != p.schedule && m.Schedule != format.AnySchedule {
+			continue
+		}
+
+		newer := p.counted
+		if m.Suspect {
+			newer += p.suspect
+		}
+
+		expired := p.keep.expires(newer, p.age(m.Stored))
+		switch {
+		case expired && p.age(m.Stored) >= p.lockPeriod:
+			p.expired = append(p.expired, m)
+		case expired:
+			p.locked++
+		case m.Schedule == format.AnySchedule: // gaps must not push out the scheduled backups
+		case m.Suspect:
+			p.suspect++
+		default:
+			p.counted++
+		}
+	}
+}
+
+// kept returns a branch's remaining backups of any schedule, the oldest first.
+func (p *prunePlan) kept(b *Branch) []format.Manifest {
+	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
+		isSame := func(expired format.Manifest) bool { return expired.DataPath() == m.DataPath() }
+		return m.Schedule == "" || slices.ContainsFunc(p.expired, isSame)
+	})
+}
+
+// needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later one has inherited
+// is of use only with a backup that the own branch keeps too. A branch outside the series needs all its segments.
+func (p *prunePlan) needs(c *Catalog, s format.Segment) bool {
+	if p.age(s.Stored) < p.lockPeriod {
+		return true
+	}
+
+	known := false
+	for _, b := range c.Branches {
+		if b.Number != s.Branch {
+			continue
+		}
+		known = true
+		isAtEnd := format.CompareSegments(s, p.continued[b]) >= 0
+		if !p.ended[b] && (!s.Precedes(p.oldest[b]) || isAtEnd) {
+			return true
+		}
+	}
+	return !known
+}
+
+// deleteSegments deletes the segments of a cluster that the plan does not need, the oldest first. It lists them again,
+// because the catalog has only the recent ones.
+func (p *pruner) deleteSegments(ctx context.Context, c *Catalog) error {
+	var unneeded []format.Segment
+	err := p.eachSegment(ctx, c, func(s format.Segment) {
+		if !p.plan.needs(c, s) && c.keys.TrustsSegment(s) {
+			unneeded = append(unneeded, s)
+		}
+	})
+	if err != nil {
+		return err
+	}
+
+	slices.SortFunc(unneeded, format.CompareSegments)
+	for _, s := range unneeded {
+		deleted, err := p.delete(ctx, s.Path)
+		if err != nil {
+			return err
+		}
+		if deleted {
+			p.pruned.Segments++
+		}
+	}
+	return nil
+}
+
+// continuedSegment returns the segment after which the archive continues: the last one that was stored at its end.
+func (b *Branch) continuedSegment() (last format.Segment) {
+	for _, s := range b.Segments {
+		if s.End != last.End || !s.Stored.Before(last.Stored) {
+			last = s
+		}
+	}
+	return last
+}
+
+// deleteBackup deletes a manifest, and only then its snapshot.
+func (p *pruner) deleteBackup(ctx context.Context, m format.Manifest) error {
+	p.Progress.Printf("deleting backup %s of branch %s", m.Name, m.BranchID())
+	if deleted, err := p.delete(ctx, format.ManifestPath(m.ClusterID, m.Name)); !deleted {
+		return err
+	}
+	p.pruned.Backups = append(p.pruned.Backups, m.Name)
+
+	_, err := p.delete(ctx, m.DataPath())
+	return err
+}
+
+// deleteOrphans deletes old data that belongs to no backup.
+func (p *pruner) deleteOrphans(ctx context.Context, c *Catalog) error {
+	for _, o := range c.orphans {
+		if p.plan.age(o.Modified) < max(orphanAge, p.plan.lockPeriod) {
+			continue
+		}
+		p.Progress.Printf("deleting %s of cluster %s, which has no manifest", o.Name, c.Cluster)
+		if _, err := p.delete(ctx, path.Join(c.Cluster, format.DataDir, o.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}

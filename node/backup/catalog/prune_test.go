@@ -1,0 +1,279 @@
+package catalog
+
+import (
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+type lockedStore struct{ objectstore.Store }
+
+func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
+
+func TestPrune(t *testing.T) {
+	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
+	for name, test := range map[string]struct {
+		schedules [4]string // of the backups a to d; "" is that of d
+		ages      [4]time.Duration
+		keep      Keep
+		locked    bool
+		want      string
+	}{
+		"no limit": {ages: daily, want: "a b c d"},
+		"count":    {ages: daily, keep: Keep{Count: 2}, want: "c d"},
+		"age":      {ages: daily, keep: Keep{Count: 9, MaxAge: 2 * day}, want: "b c d"},
+		"never the last": {
+			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
+			keep: Keep{MaxAge: time.Second},
+			want: "d",
+		},
+		"age from the newest": {
+			ages: [4]time.Duration{99 * day, 98 * day, 97 * day, 96 * day},
+			keep: Keep{MaxAge: day},
+			want: "c d",
+		},
+		"another schedule": {
+			schedules: [4]string{"other", "", "other"},
+			ages:      daily,
+			keep:      Keep{Count: 1},
+			want:      "a c d",
+		},
+		"manual backups": {
+			schedules: [4]string{"manual", "", "manual"},
+			ages:      daily,
+			keep:      Keep{Count: 2},
+			want:      "a b c d",
+		},
+		"any schedule": {
+			schedules: [4]string{format.AnySchedule, "", format.AnySchedule},
+			ages:      daily,
+			keep:      Keep{Count: 2},
+			want:      "b c d",
+		},
+		"Object Lock":    {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
+		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
+		"copied in some order": {
+			ages: [4]time.Duration{time.Second, time.Minute, time.Hour, 0},
+			keep: Keep{Count: 2},
+			want: "c d",
+		},
+	} {
+		f := newFixture(t)
+		var newest format.Manifest
+		for i, schedule := range test.schedules {
+			schedule = map[string]string{"": "own", "other": "other", format.AnySchedule: format.AnySchedule}[schedule]
+			newest = f.add(string(rune('a'+i)), schedule, int64(10+i), test.ages[i])
+		}
+
+		if test.locked {
+			f.Store = lockedStore{f.Store}
+		}
+
+		p, err := f.Prune(t.Context(), newest, test.keep)
+		if err != nil || f.names(format.ManifestDir) != test.want || f.names(format.DataDir) != test.want ||
+			len(p.Backups)+len(strings.Fields(test.want)) != 4 || p.Locked > 0 != test.locked {
+			t.Errorf("%s: manifests %q, data %q, want %q: %+v, %v",
+				name, f.names(format.ManifestDir), f.names(format.DataDir), test.want, p, err)
+		}
+	}
+}
+
+// TestPruneKeepsALaterState: a slow backup finishes after one with a higher revision, on which the archive may depend.
+func TestPruneKeepsALaterState(t *testing.T) {
+	f := newFixture(t)
+	f.add("later", format.AnySchedule, 20, time.Minute)
+	if p, err := f.Prune(t.Context(), f.add("slow", "own", 10, 0), Keep{Count: 1}); err != nil || len(p.Backups) > 0 {
+		t.Errorf("%+v, %v", p, err)
+	}
+}
+
+func TestPruneOrphansAndSegments(t *testing.T) {
+	f := newFixture(t)
+	f.add("expired", "own", 5, 20*day)
+	f.add("other", "other", 21, 10*day)
+	f.put(f.add("damaged", "own", 25, 9*day).DataPath(), nil, 9*day)
+	f.put(format.ManifestPath(testCluster, "damaged"), []byte("{"), 9*day)
+	f.put(path.Join(testCluster, format.DataDir, "failed-x.db.zst.tmp1"), nil, 8*day)
+	f.put(path.Join(testCluster, format.DataDir, "running-x.db.zst.tmp1"), nil, day)
+	for first := int64(2); first < 40; first += 10 {
+		f.segment(first, first+9)
+	}
+
+	f.prune(f.add("own", "own", 50, 0), 1)
+	f.wantSegments(31, 41)
+	if got := f.names(format.DataDir); got != "damaged other own running" {
+		t.Errorf("data %q", got)
+	}
+
+	f.prune(f.add("other2", "other", 60, 0), 1)
+	f.wantSegments(41) // the archive continues after its last segment
+}
+
+func (f fixture) prune(newest format.Manifest, count int) {
+	_, err := f.Prune(f.t.Context(), newest, Keep{Count: count})
+	must(f.t, err)
+}
+
+// wantSegments checks the last revisions of the cluster's segments.
+func (f fixture) wantSegments(want ...int64) {
+	f.t.Helper()
+	segments, err := f.listSegments(f.t.Context(), &Catalog{Cluster: f.cluster}, nil, 0)
+	endsAt := func(s format.Segment, last int64) bool { return s.End.Revision == last }
+	if err != nil || !slices.EqualFunc(segments, want, endsAt) {
+		f.t.Errorf("segments %q, want those that end at %v: %v", f.names(format.ArchiveDir), want, err)
+	}
+}
+
+func (f fixture) wantBackups(want string) {
+	f.t.Helper()
+	if got := f.names(format.ManifestDir); got != want {
+		f.t.Errorf("cluster %s has the backups %q, want %q", f.cluster, got, want)
+	}
+}
+
+// TestPruneAnIdleCluster: segments that have only the marks from before the oldest backup are deleted too.
+func TestPruneAnIdleCluster(t *testing.T) {
+	f := newFixture(t)
+	for _, second := range []int64{30, 40, 50, 60} {
+		f.segment(51, 50, at(second, 50))
+	}
+
+	f.prune(f.add("a", "own", 50, 0), 1)
+	f.wantSegments(50, 50)
+}
+
+// TestPruneKeepsWhatTheLeaderContinues: its last segment may have no mark, and so seem older than others.
+func TestPruneKeepsWhatTheLeaderContinues(t *testing.T) {
+	f := newFixture(t)
+	earlier := f.segment(2, 10, at(5, 10))
+	must(t, os.Chtimes(f.file(earlier.Path), f.now, f.now.Add(-time.Minute)))
+	last := f.segment(11, 10)
+
+	f.prune(f.add("a", "own", 20, 0), 1)
+	if lost, err := f.CheckSegment(t.Context(), last); lost != nil || err != nil {
+		t.Errorf("the last segment is gone: %v, %v", lost, err)
+	}
+}
+
+// TestPruneCountsOnlyIntactBackups: a backup whose snapshot is gone does not push out a good one.
+func TestPruneCountsOnlyIntactBackups(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "own", 10, 2*day)
+	must(t, os.Remove(f.file(f.add("b", "own", 20, day).DataPath())))
+
+	f.prune(f.add("c", "own", 30, 0), 2)
+	f.wantBackups("a b c")
+}
+
+// TestPruneAnAbandonedBranch: its backups are older than those of the new branch, whatever their revisions are. What
+// the new branch has inherited stays as long as that needs it.
+func TestPruneAnAbandonedBranch(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "other", 5, 5*day)
+	f.segment(2, 10)
+	f.segment(11, 50)
+	f.add("b", "own", 40, 4*day)
+	f.add("c", "own", 50, 3*day)
+
+	next := f.rolledBackTo(10)
+	next.segment(11, 20)
+	f.prune(next.add("d", "own", 15, 2*day), 2)
+	f.wantBackups("a c d")
+
+	f.prune(next.add("e", "own", 18, day), 2)
+	f.wantBackups("a d e")
+	f.wantSegments(10, 20, 50)
+
+	f.prune(next.add("f", "other", 20, 0), 1)
+	f.wantBackups("d e f")
+	f.wantSegments(20)
+}
+
+// TestPruneEarlierClusters: the backups and the archive of a replaced cluster expire with the same schedule.
+func TestPruneEarlierClusters(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 5*day)
+	old.add("b", "own", 20, 4*day)
+	old.add("manual", "", 20, 4*day)
+	old.segment(11, 15)
+	old.segment(16, 30)
+	unrelated := old.unrelated(thirdCluster)
+	unrelated.add("x", "own", 10, 9*day)
+
+	next := old.restoredAs(otherCluster)
+	_, next.Keys.SigningKey = newSigningKey(t)
+	next.prune(next.add("c", "own", 100, 3*day), 1)
+	old.wantBackups("a b manual") // the old cluster may still run
+
+	next.prune(next.add("d", "own", 110, 2*day), 3)
+	old.wantBackups("b manual")
+	old.wantSegments(30)
+
+	next.prune(next.add("e", "own", 120, day), 3)
+	old.wantBackups("manual")
+	old.wantSegments()
+	unrelated.wantBackups("x")
+}
+
+// TestPruneByAgeKeepsAnArchiveUsable: an earlier cluster keeps its last backup for as long as its archive stays.
+func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 9*day)
+	old.add("b", "own", 20, 8*day)
+	old.segment(21, 30)
+
+	next := old.restoredAs(otherCluster)
+	next.add("c", "own", 100, day)
+	_, err := next.Prune(t.Context(), next.add("d", "own", 110, 0), Keep{MaxAge: 3 * day})
+	must(t, err)
+	old.wantBackups("b")
+
+	// Even without that backup the old cluster is a part of the line.
+	must(t, os.Remove(old.file(format.ManifestPath(testCluster, "b"))))
+	old.wantRoutes(map[Point]string{{}: "c2-1: d+0=110"})
+}
+
+// TestPruneBetweenTwoBackupsOfTheOriginal: a copy whose schedule runs more often waits until the original is overdue.
+func TestPruneBetweenTwoBackupsOfTheOriginal(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, day+3*time.Hour)
+	original.add("b", "own", 20, 3*time.Hour)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, time.Hour)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	original.wantBackups("a b")
+}
+
+// TestPruneBesideTheOriginal: a restored copy deletes nothing of a cluster that has gone on.
+func TestPruneBesideTheOriginal(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, 3*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, 2*day)
+	original.add("b", "own", 20, day)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	staging.wantBackups("y")
+	original.wantBackups("a b")
+}
+
+// TestPruneBesideAnOriginalWithoutSchedule: the same if only its archive has gone on.
+func TestPruneBesideAnOriginalWithoutSchedule(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, 9*day)
+	original.add("b", "own", 20, 8*day)
+	staging := original.restoredAs(otherCluster)
+	staging.add("x", "own", 100, 2*day)
+	original.segment(21, 30)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	original.wantBackups("a b")
+	original.wantSegments(30)
+}

@@ -1,0 +1,126 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/progress"
+)
+
+// parallelReads is how many objects are read at the same time. Most are small, so their time is the store's latency.
+const parallelReads = 16
+
+// ErrMissing matches the error for an object that the store does not have.
+var ErrMissing = errors.New("the object is missing")
+
+// IsLost reports whether an object cannot be used now. Another request would not help, but another object may.
+func IsLost(err error) bool {
+	cannotBeDecoded := errors.Is(err, format.ErrDamaged) || errors.Is(err, etcdfile.ErrTooNew)
+	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded
+}
+
+func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
+
+// Repository is a location with backups and archives.
+type Repository struct {
+	Store objectstore.Store
+	Keys  format.Keys
+	// Progress receives a line about each step, and the progress of long ones. It may be nil.
+	Progress *progress.Reporter
+	// Clock returns the time of day; nil is time.Now.
+	Clock func() time.Time
+}
+
+// Now returns the time of the repository's clock in UTC.
+func (r Repository) Now() time.Time {
+	if r.Clock == nil {
+		return time.Now().UTC()
+	}
+	return r.Clock().UTC()
+}
+
+// Location returns where the snapshot of a backup is stored.
+func (r Repository) Location(m format.Manifest) string { return r.URL(m.DataPath()) }
+
+// URL returns the full name of an object, for messages.
+func (r Repository) URL(object string) string { return r.Store.String() + "/" + object }
+
+// unverified returns the repository without the keys for signatures. A writer reads the other clusters of its line with
+// it, because each cluster may have a key of its own.
+func (r Repository) unverified() Repository {
+	r.Keys.SigningKey = nil
+	r.Keys.PublicKeys = nil
+	return r
+}
+
+// Clusters returns the IDs of the clusters that have a directory.
+func (r Repository) Clusters(ctx context.Context) ([]string, error) {
+	all, err := r.Store.List(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+
+	var ids []string
+	for _, o := range all {
+		if isClusterDir(o) {
+			ids = append(ids, o.Name)
+		}
+	}
+	return ids, nil
+}
+
+func isClusterDir(o objectstore.Object) bool { return o.IsDir && format.IsClusterID(o.Name) }
+
+// Read passes an object to use. If it is inaccessible, or use rejects it with ErrDamaged or ErrUntrusted, and the
+// bucket has kept an earlier version, use gets that one: Object Lock protects versions, but does not prevent new ones.
+//
+// The error names the object. It matches ErrMissing if there is none.
+func (r Repository) Read(ctx context.Context, object string, use func(io.Reader) error) error {
+	_, err := r.ReadVersion(ctx, object, use)
+	return err
+}
+
+// Getter opens one version of an object.
+type Getter func(ctx context.Context, object string) (io.ReadCloser, error)
+
+// ReadVersion is Read, and returns the function that opens the version which use has accepted.
+func (r Repository) ReadVersion(ctx context.Context, object string, use func(io.Reader) error) (Getter, error) {
+	err := UseObject(ctx, r.Store.Get, object, use)
+	if errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || isInaccessible(err) {
+		originalErr := UseObject(ctx, r.Store.GetOriginal, object, use)
+		switch {
+		case originalErr == nil:
+			r.Progress.Printf("%s was overwritten: using its original version", r.URL(object))
+			return r.Store.GetOriginal, nil
+		case isInaccessible(err): // it is rarely overwritten, and often one of many
+		case !IsLost(originalErr) && !errors.Is(originalErr, format.ErrUntrusted):
+			r.Progress.Printf("cannot read an earlier version of %s: %v", r.URL(object), originalErr)
+		}
+	}
+
+	if err != nil && !strings.Contains(err.Error(), object) { // the store's own errors name it
+		return nil, fmt.Errorf("%s: %w", r.URL(object), err)
+	}
+	return r.Store.Get, err
+}
+
+// UseObject opens an object with get, and passes it to use. The error is ErrMissing if there is no such object.
+func UseObject(ctx context.Context, get Getter, object string, use func(io.Reader) error) error {
+	in, err := get(ctx, object)
+	if errors.Is(err, objectstore.ErrNotFound) {
+		return ErrMissing
+	}
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+
+	return use(in)
+}

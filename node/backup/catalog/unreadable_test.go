@@ -1,0 +1,271 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+var errCold = fmt.Errorf("in cold storage: %w", objectstore.ErrInaccessible)
+
+// refusingStore fails some kinds of requests for the names with a prefix.
+type refusingStore struct {
+	objectstore.Store
+	prefix                  string
+	getErr, listErr, delErr error
+}
+
+func (s refusingStore) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	if s.getErr != nil && strings.HasPrefix(name, s.prefix) {
+		return nil, s.getErr
+	}
+	return s.Store.Get(ctx, name)
+}
+
+func (s refusingStore) List(ctx context.Context, dir string) ([]objectstore.Object, error) {
+	if s.listErr != nil && strings.HasPrefix(dir, s.prefix) {
+		return nil, s.listErr
+	}
+	return s.Store.List(ctx, dir)
+}
+
+func (s refusingStore) Delete(ctx context.Context, name string) error {
+	if s.delErr != nil && strings.HasPrefix(name, s.prefix) {
+		return s.delErr
+	}
+	return s.Store.Delete(ctx, name)
+}
+
+// without returns the same repository with some objects in cold storage.
+func (f fixture) without(objects ...string) fixture {
+	for _, object := range objects {
+		f.Store = refusingStore{Store: f.Store, prefix: object, getErr: errCold}
+	}
+	return f
+}
+
+// unused returns what the restore of a point reports as not used.
+func (f fixture) unused(p Point) string {
+	f.t.Helper()
+	way, err := f.FindRoute(f.t.Context(), p)
+	must(f.t, err)
+	return strings.Join(way.Unused(f.now, way.Branch.End.AuthVersion), "; ")
+}
+
+func wantText(t *testing.T, got any, want string) {
+	t.Helper()
+	if !strings.Contains(fmt.Sprint(got), want) {
+		t.Errorf("got %v\nwant %q", got, want)
+	}
+}
+
+// TestUnreadableManifest: an old one blocks nothing, and the newest one only the restore of the newest state.
+func TestUnreadableManifest(t *testing.T) {
+	for cause, harm := range map[string]func(f fixture, manifest string) fixture{
+		"in cold storage": func(f fixture, manifest string) fixture { return f.without(manifest) },
+		"is damaged": func(f fixture, manifest string) fixture {
+			f.put(manifest, []byte("written just now"), 0)
+			return f
+		},
+		"layout version 9": func(f fixture, manifest string) fixture {
+			f.put(manifest, []byte(`{"version": 9}`), 0)
+			return f
+		},
+	} {
+		f := newFixture(t)
+		f.add("a", "", 10, 3*day)
+		f.add("b", "", 20, 2*day)
+		f.add("c", "", 30, day)
+
+		f = harm(f, format.ManifestPath(testCluster, "a"))
+		f.wantRoutes(map[Point]string{{}: "c+0=30"})
+		findings, _ := f.check(0)
+		wantText(t, findings.Problems, cause)
+		_, err := f.Delete(t.Context(), "", "a")
+		must(t, err)
+		f.wantBackups("b c")
+
+		f = harm(f, format.ManifestPath(testCluster, "c"))
+		f.wantRoutes(map[Point]string{
+			{}:                           cause,
+			{Backup: "c"}:                cause,
+			{Backup: "b"}:                "b+0=20",
+			{Branch: testCluster + "-1"}: "b+0=20",
+		})
+	}
+}
+
+// TestFailingStore: an error that can pass is no verdict on an object. Nothing is restored or deleted.
+func TestFailingStore(t *testing.T) {
+	f := newFixture(t)
+	old := f.add("a", "own", 10, 2*day)
+	f.add("b", "own", 20, day)
+	newest := f.add("c", "own", 30, 0)
+
+	for _, object := range []string{format.ManifestPath(testCluster, "a"), old.DataPath()} {
+		failing := f
+		failing.Store = refusingStore{Store: f.Store, prefix: object, getErr: syscall.ECONNRESET}
+		if _, err := failing.Prune(t.Context(), newest, Keep{Count: 1}); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("pruning without %s: %v", object, err)
+		}
+		f.wantBackups("a b c")
+	}
+
+	f.Store = refusingStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "c"), getErr: syscall.ECONNRESET}
+	if _, err := f.FindRoute(t.Context(), Point{}); !errors.Is(err, ErrUnreachable) {
+		t.Errorf("the restore is not tried again after %v", err)
+	}
+}
+
+// TestUnlistedCluster: a directory that cannot be listed matters only if its cluster may be the newest one.
+func TestUnlistedCluster(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 3*day)
+	next := old.restoredAs(otherCluster)
+	next.add("b", "own", 100, 2*day)
+
+	next.Store = refusingStore{Store: next.Store, prefix: testCluster, listErr: errCold}
+	next.wantRoutes(map[Point]string{{}: "b+0=100"})
+	wantText(t, next.unused(Point{}), testCluster+" cannot be listed")
+	next.prune(next.add("c", "own", 110, day), 1)
+	next.wantBackups("c")
+
+	old.Store = refusingStore{Store: old.Store, prefix: otherCluster, listErr: errCold}
+	old.wantRoutes(map[Point]string{{}: "may be the newest one", {Branch: testCluster + "-1"}: "a+0=10"})
+}
+
+// TestNewerDataOfAnUnknownKind: what cannot be placed is reported.
+func TestNewerDataOfAnUnknownKind(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 30, day)
+	f.put(path.Join(testCluster, format.ArchiveDir, "upload.seg.tmp1"), nil, 0)
+	if unused := f.unused(Point{}); unused != "" {
+		t.Errorf("a temporary file is reported: %s", unused)
+	}
+
+	f.put(path.Join(testCluster, format.ArchiveDir, "version4.seg"), nil, 0)
+	wantText(t, f.unused(Point{}), "unknown format")
+
+	// This backup was taken after a rollback, while the other one could not be read.
+	later := f.add("b", "", 20, 0)
+	later.Started = format.Second(40)
+	text, err := f.Keys.EncodeManifest(later)
+	must(t, err)
+	f.put(format.ManifestPath(testCluster, "b"), text, 0)
+	wantText(t, f.unused(Point{}), "backup b is of")
+}
+
+// TestUnreadableSnapshot: it is listed with the right size, but does not count as a backup.
+func TestUnreadableSnapshot(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, 2*day)
+	f = f.without(f.add("b", "", 20, day).DataPath())
+
+	findings, branch := f.check(0)
+	wantText(t, findings.Problems, "in cold storage")
+	if ranges := branch.Ranges(); len(ranges) != 1 || ranges[0].Last != 10 {
+		t.Errorf("restorable: %v", ranges)
+	}
+
+	_, err := f.Delete(t.Context(), "", "a")
+	wantText(t, err, "the last intact one")
+	_, err = f.Delete(t.Context(), "", "b")
+	must(t, err)
+
+	_, err = f.without(testCluster+"/data").Delete(t.Context(), "", "a")
+	wantText(t, err, "the last intact one")
+}
+
+// TestPruneBesideUnreadableSnapshots: they push out no readable backup, but do expire.
+func TestPruneBesideUnreadableSnapshots(t *testing.T) {
+	for cold, want := range map[string]string{
+		"":    "c d e",
+		"cd":  "a b c d e",
+		"bcd": "a c d e",
+		"abc": "c d e",
+		"e":   "a b c d e",
+	} {
+		f := newFixture(t)
+		var newest format.Manifest
+		for i, name := range strings.Split("abcde", "") {
+			newest = f.add(name, "own", int64(10+i), 0)
+			if strings.Contains(cold, name) {
+				f = f.without(newest.DataPath())
+			}
+		}
+
+		if _, err := f.Prune(t.Context(), newest, Keep{Count: 3}); (err != nil) != (cold == "e") {
+			t.Errorf("with %q in cold storage: %v", cold, err)
+		}
+		f.wantBackups(want)
+	}
+}
+
+// TestPruneBesideAnUnreadableManifest: the other backups expire, and the archive does once the manifest can be read.
+func TestPruneBesideAnUnreadableManifest(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "own", 5, 30*day)
+	f.add("b", "own", 15, 20*day)
+	f.segment(2, 10)
+	f.segment(11, 30)
+	newest := f.add("c", "own", 20, 0)
+
+	pruned, err := f.without(format.ManifestPath(testCluster, "a")).Prune(t.Context(), newest, Keep{Count: 1})
+	wantText(t, pruned.Describe(err), "kept 1 backups whose manifests cannot be read, such as a,")
+	f.wantBackups("a c")
+	f.wantRoutes(map[Point]string{{Revision: 8}: "a+1=8"})
+	wantText(t, f.names(format.DataDir), "a c")
+
+	f.prune(newest, 1)
+	f.wantBackups("c")
+	f.wantSegments(30)
+}
+
+// TestPruneBesideAnUnreadableOriginal: only a backup that the copy cannot read shows that the original still runs.
+func TestPruneBesideAnUnreadableOriginal(t *testing.T) {
+	original := newFixture(t)
+	original.add("a", "own", 10, 3*day)
+	staging := original.restoredAs(otherCluster).without(format.ManifestPath(testCluster, "b"))
+	staging.add("x", "own", 100, 2*day)
+	original.add("b", "own", 20, day)
+
+	staging.prune(staging.add("y", "own", 110, 0), 1)
+	original.wantBackups("a b")
+}
+
+// TestPruneKeepsAReadableBase: the backup that stays with the archive of an earlier cluster is one that can be read.
+func TestPruneKeepsAReadableBase(t *testing.T) {
+	old := newFixture(t)
+	old.add("a", "own", 10, 9*day)
+	cold := old.add("b", "own", 20, 8*day)
+	old.segment(11, 30)
+
+	next := old.restoredAs(otherCluster).without(cold.DataPath())
+	next.add("c", "own", 100, day)
+	_, err := next.Prune(t.Context(), next.add("d", "own", 110, 0), Keep{MaxAge: 3 * day})
+	must(t, err)
+	old.wantBackups("a")
+}
+
+// TestPruneGoesOnAfterARefusal: a manifest that cannot be deleted keeps its snapshot, and nothing else.
+func TestPruneGoesOnAfterARefusal(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "own", 10, 2*day)
+	held := f.add("b", "own", 20, day)
+	f.Store = refusingStore{Store: f.Store, prefix: format.ManifestPath(testCluster, "b"), delErr: errCold}
+
+	_, err := f.Prune(t.Context(), f.add("c", "own", 30, 0), Keep{Count: 1})
+	wantText(t, err, errCold.Error())
+	f.wantBackups("b c")
+	_, err = os.Stat(f.file(held.DataPath()))
+	must(t, err)
+}

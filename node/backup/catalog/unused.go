@@ -1,0 +1,136 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// Unused describes the data of the line that is or may be newer than the restored state, which has a time and a version
+// of its users and roles.
+func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
+	var notes []string
+	end := way.Branch.End
+	switch {
+	case end.Revision > way.Revision:
+		notes = append(notes, fmt.Sprintf("branch %s continues up to revision %d of %s",
+			way.Branch.ID, end.Revision, format.Time(end.Time)))
+	case end.AuthVersion > authVersion:
+		notes = append(notes,
+			fmt.Sprintf("branch %s has later users and roles, of %s", way.Branch.ID, format.Time(end.Time)))
+	}
+
+	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch.
+	isLater := func(m format.Manifest) bool { return m.Revision < way.Revision && m.Started.After(end.Time) }
+	if i := slices.IndexFunc(way.Branch.Backups, isLater); i >= 0 {
+		m := way.Branch.Backups[i]
+		notes = append(notes, fmt.Sprintf("backup %s is of %s, but has the lower revision %d, as after a rollback",
+			m.Name, format.Time(m.Started), m.Revision))
+	}
+
+	for _, b := range way.line() {
+		if note := way.describeOther(b); note != "" {
+			notes = append(notes, note)
+		}
+	}
+
+	for _, c := range way.all {
+		if c.root() == way.catalog.root() {
+			notes = append(notes, c.unusable(restored)...)
+			continue
+		}
+		if len(c.Branches) == 0 { // it may be the cluster that was meant, however old it is
+			notes = append(notes, c.unusable(time.Time{})...)
+			continue
+		}
+
+		// A snapshot file does not name its cluster.
+		if revision, began := c.Branches[0].Beginning(); revision >= way.Revision && began.After(end.Time) {
+			notes = append(notes, fmt.Sprintf("cluster %s began at %s, perhaps from a snapshot file of this one",
+				c.Cluster, format.Time(began)))
+		}
+	}
+	return notes
+}
+
+// describeOther describes a branch of the line; "" if it is the route's, or if the route's continues all its writes.
+//
+// A successor continues the end of a branch, or an earlier state, or a later one that only a survivor had:
+//
+//	branch A-1 ends at  B began from  the restore of B reports
+//	100                 100 or 105    nothing
+//	100                 10            A-1
+func (way *Route) describeOther(b *Branch) string {
+	if b == way.Branch {
+		return ""
+	}
+	end := fmt.Sprintf("up to revision %d of %s", b.End.Revision, format.Time(b.End.Time))
+	if !way.descendsFrom(b.Cluster) || !way.Branch.Replaces(b) {
+		return fmt.Sprintf("branch %s has another history, %s", b.ID, end)
+	}
+
+	successor, inherited := way.successorOf(b.Cluster)
+	siblings := slices.DeleteFunc(way.line(), func(other *Branch) bool {
+		return other.Cluster != b.Cluster || other == b
+	})
+	endsAlike := func(other *Branch) bool { return other.End.Revision == inherited }
+	fitsBetter := func(other *Branch) bool { return other.End.Revision >= inherited || other.Number > b.Number }
+
+	switch {
+	case inherited == 0:
+		return fmt.Sprintf("branch %s may have writes that cluster %s began without, %s", b.ID, successor, end)
+	case b.End.Revision == inherited && !slices.ContainsFunc(siblings, endsAlike):
+		return ""
+	case b.End.Revision < inherited && !slices.ContainsFunc(siblings, fitsBetter):
+		return ""
+	}
+	return fmt.Sprintf("branch %s has writes %s, but cluster %s began from revision %d of that cluster",
+		b.ID, end, successor, inherited)
+}
+
+// successorOf returns the next cluster after one of the route's ancestors, and its Manifest.Inherited. That is 0 if the
+// successor has no usable backup.
+func (way *Route) successorOf(ancestor string) (successor string, inherited int64) {
+	lineage := slices.Concat([]string{way.catalog.Cluster}, way.catalog.ancestors)
+	successor = lineage[slices.Index(way.catalog.ancestors, ancestor)]
+
+	for _, b := range branchesOf(way.all) {
+		if b.Cluster == successor && len(b.Backups) > 0 {
+			return successor, b.Backups[0].Inherited
+		}
+	}
+	return successor, 0
+}
+
+// unusable describes the objects that may have a state after a time, but cannot be read or trusted.
+func (c *Catalog) unusable(after time.Time) []string {
+	var notes []string
+	if c.ignored() > 0 {
+		notes = append(notes, fmt.Sprintf("%d backups and %d segments of cluster %s are not signed by the given keys",
+			len(c.untrusted), c.untrustedSegments, c.Cluster))
+	}
+
+	if c.unlisted != nil {
+		notes = append(notes, fmt.Sprintf("cluster %s cannot be listed: %v", c.Cluster, c.unlisted))
+	}
+
+	after = after.Truncate(time.Second) // the clock of the store may have whole seconds
+	for _, u := range c.unreadable {
+		if !u.stored.Before(after) {
+			notes = append(notes, fmt.Sprintf("backup %s of cluster %s cannot be read: %v", u.name, c.Cluster, u.err))
+		}
+	}
+	if c.unknownSegment.Name != "" && !c.unknownSegment.Modified.Before(after) {
+		notes = append(notes, c.describeUnknownSegment())
+	}
+
+	for _, o := range c.orphans {
+		if format.IsSnapshot(o.Name) && !o.Modified.Before(after) {
+			notes = append(notes, fmt.Sprintf("snapshot %s of cluster %s has no manifest", o.Name, c.Cluster))
+		}
+	}
+
+	return notes
+}

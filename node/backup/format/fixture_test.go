@@ -1,0 +1,87 @@
+package format
+
+import (
+	"crypto/ed25519"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+)
+
+const (
+	testCluster  = "00000000000000c1"
+	otherCluster = "00000000000000c2"
+)
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func newSigningKey(t testing.TB) (ed25519.PublicKey, ed25519.PrivateKey) {
+	public, private, err := ed25519.GenerateKey(nil)
+	must(t, err)
+	return public, private
+}
+
+// fixture encodes the segments of one history.
+type fixture struct {
+	t    testing.TB
+	keys Keys
+	now  time.Time
+	// divergedAt is the last revision that the history shares with the usual one; 0 is all.
+	divergedAt int64
+}
+
+// event returns the only event of a revision.
+func (f fixture) event(revision int64) kv.KeyValue {
+	value := "first"
+	if f.divergedAt != 0 && revision > f.divergedAt {
+		value = "diverged"
+	}
+	return kv.KeyValue{
+		Key:            []byte("k"),
+		Value:          []byte(value),
+		CreateRevision: 2,
+		ModRevision:    kv.Revision(revision),
+		Version:        revision - 1,
+	}
+}
+
+func (f fixture) historySum(revision int64) (sum uint64) {
+	for r := int64(2); r <= revision; r++ {
+		sum += kv.EventSum(new(f.event(r)))
+	}
+	return sum
+}
+
+// draft returns a segment with the revisions first to last.
+func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
+	d := NewDraft(kv.Revision(first-1), f.historySum(first-1), f.now)
+	for revision := first; revision <= last; revision++ {
+		must(f.t, d.AddEvent(f.event(revision)))
+	}
+	for _, m := range marks {
+		must(f.t, d.AddMark(m, auth.New()))
+	}
+	must(f.t, d.SetAuth(auth.New()))
+	return d
+}
+
+// at returns a mark.
+func at(second, revision int64) Mark { return Mark{Time: second, Revision: revision} }
+
+func (f fixture) encode(d *Draft) (Segment, []byte) {
+	s, object, err := f.keys.EncodeSegment(testCluster, 1, nil, d)
+	must(f.t, err)
+	return s, object
+}
+
+// segment returns the description of a segment with the revisions first to last.
+func (f fixture) segment(first, last int64, marks ...Mark) Segment {
+	s, _ := f.encode(f.draft(first, last, marks...))
+	return s
+}

@@ -1,0 +1,115 @@
+package format
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"path"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// FuzzManifest seals any fields. The manifest is rejected as damaged, or it describes a backup of its own cluster.
+func FuzzManifest(f *testing.F) {
+	_, text, _ := signedManifestText(f)
+	good, _, _ := bytes.Cut(text, []byte(sealPrefix))
+	f.Add(good)
+	f.Add(good[:len(good)/2])
+	f.Add(bytes.Replace(good, []byte("b-x"), []byte("b-/../../../other/data/b-x"), 1))
+	f.Add(bytes.Replace(good, []byte(testCluster), []byte(otherCluster), 1))
+
+	f.Fuzz(func(t *testing.T, fields []byte) {
+		_, _ = Keys{}.DecodeManifest(fields, testCluster, "b") // must not panic
+
+		sealed := fmt.Appendf(nil, `%s%s{"sha256": %q}%s`, fields, sealPrefix, hexSum(fields), sealSuffix)
+		m, err := Keys{}.DecodeManifest(sealed, testCluster, "b")
+		if errors.Is(err, ErrDamaged) {
+			return
+		}
+		must(t, err)
+
+		if cluster, _, _ := strings.Cut(m.DataPath(), "/"); cluster != testCluster {
+			t.Errorf("the data is outside the cluster's directory: %s", m.DataPath())
+		}
+		if m.Branch < 1 || m.BranchEnd().Revision < 1 {
+			t.Errorf("the backup has revision %d in branch %d", m.Revision, m.Branch)
+		}
+	})
+}
+
+// FuzzSegmentName: a name is rejected, or it describes a segment whose parts can be looked up.
+func FuzzSegmentName(f *testing.F) {
+	name := path.Base(fixture{t: f}.segment(2, 3, at(100, 2)).Path)
+	f.Add(name)
+	f.Add(name + ".tmp1")
+	f.Add(strings.Replace(name, "0002-", "0009-", 1))
+
+	f.Fuzz(func(t *testing.T, name string) {
+		s, err := ParseSegmentName(testCluster, name)
+		if err != nil {
+			return
+		}
+
+		object := append([]byte(segmentMagic), make([]byte, 4*digestBytes)...)
+		s.sum = segmentSum(object)
+		if fetched, err := SplitSegment(s, object); err == nil {
+			fetched.PositionAt(s.Start.Revision)
+			fetched.PositionAt(s.End.Revision)
+		}
+	})
+}
+
+// FuzzSegment gives any content the right checksum, and uses all parts of it as a restore does. Nothing may panic.
+func FuzzSegment(f *testing.F) {
+	fixture := fixture{t: f}
+	d := fixture.draft(2, 3, at(100, 2))
+	template := fixture.segment(2, 3, at(100, 2))
+
+	for _, h := range []SegmentHeader{
+		d.header,
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: 1}}, Auth: d.header.Auth},
+		{Marks: []Mark{{Time: 100, Revision: 2, Auth: -1}}, Auth: d.header.Auth},
+		{},
+	} {
+		line, err := json.Marshal(h)
+		must(f, err)
+		f.Add(fmt.Appendf(nil, "%s\n%s", line, d.events.Bytes()))
+	}
+
+	f.Fuzz(func(t *testing.T, content []byte) {
+		object := bytes.NewBufferString(segmentMagic)
+		object.Write(d.chain.digests())
+		must(t, compress(object, func(out io.Writer) error {
+			_, err := out.Write(content)
+			return err
+		}))
+
+		if _, err := SplitSegment(template, append(object.Bytes(), 0)); !errors.Is(err, ErrDamaged) {
+			t.Errorf("with a wrong checksum: %v", err)
+		}
+
+		s := template
+		s.sum = segmentSum(object.Bytes())
+		fetched, err := SplitSegment(s, object.Bytes())
+		must(t, err)
+		_ = Keys{}.OpenSegment(fetched, useSegment) // most inputs are rejected
+	})
+}
+
+// useSegment decodes the users and roles at each mark and at the end of a segment, and all its events.
+func useSegment(h SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+	_, all := DecodeAuth(h.LastAuth())
+	for _, m := range h.Marks {
+		_, err := DecodeAuth(h.Auth[m.Auth])
+		all = errors.Join(all, err)
+	}
+	for _, err := range events {
+		all = errors.Join(all, err)
+	}
+	return all
+}

@@ -1,0 +1,210 @@
+package format
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"time"
+)
+
+// LayoutVersion is the version of manifests and of what they refer to.
+const LayoutVersion = 3
+
+// MaxManifestBytes bounds the size of a manifest, and MaxReplaced the number of branches in Replaces.
+const (
+	MaxManifestBytes = 256 << 10
+	MaxReplaced      = 512
+)
+
+var namePattern = regexp.MustCompile(`^[a-zA-Z0-9][-._a-zA-Z0-9]{0,127}$`)
+
+// IsBackupName reports whether a backup may have a name.
+func IsBackupName(name string) bool { return namePattern.MatchString(name) }
+
+// Manifest describes a backup.
+type Manifest struct {
+	Version   int    `json:"version"`
+	ClusterID string `json:"clusterID"`
+	Name      string `json:"name"`
+	// RequestID tells a repeated attempt from another backup of the same name.
+	RequestID string `json:"requestID,omitempty"`
+	// Schedule is the schedule that may prune the backup, or AnySchedule. A backup without one is never pruned.
+	Schedule string `json:"schedule,omitempty"`
+	// Member is the endpoint or the directory that the snapshot came from, and Program the version that has stored it.
+	Member  string `json:"member"`
+	Program string `json:"program"`
+
+	// Position and AuthVersion are those of the snapshot. It has all writes that were acknowledged before Started.
+	Position
+	AuthVersion uint64    `json:"authVersion"`
+	Started     time.Time `json:"started"`
+	Finished    time.Time `json:"finished"`
+
+	// Branch is the number of the backup's branch, from 1.
+	Branch int `json:"branch"`
+	// Ancestors are the ID of the cluster that this one was restored or recovered from, and those before it.
+	Ancestors []string `json:"ancestors,omitempty"`
+	// Inherited is the revision of the nearest ancestor from which the cluster began.
+	Inherited int64 `json:"inherited,omitempty"`
+	// Replaces has the ends of the line's other branches, by their IDs, when the first backup of this one was taken.
+	Replaces map[string]End `json:"replaces,omitempty"`
+
+	// Data is the name of the object in the directory data. Bytes and SHA256 are those of the object.
+	Data   string `json:"data"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"`
+	// SnapshotBytes is the size before compression. KeysSum is the member's etcdfile.KeysSum.
+	SnapshotBytes int64  `json:"snapshotBytes"`
+	KeysSum       string `json:"keysSum"`
+	// Recipients are the public keys to which the data is encrypted.
+	Recipients []string `json:"recipients,omitempty"`
+	// Verified says that the backup was restored and compared before the manifest was written.
+	Verified bool `json:"verified,omitempty"`
+
+	// Signer is the public key that the seal names; nil if the manifest is not signed.
+	Signer ed25519.PublicKey `json:"-"`
+	// Stored is when the manifest was written, by the clock of the store.
+	Stored time.Time `json:"-"`
+	// Suspect says that the listing lacks the data or shows it with another size, or that it has failed a check.
+	Suspect bool `json:"-"`
+}
+
+// AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does
+// not count it.
+const AnySchedule = "*"
+
+// ManifestPath returns the path of a backup's manifest.
+func ManifestPath(cluster, name string) string { return path.Join(cluster, ManifestDir, name+".json") }
+
+// DataPath returns the path of the backup's snapshot.
+func (m Manifest) DataPath() string { return path.Join(m.ClusterID, DataDir, m.Data) }
+
+// BranchID returns the ID of the backup's branch.
+func (m Manifest) BranchID() string { return BranchID(m.ClusterID, m.Branch) }
+
+// Intact reports whether the listing shows the backup's snapshot with the right size.
+func (m Manifest) Intact() bool { return !m.Suspect }
+
+// Signed reports whether the manifest has a signature.
+func (m Manifest) Signed() bool { return m.Signer != nil }
+
+// ReadableBy reports whether each of the recipients can read the backup. Without recipients it must not be encrypted.
+func (m Manifest) ReadableBy(recipients []string) bool {
+	if len(m.Recipients) == 0 {
+		return true
+	}
+	for _, key := range recipients {
+		if !slices.Contains(m.Recipients, key) {
+			return false
+		}
+	}
+	return len(recipients) > 0
+}
+
+// seal is the last field of a stored manifest. The checksum tells damage from a signature by another key.
+type seal struct {
+	SHA256    string            `json:"sha256"`
+	PublicKey ed25519.PublicKey `json:"publicKey,omitempty"`
+	Signature []byte            `json:"signature,omitempty"`
+}
+
+// The text around the seal.
+const (
+	sealPrefix = ",\n  \"seal\": "
+	sealSuffix = "\n}\n"
+)
+
+func hexSum(content []byte) string {
+	sum := sha256.Sum256(content)
+	return hex.EncodeToString(sum[:])
+}
+
+// EncodeManifest returns the stored form of a manifest.
+func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
+	text, err := json.MarshalIndent(m, "", "  ")
+	if err != nil {
+		return nil, err
+	}
+	fields := bytes.TrimSuffix(text, []byte("\n}"))
+
+	sealText, err := json.Marshal(seal{
+		SHA256:    hexSum(fields),
+		PublicKey: k.PublicKey(),
+		Signature: k.sign(signedManifest, fields),
+	})
+
+	text = slices.Concat(fields, []byte(sealPrefix), sealText, []byte(sealSuffix))
+	if len(text) > MaxManifestBytes {
+		return nil, fmt.Errorf("the manifest would have %d bytes, the limit is %d: use fewer recipients",
+			len(text), MaxManifestBytes)
+	}
+	return text, err
+}
+
+// ErrUntrusted matches the error for an intact manifest that none of the repository's keys has signed.
+var ErrUntrusted = errors.New("it is not signed by a trusted key")
+
+// DecodeManifest decodes the manifest that is stored for a cluster under a name. The error matches ErrDamaged or
+// ErrUntrusted.
+func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error) {
+	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
+	var s seal
+	err := json.Unmarshal(bytes.TrimSuffix(sealText, []byte(sealSuffix)), &s)
+	if err != nil || s.SHA256 != hexSum(fields) {
+		return Manifest{}, otherVersionOrDamaged(text)
+	}
+
+	// Only the sealed fields count.
+	var m Manifest
+	if err := json.Unmarshal(slices.Concat(fields, []byte("}")), &m); err != nil || m.Version != LayoutVersion {
+		return Manifest{}, otherVersionOrDamaged(text)
+	}
+	if m.ClusterID != cluster || m.Name != name {
+		return Manifest{}, fmt.Errorf("%w: it describes backup %.128q of cluster %.16q",
+			ErrDamaged, m.Name, m.ClusterID)
+	}
+	if !m.valid() {
+		return Manifest{}, ErrDamaged
+	}
+
+	m.Signer = s.PublicKey
+	if !k.trusts(signedManifest, fields, s.Signature) {
+		return Manifest{
+			ClusterID: cluster,
+			Name:      name,
+			Data:      m.Data,
+			Started:   m.Started,
+			Ancestors: m.Ancestors,
+			Signer:    m.Signer,
+		}, ErrUntrusted
+	}
+	return m, nil
+}
+
+// valid reports whether the manifest has what a restore relies on.
+func (m Manifest) valid() bool {
+	complete := m.Revision >= 1 && m.Branch >= 1 && m.SHA256 != ""
+	dataIsOwn := BackupOfData(m.Data) == m.Name && m.Data == path.Base(m.Data) // a path could lead anywhere
+	isNoClusterID := func(id string) bool { return !IsClusterID(id) }
+	return complete && dataIsOwn && !slices.ContainsFunc(m.Ancestors, isNoClusterID)
+}
+
+// ErrOtherVersion matches the error for a manifest that another version of Raftsman may be able to read.
+var ErrOtherVersion = errors.New("use the version of Raftsman that wrote it")
+
+// otherVersionOrDamaged returns the error for a manifest that cannot be decoded.
+func otherVersionOrDamaged(text []byte) error {
+	var other struct{ Version int }
+	if err := json.Unmarshal(text, &other); err != nil || other.Version == LayoutVersion || other.Version == 0 {
+		return ErrDamaged
+	}
+	return fmt.Errorf("%w, or has layout version %d: %w, or restore its snapshot in the directory data as a file",
+		ErrDamaged, other.Version, ErrOtherVersion)
+}

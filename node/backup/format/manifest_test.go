@@ -1,0 +1,84 @@
+package format
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+)
+
+// signedManifestText returns a stored manifest of the backup "b", and the keys that verify it.
+func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
+	public, private := newSigningKey(t)
+	m := Manifest{
+		Version:     LayoutVersion,
+		ClusterID:   testCluster,
+		Name:        "b",
+		Position:    PositionAt(7, 1),
+		AuthVersion: 2,
+		Started:     Second(7),
+		Branch:      1,
+		Data:        "b-x.db.zst",
+		Bytes:       8,
+		SHA256:      hexSum([]byte("snapshot")),
+	}
+
+	text, err := Keys{SigningKey: private}.EncodeManifest(m)
+	must(t, err)
+	return m, text, Keys{PublicKeys: []ed25519.PublicKey{public}}
+}
+
+// TestEveryBitOfAManifest: no flipped bit changes what a reader gets, with or without the public key.
+func TestEveryBitOfAManifest(t *testing.T) {
+	t.Parallel()
+	want, text, verifying := signedManifestText(t)
+	if !json.Valid(text) {
+		t.Errorf("other programs cannot read %s", text)
+	}
+	wantText, _ := json.Marshal(want)
+
+	for bit := range 8 * len(text) {
+		flipped := bytes.Clone(text)
+		flipped[bit/8] ^= 1 << (bit % 8)
+
+		for _, keys := range []Keys{{}, verifying} {
+			m, err := keys.DecodeManifest(flipped, testCluster, "b")
+			if got, _ := json.Marshal(m); err == nil && !bytes.Equal(got, wantText) {
+				t.Fatalf("accepted %s", flipped)
+			}
+		}
+	}
+}
+
+func TestForgedManifest(t *testing.T) {
+	m, text, keys := signedManifestText(t)
+	if _, err := keys.DecodeManifest(text, otherCluster, "b"); !errors.Is(err, ErrDamaged) {
+		t.Errorf("in the directory of another cluster: %v", err)
+	}
+	if _, err := keys.DecodeManifest(text, testCluster, "c"); !errors.Is(err, ErrDamaged) {
+		t.Errorf("under another name: %v", err)
+	}
+
+	_, otherKey := newSigningKey(t)
+	for _, forger := range []Keys{{}, {SigningKey: otherKey}} {
+		forged, err := forger.EncodeManifest(m)
+		must(t, err)
+		if _, err := keys.DecodeManifest(forged, testCluster, "b"); !errors.Is(err, ErrUntrusted) {
+			t.Errorf("%s: %v", forged, err)
+		}
+	}
+
+	appended := bytes.Replace(text, []byte(sealSuffix), []byte(`, "revision": 9`+sealSuffix), 1)
+	if got, err := keys.DecodeManifest(appended, testCluster, "b"); err == nil && got.Revision != m.Revision {
+		t.Errorf("a field after the seal has changed the revision to %d", got.Revision)
+	}
+}
+
+func TestManifestOfAnotherVersion(t *testing.T) {
+	_, err := Keys{}.DecodeManifest([]byte(`{"version": 1}`), testCluster, "b")
+	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "restore its snapshot") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,141 @@
+package format
+
+import (
+	"bufio"
+	"crypto/ed25519"
+	"encoding/hex"
+	"errors"
+	"iter"
+	"path"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// readEvents encodes a draft, and reads it as a restore does.
+func (f fixture) readEvents(d *Draft) error {
+	fetched, err := SplitSegment(f.encode(d))
+	if err != nil {
+		return err
+	}
+	return f.keys.OpenSegment(fetched, func(_ SegmentHeader, events iter.Seq2[kv.KeyValue, error]) error {
+		for _, err := range events {
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// TestGoldenSegment pins the name and the unencrypted part of a segment, and with them the digests.
+func TestGoldenSegment(t *testing.T) {
+	f := fixture{t: t}
+	f.now = time.Unix(100, 0)
+	s, object := f.encode(f.draft(2, 3, at(100, 2), at(101, 3)))
+
+	// The size and the checksum that follow in the name depend on the compressor.
+	const wantName = "1-0000000000000002-0000000000000003-100-101-eDglgipvnmKROeYFSYF4oAAAAAAAAAACAAAA"
+	const wantStart = "72616674736d616e2d6172636869766520320a3f7ddcaaa2649b4f9139e605498178a0"
+	if name := path.Base(s.Path); !strings.HasPrefix(name, wantName) {
+		t.Errorf("the name has changed (it is frozen): %s", name)
+	}
+	if start := hex.EncodeToString(object[:len(segmentMagic)+2*digestBytes]); start != wantStart {
+		t.Errorf("the format has changed (it is frozen): %s", start)
+	}
+}
+
+// TestLongestSegmentName: a file system allows 255 bytes, and the temporary file of an upload has 14 more.
+func TestLongestSegmentName(t *testing.T) {
+	_, key := newSigningKey(t)
+	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
+	last := Position{Revision: 1 << 53}
+	s := Segment{
+		Branch: 1 << 30,
+		Start:  last,
+		End:    last,
+		From:   1 << 36,
+		Until:  1 << 36,
+	}
+
+	stored, err := keys.segmentPath(testCluster, s)
+	must(t, err)
+	if n := len(path.Base(stored)); n > 255-14 {
+		t.Errorf("the name has %d bytes", n)
+	}
+}
+
+// TestIncompleteSegment: a segment with the right checksum is still rejected unless its events are exactly those that
+// it names.
+func TestIncompleteSegment(t *testing.T) {
+	f := fixture{t: t}
+	must(t, f.readEvents(f.draft(2, 5)))
+
+	for name, events := range map[string]*Draft{
+		"short":         f.draft(2, 4),
+		"long":          f.draft(2, 6),
+		"late":          f.draft(3, 5),
+		"other history": fixture{t: t, divergedAt: 3}.draft(2, 5),
+	} {
+		d := f.draft(2, 5)
+		d.events = events.events
+
+		if err := f.readEvents(d); !errors.Is(err, kv.ErrMalformed) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestHeaderWithoutAnEnd: a small object that expands to any size is rejected early.
+func TestHeaderWithoutAnEnd(t *testing.T) {
+	t.Parallel()
+	if _, err := readSegmentHeader(bufio.NewReader(endless{})); !errors.Is(err, ErrDamaged) {
+		t.Error(err)
+	}
+}
+
+type endless struct{}
+
+func (endless) Read(p []byte) (int, error) {
+	clear(p)
+	return len(p), nil
+}
+
+// TestSignedNames: a signature fits only its own name in its own cluster.
+func TestSignedNames(t *testing.T) {
+	public, private := newSigningKey(t)
+	otherPublic, _ := newSigningKey(t)
+	f := fixture{t: t}
+	unsigned := path.Base(f.segment(2, 5).Path)
+	f.keys.SigningKey = private
+	signed := path.Base(f.segment(2, 5).Path)
+
+	reader := Keys{PublicKeys: []ed25519.PublicKey{otherPublic, public}}
+	trusts := func(cluster, name string) bool {
+		s, err := ParseSegmentName(cluster, name)
+		must(t, err)
+		return reader.TrustsSegment(s)
+	}
+	if !trusts(testCluster, signed) {
+		t.Fatal("the genuine name is rejected")
+	}
+
+	for what, trusted := range map[string]bool{
+		"no signature":          trusts(testCluster, unsigned),
+		"another cluster":       trusts(otherCluster, signed),
+		"another branch":        trusts(testCluster, "2"+signed[1:]),
+		"another encoding":      trusts(testCluster, signed+encryptedSuffix),
+		"another last revision": trusts(testCluster, strings.Replace(signed, "0005-", "0006-", 1)),
+	} {
+		if trusted {
+			t.Errorf("a name with %s is trusted", what)
+		}
+	}
+
+	reader.PublicKeys = reader.PublicKeys[:1]
+	if trusts(testCluster, signed) {
+		t.Error("a name of another key is trusted")
+	}
+}

@@ -1,0 +1,26 @@
+package restore
+
+import "testing"
+
+// storeWithLease is a Loader whose keys are all attached to lease 7.
+type storeWithLease struct{ Loader }
+
+func (storeWithLease) AttachedLeases() ([]int64, error) { return []int64{7}, nil }
+
+// TestReplayForgetsUnusedLeases: its memory does not grow with every lease that the archive has ever named.
+func TestReplayForgetsUnusedLeases(t *testing.T) {
+	p := &replayer{into: storeWithLease{}, ttls: map[int64]int64{}}
+	for id := range int64(maxTTLs + 1) {
+		if len(p.ttls) != int(id) {
+			t.Fatalf("%d of %d leases are known", len(p.ttls), id)
+		}
+		p.ttls[id] = 100 + id
+		if err := p.forgetUnusedLeases(); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if len(p.ttls) != 1 || p.ttls[7] != 107 {
+		t.Errorf("%d leases are known, and the one with keys has the TTL %d", len(p.ttls), p.ttls[7])
+	}
+}

@@ -1,0 +1,46 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+type unreachableStore struct{ objectstore.Store }
+
+func (unreachableStore) List(context.Context, string) ([]objectstore.Object, error) {
+	return nil, syscall.ECONNREFUSED
+}
+
+// TestUnreachableIsNotEmpty: a restore that may begin empty loads nothing while it cannot list the backups.
+func TestUnreachableIsNotEmpty(t *testing.T) {
+	r := catalog.Repository{Store: unreachableStore{}}
+
+	_, err := Into(t.Context(), r, nil, Request{OrEmpty: true})
+	if !errors.Is(err, catalog.ErrUnreachable) || !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("got %v, want ErrUnreachable with its cause", err)
+	}
+}
+
+// TestLocationWithDataIsNotEmpty: a restore that may begin empty loads nothing beside data that it cannot use.
+func TestLocationWithDataIsNotEmpty(t *testing.T) {
+	for _, object := range []string{"etcd.db", "00000000000000c1/data/a-x.db.zst"} {
+		store, err := objectstore.Open(t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := store.PutIfAbsent(t.Context(), object, nil); err != nil {
+			t.Fatal(err)
+		}
+
+		_, err = Into(t.Context(), catalog.Repository{Store: store}, nil, Request{OrEmpty: true})
+		if err == nil || !strings.Contains(err.Error(), object) {
+			t.Errorf("got %v, want an error that names %s", err, object)
+		}
+	}
+}

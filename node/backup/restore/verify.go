@@ -1,0 +1,137 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/extsort"
+	"raftsman.dev/node/store/kv"
+)
+
+// Verified is the result of Verify.
+type Verified struct {
+	catalog.Findings
+	// Backup is the backup that was compared with its member. Restored is the state that the archive has led to.
+	Backup   format.Manifest
+	Restored Result
+}
+
+// Verify proves that a point can be restored, in a temporary directory below scratch. It compares the backup that
+// precedes the point (VerifyBackup), and replays the archive on it. Unless the point names a backup, it first checks
+// every object of the clusters that the point may mean.
+//
+// It returns an error if Check finds a problem, and for every reason for which VerifyBackup or Run fail. The
+// findings are valid with any error.
+func Verify(ctx context.Context, from catalog.Repository, p catalog.Point, scratch string) (Verified, error) {
+	r := restorer{from}
+	way, restoreErr := r.FindRoute(ctx, p)
+
+	var v Verified
+	if p.Backup == "" && way.Branch != nil {
+		var err error
+		if v.Findings, err = r.Check(ctx, way.CatalogsFor(p), catalog.ReadEverything); err != nil {
+			return v, err
+		}
+	}
+	if restoreErr == nil {
+		restoreErr = r.verifyRoute(ctx, &way, scratch, &v)
+	}
+
+	n := len(v.Problems)
+	problems := fmt.Sprintf("objects are missing, damaged or inaccessible (%d): %s",
+		n, strings.Join(v.Problems[:min(n, 3)], "; "))
+	switch {
+	case n == 0:
+		return v, restoreErr
+	case restoreErr != nil:
+		return v, fmt.Errorf("the newest state cannot be restored, so take a new backup: %s: %w", problems, restoreErr)
+	}
+	return v, fmt.Errorf("revision %d can still be restored, but %s; "+
+		"remove a damaged backup with `raftsman backup delete`; "+
+		"damaged parts of the archive stay until they are pruned", way.Revision, problems)
+}
+
+// verifyRoute verifies the newest intact backup of a route, and replays the archive on it.
+func (r restorer) verifyRoute(ctx context.Context, way *catalog.Route, scratch string, v *Verified) error {
+	isIntact := func(base format.Manifest) bool {
+		return slices.ContainsFunc(way.Branch.Backups, func(m format.Manifest) bool {
+			return m.Name == base.Name && m.Intact()
+		})
+	}
+	way.Bases = way.Bases[max(slices.IndexFunc(way.Bases, isIntact), 0):]
+
+	v.Backup = way.Bases[0]
+	if err := VerifyBackup(ctx, r.Repository, v.Backup, scratch); err != nil {
+		return err
+	}
+	v.Restored = Result{Source: r.Location(v.Backup), Branch: way.Branch.ID, Revision: way.Revision, Time: way.Time}
+	if way.Revision == v.Backup.Revision {
+		return nil
+	}
+
+	return importInto(scratch, func(in *newcluster.Importer) (err error) {
+		v.Restored, err = r.restoreRoute(ctx, in, way, 0)
+		return err
+	})
+}
+
+// VerifyBackup restores a backup into a temporary directory below scratch, and compares the checksum of all keys in the
+// restored store with the one that the member has computed from its own. It needs as much free space as that
+// member's store takes without its history.
+//
+// It returns an error if the checksums differ, and for every reason for which Run could not load the backup.
+func VerifyBackup(ctx context.Context, from catalog.Repository, m format.Manifest, scratch string) error {
+	r := restorer{from}
+	r.Progress.Printf("verifying backup %s", m.Name)
+	err := importInto(scratch, func(in *newcluster.Importer) error {
+		file, err := r.openBackup(ctx, m)
+		if err != nil {
+			return err
+		}
+
+		if _, err := r.importFile(ctx, in, file, 0); err != nil {
+			return err
+		}
+		return checkKeysSum(ctx, in.Store, m.KeysSum)
+	})
+	if err != nil {
+		return fmt.Errorf("verify backup %s: %w", m.Name, err)
+	}
+
+	return nil
+}
+
+// importInto runs an import in a temporary directory below scratch, and deletes it.
+func importInto(scratch string, fill func(*newcluster.Importer) error) error {
+	dir, err := os.MkdirTemp(scratch, "raftsman-verify-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+
+	_, err = newcluster.Import(newcluster.Target{DataDir: dir, Name: "verify", PeerAddress: "localhost:0"}, fill)
+	return err
+}
+
+// checkKeysSum returns an error unless the keys of a restored store have the checksum of the original ones.
+func checkKeysSum(ctx context.Context, store *kv.Store, want string) error {
+	view := store.View()
+	defer view.Close()
+
+	restored, err := etcdfile.NewExport(view, extsort.Resources{}, func(int) error { return ctx.Err() })
+	if err != nil {
+		return err
+	}
+	if sum := restored.KeysSum().String(); sum != want {
+		return fmt.Errorf("the restored keys have the checksum %s, but the member had %s: do not use this backup",
+			sum, want)
+	}
+	return nil
+}
