@@ -48,6 +48,10 @@ func (w *world) forget(pruned []string, newest format.Manifest, keep catalog.Kee
 func (w *world) restore(p catalog.Point) (*kv.Store, restore.Result, error) {
 	into := w.newLoader()
 	from := w.repository(w.readerKeys)
+	if way, err := from.FindRoute(w.t.Context(), p); err == nil { // a refusal is judged below
+		nodetest.NoError(w.t, way.CheckInvariants())
+	}
+
 	done, err := restore.Into(w.t.Context(), from, into, restore.Request{Point: p, Scratch: noRoom})
 	if err != nil {
 		w.logf("restore of %+v is refused: %v", p, err)

@@ -19,6 +19,7 @@ func (f fixture) wantRoutes(want map[Point]string) {
 		way, err := f.FindRoute(f.t.Context(), p)
 		got := fmt.Sprint(err)
 		if err == nil {
+			must(f.t, way.CheckInvariants())
 			base := way.Bases[0]
 			segments, _ := Chain(way.Branch.Segments, base.Revision, way.Revision)
 			got = fmt.Sprintf("%s: %s+%d=%d",

@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/store/auth"
 )
 
 // Route is the way to a state in a branch: one of some backups, and the archive after it.
 type Route struct {
+	point Point
 	// all is the whole repository.
 	all     []*Catalog
 	catalog *Catalog
@@ -62,13 +64,17 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierSegments in
 		return Route{}, err
 	}
 
-	way := Route{all: all, Branch: b}
+	way := Route{point: p, all: all, Branch: b}
 	way.catalog = all[slices.IndexFunc(all, func(c *Catalog) bool { return c.Cluster == b.Cluster })]
 	if err := r.findState(ctx, &way, p); err != nil {
 		return way, err
 	}
-	err = way.findBases(p)
-	return way, err
+	if err := way.findBases(p); err != nil {
+		return way, err
+	}
+
+	invariants.Check(way.CheckInvariants)
+	return way, nil
 }
 
 // findState sets the state that a point names.
@@ -134,6 +140,7 @@ func (way *Route) findBases(p Point) error {
 			continue
 		}
 
+		// A suspect backup stays a base, because the bucket may have kept its original version.
 		preceded = true
 		if _, reached := Chain(way.Branch.Segments, m.Revision, way.Revision); reached >= way.Revision {
 			way.Bases = append(way.Bases, m)
