@@ -106,6 +106,10 @@ func durableLogOf(found raft.Restored) durableLog {
 // checkWrite checks what one run of the log writer has changed. It is called before any message that relies on the
 // durability of these writes is sent.
 func (c *stateChecker) checkWrite(h *host) {
+	if err := h.log.CheckInvariants(); err != nil {
+		c.w.fail("member %d: %w", h.id, err)
+	}
+
 	h.faulty.WithoutFaults(func() { c.readBack(h) })
 	if h.replica.BasicStatus().Role == raft.RoleLeader {
 		c.checkMembershipChanges(h)

@@ -28,6 +28,9 @@ func (h *host) openStorage() (raft.Restored, error) {
 	if err != nil {
 		return restored, err
 	}
+	if err := disk.CheckInvariants(restored); err != nil {
+		h.w.fail("member %d: %w", h.id, err)
+	}
 
 	h.storage = disk
 	h.log = disk.Log

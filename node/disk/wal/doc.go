@@ -117,6 +117,34 @@
 // Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head
 // that proves them, and the loss of a new last segment together with the next record that names it.
 //
+// # An example of a repair
+//
+// A write that fails its checksum looks the same after a power loss and after damage on the disk. But only a torn write
+// may be dropped: the leader may have counted the other one for a commit. The next head tells them apart.
+//
+//	write 2:  head                               entries 1 2
+//	write 3:  head (2 is durable; summary 1 2)   entries 3 4
+//	write 4:  head (3 is durable; summary 3 4)   entry 5
+//
+//	flipped bit  position of the store  Open returns
+//	in entry 5   0                      1 2 3 4          nothing proves write 4, so it counts as torn
+//	in entry 3   0                      1 2 (3) (4) 5    all entries of write 3 are lost
+//	in entry 3   3                              (4) 5    the store has applied 3, so the log is cut there
+//
+// With lost entries the log still ends at 5, so the member votes as before. Package raft requests their content from a
+// peer. Append compares it with the terms and checksums of the summary, and writes a fill at the end of the log. Write
+// 3 is never rewritten: each later Open finds its entries lost, and then finds the fill.
+//
+// Invariants (Log.CheckInvariants):
+//
+//  1. Every index after the log start, up to the last one, has exactly one entry, which is stored or lost.
+//  2. A lost entry keeps its position, until a fill replaces exactly that entry.
+//  3. No entry is lost at or before Options.Covered. The member would wait for content that it does not need.
+//  4. The segment of each entry exists. For a lost or filled entry, so does the segment with its summary: a fill alone
+//     does not put an entry into the log.
+//  5. A later entry never needs an older segment than an earlier entry. So the first entry decides which segments a
+//     compaction may remove.
+//
 // # Versions
 //
 // Open rejects a segment of another version if its header verifies as one of that version. A new version has a new last

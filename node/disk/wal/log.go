@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
@@ -120,6 +121,11 @@ func (l *Log) Append(batches []raft.Batch) error {
 	}
 
 	l.updateIndex(w, batches)
+
+	// The check visits the whole index, which is too slow for every write.
+	if invariants.Enabled && slices.ContainsFunc(w.runs, func(r run) bool { return r.fill }) {
+		invariants.Check(l.CheckInvariants)
+	}
 	return nil
 }
 
@@ -259,7 +265,10 @@ func (l *Log) Compact(start raft.LogStart) error {
 		return l.fail(fmt.Errorf("cannot cut at %v: the log ends at %d: %w",
 			start.Position, l.lastIndex, raft.ErrMalformed))
 	}
-	return l.compact(start)
+
+	err := l.compact(start)
+	invariants.Check(l.CheckInvariants)
+	return err
 }
 
 func (l *Log) compact(start raft.LogStart) error {

@@ -145,6 +145,8 @@ func (o *workload) markLost(got raft.Restored, ever map[raft.Position]uint32) (l
 
 func checkRead(t *testing.T, l *Log, o *workload) {
 	t.Helper()
+	must(t, l.CheckInvariants())
+
 	if _, err := l.Read(o.model.start.Position.Index, 1); !errors.Is(err, ErrCompacted) {
 		t.Fatalf("read at the cut: %v, want ErrCut", err)
 	}

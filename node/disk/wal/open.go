@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 )
@@ -38,6 +39,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 		return nil, raft.Restored{}, errors.Join(err, l.Close())
 	}
 
+	invariants.Check(l.CheckInvariants)
 	return l, restored, nil
 }
 

@@ -23,7 +23,7 @@ type run struct {
 	fill        bool
 	lost        *raft.Entry // index, term and checksum of a lost entry; else nil
 	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with
-	// the damaged entry, because the fill applies only to an entry that is found lost there.
+	// the lost entry's summary, because the fill applies only to an entry that is found lost there.
 	origin uint64
 }
 

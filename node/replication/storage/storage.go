@@ -14,6 +14,19 @@
 // A store is marked if it cannot apply the next entry, if its state differs from the majority's, or if package repair
 // has found a source for a new one. Other damage leaves it in use.
 //
+// The store opens first because its position decides which damage of the log matters. Take a log with the entries 11 to
+// 20, of which 15 is lost (see package wal):
+//
+//	store at  result
+//	17        the log is cut at 17, and needs no repair
+//	12        the member applies up to 14, and requests 15 from a peer
+//	8         nothing holds 9 and 10: the store is quarantined, and an empty one waits for a snapshot
+//
+// Invariants after Open (Disk.CheckInvariants):
+//
+//  1. The store is empty, or reaches the start of the log. Otherwise it would skip entries.
+//  2. Every lost entry comes after the position of the store.
+//
 // # Disk space
 //
 // The end of the free space is a reserve. The figures are the defaults, as parts of the volume:
@@ -59,6 +72,7 @@ import (
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -150,6 +164,7 @@ func Open(cfg Config) (*Disk, raft.Restored, error) {
 		return nil, raft.Restored{}, errors.Join(err, d.Close())
 	}
 
+	invariants.Check(func() error { return d.CheckInvariants(restored) })
 	return d, restored, nil
 }
 

@@ -1,0 +1,52 @@
+package wal
+
+import (
+	"errors"
+	"fmt"
+)
+
+// CheckInvariants returns the first invariant of the package documentation that the log violates. Only the writing
+// goroutine may call it. It reads nothing from the disk. A log that has failed or is closed has no invariants.
+func (l *Log) CheckInvariants() error {
+	if l.failed != nil {
+		return nil
+	}
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+
+	previous := run{last: l.start.Position.Index}
+	for i, r := range l.mu.runs {
+		if i == 0 { // a cut may have removed the beginning of the run
+			r.first = max(r.first, previous.last+1)
+		}
+		if err := l.checkRunLocked(r, previous); err != nil {
+			return fmt.Errorf("log %s, entries %d to %d: %w", l.dir, r.first, r.last, err)
+		}
+		previous = r
+	}
+
+	if l.mu.start != l.start.Position || previous.last != l.lastIndex {
+		return fmt.Errorf("log %s leads from %v to entry %d, but its index from %v to entry %d",
+			l.dir, l.start.Position, l.lastIndex, l.mu.start, previous.last)
+	}
+	return nil
+}
+
+func (l *Log) checkRunLocked(r, previous run) error {
+	isLost := r.lost != nil
+	switch {
+	case r.first != previous.last+1 || r.last < r.first:
+		return fmt.Errorf("they do not follow entry %d", previous.last)
+	case (isLost || r.fill) && r.first != r.last:
+		return errors.New("they share one placeholder or fill")
+	case isLost && r.lost.Index != r.first:
+		return fmt.Errorf("their placeholder has the position %v", r.lost.Position())
+	case isLost && r.first <= l.opts.Covered.Position.Index:
+		return errors.New("they are lost, although the store covers them")
+	case r.origin < previous.origin:
+		return fmt.Errorf("they need segment %d, which is older than segment %d", r.origin, previous.origin)
+	case l.mu.segments[r.origin] == nil, !isLost && l.mu.segments[r.segment] == nil:
+		return errors.New("a segment that they need is missing")
+	}
+	return nil
+}

@@ -1,0 +1,85 @@
+package wal
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// openDocumented opens the example of the package documentation, after a bit of one payload has flipped.
+func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, raft.Restored) {
+	t.Helper()
+	disk := vfs.NewMem()
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+	must(t, err)
+	for _, entries := range [][]raft.Entry{
+		{entry(1, 1, "one"), entry(2, 1, "two")},
+		{entry(3, 1, "three"), entry(4, 1, "four")},
+		{entry(5, 1, "five")},
+	} {
+		must(t, l.Append([]raft.Batch{{Entries: entries}}))
+	}
+	must(t, l.Close())
+
+	files := imageOf(t, disk)
+	content := files[segmentName(1)]
+	content[bytes.Index(content, []byte(damaged))] ^= 1
+
+	l, restored, err := Open(files.disk(t), "log", Options{SegmentBytes: 4096, Covered: covered})
+	must(t, err)
+	t.Cleanup(func() { must(t, l.Close()) })
+	return l, restored
+}
+
+func TestDocumentedRepair(t *testing.T) {
+	for want, test := range map[string]struct {
+		damaged string
+		covered raft.LogStart
+	}{
+		"1 2 3 4":       {damaged: "five"},
+		"1 2 (3) (4) 5": {damaged: "three"},
+		"(4) 5":         {damaged: "three", covered: startAt(raft.Position{Index: 3, Term: 1})},
+	} {
+		l, restored := openDocumented(t, test.damaged, test.covered)
+		must(t, l.CheckInvariants())
+
+		var got []string
+		for _, e := range restored.Entries {
+			text := fmt.Sprint(e.Index)
+			if e.Lost() {
+				text = "(" + text + ")"
+			}
+			got = append(got, text)
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("got %v, want %s", got, want)
+		}
+	}
+}
+
+// TestViolatedInvariants spoils a log with four runs: entries 1 and 2, the filled entry 3, the lost entry 4, entry 5.
+func TestViolatedInvariants(t *testing.T) {
+	for want, spoil := range map[string]func(*Log){
+		"do not follow":    func(l *Log) { l.mu.runs = slices.Delete(l.mu.runs, 2, 3) },
+		"but its index":    func(l *Log) { l.mu.runs = l.mu.runs[:2] },
+		"share one":        func(l *Log) { l.mu.runs[1].last++ },
+		"has the position": func(l *Log) { l.mu.runs[2].lost.Index++ },
+		"the store covers": func(l *Log) { l.opts.Covered.Position.Index = 4 },
+		"is older":         func(l *Log) { l.mu.runs[3].origin-- },
+		"is missing":       func(l *Log) { l.mu.runs[1].segment++ },
+	} {
+		l, _ := openDocumented(t, "three", raft.LogStart{})
+		must(t, l.Append([]raft.Batch{{Repairs: []raft.Entry{entry(3, 1, "three")}}}))
+		must(t, l.CheckInvariants())
+
+		spoil(l)
+		if err := l.CheckInvariants(); !contains(err, want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
