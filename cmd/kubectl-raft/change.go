@@ -149,7 +149,7 @@ func (p plugin) newBackupCommand() *cobra.Command {
 		Use:   "backup NAME",
 		Short: "Take a backup now",
 		Long: `Create a RaftBackup, and wait until it is complete. It has the settings of the cluster's
-RaftBackupSchedule, or else those of its spec.backup. No schedule deletes this backup.`,
+RaftBackupSchedule, or else of its spec.backup. No schedule deletes this backup.`,
 		Example: `  kubectl raft backup demo
   kubectl raft backup demo --claim backups --name before-upgrade`,
 		Args: takes(1, 1),

@@ -28,7 +28,7 @@ func (p plugin) newEtcdctlCommand() *cobra.Command {
 		Use:   "etcdctl [NAME] -- ARGUMENTS",
 		Short: "Run etcdctl on a cluster, as the user root",
 		Long: `Run the etcdctl of this machine with forwarded ports and the certificate of the Secret NAME-client,
-which is the user root. The exit code is that of etcdctl. Its flag --cluster does not work from
+which is the user root. It returns etcdctl's exit code. Its flag --cluster does not work from
 outside Kubernetes: use --all.`,
 		Example: `  kubectl raft etcdctl demo -- put greeting hello
   kubectl raft etcdctl demo -- snapshot save demo.db

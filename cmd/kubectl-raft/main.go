@@ -24,7 +24,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// version is that of cmd/raftsman; a test compares them.
+// version equals the version of cmd/raftsman; a test compares them.
 const version = "0.2.0"
 
 func main() {
@@ -131,7 +131,7 @@ func reportUnknownCommands(root *cobra.Command) {
 	}
 }
 
-// hideRareFlags leaves most of kubectl's flags out of the help, where they would hide those of the command.
+// hideRareFlags leaves most of kubectl's flags out of the help, where they would hide the command's own flags.
 func hideRareFlags(root *cobra.Command) {
 	root.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 		f.Hidden = f.Name != "namespace" && f.Name != "context" && f.Name != "kubeconfig"
@@ -142,7 +142,7 @@ func hideRareFlags(root *cobra.Command) {
 // action is the work of a command on one cluster. args are those after the cluster's name.
 type action func(cmd *cobra.Command, c kube.Cluster, args []string) error
 
-// onCluster makes an action that of a command whose first argument, if any, is the name of a cluster.
+// onCluster sets the action of a command whose first argument, if any, is the name of a cluster.
 func (p plugin) onCluster(cmd *cobra.Command, run action) *cobra.Command {
 	cmd.ValidArgsFunction = p.completeCluster
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -136,7 +136,7 @@ func (o *statusOptions) list(ctx context.Context, w io.Writer, client *kube.Clie
 		case o.allNamespaces:
 			fmt.Fprintln(w, "No namespace has a RaftCluster.")
 		default:
-			fmt.Fprintf(w, "Namespace %s has no RaftCluster. -A lists those of all namespaces.\n", client.Namespace)
+			fmt.Fprintf(w, "Namespace %s has no RaftCluster. -A searches all namespaces.\n", client.Namespace)
 		}
 	})
 	if err != nil {

@@ -43,7 +43,7 @@ func newBackupCreateCommand() *cobra.Command {
 With --data-dir it backs up a stopped member instead. That needs no quorum, and changes nothing in the directory.
 If that is damaged, add --salvage: the backup then has what is readable, and the command lists what is not.
 
-With --schedule, --keep and --keep-for it then deletes older backups of the same schedule, also those of the clusters
+With --schedule, --keep and --keep-for it then deletes older backups of the same schedule, also of the clusters
 that this one has replaced.`,
 	}
 

@@ -50,8 +50,8 @@ reads all of them.`,
 			return err
 		}
 
-		lines := catalog.Lines(all)
-		if len(lines) == 0 {
+		lineages := catalog.Lineages(all)
+		if len(lineages) == 0 {
 			reason := r.ExplainNoBackup(cmd.Context(), all)
 			if errors.Is(reason, catalog.ErrUnreachable) {
 				return reason
@@ -62,7 +62,7 @@ reads all of them.`,
 			return nil
 		}
 
-		if err := printLines(cmd.OutOrStdout(), lines); err != nil {
+		if err := printLineages(cmd.OutOrStdout(), lineages); err != nil {
 			return err
 		}
 		printFindings(cmd, findings)
@@ -72,10 +72,10 @@ reads all of them.`,
 	return cmd
 }
 
-func printLines(to io.Writer, lines []catalog.Line) error {
+func printLineages(to io.Writer, lineages []catalog.Lineage) error {
 	out := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
-	for _, line := range lines {
-		for _, c := range line {
+	for _, lineage := range lineages {
+		for _, c := range lineage {
 			fmt.Fprintf(out, "cluster %s", c.Cluster)
 			if ancestors := c.Ancestors(); len(ancestors) > 0 {
 				fmt.Fprintf(out, ", which continues cluster %s", ancestors[0])
@@ -83,7 +83,7 @@ func printLines(to io.Writer, lines []catalog.Line) error {
 			fmt.Fprintln(out)
 
 			for _, b := range c.Branches {
-				printBranch(out, b, line)
+				printBranch(out, b, lineage)
 			}
 		}
 		fmt.Fprintln(out)
@@ -91,8 +91,8 @@ func printLines(to io.Writer, lines []catalog.Line) error {
 	return out.Flush()
 }
 
-func printBranch(out io.Writer, b *catalog.Branch, line catalog.Line) {
-	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, line.Standing(b))
+func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
+	fmt.Fprintf(out, "  branch %s: %s\n", b.ID, lineage.DescribeBranch(b))
 	if b.Number > 1 {
 		revision, began := b.Beginning()
 		fmt.Fprintf(out,

@@ -19,7 +19,7 @@ func newCertsCommand() *cobra.Command {
   member/    the TLS directory of every member (--tls-dir)
   operator/  the certificate for the admin port
   client/    the certificate of the user root
-  roots/     both roots with their keys; do not copy them to the members`,
+  roots/     both CAs with their keys; do not copy them to the members`,
 		Args: noArguments,
 	}
 
@@ -28,7 +28,7 @@ func newCertsCommand() *cobra.Command {
 	cluster := f.String("cluster", "default", "name of the cluster in the certificates")
 	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"},
 		"DNS names and IP addresses at which clients reach the members")
-	lifetime := f.Duration("lifetime", 365*24*time.Hour, "how long the roots and certificates are valid")
+	lifetime := f.Duration("lifetime", 365*24*time.Hour, "how long the CAs and certificates are valid")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		now := time.Now()

@@ -148,7 +148,7 @@ func (t *targetFlags) check() error {
 // machine.
 const passwordVariable = "RAFTSMAN_PASSWORD"
 
-// clientFlags describe the connection to a cluster, as those of etcdctl do.
+// clientFlags describe the connection to a cluster, as the flags of etcdctl do.
 type clientFlags struct {
 	endpoints []string
 	ca        string
@@ -169,7 +169,7 @@ func (c *clientFlags) register(cmd *cobra.Command, defaultEndpoints ...string) {
 
 func (c *clientFlags) registerTLS(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.ca, "cacert", "", "PEM roots of the members' certificates")
+	f.StringVar(&c.ca, "cacert", "", "PEM file with the CAs of the members' certificates")
 	f.StringVar(&c.cert, "cert", "", "PEM client certificate")
 	f.StringVar(&c.key, "key", "", "PEM private key of --cert")
 }

@@ -103,10 +103,10 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 
 	o.advertisePeer.address = &o.cfg.AdvertisePeer
 	f.Var(&o.advertisePeer, "initial-advertise-peer-urls",
-		"URL at which other members reach this one (default: its URL in --initial-cluster, or that of "+
+		"URL at which other members reach this one (default: its URL in --initial-cluster, or the URL in "+
 			"--listen-peer-urls)")
 	f.StringVar(&o.advertise, "advertise-client-urls", "",
-		"comma-separated URLs at which clients reach this member (default: that of --listen-client-urls; of several, "+
+		"comma-separated URLs at which clients reach this member (default: --listen-client-urls; of several, "+
 			"the first beyond loopback)")
 	f.StringVar(&o.initialCluster, "initial-cluster", "",
 		"first members of a new cluster as NAME=URL,NAME=URL with their peer URLs, the same on all; later it only "+
@@ -178,7 +178,8 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.PeerTLS.Cert, "peer-cert-file", "",
 		"PEM certificate that enables mutual TLS between members; reloaded when the file changes")
 	f.StringVar(&o.cfg.PeerTLS.Key, "peer-key-file", "", "PEM private key of --peer-cert-file")
-	f.StringVar(&o.cfg.PeerTLS.CA, "peer-trusted-ca-file", "", "PEM roots that sign the certificates of members")
+	f.StringVar(&o.cfg.PeerTLS.CA, "peer-trusted-ca-file", "",
+		"PEM file with the CAs that sign the certificates of members")
 	f.BoolVar(&o.peerCertAuth, "peer-client-cert-auth", false,
 		"require certificates from members; --peer-trusted-ca-file implies it")
 	f.StringSliceVar(&o.cfg.PeerNames.CommonNames, "peer-cert-allowed-cn", nil,
@@ -190,12 +191,12 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
 		"PEM private key of --admin-cert-file (default: --peer-key-file)")
 	f.StringVar(&o.cfg.AdminTLS.CA, "admin-trusted-ca-file", "",
-		"PEM roots that sign the certificates of operators (default: --peer-trusted-ca-file)")
+		"PEM file with the CAs that sign the certificates of operators (default: --peer-trusted-ca-file)")
 	f.StringVar(&o.cfg.ClientTLS.Cert, "cert-file", "",
 		"PEM certificate that enables TLS on the client and metrics ports; reloaded when the file changes")
 	f.StringVar(&o.cfg.ClientTLS.Key, "key-file", "", "PEM private key of --cert-file")
 	f.StringVar(&o.cfg.ClientTLS.CA, "trusted-ca-file", "",
-		"PEM roots of clients: clients must present a certificate signed by one of them")
+		"PEM CA certificates of clients: clients must present a certificate signed by one of them")
 	f.BoolVar(&o.clientCertAuth, "client-cert-auth", false,
 		"require certificates from clients; --trusted-ca-file implies it")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",

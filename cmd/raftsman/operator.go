@@ -61,9 +61,9 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f.BoolVar(&o.LeaderElect, "leader-elect", false, "elect a leader, so that only one of several operators is active")
 	f.StringVar(&o.LeaseName, "lease-name", "raftsman-operator", "name of the Lease for leader election")
 	f.StringVar(&o.Namespace, "namespace", os.Getenv("POD_NAMESPACE"),
-		"the operator's own namespace, for the Lease and the roots of all RaftClusters (POD_NAMESPACE)")
+		"the operator's own namespace, for the Lease and the CAs of all RaftClusters (POD_NAMESPACE)")
 	f.Func("common-metadata",
-		"labels and annotations of the roots and ClusterTrustBundles, and labels of the Lease, as a `json` object",
+		"labels and annotations of the CAs and ClusterTrustBundles, and labels of the Lease, as a `json` object",
 		func(text string) error { return json.Unmarshal([]byte(text), &o.CommonMetadata) })
 	f.StringVar(&o.HealthAddress, "health-address", ":8081", "address of /healthz and /readyz; 0 disables them")
 	f.StringVar(&o.MetricsAddress, "metrics-address", ":8080", "address of /metrics; 0 disables it")

@@ -41,7 +41,7 @@ The file may come from Raftsman or from etcd. If it is packed with zip, gzip or 
 temporary directory (TMPDIR). The member gets all keys with their revisions and versions, and all leases, users and
 roles. It does not get the history: the new cluster is compacted at its first revision.
 
-That revision is above those of all earlier clusters. Otherwise revisions would be used twice, and watchers and
+That revision is higher than any of an earlier cluster. Otherwise revisions would be used twice, and watchers and
 caches would keep writes that were made after the snapshot. Use --bump-revision=0 only if no write followed it.
 
 Start the member with ` + "`raftsman node`" + `, and add further members with empty data directories.`,

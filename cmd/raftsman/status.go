@@ -27,7 +27,7 @@ func newStatusCommand() *cobra.Command {
 		Long: `Show whether a cluster serves, how many failures it survives, and each member.
 
 The command asks the metrics ports of all members, for at most 3 s. One endpoint is enough if the metrics port of
-every member is at the same distance from its peer port. The default endpoints are those of raftsman local.
+every member is at the same distance from its peer port. The default endpoints match raftsman local.
 
 ` + status.ExitHelp,
 		Args: noArguments,

@@ -93,7 +93,7 @@ func adviseOnVariable(flags *pflag.FlagSet, name string) string {
 	return ""
 }
 
-// unsetVariables keeps the settings of a single member, such as those of a container, from child processes.
+// unsetVariables keeps the settings of a single member, such as a container's settings, from child processes.
 func unsetVariables() {
 	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
 		_ = os.Unsetenv(variableOf(f.Name)) // never fails on Unix

@@ -388,8 +388,9 @@ func TestBackupOfAStoppedMember(t *testing.T) {
 	r.CheckRestore(restore.Request{Point: catalog.Point{Backup: follower}}, onAll)
 }
 
-// TestRecoveredClusterContinuesTheLine: a cluster that was made from a survivor replaces the old one at the location.
-func TestRecoveredClusterContinuesTheLine(t *testing.T) {
+// TestRecoveredClusterContinuesTheLineage: a cluster that was made from a survivor replaces the old one at the
+// location.
+func TestRecoveredClusterContinuesTheLineage(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
 	r := nodetest.NewRepository(t)

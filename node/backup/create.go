@@ -20,7 +20,7 @@ import (
 // Request describes a new backup.
 type Request struct {
 	Source Source
-	// Name, RequestID, Schedule and Program are those of the manifest.
+	// Name, RequestID, Schedule and Program are copied to the manifest.
 	Name, RequestID, Schedule, Program string
 	// VerifyIn is a directory in which the backup is restored and compared before its manifest is written; "" skips
 	// that.
@@ -121,7 +121,7 @@ func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.
 	return earlier, nil
 }
 
-// upload stores the snapshot, and completes the manifest. diverged is that of Created.
+// upload stores the snapshot, and completes the manifest. diverged becomes Created.Diverged.
 func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) (diverged bool, err error) {
 	// The listing comes first, so that the snapshot has every write in it unless the cluster was rolled back.
 	c, err := r.RecentCatalog(ctx, m.ClusterID)

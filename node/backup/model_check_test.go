@@ -257,7 +257,7 @@ func (w *world) checkRecovery() {
 		w.takeBackup()
 	}
 
-	// The longest wait is for the branch of a stopped copy to be quiet, and then for the pause between two backups.
+	// The longest wait is for the branch of a stopped copy to be idle, and then for the pause between two backups.
 	const rounds = 12
 	for range rounds {
 		w.write(w.cluster)

@@ -72,7 +72,7 @@ func (w *world) saveVolume(store *kv.Store, h history) volume {
 	return v
 }
 
-// emptyVolume returns that of a new cluster.
+// emptyVolume returns the volume of a new cluster.
 func (w *world) emptyVolume() volume {
 	store := newStore(w.t)
 	defer store.Close()

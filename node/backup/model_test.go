@@ -110,7 +110,7 @@ type world struct {
 	signingKeyFile         string
 	writerKeys, readerKeys format.Keys
 
-	// cluster is the one that is backed up, and firstCluster the ID with which its line has begun.
+	// cluster is the one that is backed up, and firstCluster the ID with which its lineage has begun.
 	cluster      *modelCluster
 	firstCluster string
 	// others write to the same bucket for a while: copies of the cluster, and forgers. neighbor is an unrelated
@@ -121,7 +121,7 @@ type world struct {
 	// genuine are all histories that a restore may return.
 	genuine []*history
 	saved   []volume
-	// backups are those of the cluster that have not been pruned.
+	// backups are the cluster's backups that have not been pruned.
 	backups []format.Manifest
 	counter int64
 
@@ -346,7 +346,7 @@ func (w *world) takeBackup() {
 	w.forget(pruned.Backups, created.Manifest, keep)
 }
 
-// disaster destroys the cluster, and continues with a restore of the line's newest state.
+// disaster destroys the cluster, and continues with a restore of the lineage's newest state.
 func (w *world) disaster() {
 	w.logf("disaster")
 	w.stopOthers()

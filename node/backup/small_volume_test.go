@@ -77,7 +77,8 @@ func (m *smallMember) write(ops ...*pb.RequestOp) {
 	}
 }
 
-// putRandom returns the put of a value that cannot be compressed. The order of the keys is not that of their numbers.
+// putRandom returns the put of a value that cannot be compressed. The order of the keys is not the order of their
+// numbers.
 func (m *smallMember) putRandom(key, valueBytes int) *pb.RequestOp {
 	value := make([]byte, valueBytes)
 	_, _ = m.random.Read(value) // it never fails

@@ -59,7 +59,7 @@ const (
 	MetadataDescription    = "raftsman-description"
 )
 
-// Describe describes the export of a view of a cluster. Errors are those of HeadOf.
+// Describe describes the export of a view of a cluster. Errors come from HeadOf.
 func Describe(
 	ctx context.Context, cluster string, view *kv.View, export *etcdfile.Export, earlier []int64,
 ) (Description, error) {

@@ -1,9 +1,9 @@
-// Package disk is the layer that keeps the files of a member, except for those of the store. It has no code of its own.
+// Package disk is the layer that keeps the files of a member, except for the store's files. It has no code of its own.
 //
 //   - datadir locks the data directory. It holds the member's identity, the format version of the whole directory, and
 //     the marks that prevent a start.
 //   - wal is the Raft log: segments with checksums. It tells a torn write from damage, and reports lost entries.
-//   - vfs is the file system below both: that of the operating system, one in memory that can lose power, and one that
+//   - vfs is the file system below both: the operating system's, one in memory that can lose power, and one that
 //     injects errors.
 //   - extsort sorts more records than fit in memory, in disk space that the member can take back at any time.
 //

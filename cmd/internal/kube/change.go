@@ -83,8 +83,8 @@ func (c Cluster) patch(ctx context.Context, fields map[string]any) error {
 	return nil
 }
 
-// BackupOptions select the name and the target of a backup. Without Schedule and Claim, the target is that of the
-// cluster's only schedule, or else that of spec.backup.
+// BackupOptions select the name and the target of a backup. Without Schedule and Claim, the target comes from the
+// cluster's only schedule, or else from spec.backup.
 type BackupOptions struct {
 	// Name of the RaftBackup; empty for the name of the cluster and the time.
 	Name string
@@ -96,7 +96,7 @@ type BackupOptions struct {
 }
 
 // CreateBackup creates a RaftBackup. No schedule deletes it. It returns an error if the target is missing or ambiguous,
-// and those of the API server.
+// and the errors of the API server.
 func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Time) (*api.RaftBackup, error) {
 	spec, err := c.backupSpec(ctx, o)
 	if err != nil {

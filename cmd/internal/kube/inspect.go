@@ -99,7 +99,7 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		s.Certificates = "the first one " + describeExpiry(s.CertificatesExpireAt, now)
 	}
 	if tls.Rotation != "" {
-		s.Certificates += fmt.Sprintf("; the roots are being replaced (%s)", tls.Rotation)
+		s.Certificates += fmt.Sprintf("; the CAs are being replaced (%s)", tls.Rotation)
 	}
 	return s
 }

@@ -3,7 +3,8 @@
 //
 // It needs neither the operator nor a quorum. It reaches members through port-forwarding, to which NetworkPolicies do
 // not apply: the metrics port with the certificate of the Secret NAME-metrics, which gives no access to keys, and the
-// client port with that of NAME-client. What the user may not read is left out, and the missing right is named.
+// client port with the certificate of NAME-client. What the user may not read is left out, and the missing right is
+// named.
 package kube
 
 import (

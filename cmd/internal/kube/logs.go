@@ -42,7 +42,7 @@ type LogOptions struct {
 	Tail int64
 	// Previous reads the logs of the containers before their last restart.
 	Previous bool
-	// Follow continues with new lines until the context ends, also with those of new Pods.
+	// Follow continues with new lines until the context ends, also with the lines of new Pods.
 	Follow bool
 }
 
@@ -55,7 +55,7 @@ type logSource struct {
 	reading sync.Mutex
 }
 
-// Logs passes the lines of the members, and those of the operator about this cluster, to emit, in the order of their
+// Logs passes the lines of the members, and the operator's lines about this cluster, to emit, in the order of their
 // time. Logs that cannot be read are reported to onError. It returns an error if no log can be read.
 func (c Cluster) Logs(ctx context.Context, o LogOptions, emit func(LogLine), onError func(error)) error {
 	pods, err := c.pods(ctx)

@@ -22,10 +22,10 @@ import (
 	"raftsman.dev/node/backup/etcdclient"
 )
 
-// keyCA is the key of the roots in a Secret with a client certificate.
+// keyCA is the key of the CA certificates in a Secret with a client certificate.
 const keyCA = "ca.crt"
 
-// certificate reads a Secret with a client certificate. Its name is that of the cluster and a suffix.
+// certificate reads a Secret with a client certificate. Its name is the cluster's name and a suffix.
 func (c Cluster) certificate(ctx context.Context, suffix string) (etcdclient.Config, error) {
 	var secret corev1.Secret
 	if err := c.client.Objects.Get(ctx, c.key(c.Name+suffix), &secret); err != nil {

@@ -97,8 +97,8 @@ func (c *Config) etcdctl() string {
 	return cmd + " --cacert=" + ca + " --cert=CLIENT.crt --key=CLIENT.key"
 }
 
-// places returns the names, files and addresses that members can have.
-func (c *Config) places() []launch.Member {
+// slots returns the names, files and addresses that members can have.
+func (c *Config) slots() []launch.Member {
 	fitting := (65536 - c.BasePort) / launch.PortsPerMember
 	return launch.Layout(c.DataDir, c.BasePort, min(maxMembers, fitting))
 }
@@ -107,14 +107,14 @@ func (c *Config) places() []launch.Member {
 // of the page may have added and removed members in an earlier run.
 func (c *Config) initialMembers() []launch.Member {
 	missing := c.Members
-	for _, m := range c.places() {
+	for _, m := range c.slots() {
 		if hasData(m) {
 			missing--
 		}
 	}
 
 	var members []launch.Member
-	for _, m := range c.places() {
+	for _, m := range c.slots() {
 		switch {
 		case hasData(m):
 			members = append(members, m)

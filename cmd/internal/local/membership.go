@@ -130,21 +130,21 @@ func (g *group) add(ctx context.Context) error {
 		return fmt.Errorf("cannot add a member: %w", err)
 	}
 
-	places := g.cfg.places()
-	free := slices.IndexFunc(places, func(place launch.Member) bool {
-		_, err := g.find(place.Name)
+	slots := g.cfg.slots()
+	free := slices.IndexFunc(slots, func(slot launch.Member) bool {
+		_, err := g.find(slot.Name)
 		return err != nil
 	})
 	if free < 0 {
-		return fmt.Errorf("cannot add a member: a local cluster has at most %d", len(places))
+		return fmt.Errorf("cannot add a member: a local cluster has at most %d", len(slots))
 	}
 
-	if err := portsAreFree(places[free]); err != nil {
+	if err := portsAreFree(slots[free]); err != nil {
 		return err
 	}
 
-	g.record("You added "+places[free].Name+".", false)
-	if err := g.call(ctx, func() error { return g.start(places[free], g.layout()) }); err != nil {
+	g.record("You added "+slots[free].Name+".", false)
+	if err := g.call(ctx, func() error { return g.start(slots[free], g.layout()) }); err != nil {
 		return err
 	}
 	return g.grow(ctx, nil)

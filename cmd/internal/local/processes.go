@@ -58,7 +58,7 @@ func (g *group) kill(m member) error {
 	return nil
 }
 
-// freeze suspends a member's process. Its connections stay open, as those of a machine that hangs.
+// freeze suspends a member's process. Its connections stay open, as on a machine that hangs.
 func (g *group) freeze(m member) error {
 	if m.state != page.ProcessRunning {
 		return fmt.Errorf("cannot freeze %s: it is %s", m.Name, m.state)

@@ -12,7 +12,7 @@ import (
 
 // election is the story of one election, told from the events of its candidate, and so by one clock.
 type election struct {
-	// Time is when the candidate has won. Both Time and Term are those of the last step while Won is false.
+	// Time is when the candidate has won. Both Time and Term describe the last step while Won is false.
 	Time      time.Time `json:"time"`
 	Term      uint64    `json:"term"`
 	Candidate string    `json:"candidate"`

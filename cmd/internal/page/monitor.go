@@ -11,8 +11,8 @@ import (
 const (
 	// pollInterval is the time between two views.
 	pollInterval = time.Second
-	// patience is how long a view waits for the members. A later answer is part of the next view.
-	patience = 600 * time.Millisecond
+	// answerTimeout is how long a view waits for the members. A later answer is part of the next view.
+	answerTimeout = 600 * time.Millisecond
 	// requestTimeout bounds a request to a member, and a call of the Source.
 	requestTimeout = 5 * time.Second
 )
@@ -134,7 +134,7 @@ func (m *monitor) poll(ctx context.Context) {
 		}
 	}
 
-	timeout := time.After(patience)
+	timeout := time.After(answerTimeout)
 	for len(awaited) > 0 {
 		select {
 		case a := <-m.answers:

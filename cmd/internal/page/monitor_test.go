@@ -81,7 +81,7 @@ func TestHangingMemberAndFailingSourceDoNotStopTheViews(t *testing.T) {
 			before := time.Now()
 			v := <-views
 
-			if waited := time.Since(before); waited > pollInterval+patience {
+			if waited := time.Since(before); waited > pollInterval+answerTimeout {
 				t.Fatalf("no view for %v", waited)
 			}
 			if v.Problem == "" || v.Members[0].Stale || !v.Members[2].Stale {

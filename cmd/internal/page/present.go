@@ -8,7 +8,7 @@ import (
 )
 
 // present is the state of the cluster now, as far as the answers show it. Members can disagree, and the page may fail
-// to reach a member that works: the leader's word counts first, then that of the followers.
+// to reach a member that works: the leader's report counts first, then the followers' reports.
 type present struct {
 	members    []memberState
 	membership admin.Membership // the newest one that any member has reported

@@ -63,7 +63,7 @@ func (s *Server) Serve(ctx context.Context) error {
 	background.Go(func() { s.monitor.run(ctx) })
 	background.Go(func() {
 		<-ctx.Done()
-		_ = server.Close() // the error would be that of closing the port twice
+		_ = server.Close() // the error would come from closing the port twice
 	})
 
 	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {

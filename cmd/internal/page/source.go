@@ -21,7 +21,7 @@ type Cluster struct {
 	// Operator is one sentence about what the operator does now, such as "The operator restarts demo-1."; it may be
 	// empty.
 	Operator string
-	// Operations are recent operations, in any order. The page shows those of the last 15 minutes.
+	// Operations are recent operations, in any order. The page shows the last 15 minutes.
 	Operations []Operation
 	// Writing says that the load of ActionStartLoad is running.
 	Writing bool

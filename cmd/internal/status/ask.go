@@ -122,7 +122,7 @@ func (a answer) members() []admin.Member {
 	return a.report.Membership.Members
 }
 
-// firstAnswer returns the first answer of a member that belongs to a cluster; otherwise that of any member.
+// firstAnswer returns the first answer of a member that belongs to a cluster; otherwise the answer of any member.
 func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
 	defer cancel()

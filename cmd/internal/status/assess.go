@@ -66,7 +66,7 @@ func (c *Cluster) leader() (leader *admin.Status) {
 	return leader
 }
 
-// membership returns that of the leader, or else the newest one; nil if no member reports one.
+// membership returns the leader's membership, or else the newest one; nil if no member reports one.
 func (c *Cluster) membership(leader *admin.Status) (newest *admin.Membership) {
 	if leader != nil {
 		return leader.Membership

@@ -88,7 +88,7 @@ func TestAssess(t *testing.T) {
 			c.Members[1] = Member{Name: "b", Silence: "timeout"}
 		}},
 		{"Unavailable: no member that answers has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
-			l.ClusterID = "2" // its quorum is that of another cluster
+			l.ClusterID = "2" // its quorum belongs to another cluster
 			c.Members[1].Report.Quorate = false
 			c.Members[2].Report.Quorate = false
 		}},

@@ -23,7 +23,7 @@ type Cluster struct {
 	Namespace string `json:"namespace,omitempty"`
 	ClusterID string `json:"clusterID,omitempty"`
 
-	// Verdict is the best one that is known. Recorded is that of the RaftCluster, which may be out of date.
+	// Verdict is the best one that is known. Recorded is the verdict in the RaftCluster, which may be out of date.
 	Verdict  Verdict  `json:"verdict"`
 	Recorded *Verdict `json:"recorded,omitempty"`
 

@@ -23,7 +23,7 @@ import (
 // Help is the description of a command that calls Options.Run.
 const Help = `Show what fills the store: keys, bytes and history by prefix, the largest first.
 
-HISTORY is what a compaction would remove: replaced and deleted versions. Sizes are those of keys and values before
+HISTORY is what a compaction would remove: replaced and deleted versions. Sizes count keys and values before
 compression. One member scans its own copy of the data, a follower if possible, with at most a quarter of one core.
 The output shows names of keys, so the command needs the role root.`
 
@@ -82,8 +82,8 @@ func remedy(err error) string {
 	return ""
 }
 
-// Ask makes a member scan its store, and waits for the result. It calls progress about once per second. Errors are
-// those of gRPC.
+// Ask makes a member scan its store, and waits for the result. It calls progress about once per second. Errors come
+// from gRPC.
 func Ask(
 	ctx context.Context,
 	conn grpc.ClientConnInterface,

@@ -33,7 +33,7 @@ import (
 
 // Config configures the archive of a member.
 type Config struct {
-	// Location is that of the repository, see package objectstore; "" disables the archive.
+	// Location names the repository, see package objectstore; "" disables the archive.
 	Location string
 	// Recipients are the public keys to which segments and backups are encrypted.
 	Recipients []string
@@ -142,7 +142,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
 		next := time.NewTimer(a.cfg.Interval)
-		u.turn(ctx)
+		u.iterate(ctx)
 
 		select {
 		case err := <-u.base.result:

@@ -51,7 +51,7 @@ func (u *uploader) list(ctx context.Context) (err error) {
 	pause := min(max(pausePerListing*time.Since(began), minListingPause), maxListingPause)
 	if u.rivals.problem != nil {
 		// The newest state cannot be chosen until the copy is known to have stopped, so that must not wait long.
-		pause = min(pause, quietTime)
+		pause = min(pause, rivalTimeout)
 	}
 
 	u.nextListing = time.Now().Add(pause)
@@ -236,9 +236,9 @@ func newestInHistory(ctx context.Context, view *kv.View, candidates []candidate)
 	return newest, ok, nil
 }
 
-// quietTime is how long other branches must not grow before their writer counts as stopped. An idle one writes a
+// rivalTimeout is how long other branches must not grow before their writer counts as stopped. An idle one writes a
 // segment every idleInterval.
-const quietTime = 3 * idleInterval
+const rivalTimeout = 3 * idleInterval
 
 // rivals watches the branches of a copy of the cluster, which has the same ID and writes to the same location.
 type rivals struct {
@@ -261,7 +261,7 @@ func (r *rivals) stillWrite(c *catalog.Catalog, own *catalog.Branch) bool {
 		r.ends = ends
 		r.changed = time.Now()
 	}
-	if time.Since(r.changed) >= quietTime {
+	if time.Since(r.changed) >= rivalTimeout {
 		return false
 	}
 

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// maxMarks is how many marks a member keeps: those of six hours.
+// maxMarks is how many marks a member keeps: enough for six hours.
 const maxMarks = 6 * 60 * 60
 
 // mark is a format.Mark in memory.

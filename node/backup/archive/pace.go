@@ -20,7 +20,7 @@ import (
 //	     12 to 24 MiB   it uploads without a pause
 //	       more         writes wait, so they get half the rate of the uploads, and the backlog shrinks
 //
-// Writes wait only for a location that works. If an upload fails, or takes longer than patience although they wait,
+// Writes wait only for a location that works. If an upload fails, or takes longer than stallTimeout although they wait,
 // they run freely until one succeeds. An upload that is slow while they run says little about the location: it may have
 // waited for a processor most of the time.
 type pacer struct {
@@ -41,8 +41,8 @@ type pacer struct {
 }
 
 const (
-	// patience is how long writes wait for the reading or the upload of one segment.
-	patience = 5 * time.Second
+	// stallTimeout is how long writes wait for the reading or the upload of one segment.
+	stallTimeout = 5 * time.Second
 	// slowLocationPause is how long writes then do not wait again, unless an upload is faster.
 	slowLocationPause = time.Minute
 	// allowancesPerBound is how many allowances fit into the history that a member retains. The rest is for the writes
@@ -97,22 +97,22 @@ func (p *pacer) beginUpload(s *segment) (succeeded func()) {
 				paid = int64(s.EventBytes() / 2)
 			}
 			p.debt = max(p.debt-paid, 0)
-			p.working = p.working || time.Since(began) < patience || time.Since(p.gaveUp) >= slowLocationPause
+			p.working = p.working || time.Since(began) < stallTimeout || time.Since(p.gaveUp) >= slowLocationPause
 		})
 	}
 }
 
-// advance is update for the progress of the uploader, after which the writes have patience again.
+// advance is update for the progress of the uploader, after which stallTimeout begins again.
 func (p *pacer) advance(change func(*pacer)) {
 	p.update(func(p *pacer) {
 		change(p)
 		if p.giveUp != nil {
-			p.giveUp.Reset(patience)
+			p.giveUp.Reset(stallTimeout)
 		}
 	})
 }
 
-func (p *pacer) losePatience() {
+func (p *pacer) timeOut() {
 	p.update(func(p *pacer) {
 		p.working = false
 		p.gaveUp = time.Now()
@@ -147,7 +147,7 @@ func (p *pacer) throttleLocked(throttle bool) {
 	case throttle == (p.giveUp != nil):
 		return
 	case throttle:
-		p.giveUp = time.AfterFunc(patience, p.losePatience)
+		p.giveUp = time.AfterFunc(stallTimeout, p.timeOut)
 	default:
 		p.giveUp.Stop()
 		p.giveUp = nil

@@ -51,8 +51,8 @@ func (r *retention) released() kv.Revision {
 // holdsHistory reports whether the store could purge more.
 func (r *retention) holdsHistory() bool { return r.member.Store.Compacted()-1 > r.released() }
 
-// stretch is a part of the retained history.
-type stretch struct {
+// span is a part of the retained history.
+type span struct {
 	last  kv.Revision
 	bytes int64
 }
@@ -60,7 +60,7 @@ type stretch struct {
 // enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would
 // not prevent the gap.
 func (r *retention) enforceBound(ctx context.Context, currentBound func() int64) {
-	var measured []stretch
+	var measured []span
 	for {
 		purgeable := r.member.Store.Compacted() - 1
 		if wait.Sleep(ctx, boundInterval) != nil {
@@ -68,7 +68,7 @@ func (r *retention) enforceBound(ctx context.Context, currentBound func() int64)
 		}
 
 		released := r.released()
-		measured = slices.DeleteFunc(measured, func(s stretch) bool { return s.last <= released })
+		measured = slices.DeleteFunc(measured, func(s span) bool { return s.last <= released })
 		if purgeable <= released {
 			continue
 		}
@@ -81,7 +81,7 @@ func (r *retention) enforceBound(ctx context.Context, currentBound func() int64)
 			after = s.last
 		}
 		if after < purgeable {
-			more := stretch{last: purgeable, bytes: r.measure(ctx, after, purgeable, room)}
+			more := span{last: purgeable, bytes: r.measure(ctx, after, purgeable, room)}
 			measured = append(measured, more)
 			room -= more.bytes
 		}

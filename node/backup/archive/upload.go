@@ -61,8 +61,8 @@ type cursor struct {
 // leads reports whether the member still leads in the uploader's term.
 func (u *uploader) leads() bool { return u.member.LeaderTerm() == u.term }
 
-// turn uploads all changes so far, and reports the state of the archive.
-func (u *uploader) turn(ctx context.Context) {
+// iterate uploads all changes so far, and reports the state of the archive.
+func (u *uploader) iterate(ctx context.Context) {
 	err := u.catchUp(ctx)
 	hasGap := errors.Is(err, kv.ErrCompacted) || errors.Is(err, errTooLarge) || errors.Is(err, errLostSegment)
 	if hasGap { // the listing shows how to go on
@@ -100,7 +100,7 @@ func (u *uploader) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// step uploads one segment. Under constant writes a turn may never end, so each step also does what else is due.
+// step uploads one segment. Under constant writes an iteration may never end, so each step also does what else is due.
 func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	// A location that hangs returns an error only after minutes.
 	stalled := u.status

@@ -15,7 +15,7 @@ type Branch struct {
 	ID      string
 	Cluster string
 	Number  int
-	// Backups and Segments are sorted by revision. They include those of earlier branches from before this one
+	// Backups and Segments are sorted by revision. They include the objects of earlier branches from before this one
 	// diverged.
 	Backups  []format.Manifest
 	Segments []format.Segment
@@ -167,7 +167,7 @@ func (b *Branch) intactSegments() []format.Segment {
 // Range is a range of states that can be restored: a backup, and the archive that continues it.
 type Range struct {
 	First, Last int64
-	// From is the time of the backup, and Until that of the last state.
+	// From is the time of the backup, and Until the time of the last state.
 	From, Until time.Time
 }
 

@@ -42,7 +42,7 @@ type Catalog struct {
 	orphans []objectstore.Object
 }
 
-// Catalogs lists all clusters that have objects in the repository. Errors are those of the store.
+// Catalogs lists all clusters that have objects in the repository. Errors come from the store.
 func (r Repository) Catalogs(ctx context.Context) ([]*Catalog, error) {
 	return r.catalogs(ctx, math.MaxInt)
 }
@@ -71,12 +71,12 @@ func (r Repository) catalogs(ctx context.Context, earlierSegments int) ([]*Catal
 }
 
 // Catalog lists one cluster. It reads the manifests, and those few segments in which a backup or another segment ends.
-// An object that cannot be used does not prevent the use of the others. Errors are those of the store.
+// An object that cannot be used does not prevent the use of the others. Errors come from the store.
 func (r Repository) Catalog(ctx context.Context, cluster string) (*Catalog, error) {
 	return r.catalog(ctx, cluster, math.MaxInt)
 }
 
-// RecentSegments is how many segments from before the newest backup of a branch RecentCatalog has: those of a few
+// RecentSegments is how many segments from before the newest backup of a branch RecentCatalog has: enough for a few
 // hours.
 const RecentSegments = 2000
 

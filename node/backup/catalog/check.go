@@ -35,8 +35,8 @@ const minObjectCost = 64 << 10
 
 // Check finds missing, damaged and inaccessible objects. It compares all sizes, opens all snapshots, and compares the
 // checksums of as many of the newest objects as fit into readBytes. It needs no private key. It cannot notice that the
-// newest segment is gone. The branches of the catalogs no longer count on the objects that it has found. Errors are
-// those of the store.
+// newest segment is gone. The branches of the catalogs no longer count on the objects that it has found. Errors come
+// from the store.
 func (r Repository) Check(ctx context.Context, all []*Catalog, readBytes int64) (Findings, error) {
 	var findings Findings
 	var objects []checkedObject

@@ -19,7 +19,7 @@ import (
 const (
 	// searchDepth is how many directories below a location are searched: the operator's PREFIX/NAMESPACE/NAME.
 	searchDepth = 3
-	// maxSearched bounds the number of directories that are searched, and maxCandidates that of the clusters that are
+	// maxSearched bounds the number of directories that are searched, and maxCandidates the number of clusters that are
 	// examined in each, because other programs may share the bucket.
 	maxSearched   = 100
 	maxCandidates = 10

@@ -44,7 +44,7 @@ func (f fixture) wantNotEmpty(want string) {
 	}
 }
 
-// TestLocationIsALevelOff: the backups are just above or below. Those of a neighbor do not matter.
+// TestLocationIsALevelOff: the backups are just above or below. A neighbor's backups do not matter.
 func TestLocationIsALevelOff(t *testing.T) {
 	top := newFixture(t)
 	f := top.at("prod/shop/db")

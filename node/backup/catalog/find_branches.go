@@ -92,7 +92,7 @@ func (f *branchFinder) split(ctx context.Context, number int, unplaced []object)
 	return branches, nil
 }
 
-// walkBack fills a branch with the history that ends with the first of its own objects. It returns those of them that
+// walkBack fills a branch with the history that ends with the first of its own objects. It returns the ones that
 // belong to another history.
 //
 // Across a gap positions cannot be compared. An own object is then taken to be part of the history, and others are not.
@@ -167,7 +167,7 @@ func compareBackups(a, b format.Manifest) int {
 
 // history is what is known of a history during a walk from its end to its beginning.
 type history struct {
-	// end is that of the object that was added last.
+	// end is the end of the object that was added last.
 	end format.Position
 	// open are the segments that begin at or before that position.
 	open []format.Segment

@@ -42,7 +42,7 @@ type fixture struct {
 	ancestors []string
 	inherited int64
 	replaces  map[string]format.End
-	// divergedAt is the last revision that the history has in common with that of the first branch; 0 is all.
+	// divergedAt is the last revision that the history has in common with the first branch; 0 is all.
 	divergedAt int64
 }
 
@@ -87,7 +87,7 @@ func (f fixture) unrelated(cluster string) fixture {
 func (f fixture) replacing() fixture {
 	m := format.Manifest{ClusterID: f.cluster, Branch: f.branch, Ancestors: f.ancestors, Started: f.now}
 	var err error
-	f.replaces, err = f.endsOfLine(f.t.Context(), f.catalog(), m)
+	f.replaces, err = f.endsOfLineage(f.t.Context(), f.catalog(), m)
 	must(f.t, err)
 	return f
 }

@@ -17,7 +17,7 @@ func (way *Route) checkPoint() error {
 	p := way.point
 	b := way.Branch
 	switch {
-	case !way.catalog.isInLineOf(p.Cluster),
+	case !way.catalog.isInLineageOf(p.Cluster),
 		p.Branch != "" && p.Branch != b.ID,
 		p.Revision != 0 && p.Revision != way.Revision,
 		p.isNewest() && way.Revision != b.End.Revision:
@@ -27,7 +27,7 @@ func (way *Route) checkPoint() error {
 	}
 
 	for _, c := range way.all {
-		if later := replacementOf(b, c.Branches); later != nil && c.isInLineOf(p.Cluster) {
+		if later := replacementOf(b, c.Branches); later != nil && c.isInLineageOf(p.Cluster) {
 			return fmt.Errorf("branch %s is taken for the newest one, but branch %s replaces it", b.ID, later.ID)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // ReadManifest reads one manifest. With ErrUntrusted it also returns the name, the data, the ancestors and the signer
-// that the manifest claims. Other errors are those of Read.
+// that the manifest claims. Other errors come from Read.
 func (r Repository) ReadManifest(ctx context.Context, cluster, name string) (m format.Manifest, err error) {
 	err = r.Read(ctx, format.ManifestPath(cluster, name), func(in io.Reader) error {
 		text, err := io.ReadAll(io.LimitReader(in, format.MaxManifestBytes))
@@ -50,7 +50,7 @@ func (r Repository) PutSegment(
 	return s, nil
 }
 
-// CheckSegment reads a segment. lost is the reason if it is missing, damaged or inaccessible. Other errors are those of
+// CheckSegment reads a segment. lost is the reason if it is missing, damaged or inaccessible. Other errors come from
 // the store.
 func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, err error) {
 	_, err = r.fetch(ctx, s)
@@ -60,7 +60,7 @@ func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, e
 	return nil, err
 }
 
-// fetch reads a whole segment, so that nothing of a damaged one is used. Errors are those of Read.
+// fetch reads a whole segment, so that nothing of a damaged one is used. Errors come from Read.
 func (r Repository) fetch(ctx context.Context, s format.Segment) (fetched format.FetchedSegment, err error) {
 	err = r.Read(ctx, s.Path, func(in io.Reader) error {
 		// A buffer that grows would take twice the memory. The size in the name may be forged.
@@ -75,7 +75,7 @@ func (r Repository) fetch(ctx context.Context, s format.Segment) (fetched format
 	return fetched, err
 }
 
-// ReadHeader returns the header of a segment. Errors are those of fetch and OpenSegment.
+// ReadHeader returns the header of a segment. Errors come from fetch and OpenSegment.
 func (r Repository) ReadHeader(ctx context.Context, s format.Segment) (header format.SegmentHeader, err error) {
 	fetched, err := r.fetch(ctx, s)
 	if err != nil {

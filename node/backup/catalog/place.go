@@ -13,14 +13,14 @@ import (
 // Head is the newest state of a store, as far as it is needed to place the store among the branches of a repository.
 type Head struct {
 	format.Position
-	// AuthVersion is that of the users and roles, which change without a revision.
+	// AuthVersion is the version of the users and roles, which change without a revision.
 	AuthVersion uint64 `json:"authVersion"`
 	// Earlier are the digests at some earlier revisions.
 	Earlier map[int64]format.Digest `json:"earlier,omitempty"`
 }
 
-// HeadOf returns the head of a view. Earlier has those of the revisions that the view's history reaches. Errors are
-// those of the store and of ctx.
+// HeadOf returns the head of a view. Earlier has the digests of the revisions that the view's history reaches. Errors
+// come from the store and of ctx.
 func HeadOf(ctx context.Context, view *kv.View, earlier []int64) (Head, error) {
 	users, err := view.Auth()
 	if err != nil {
@@ -124,7 +124,7 @@ func (r Repository) PlaceBackup(
 	case stopped && placement.Diverged:
 		// Nothing shows that this history is the later one.
 	default:
-		m.Replaces, err = r.endsOfLine(ctx, c, *m)
+		m.Replaces, err = r.endsOfLineage(ctx, c, *m)
 	}
 	return placement.Diverged, err
 }
@@ -138,9 +138,9 @@ func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	return !h.contradicts(b.End.Position) && b.Number == 1 && stoppedAt.After(b.End.Time)
 }
 
-// endsOfLine returns the ends of the branches that precede the first backup of a branch: the earlier ones of its
-// cluster, and those of the line's other clusters, unless they come from this one.
-func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m format.Manifest) (map[string]format.End, error) {
+// endsOfLineage returns the ends of the branches that precede the first backup of a branch: the earlier ones of its
+// cluster, and the branches of the lineage's other clusters, unless they come from this one.
+func (r Repository) endsOfLineage(ctx context.Context, own *Catalog, m format.Manifest) (map[string]format.End, error) {
 	unverified, err := r.unverifiedEnds(ctx, own, m)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (r Repository) endsOfLine(ctx context.Context, own *Catalog, m format.Manif
 	return ends, nil
 }
 
-// unverifiedEnds is endsOfLine for the objects that other keys may have signed.
+// unverifiedEnds is endsOfLineage for the objects that other keys may have signed.
 func (r Repository) unverifiedEnds(
 	ctx context.Context, own *Catalog, m format.Manifest,
 ) (map[string]format.End, error) {
@@ -181,9 +181,10 @@ func (r Repository) unverifiedEnds(
 
 	ends := map[string]format.End{}
 	for _, c := range all {
-		related := slices.Contains(m.Ancestors, c.Cluster) || c.root() == rootOf(m.ClusterID, m.Ancestors)
+		related := slices.Contains(m.Ancestors, c.Cluster) ||
+			c.firstCluster() == firstClusterOf(m.ClusterID, m.Ancestors)
 		for _, b := range c.Branches {
-			isEarlier := !c.isInLineOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
+			isEarlier := !c.isInLineageOf(m.ClusterID) || (c.Cluster == m.ClusterID && b.Number < m.Branch)
 			if related && isEarlier {
 				b.recordEnd(ends)
 			}

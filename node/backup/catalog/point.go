@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Point selects the state to restore. The zero value is the newest state of the repository's only line of clusters.
+// Point selects the state to restore. The zero value is the newest state of the repository's only lineage of clusters.
 type Point struct {
 	// Cluster selects the cluster with this ID, and those that were restored or recovered from it.
 	Cluster string
@@ -88,7 +88,7 @@ func whyUnusable(all []*Catalog, name string) error {
 // scope returns the branches that a point may mean, at least one.
 func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 	everything := branchesOf(all)
-	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineOf(p.Cluster) })
+	selected := slices.DeleteFunc(slices.Clone(all), func(c *Catalog) bool { return !c.isInLineageOf(p.Cluster) })
 	scope := slices.DeleteFunc(branchesOf(selected), func(b *Branch) bool { return p.Branch != "" && b.ID != p.Branch })
 	if len(scope) == 0 {
 		return nil, fmt.Errorf("%s does not have the requested cluster or branch: choose one of these: %s",
@@ -97,7 +97,7 @@ func (r Repository) scope(all []*Catalog, p Point) ([]*Branch, error) {
 
 	// A time or a revision says nothing about the cluster, even if only one cluster has it.
 	namesCluster := p.Cluster != "" || p.Branch != "" || p.Backup != ""
-	if !namesCluster && len(Lines(all)) > 1 {
+	if !namesCluster && len(Lineages(all)) > 1 {
 		return nil, fmt.Errorf("%s has backups of several clusters that do not continue each other: %s: %s",
 			r.Store, chooseCluster, describe(unreplaced(everything)))
 	}
@@ -143,7 +143,7 @@ func (b *Branch) outlived(candidates []*Branch, named string) bool {
 // pass for the newest one.
 func (r Repository) checkSuccessors(all []*Catalog, b *Branch) error {
 	for _, c := range all {
-		// A backup from before the branch's end, by both clocks, is that of a copy.
+		// A backup from before the branch's end, by both clocks, belongs to a copy.
 		claims := func(m format.Manifest) bool {
 			isOlder := m.Started.Before(b.End.Time) && m.Stored.Before(b.lastStored())
 			return slices.Contains(m.Ancestors, b.Cluster) && !isOlder

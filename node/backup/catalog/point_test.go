@@ -160,8 +160,8 @@ func TestRouteBesideAnUnusableCluster(t *testing.T) {
 	}
 }
 
-// TestRouteFollowsTheLine: the ID of the first cluster means the newest state after any number of restores.
-func TestRouteFollowsTheLine(t *testing.T) {
+// TestRouteFollowsTheLineage: the ID of the first cluster means the newest state after any number of restores.
+func TestRouteFollowsTheLineage(t *testing.T) {
 	first := newFixture(t)
 	first.add("a", "", 10, 3*day)
 	first.segment(11, 12, at(20, 12))

@@ -44,7 +44,7 @@ type Pruned struct {
 	Unreadable []string
 }
 
-// Describe says what was deleted and what was not. err is that of Prune.
+// Describe says what was deleted and what was not. err comes from Prune.
 func (p Pruned) Describe(err error) string {
 	text := fmt.Sprintf("deleted %d older backups and %d segments of the archive", len(p.Backups), p.Segments)
 	if p.Locked > 0 {
@@ -64,14 +64,14 @@ func (p Pruned) Describe(err error) string {
 // deletes the archive before the oldest backup of any schedule. Manifests go first, so that an interruption leaves no
 // incomplete backup.
 //
-// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the line,
-// once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown that by
-// then, and is not replaced.
+// The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the
+// lineage, once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown
+// that by then, and is not replaced.
 //
 // A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
 // manifest cannot be read, because it may be of another schedule, or of none.
 //
-// Errors are those of the store. The result then says what was deleted. An object that the store refuses to delete does
+// Errors come from the store. The result then says what was deleted. An object that the store refuses to delete does
 // not prevent the deletion of the others.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
 	catalogs, series, err := r.series(ctx, newest)
@@ -220,7 +220,7 @@ type prunePlan struct {
 
 	// expired are the backups to delete, the newest first.
 	expired []format.Manifest
-	// counted is the number of kept intact backups that count for the limit, and suspect that of the other ones.
+	// counted is the number of kept intact backups that count for the limit, and suspect the number of the other ones.
 	counted, suspect int
 	// locked is the number of backups that are kept only because of Object Lock.
 	locked int

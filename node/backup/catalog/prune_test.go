@@ -19,7 +19,7 @@ func (lockedStore) LockPeriod() time.Duration { return 2*day + time.Hour }
 func TestPrune(t *testing.T) {
 	daily := [4]time.Duration{3 * day, 2 * day, day, 0}
 	for name, test := range map[string]struct {
-		schedules [4]string // of the backups a to d; "" is that of d
+		schedules [4]string // of the backups a to d; "" is the schedule of d
 		ages      [4]time.Duration
 		keep      Keep
 		locked    bool
@@ -171,7 +171,7 @@ func TestPruneCountsOnlyIntactBackups(t *testing.T) {
 	f.wantBackups("a b c")
 }
 
-// TestPruneAnAbandonedBranch: its backups are older than those of the new branch, whatever their revisions are. What
+// TestPruneAnAbandonedBranch: its backups are older than the new branch's backups, whatever their revisions are. What
 // the new branch has inherited stays as long as that needs it.
 func TestPruneAnAbandonedBranch(t *testing.T) {
 	f := newFixture(t)
@@ -234,7 +234,7 @@ func TestPruneByAgeKeepsAnArchiveUsable(t *testing.T) {
 	must(t, err)
 	old.wantBackups("b")
 
-	// Even without that backup the old cluster is a part of the line.
+	// Even without that backup the old cluster is a part of the lineage.
 	must(t, os.Remove(old.file(format.ManifestPath(testCluster, "b"))))
 	old.wantRoutes(map[Point]string{{}: "c2-1: d+0=110"})
 }

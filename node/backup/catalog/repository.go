@@ -52,8 +52,8 @@ func (r Repository) Location(m format.Manifest) string { return r.URL(m.DataPath
 // URL returns the full name of an object, for messages.
 func (r Repository) URL(object string) string { return r.Store.String() + "/" + object }
 
-// unverified returns the repository without the keys for signatures. A writer reads the other clusters of its line with
-// it, because each cluster may have a key of its own.
+// unverified returns the repository without the keys for signatures. A writer reads the other clusters of its lineage
+// with it, because each cluster may have a key of its own.
 func (r Repository) unverified() Repository {
 	r.Keys.SigningKey = nil
 	r.Keys.PublicKeys = nil

@@ -25,7 +25,7 @@ type Route struct {
 	Bases []format.Manifest
 
 	Revision int64
-	// Time is that of the state; zero if it follows from the replay.
+	// Time is the time of the state; zero if it follows from the replay.
 	Time time.Time
 	// Users are the users and roles of the state; nil if they follow from the replay.
 	Users *auth.State
@@ -112,14 +112,14 @@ func (way *Route) setEnd(e format.End, branch int) {
 	way.AuthBranch = branch
 }
 
-// checkUnreadable returns an error if a backup of the line that cannot be read may have been stored after the end of
+// checkUnreadable returns an error if a backup of the lineage that cannot be read may have been stored after the end of
 // the branch. An older state must not pass for the newest one.
 func (way *Route) checkUnreadable() error {
 	newest := way.Branch.lastStored()
 	for _, c := range way.all {
-		mayBeOfLine := len(c.Branches) == 0 || c.root() == way.catalog.root()
+		mayBeOfLineage := len(c.Branches) == 0 || c.firstCluster() == way.catalog.firstCluster()
 		isUnlistedAncestor := c.unlisted != nil && way.descendsFrom(c.Cluster) // unused reports it
-		if err := c.unreadableSince(newest); err != nil && mayBeOfLine && !isUnlistedAncestor {
+		if err := c.unreadableSince(newest); err != nil && mayBeOfLineage && !isUnlistedAncestor {
 			return fmt.Errorf("a backup that may be the newest one cannot be used: %w; to do without it, %s: %s",
 				err, chooseBranch, way.Branch)
 		}
@@ -151,7 +151,7 @@ func (way *Route) findBases(p Point) error {
 	case len(way.Bases) > 0:
 		return nil
 	case !preceded:
-		choices := slices.Concat([]string{describe(way.line())}, way.catalog.describeRemains())
+		choices := slices.Concat([]string{describe(way.lineage())}, way.catalog.describeRemains())
 		if err := way.catalog.unreadableSince(time.Time{}); err != nil {
 			choices = append(choices, err.Error())
 		}
@@ -161,10 +161,10 @@ func (way *Route) findBases(p Point) error {
 	return way.Refuse(errors.New("the archive has a gap before it"))
 }
 
-// line returns all branches of the line that the route is in.
-func (way *Route) line() []*Branch {
+// lineage returns all branches of the lineage that the route is in.
+func (way *Route) lineage() []*Branch {
 	return branchesOf(slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.root() != way.catalog.root()
+		return c.firstCluster() != way.catalog.firstCluster()
 	}))
 }
 
@@ -183,7 +183,7 @@ func (way *Route) advice(upTo int64) string {
 				way.Branch.ID, min(r.Last, upTo), format.Time(r.Until))
 		}
 	}
-	return "choose another state: " + describe(way.line())
+	return "choose another state: " + describe(way.lineage())
 }
 
 // MarkLost notes that an object cannot be used, so that advice does not rely on it.
@@ -200,13 +200,13 @@ func (way *Route) KnownRevision() (known int64) {
 // ErrUnreachable matches the error of a restore that could not list the repository. A later attempt may succeed.
 var ErrUnreachable = errors.New("cannot list the backups")
 
-// CatalogsFor returns the clusters of the route's line that a point may mean.
+// CatalogsFor returns the clusters of the route's lineage that a point may mean.
 func (way *Route) CatalogsFor(p Point) []*Catalog {
 	if p.Branch != "" {
 		return []*Catalog{way.catalog}
 	}
 	return slices.DeleteFunc(slices.Clone(way.all), func(c *Catalog) bool {
-		return c.root() != way.catalog.root() || !c.isInLineOf(p.Cluster)
+		return c.firstCluster() != way.catalog.firstCluster() || !c.isInLineageOf(p.Cluster)
 	})
 }
 

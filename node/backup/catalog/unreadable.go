@@ -29,8 +29,8 @@ type unreadableBackup struct {
 	err     error
 }
 
-// addData notes a snapshot that is named after the backup. Its time replaces that of the manifest, which changes when
-// the manifest is overwritten or moved to another storage class.
+// addData notes a snapshot that is named after the backup. Its time replaces the time of the manifest, which changes
+// when the manifest is overwritten or moved to another storage class.
 func (u *unreadableBackup) addData(o objectstore.Object) {
 	if !u.hasData || o.Modified.After(u.stored) {
 		u.stored = o.Modified
@@ -64,7 +64,7 @@ func (c *Catalog) unreadableSince(since time.Time) error {
 	return c.unlisted
 }
 
-// probeSnapshot reads the first byte of a backup's snapshot. Errors are those of Read.
+// probeSnapshot reads the first byte of a backup's snapshot. Errors come from Read.
 func (r Repository) probeSnapshot(ctx context.Context, m format.Manifest) error {
 	return r.Read(ctx, m.DataPath(), func(in io.Reader) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(in, 1))
@@ -73,7 +73,7 @@ func (r Repository) probeSnapshot(ctx context.Context, m format.Manifest) error 
 }
 
 // probeSnapshots finds those backups of a catalog whose snapshots cannot be read, although they are listed. They are no
-// longer intact afterwards. Errors are those of the store.
+// longer intact afterwards. Errors come from the store.
 func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 	var backups []format.Manifest
 	for _, b := range c.Branches {
@@ -105,7 +105,7 @@ func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 }
 
 // ProbeNewest finds out which backup of the newest branch is the newest one whose snapshot can be read. The later ones
-// are no longer intact afterwards. Errors are those of the store.
+// are no longer intact afterwards. Errors come from the store.
 func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 	if len(c.Branches) == 0 {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// Unused describes the data of the line that is or may be newer than the restored state, which has a time and a version
-// of its users and roles.
+// Unused describes the data of the lineage that is or may be newer than the restored state, which has a time and a
+// version of its users and roles.
 func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	var notes []string
 	end := way.Branch.End
@@ -30,14 +30,14 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 			m.Name, format.Time(m.Started), m.Revision))
 	}
 
-	for _, b := range way.line() {
+	for _, b := range way.lineage() {
 		if note := way.describeOther(b); note != "" {
 			notes = append(notes, note)
 		}
 	}
 
 	for _, c := range way.all {
-		if c.root() == way.catalog.root() {
+		if c.firstCluster() == way.catalog.firstCluster() {
 			notes = append(notes, c.unusable(restored)...)
 			continue
 		}
@@ -55,7 +55,7 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 	return notes
 }
 
-// describeOther describes a branch of the line; "" if it is the route's, or if the route's continues all its writes.
+// describeOther describes a branch of the lineage; "" if it is the route's, or if the route's continues all its writes.
 //
 // A successor continues the end of a branch, or an earlier state, or a later one that only a survivor had:
 //
@@ -72,7 +72,7 @@ func (way *Route) describeOther(b *Branch) string {
 	}
 
 	successor, inherited := way.successorOf(b.Cluster)
-	siblings := slices.DeleteFunc(way.line(), func(other *Branch) bool {
+	siblings := slices.DeleteFunc(way.lineage(), func(other *Branch) bool {
 		return other.Cluster != b.Cluster || other == b
 	})
 	endsAlike := func(other *Branch) bool { return other.End.Revision == inherited }

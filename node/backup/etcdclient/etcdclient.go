@@ -145,7 +145,7 @@ type Snapshot struct {
 // checksumBytes is the size of the checksum at the end of a snapshot file.
 const checksumBytes = 32
 
-// OpenSnapshot requests a snapshot, and waits for its first message. The stream ends with ctx. Errors are those of
+// OpenSnapshot requests a snapshot, and waits for its first message. The stream ends with ctx. Errors come from
 // gRPC, for example if the user lacks the role root.
 func OpenSnapshot(ctx context.Context, c *clientv3.Client) (*Snapshot, error) {
 	stream, err := pb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &pb.SnapshotRequest{})

@@ -64,7 +64,7 @@ func TestMembers(t *testing.T) {
 	}
 	for i, m := range members {
 		if m.Endpoint != config.Endpoints[i] {
-			t.Errorf("result %d is that of %s", i, m.Endpoint)
+			t.Errorf("result %d comes from %s", i, m.Endpoint)
 		}
 		if failed := m.Err != nil; failed != (m.Endpoint == down) {
 			t.Errorf("%s: %v", m.Endpoint, m.Err)

@@ -22,7 +22,7 @@ type Keys struct {
 	IdentityFile string
 	// SigningKey signs what is written.
 	SigningKey ed25519.PrivateKey
-	// PublicKeys, and that of SigningKey, verify what is read.
+	// PublicKeys, and the public half of SigningKey, verify what is read.
 	PublicKeys []ed25519.PublicKey
 }
 

@@ -41,7 +41,7 @@ type Manifest struct {
 	Member  string `json:"member"`
 	Program string `json:"program"`
 
-	// Position and AuthVersion are those of the snapshot. It has all writes that were acknowledged before Started.
+	// Position and AuthVersion describe the snapshot. It has all writes that were acknowledged before Started.
 	Position
 	AuthVersion uint64    `json:"authVersion"`
 	Started     time.Time `json:"started"`
@@ -53,10 +53,10 @@ type Manifest struct {
 	Ancestors []string `json:"ancestors,omitempty"`
 	// Inherited is the revision of the nearest ancestor from which the cluster began.
 	Inherited int64 `json:"inherited,omitempty"`
-	// Replaces has the ends of the line's other branches, by their IDs, when the first backup of this one was taken.
+	// Replaces has the ends of the lineage's other branches, by their IDs, when the first backup of this one was taken.
 	Replaces map[string]End `json:"replaces,omitempty"`
 
-	// Data is the name of the object in the directory data. Bytes and SHA256 are those of the object.
+	// Data is the name of the object in the directory data. Bytes and SHA256 describe the object.
 	Data   string `json:"data"`
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`

@@ -32,11 +32,11 @@ const (
 type SegmentHeader struct {
 	// Cut is when the segment was put together. It gives the replacement of a damaged segment another name.
 	Cut time.Time `json:"cut"`
-	// HistorySum is that of the store before the first event.
+	// HistorySum is the store's history sum before the first event.
 	HistorySum uint64 `json:"historySum,string"`
 	// Marks are in the order in which they were recorded. None has a revision after the segment's last one.
 	Marks []Mark `json:"marks"`
-	// Auth are users and roles, encoded by encodeAuth. The last ones are those at the end of the segment.
+	// Auth are users and roles, encoded by encodeAuth. The last ones apply at the end of the segment.
 	Auth [][]byte `json:"auth"`
 	// LeaseTTLs are the granted TTLs, in seconds, of the leases that the events name, unless they had already ended.
 	LeaseTTLs map[int64]int64 `json:"leaseTTLs,omitempty"`
@@ -66,7 +66,7 @@ type Mark struct {
 // MarkTolerance is the longest time that the linearizable read for a Mark may take. It usually takes a millisecond.
 const MarkTolerance = 250 * time.Millisecond
 
-// encodeAuth encodes users and roles for a segment, without the key for tokens. Errors are those of auth.Restore.
+// encodeAuth encodes users and roles for a segment, without the key for tokens. Errors come from auth.Restore.
 func encodeAuth(s *auth.State) ([]byte, error) {
 	s, err := WithTokenKey(s, s.Revision()-1, "none") // auth.Restore adds 1
 	if err != nil {
@@ -121,7 +121,7 @@ func (c *chainer) add(event *kv.KeyValue) error {
 
 func (c *chainer) position() Position { return PositionAt(c.revision, c.sum) }
 
-// digests returns those of all revisions with events.
+// digests returns the digests of all revisions with events.
 func (c *chainer) digests() []byte {
 	if !c.hasEvents {
 		return nil
@@ -138,7 +138,7 @@ type Draft struct {
 	frames     [][]byte
 	events     bytes.Buffer
 	eventBytes int
-	// authVersion is that of the last users and roles in the header, and authBytes the size of all.
+	// authVersion is the version of the last users and roles in the header, and authBytes the size of all.
 	authVersion uint64
 	authBytes   int
 }
@@ -195,7 +195,7 @@ func (d *Draft) CompressedBytes() (n int) {
 func (d *Draft) AddLease(l kv.Lease) { d.header.LeaseTTLs[l.ID] = l.TTL }
 
 // AddMark adds a mark with its users and roles. It leaves the mark out if the header has no room for further ones.
-// Errors are those of SetAuth.
+// Errors come from SetAuth.
 func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	if users.Version() != d.authVersion && d.authBytes > maxHeaderBytes/4 {
 		return nil
@@ -209,7 +209,7 @@ func (d *Draft) AddMark(m Mark, users *auth.State) error {
 	return nil
 }
 
-// SetAuth sets the users and roles at the end of the segment. Errors are those of auth.Restore.
+// SetAuth sets the users and roles at the end of the segment. Errors come from auth.Restore.
 func (d *Draft) SetAuth(users *auth.State) error {
 	if users.Version() == d.authVersion {
 		return nil

@@ -122,12 +122,12 @@ type nameParts struct {
 	fields, signature []byte
 }
 
-// splitName returns the parts of a name. The error is ErrDamaged if it is not that of a segment.
+// splitName returns the parts of a name. The error is ErrDamaged if it does not name a segment.
 func splitName(name string) (nameParts, error) {
 	const numbers = 5
 	stem, extension, _ := strings.Cut(name, ".")
-	pieces := strings.SplitN(stem, "-", numbers+1)
-	encoded := pieces[len(pieces)-1]
+	words := strings.SplitN(stem, "-", numbers+1)
+	encoded := words[len(words)-1]
 	parts := nameParts{prefix: strings.TrimSuffix(stem, encoded), suffix: "." + extension}
 
 	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)

@@ -48,7 +48,7 @@ func readKeyFile[T any](path, what string, parse func([]byte) (T, error)) (key T
 // Verifies reports whether there is a key with which signatures are verified.
 func (k Keys) Verifies() bool { return k.SigningKey != nil || len(k.PublicKeys) > 0 }
 
-// PublicKey returns that of the signing key; nil if there is none.
+// PublicKey returns the public half of the signing key; nil if there is none.
 func (k Keys) PublicKey() ed25519.PublicKey {
 	if k.SigningKey == nil {
 		return nil

@@ -101,7 +101,7 @@ func readPage(view *kv.View, from []byte) (page []*mvccpb.KeyValue, end []byte, 
 	return page, end, err
 }
 
-// firstDifference returns the key at the first position at which two pages differ: that of the copy, if it has one.
+// firstDifference returns the key at the first position at which two pages differ: the copy's key, if it has one.
 func firstDifference(own, source []*mvccpb.KeyValue) (key []byte, differs bool) {
 	for i, v := range own {
 		if i == len(source) || !proto.Equal(v, source[i]) {

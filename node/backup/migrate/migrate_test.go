@@ -359,7 +359,7 @@ func TestRepeatedMigration(t *testing.T) {
 	to.wantCopyOf(source)
 }
 
-// TestRelease: it removes the alarm of a migration that has died, and never that of one that has finished.
+// TestRelease: it removes the alarm of a migration that has died, and never the alarm of one that has finished.
 func TestRelease(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")

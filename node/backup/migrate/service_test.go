@@ -78,7 +78,7 @@ func TestServiceFollowsItsRequest(t *testing.T) {
 	corrected := &admin.Source{Endpoints: source.config.Endpoints}
 	service.Update(admin.MigrateRequest{Source: corrected})
 	if status := service.Status(); status.SourceDigest != corrected.Digest() || status.Problem != "" {
-		t.Errorf("the status is still that of the wrong source: %+v", status)
+		t.Errorf("the status still describes the wrong source: %+v", status)
 	}
 	service.awaitFollowing(source)
 	source.put("before the request", "v")

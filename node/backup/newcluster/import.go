@@ -81,8 +81,8 @@ type Importer struct {
 // Import creates the only member of a new cluster in a data directory without data. fill writes its state. After an
 // error or a crash no member starts on the directory, and Import can be repeated.
 //
-// The error matches datadir.ErrImported if an earlier call for the same cluster has succeeded. Other errors are those
-// of fill and of the disk, or say that the peer address is invalid or that the directory has data.
+// The error matches datadir.ErrImported if an earlier call for the same cluster has succeeded. Other errors come
+// from fill and of the disk, or say that the peer address is invalid or that the directory has data.
 func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err

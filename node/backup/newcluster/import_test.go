@@ -170,7 +170,7 @@ func TestUndoUnusedImport(t *testing.T) {
 	m := cluster.Start(cfg)
 	cluster.AwaitReady("a")
 	if m.Disk.Store.Revision() != 3 {
-		t.Errorf("the member has revision %d, not that of the second restore", m.Disk.Store.Revision())
+		t.Errorf("the member has revision %d, not the revision of the second restore", m.Disk.Store.Revision())
 	}
 
 	cluster.Stop("a")

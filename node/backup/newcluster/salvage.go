@@ -22,7 +22,7 @@ import (
 // The result may be a state that the cluster never had. So its Identity has a new cluster ID and no ancestors: no
 // restore takes it for a state of the old cluster, or replays that cluster's archive on it.
 //
-// The error matches kv.ErrCorrupt if the store cannot be opened at all. Others are those of OpenStopped.
+// The error matches kv.ErrCorrupt if the store cannot be opened at all. Others come from OpenStopped.
 func Salvage(dataDir, scratch string, report func(kv.Loss)) (*Stopped, error) {
 	dir, err := datadir.OpenDamaged(vfs.ReadOnlyOS(), dataDir)
 	if err != nil {

@@ -97,7 +97,7 @@ func explainStopped(err error, dataDir, scratch, forDamage string) error {
 	return err
 }
 
-// Close closes the store and removes the copy. Errors are those of the file system.
+// Close closes the store and removes the copy. Errors come from the file system.
 func (s *Stopped) Close() error {
 	var closeErr error
 	if s.Store != nil {
@@ -112,7 +112,7 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 	if err != nil {
 		return err
 	}
-	if unfinished { // the identity may not be that of the data
+	if unfinished { // the identity may not belong to the data
 		return errors.New("`raftsman new-cluster` was interrupted: run it again")
 	}
 	if err := checkNoDamage(dir); err != nil {

@@ -67,8 +67,9 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 	return dir.Identity(), nil
 }
 
-// checkOwner refuses root on the data of another user, who could not read the files that root creates there. The
-// directories may belong to an earlier user, but every start writes the identity, so it tells who runs the member.
+// checkOwner refuses to run as root on Linux with the data of another user, who could not read the files that root
+// creates there. The directories may belong to an earlier user, but every start writes the identity, so it tells who
+// runs the member.
 func checkOwner(dataDir string) error {
 	info, err := os.Stat(filepath.Join(dataDir, "identity"))
 	if err != nil || os.Geteuid() != 0 {

@@ -125,7 +125,7 @@ func checkConcurrentPutIfAbsent(t *testing.T, store objectstore.Store) {
 			want = nil
 		}
 		if !errors.Is(err, want) {
-			t.Errorf("writer %d: %v, but the object is that of writer %d", i, err, winner)
+			t.Errorf("writer %d: %v, but the object comes from writer %d", i, err, winner)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func checkNoEarlierVersions(t *testing.T, store objectstore.Store) {
 }
 
 func checkList(t *testing.T, store objectstore.Store) {
-	// The clock of a store may have whole seconds, and that of a file system may lag.
+	// The clock of a store may have whole seconds, and the clock of a file system may lag.
 	earliest := time.Now().Add(-2 * time.Second)
 	for _, name := range []string{"z", "a/y", "a/x/deep", "a/w", "ab/other", "a.json"} {
 		put(t, store, name, name)

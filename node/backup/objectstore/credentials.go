@@ -16,14 +16,14 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// credentialsIn returns the credentials in a directory, or those of the environment if it is "".
+// credentialsIn returns the credentials in a directory, or from the environment if it is "".
 func credentialsIn(dir string) *credentials.Credentials {
 	if dir != "" {
 		return credentials.New(credentialFiles(dir))
 	}
 
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.TLSClientConfig.RootCAs = defaultRoots() // for AWS STS
+	transport.TLSClientConfig.RootCAs = defaultCAs() // for AWS STS
 	return credentials.New(&environment{providers: []credentials.Provider{
 		&credentials.EnvAWS{},
 		&credentials.FileAWSCredentials{},
@@ -125,10 +125,10 @@ func (f credentialFiles) read(name string) (string, error) {
 	return strings.TrimSpace(string(text)), err
 }
 
-// rootsIn returns the root certificates in a file, or the default ones if file is "".
-func rootsIn(file string) (*x509.CertPool, error) {
+// readCAs returns the CA certificates in a file, or the default ones if file is "".
+func readCAs(file string) (*x509.CertPool, error) {
 	if file == "" {
-		return defaultRoots(), nil
+		return defaultCAs(), nil
 	}
 
 	pem, err := os.ReadFile(file)
@@ -143,8 +143,8 @@ func rootsIn(file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// defaultRoots returns the root certificates of the system, or Mozilla's if it has none, as in Raftsman's image.
-func defaultRoots() *x509.CertPool {
+// defaultCAs returns the CA certificates of the system, or Mozilla's if it has none, as in Raftsman's image.
+func defaultCAs() *x509.CertPool {
 	system, err := x509.SystemCertPool()
 	if err == nil && !system.Equal(x509.NewCertPool()) {
 		return system

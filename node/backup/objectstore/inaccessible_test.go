@@ -21,7 +21,7 @@ func TestInaccessibleObject(t *testing.T) {
 		code   string
 		// listingFails rejects all requests, and ends lets them succeed from the listing on.
 		listingFails, ends bool
-		// remedy is that of an inaccessible object; "" if it is not one.
+		// remedy is the advice for an inaccessible object; "" if it is not one.
 		remedy string
 	}{
 		{status: http.StatusForbidden, code: "InvalidObjectState", remedy: "from cold storage"},

@@ -7,7 +7,7 @@
 //	endpoint     URL of the server; default https://s3.amazonaws.com
 //	region       default: the server is asked
 //	pathStyle    "true" puts the bucket into the path instead of the host name
-//	ca           file with the PEM roots of the server; default: those of the system, or Mozilla's if it has none
+//	ca           file with the PEM CA certificates of the server; default: the system's, or Mozilla's if it has none
 //	credentials  directory with the files AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_SESSION_TOKEN,
 //	             which are read for every request; default: environment variables of these names,
 //	             ~/.aws/credentials, or the identity of the Pod or the machine
@@ -40,7 +40,7 @@ type inaccessibleError struct{ error }
 func (e inaccessibleError) Unwrap() []error { return []error{e.error, ErrInaccessible} }
 
 // Store is a bucket or a directory. Names are relative to its location, and use slashes. An object becomes visible only
-// when it is complete and durable. Errors name the location and the remedy. Those of Get, List, Each and Delete may
+// when it is complete and durable. Errors name the location and the remedy. Errors of Get, List, Each and Delete may
 // match ErrInaccessible. A Store is safe for concurrent use.
 type Store interface {
 	// Put stores a stream of about maxBytes or less, under a name that is never used twice.
@@ -77,7 +77,7 @@ type Object struct {
 	Name  string
 	IsDir bool
 	Bytes int64
-	// Modified is by the clock of the store, not by that of the writer.
+	// Modified is by the clock of the store, not by the writer's clock.
 	Modified time.Time
 }
 

@@ -132,7 +132,7 @@ func parsePathStyle(style string) (minio.BucketLookupType, error) {
 	return 0, fmt.Errorf("pathStyle is %q: set it to true or false", style)
 }
 
-// newTransport returns a transport that trusts the roots in caFile, and whose connections fail when they stall.
+// newTransport returns a transport that trusts the CAs in caFile, and whose connections fail when they stall.
 func (b *bucket) newTransport(secure bool, caFile string) (*http.Transport, error) {
 	transport, err := minio.DefaultTransport(secure)
 	if err != nil {
@@ -140,7 +140,7 @@ func (b *bucket) newTransport(secure bool, caFile string) (*http.Transport, erro
 	}
 	transport.MaxIdleConnsPerHost = maxIdleConnections
 	if secure {
-		transport.TLSClientConfig.RootCAs, err = rootsIn(caFile)
+		transport.TLSClientConfig.RootCAs, err = readCAs(caFile)
 		if err != nil {
 			return nil, err
 		}
@@ -329,7 +329,7 @@ var remedies = map[string]string{
 
 // remedy returns what to do about an error response.
 func remedy(response minio.ErrorResponse) string {
-	// The code for a bucket without Object Lock is that of many other errors.
+	// The code for a bucket without Object Lock is shared by many other errors.
 	if strings.Contains(strings.ReplaceAll(response.Message, " ", ""), "missingObjectLockConfiguration") {
 		return "enable Object Lock for the bucket, or do not request a lock"
 	}

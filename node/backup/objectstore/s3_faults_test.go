@@ -105,35 +105,35 @@ func download(ctx context.Context, store objectstore.Store) ([]byte, error) {
 // TestDownloadContinues needs more requests than are allowed without progress.
 func TestDownloadContinues(t *testing.T) {
 	t.Parallel()
-	const piece = 1000
-	content := randomBytes(3 * objectstore.MaxResumes * piece)
+	const chunk = 1000
+	content := randomBytes(3 * objectstore.MaxResumes * chunk)
 
 	for name, handle := range map[string]func(w http.ResponseWriter, r *http.Request, number int){
 		"cut": func(w http.ResponseWriter, r *http.Request, _ int) {
-			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+			serve(&shortBody{ResponseWriter: w, left: chunk}, r, "1", content)
 		},
 		"cut without a length": func(w http.ResponseWriter, r *http.Request, _ int) {
-			serve(&shortBody{ResponseWriter: w, left: piece, noLength: r.Method == http.MethodGet}, r, "1", content)
+			serve(&shortBody{ResponseWriter: w, left: chunk, noLength: r.Method == http.MethodGet}, r, "1", content)
 		},
 		"complete without a length": func(w http.ResponseWriter, r *http.Request, number int) {
 			serve(&shortBody{ResponseWriter: w, left: len(content), noLength: number == 1}, r, "1", content)
 		},
 		"range ignored": func(w http.ResponseWriter, r *http.Request, number int) {
 			r.Header.Del("Range")
-			serve(&shortBody{ResponseWriter: w, left: number * piece}, r, "1", content)
+			serve(&shortBody{ResponseWriter: w, left: number * chunk}, r, "1", content)
 		},
 		"wrong range once": func(w http.ResponseWriter, r *http.Request, number int) {
 			if number == 2 {
 				r.Header.Set("Range", "bytes=1-")
 			}
-			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+			serve(&shortBody{ResponseWriter: w, left: chunk}, r, "1", content)
 		},
 		"server fails for a while": func(w http.ResponseWriter, r *http.Request, number int) {
 			if number > 1 && number < 7 {
 				reject(w, http.StatusServiceUnavailable, "SlowDown")
 				return
 			}
-			serve(&shortBody{ResponseWriter: w, left: piece}, r, "1", content)
+			serve(&shortBody{ResponseWriter: w, left: chunk}, r, "1", content)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

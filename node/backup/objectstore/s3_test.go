@@ -32,7 +32,7 @@ type s3Server struct {
 	t *testing.T
 	// buckets is the directory in which the server keeps each bucket as a directory of files.
 	buckets string
-	// parameters are those of a location that works.
+	// parameters describe a location that works.
 	parameters url.Values
 	// admin sees the server without the code under test.
 	admin *minio.Client
@@ -109,7 +109,7 @@ func TestS3ErrorsNameTheRemedy(t *testing.T) {
 	server := startS3(t)
 	server.makeBucket("backups", false)
 
-	unknownUser := writeCredentials(t, t.TempDir(), "stranger", secretKey)
+	unknownUser := writeCredentials(t, t.TempDir(), "unknown", secretKey)
 	wrongSecret := writeCredentials(t, t.TempDir(), accessKey, "wrong")
 	otherCA := tempFile(t, nodetest.NewAuthority(t, "other").Cert)
 	nowhere := "https://" + nodetest.FreeAddress(t)

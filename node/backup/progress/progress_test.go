@@ -39,7 +39,7 @@ func wantOutput(t *testing.T, out *output, want ...string) {
 	out.text.Reset()
 }
 
-// TestPlainLines: the rate is that of the last seconds, and a step that has stalled has no remaining time.
+// TestPlainLines: the rate covers the last seconds, and a step that has stalled has no remaining time.
 func TestPlainLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out output

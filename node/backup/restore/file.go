@@ -22,7 +22,7 @@ import (
 
 // Import describes the import of a snapshot file of etcd or Raftsman into the first member of a new cluster.
 type Import struct {
-	// Path is that of the file, which may be packed (see etcdfile.Unpack). Unless etcdfile.Scan can read it, it is
+	// Path names the file, which may be packed (see etcdfile.Unpack). Unless etcdfile.Scan can read it, it is
 	// then unpacked below the temporary directory.
 	Path   string
 	Target newcluster.Target
@@ -37,7 +37,7 @@ type Import struct {
 // ImportFile creates the only member of a new cluster from a snapshot file.
 //
 // If the file is damaged (etcdfile.ErrInvalid), lacks a checksum (etcdfile.ErrNoChecksum), or its revision cannot be
-// raised, the data directory is not changed. Other errors are those of newcluster.Import.
+// raised, the data directory is not changed. Other errors come from newcluster.Import.
 func ImportFile(ctx context.Context, req Import) (Result, error) {
 	if format.IsEncrypted(req.Path) {
 		return Result{}, fmt.Errorf("%s is encrypted: use `raftsman restore` with --identity, or `age --decrypt`",

@@ -28,7 +28,7 @@ type Loader interface {
 }
 
 // openBackup checks the snapshot of a backup. It needs no temporary file: the versions are downloaded again when they
-// are read. Errors are those of Read, or match ErrKey.
+// are read. Errors come from Read, or match ErrKey.
 func (r restorer) openBackup(ctx context.Context, m format.Manifest) (*etcdfile.File, error) {
 	want := expectation{name: m.Data, bytes: m.Bytes, sha256: m.SHA256, decodedBytes: m.SnapshotBytes}
 	file, err := r.scanObject(ctx, m.DataPath(), want)
@@ -70,8 +70,8 @@ func (r restorer) scanObject(ctx context.Context, object string, want expectatio
 type expectation struct {
 	name  string
 	bytes int64
-	// sha256 is that of the object, and decodedBytes the size of its content. Both are zero for a file without a
-	// manifest.
+	// sha256 is the checksum of the object, and decodedBytes the size of its content. Both are zero for a file without
+	// a manifest.
 	sha256       string
 	decodedBytes int64
 }

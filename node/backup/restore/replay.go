@@ -37,7 +37,7 @@ type replayer struct {
 	// at is the position of the loaded state, and time the last one at which the cluster had no later state.
 	at   format.Position
 	time time.Time
-	// users are those of the last segment; nil before the first one. usersBranch is the branch number of that segment.
+	// users come from the last segment; nil before the first one. usersBranch is the branch number of that segment.
 	users       *auth.State
 	usersBranch int
 	ttls        map[int64]int64
@@ -166,8 +166,8 @@ func (p *replayer) setTTLs(leases []kv.Lease) {
 	}
 }
 
-// applyHeader notes the leases, the users and the time. Users have no revision, so those of a revision are the first
-// that were recorded at or after it.
+// applyHeader notes the leases, the users and the time. Users have no revision, so the users of a revision are the
+// first that were recorded at or after it.
 func (p *replayer) applyHeader(h format.SegmentHeader) (err error) {
 	maps.Copy(p.ttls, h.LeaseTTLs)
 	for _, m := range h.Marks {
@@ -204,7 +204,7 @@ func (p *replayer) applyEvents(events iter.Seq2[kv.KeyValue, error], last kv.Rev
 	return p.into.Compact(last)
 }
 
-// finalUsers returns the users and roles of the route's state; nil if they are those of the backup.
+// finalUsers returns the users and roles of the route's state; nil if the backup has them.
 func (p *replayer) finalUsers(ctx context.Context, base format.Manifest) (*auth.State, error) {
 	way := p.way
 	loadedVersion, loadedBranch := base.AuthVersion, base.Branch

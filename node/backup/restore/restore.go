@@ -53,7 +53,7 @@ func (req Request) bump() newcluster.Bump {
 
 // Result is the result of a restore.
 type Result struct {
-	// Identity is that of the new member.
+	// Identity describes the new member.
 	Identity datadir.Identity
 	// Empty says that the cluster has no data, because of Request.OrEmpty.
 	Empty bool
@@ -62,7 +62,7 @@ type Result struct {
 	// Branch and Revision identify the restored state. A file has no branch.
 	Branch   string
 	Revision int64
-	// Time is that of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is
+	// Time is the time of the state, by the old cluster's clock: it has all writes that were acknowledged before. It is
 	// zero for a file.
 	Time time.Time
 	// NewRevision is the first revision of the new cluster.

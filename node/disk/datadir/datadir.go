@@ -15,7 +15,7 @@
 //	35     n    name
 //	35+n   4    CRC-32C of all bytes before
 //
-// The version of the identity is that of the whole directory, including the commands in its log and the rows of its
+// The version of the identity applies to the whole directory, including the commands in its log and the rows of its
 // store. It is checked before anything else is read, and a directory of another version is rejected unchanged
 // (ErrVersion).
 //

@@ -16,7 +16,8 @@ const (
 	maxHomeBytes = 1 << 10
 )
 
-// ErrCopy: the data directory is a copy of that of another member. The directory itself shows it, or a peer reports it.
+// ErrCopy: the data directory is a copy of another member's directory. The directory itself shows it, or a peer reports
+// it.
 var ErrCopy = errors.New("data directory is a copy")
 
 // Home is where a member runs. If a data directory is started at another home, it was moved or is a copy.

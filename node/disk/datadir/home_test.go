@@ -92,7 +92,7 @@ func must(h Home, err error) Home {
 	return h
 }
 
-// TestOpenStoppedErrors: OpenStopped rejects a directory without a member of a cluster, and that of a running
+// TestOpenStoppedErrors: OpenStopped rejects a directory without a member of a cluster, and the directory of a running
 // member.
 func TestOpenStoppedErrors(t *testing.T) {
 	disk := vfs.NewMem()

@@ -18,7 +18,7 @@ const (
 // ErrImported says that the directory already holds a member of the cluster that an import should create.
 var ErrImported = errors.New("the import has already finished")
 
-// BeginImport locks a data directory that is missing, empty, or that of a member without a cluster. The caller then
+// BeginImport locks a data directory that is missing, empty, or owned by a member without a cluster. The caller then
 // creates a log and a store in it. The member keeps its ID. Until FinishImport no member starts on the directory, and
 // the next BeginImport deletes log and store. The error matches ErrImported if the member belongs to the given cluster,
 // and ErrForeign for another one.
@@ -80,8 +80,8 @@ func (d *Dir) AbortImport() error {
 	return errors.Join(d.remove(logDir), d.remove(storeDir), d.remove(scratchDir))
 }
 
-// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster. Errors are
-// those of Open.
+// DiscardImport deletes an unfinished import, if there is one, so that the member starts without a cluster. Errors come
+// from Open.
 func DiscardImport(fsys vfs.FS, path, name string) error {
 	names, err := fsys.List(path)
 	if err != nil || !slices.Contains(names, importFile) { // Open reports the error

@@ -13,7 +13,7 @@ const unfinishedFile = "new-cluster-unfinished"
 
 // OpenStopped locks the data directory of a stopped member and reads its identity without changing it. It ignores the
 // name and any mark that prevents a start. It is for tools. The error matches ErrForeign if the directory holds no
-// member of a cluster. Other errors are those of Open.
+// member of a cluster. Other errors come from Open.
 func OpenStopped(fsys vfs.FS, path string) (*Dir, error) {
 	exists, err := hasIdentity(fsys, path)
 	if err != nil {
@@ -59,7 +59,7 @@ func Retire(fsys vfs.FS, path string, clusters []raft.ClusterID) (retired bool, 
 // NewClusterUnfinished reports whether BeginNewCluster was called without FinishNewCluster.
 func (d *Dir) NewClusterUnfinished() (bool, error) { return d.has(unfinishedFile) }
 
-// BeginNewCluster replaces the identity by that of a new member in a new cluster. Until FinishNewCluster only
+// BeginNewCluster replaces the identity by the identity of a new member in a new cluster. Until FinishNewCluster only
 // OpenStopped opens the directory, because its log still belongs to the old cluster.
 func (d *Dir) BeginNewCluster(member raft.MemberID, cluster raft.ClusterID) error {
 	if err := d.writeMark(unfinishedFile, "`raftsman new-cluster` was interrupted: run it again"); err != nil {

@@ -31,7 +31,7 @@ func checkVersion(identity []byte) error {
 		return nil
 	}
 	if isValid(append([]byte(magic), identity[len(magic):]...)) {
-		return nil // the checksum is that of this version, so the version byte is damaged
+		return nil // the checksum fits this version, so the version byte is damaged
 	}
 
 	remedy := "run the newer version of Raftsman that wrote it"

@@ -393,7 +393,7 @@ func (m *Mem) SyncDir(path string) error {
 	return nil
 }
 
-// Lock returns an open file, as that of the operating system does. Closing it releases the lock.
+// Lock returns an open file, as the operating system does. Closing it releases the lock.
 func (m *Mem) Lock(path string) (io.Closer, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

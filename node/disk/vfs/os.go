@@ -77,10 +77,10 @@ func (osFS) Free(dir string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// DirID returns an identity of a directory that differs from that of every other one, also on other machines. It stays
-// the same when the directory is renamed or the machine restarts. A copy of the files has another identity, a copy of
-// the whole file system has the same one. It consists of the inode number and, where the file system records it, the
-// creation time: inode numbers are reused, and new file systems give the same numbers to the same files.
+// DirID returns an identity of a directory that differs from the identity of every other one, also on other machines.
+// It stays the same when the directory is renamed or the machine restarts. A copy of the files has another identity, a
+// copy of the whole file system has the same one. It consists of the inode number and, where the file system records
+// it, the creation time: inode numbers are reused, and new file systems give the same numbers to the same files.
 func DirID(dir string) (string, error) {
 	return fileID(dir)
 }

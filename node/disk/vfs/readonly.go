@@ -11,7 +11,7 @@ import (
 
 // ReadOnlyOS returns the file system of the operating system for a tool that must change nothing, and may have no
 // permission to. Its files cannot be written, and the errors of methods that would change a directory match
-// syscall.EROFS. Its locks conflict with those of OS, but not with each other.
+// syscall.EROFS. Its locks conflict with the locks of OS, but not with each other.
 func ReadOnlyOS() FS { return readOnlyFS{} }
 
 type readOnlyFS struct{ osFS }

@@ -48,13 +48,13 @@
 //	restart    a log start: the log is empty after this position. This record is written when a snapshot
 //	           replaces the log
 //	cut        a log start: entries at or before it are no longer needed
-//	fill       the content of lost entries, in ascending order of index. Index, term and checksum are those of
+//	fill       the content of lost entries, in ascending order of index. Index, term and checksum must match
 //	           the lost entry
 //	next       the number of the next segment (8). This record is not part of a write. It follows the last write of a
 //	           segment. It is written when the next segment is durable, and is not synced by itself
 //	log start  index (8), term (8), index of the entry that holds the membership (8), membership
 //
-// The encodings of an entry and of a membership are those of package raft (codec.go). Indexes are below 2^62.
+// The encodings of an entry and of a membership come from package raft (codec.go). Indexes are below 2^62.
 //
 // Before the first write goes to a new segment, the name, size and header of this segment are durable, and so is
 // everything in the segments before it. Right after its head, this first write repeats the log start (as a cut) and the

@@ -124,7 +124,7 @@ func readRecord(b []byte, p location) (kind byte, body []byte, size int, ok bool
 }
 
 // head is the first record of a write. hard and lastIndex are the hard state and the last index after all writes before
-// this one, summary is that of the write before it.
+// this one, summary describes the write before it.
 type head struct {
 	number, size, durable uint64
 	hard                  raft.HardState

@@ -168,7 +168,7 @@ func (o *workload) step(l *Log) error {
 	return nil
 }
 
-// check fails the test if Open returned another state than that of the model.
+// check fails the test if Open returned another state than the model has.
 func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) {
 	t.Helper()
 	if w.equal(r) {
@@ -179,7 +179,7 @@ func (w model) check(t *testing.T, r raft.Restored, format string, args ...any) 
 		r.LogStart.Position, r.Hard, list(r.Entries), w.start.Position, w.hard, list(w.entries))
 }
 
-// list formats the positions of entries, those of lost ones in brackets.
+// list formats the positions of entries, with lost ones in brackets.
 func list(entries []raft.Entry) []string {
 	var all []string
 	for _, e := range entries {

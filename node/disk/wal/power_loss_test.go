@@ -171,7 +171,7 @@ func (o *workload) recover(t *testing.T, disk *vfs.Mem, seed uint64, after int) 
 	w.check(t, again, "seed %d, power lost after %d operations: after recovery and one append", seed, after)
 }
 
-// checkEither checks that the log has the acknowledged state or that of the interrupted step.
+// checkEither checks that the log has the acknowledged state or the state after the interrupted step.
 func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, after int) {
 	t.Helper()
 	if !o.tried.equal(got) {

@@ -3,7 +3,7 @@ package wal
 import "errors"
 
 // releaseBytes is the disk space freed by one call of Release. On a file system mounted with the option discard,
-// freeing 64 MiB keeps the disk busy for 15 to 25 ms, and all syncs on this disk wait for it, also those of other
+// freeing 64 MiB keeps the disk busy for 15 to 25 ms, and all syncs on this disk wait for it, also the syncs of other
 // processes.
 const releaseBytes = 1 << 20
 

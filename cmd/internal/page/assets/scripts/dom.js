@@ -14,7 +14,7 @@ export function html(tag, attributes, ...children) {
   return fill(document.createElement(tag), attributes, children);
 }
 
-/** Returns an SVG element; the arguments are those of html. */
+/** Returns an SVG element; the arguments are the same as for html. */
 export function svg(tag, attributes, ...children) {
   return fill(document.createElementNS(svgNamespace, tag), attributes, children);
 }

@@ -6,7 +6,7 @@ import { ago, bytes, integer, none, percent } from "./format.js";
 import { icon } from "./icons.js";
 import { commonScale, logStrip, scaleEnds } from "./strip.js";
 
-/** The icons of roles and states. Any other has that of its level. */
+/** The icons of roles and states. Any other has the icon of its level. */
 const roleIcons = {
   leader: "leader",
   follower: "follower",

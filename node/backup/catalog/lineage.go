@@ -5,29 +5,29 @@ import (
 	"slices"
 )
 
-// Line is a cluster with all that were restored or recovered from it, directly or not. Ancestors come first.
-type Line []*Catalog
+// Lineage is a cluster with all that were restored or recovered from it, directly or not. Ancestors come first.
+type Lineage []*Catalog
 
-// Lines groups the catalogs that have a branch.
-func Lines(all []*Catalog) []Line {
-	var lines []Line
+// Lineages groups the catalogs that have a branch.
+func Lineages(all []*Catalog) []Lineage {
+	var lineages []Lineage
 	for _, c := range all {
 		if len(c.Branches) == 0 {
 			continue
 		}
 
-		i := slices.IndexFunc(lines, func(l Line) bool { return l[0].root() == c.root() })
+		i := slices.IndexFunc(lineages, func(l Lineage) bool { return l[0].firstCluster() == c.firstCluster() })
 		if i < 0 {
-			lines = append(lines, Line{c})
+			lineages = append(lineages, Lineage{c})
 		} else {
-			lines[i] = append(lines[i], c)
+			lineages[i] = append(lineages[i], c)
 		}
 	}
 
-	for _, l := range lines {
+	for _, l := range lineages {
 		slices.SortStableFunc(l, func(a, b *Catalog) int { return cmp.Compare(len(a.Ancestors()), len(b.Ancestors())) })
 	}
-	return lines
+	return lineages
 }
 
 // inferAncestors places the clusters that have no backup, as far as the backups of others name them.
@@ -44,7 +44,7 @@ func inferAncestors(all []*Catalog) {
 			}
 			isReplaced := func(b *Branch) bool { return replacementOf(b, other.Branches) != nil }
 			if other != c && slices.ContainsFunc(c.Branches, isReplaced) {
-				c.ancestors = []string{other.root()}
+				c.ancestors = []string{other.firstCluster()}
 			}
 		}
 	}
@@ -54,8 +54,8 @@ func (c *Catalog) hasBackups() bool {
 	return slices.ContainsFunc(c.Branches, func(b *Branch) bool { return len(b.Backups) > 0 })
 }
 
-// Standing says whether a branch has the newest state of the line.
-func (l Line) Standing(b *Branch) string {
+// DescribeBranch says whether a branch has the newest state of the lineage.
+func (l Lineage) DescribeBranch(b *Branch) string {
 	all := branchesOf(l)
 	if replacement := replacementOf(b, all); replacement != nil {
 		return "replaced by branch " + replacement.ID
@@ -66,15 +66,15 @@ func (l Line) Standing(b *Branch) string {
 	return "the newest"
 }
 
-// isInLineOf reports whether the catalog is that of a cluster or of one of its successors. "" is any cluster.
-func (c *Catalog) isInLineOf(cluster string) bool {
+// isInLineageOf reports whether the catalog belongs to a cluster or of one of its successors. "" is any cluster.
+func (c *Catalog) isInLineageOf(cluster string) bool {
 	return cluster == "" || c.Cluster == cluster || slices.Contains(c.Ancestors(), cluster)
 }
 
-// root returns the ID of the first cluster of the catalog's line.
-func (c *Catalog) root() string { return rootOf(c.Cluster, c.Ancestors()) }
+// firstCluster returns the ID of the first cluster of the catalog's lineage.
+func (c *Catalog) firstCluster() string { return firstClusterOf(c.Cluster, c.Ancestors()) }
 
-func rootOf(cluster string, ancestors []string) string {
+func firstClusterOf(cluster string, ancestors []string) string {
 	if len(ancestors) == 0 {
 		return cluster
 	}
