@@ -24,8 +24,8 @@ import (
 	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/certs"
-	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/listen"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/compactor"
@@ -410,11 +410,11 @@ func (m *Member) applied(c kv.Changes) {
 
 // run starts the goroutines and servers.
 func (m *Member) run() error {
-	guard := etcdapi.NewGuard(m.readiness.CaughtUp, func() (bool, <-chan struct{}) {
+	guard := intercept.NewGuard(m.readiness.CaughtUp, func() (bool, <-chan struct{}) {
 		status := m.runner.Status()
 		return status.Leader != 0, status.LeaderContext.Done()
 	})
-	m.servers.redirector = etcdapi.NewRedirector(m.cfg.Name, guard)
+	m.servers.redirector = intercept.NewRedirector(m.cfg.Name, guard)
 	m.runner.Start()
 	m.startBackgroundWork(guard)
 	if err := m.bootstrap.Start(m.running); err != nil {
@@ -443,7 +443,7 @@ func (m *Member) run() error {
 }
 
 // startBackgroundWork starts the goroutines of the components and the periodic tasks. They end when the member stops.
-func (m *Member) startBackgroundWork(guard *etcdapi.Guard) {
+func (m *Member) startBackgroundWork(guard *intercept.Guard) {
 	m.background.Go(func() {
 		compactor.Run(m.running, m.cfg.AutoCompaction, m.disk.Store, runner.Commands{Runner: m.runner}, m.cfg.Log)
 	})

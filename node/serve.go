@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/clientport"
-	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/listen"
 	"raftsman.dev/node/server/login"
 )
@@ -25,7 +25,7 @@ type servers struct {
 	admission   *admission.Controller
 	certs       *certs.Keeper
 	logins      *login.Service
-	redirector  *etcdapi.Redirector
+	redirector  *intercept.Redirector
 	clients     *clientport.Port
 	http        listen.HTTPServers // of the admin and metrics ports
 }
@@ -40,7 +40,7 @@ func (s *servers) handshakes() listen.Handshakes {
 }
 
 // serve starts the servers of the client, admin and metrics ports.
-func (m *Member) serve(guard *etcdapi.Guard) (err error) {
+func (m *Member) serve(guard *intercept.Guard) (err error) {
 	probes := m.readiness.Member(clientport.Versions())
 	pages := newPages(probes)
 	m.registerMetrics()
@@ -62,7 +62,7 @@ func newPages(probes health.Member) *http.ServeMux {
 	return pages
 }
 
-func (m *Member) clientPortConfig(guard *etcdapi.Guard, pages http.Handler) clientport.Config {
+func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) clientport.Config {
 	return clientport.Config{
 		Listener:     m.ports.Client,
 		Guard:        guard,

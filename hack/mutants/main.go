@@ -115,6 +115,7 @@ var importers = map[string][]string{
 
 	"node/server/admission/grpclimit": {"node/server/admission"},
 	"node/server/admission/grpcmeter": {"node/server/admission/grpclimit", "node/server/admission"},
+	"node/server/intercept":           {"node/server/etcdapi", "node/server/admission"},
 	"node/server/etcdapi":             {"node/server/admission"},
 }
 

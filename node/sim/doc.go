@@ -60,6 +60,8 @@
 //
 //	server                      the layer of the ports
 //	server/etcdapi              none: simulated clients call the replica
+//	server/intercept            none: it serves ports
+//	server/etcderr              none: it serves ports
 //	server/adminport            none: the simulated operator calls the replica
 //	server/login                none: authentication stays disabled
 //	server/clientport           none: it serves ports

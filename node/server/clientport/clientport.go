@@ -27,6 +27,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/gateway"
+	"raftsman.dev/node/server/intercept"
 )
 
 // The settings of the gRPC server. Stream workers are reused, so that requests need not grow a new stack. If no
@@ -64,8 +65,8 @@ const (
 type Config struct {
 	Listener   net.Listener
 	Backend    Backend
-	Guard      *etcdapi.Guard
-	Redirector *etcdapi.Redirector
+	Guard      *intercept.Guard
+	Redirector *intercept.Redirector
 	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
@@ -88,7 +89,7 @@ type Port struct {
 	grpc        *grpclimit.Server
 	members     *grpclimit.Server // serves forwarded requests
 	http        *http.Server
-	observer    *etcdapi.Observer
+	observer    *intercept.Observer
 	closeLeader func()             // closes the connection for requests that are forwarded to the leader
 	cancel      context.CancelFunc // ends drainWhenDisabled
 	serving     sync.WaitGroup
@@ -103,13 +104,13 @@ func Serve(cfg Config) (*Port, error) {
 		return nil, err
 	}
 
-	identify := func(c net.Conn) fair.User { return etcdapi.IdentityOf(cfg.Backend.AuthState(), c) }
+	identify := func(c net.Conn) fair.User { return intercept.IdentityOf(cfg.Backend.AuthState(), c) }
 	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, identify), handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(cfg.Redirector.Listener(port.GRPC()))) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
 
-	forwarded := cfg.Admission.Listener(cfg.Backend.Membership.Transport.Requests(), etcdapi.MemberIdentity)
+	forwarded := cfg.Admission.Listener(cfg.Backend.Membership.Transport.Requests(), intercept.MemberIdentity)
 	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
 
 	var open context.Context
@@ -123,14 +124,14 @@ func Serve(cfg Config) (*Port, error) {
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
-	services.Audit = etcdapi.NewAudit(cfg.Log)
-	p.observer = etcdapi.NewObserver(cfg.Log, cfg.Backend.work)
+	services.Audit = intercept.NewAudit(cfg.Log)
+	p.observer = intercept.NewObserver(cfg.Log, cfg.Backend.work)
 	traffic := &grpclimit.Traffic{}
-	authorizer := &etcdapi.Authorizer{Services: services}
+	authorizer := &intercept.Authorizer{Users: cfg.Backend, Logins: services.Logins, Audit: services.Audit}
 
 	options := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(cfg.Guard.Unary),
-		grpc.ChainStreamInterceptor(cfg.Guard.Stream),
+		grpc.ChainUnaryInterceptor(cfg.Guard.Unary, authorizer.Unary),
+		grpc.ChainStreamInterceptor(cfg.Guard.Stream, authorizer.Stream),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.NumStreamWorkers(streamWorkers),
@@ -139,7 +140,6 @@ func (p *Port) createGRPCServers() {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
-	options = append(options, authorizer.Options()...)
 
 	limits := grpclimit.Config{
 		Controller:      cfg.Admission,
@@ -155,7 +155,7 @@ func (p *Port) createGRPCServers() {
 	}
 	p.grpc = grpclimit.NewServer(limits, slices.Concat(forClients, options)...)
 
-	limits.Credentials = etcdapi.MemberCredentials()
+	limits.Credentials = intercept.MemberCredentials()
 	// Idle workers take memory, and renewals arrive on streams that stay open.
 	p.members = grpclimit.NewServer(limits, append(options, grpc.NumStreamWorkers(0))...)
 

@@ -13,7 +13,9 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/etcderr"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -69,8 +71,8 @@ func (b Backend) services() etcdapi.Services {
 }
 
 // work returns the time that the member has spent on its log and its store.
-func (b Backend) work() etcdapi.Work {
-	return etcdapi.Work{LogSyncs: b.Disk.Log.SyncTime(), Applies: b.Disk.Store.ApplyTime()}
+func (b Backend) work() intercept.Work {
+	return intercept.Work{LogSyncs: b.Disk.Log.SyncTime(), Applies: b.Disk.Store.ApplyTime()}
 }
 
 // Propose implements etcdapi.KV.
@@ -82,7 +84,7 @@ func (b Backend) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
 
 	res, err := b.Runner.ProposeThen(ctx, c, ticket.Done)
 	if err == nil && res.ResponseDamaged {
-		err = &etcdapi.AppliedError{Revision: res.Revision}
+		err = &etcderr.AppliedError{Revision: res.Revision}
 	}
 	return res, err
 }

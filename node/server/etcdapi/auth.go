@@ -15,6 +15,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -40,7 +41,7 @@ func (s *authServer) read(ctx context.Context, permits func(auth.Rights) error) 
 		return nil, err
 	}
 	state := s.services.AuthState()
-	return state, check(ctx, state, permits)
+	return state, intercept.Check(ctx, state, permits)
 }
 
 func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHeader, error) {
@@ -81,7 +82,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, err
 	}
 
-	slot := grpclimit.Account(ctx).BackgroundSlot(ctx, loginSource(ctx))
+	slot := grpclimit.Account(ctx).BackgroundSlot(ctx, intercept.LoginSource(ctx))
 	defer slot.Release()
 	if err := slot.Step(); err != nil {
 		return nil, err
@@ -97,7 +98,7 @@ func (s *authServer) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*
 		return nil, err
 	}
 	state := s.services.AuthState()
-	if _, err := state.RightsOf(callerOf(ctx)); errors.Is(err, auth.ErrInvalidToken) {
+	if _, err := state.RightsOf(intercept.CallerOf(ctx)); errors.Is(err, auth.ErrInvalidToken) {
 		return nil, err
 	}
 	return &pb.AuthStatusResponse{Header: s.header(), Enabled: state.Enabled(), AuthRevision: state.Revision()}, nil

@@ -3,15 +3,12 @@ package etcdapi
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"testing"
 
-	"github.com/go-logr/logr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -91,45 +88,9 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		"refused read":              {read, without, without, nil, auth.ErrDenied},
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}
-		_, err := c.request(m.services(), context.WithValue(t.Context(), callerKey{}, auth.Caller{Name: "u"}),
-			kv.Command{})
+		_, err := c.request(m.services(), intercept.WithCaller(t.Context(), auth.Caller{Name: "u"}), kv.Command{})
 		if !errors.Is(err, c.err) || !slices.Equal(m.accesses, c.accesses) {
 			t.Errorf("%s: %v after %q, want %v after %q", name, err, m.accesses, c.err, c.accesses)
-		}
-	}
-}
-
-// TestEveryMethodHasARule covers CVE-2026-33413.
-func TestEveryMethodHasARule(t *testing.T) {
-	server := grpc.NewServer()
-	defer server.Stop()
-	defer Register(server, *new(laggingMember).services(), Limits{})()
-
-	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
-	unused := maps.Clone(rules)
-	for service, info := range server.GetServiceInfo() {
-		for _, m := range info.Methods {
-			method := "/" + service + "/" + m.Name
-			if rules[method].callers == noCaller {
-				t.Errorf("%s has no rule: add one to rules.go", method)
-			}
-			delete(unused, method)
-		}
-	}
-
-	if len(unused) > 0 {
-		t.Errorf("rules for methods that are not registered: %v", unused)
-	}
-}
-
-// TestMethodWithoutRuleIsRefused covers CVE-2026-33186: a path without its first slash.
-func TestMethodWithoutRuleIsRefused(t *testing.T) {
-	a := &Authorizer{Services: Services{Auth: authDisabled(), Audit: NewAudit(logr.Discard())}}
-	handle := func(context.Context, any) (any, error) { return nil, nil }
-	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
-		_, err := a.unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle)
-		if !errors.Is(err, want) {
-			t.Errorf("%s: %v, want %v", method, err, want)
 		}
 	}
 }

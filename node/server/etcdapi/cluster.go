@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/intercept"
 )
 
 type clusterServer struct {
@@ -165,7 +166,8 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		if err := s.services.Barrier(ctx); err != nil {
 			return nil, err
 		}
-		if _, err := s.services.AuthState().RightsOf(callerOf(ctx)); err != nil { // the user may be deleted by now
+		// The user may be deleted by now.
+		if _, err := s.services.AuthState().RightsOf(intercept.CallerOf(ctx)); err != nil {
 			return nil, err
 		}
 	}

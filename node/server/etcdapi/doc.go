@@ -1,7 +1,6 @@
 // Package etcdapi serves the etcd v3 gRPC services (message types of go.etcd.io/etcd/api/v3) on top of the interfaces
-// in Services. It validates and translates requests, and has the only table that maps errors to etcd's gRPC codes and
-// messages.
+// in Services. It validates and translates requests, and checks the caller's permissions for their keys.
 //
-// Handlers return the errors of the packages outcome, kv, auth, login, watch and admission, or one of etcd's. Guard
-// converts them with that table (errors.go), so clients receive only gRPC statuses.
+// Handlers run behind the interceptors of package intercept. They return the errors of the packages outcome, kv, auth,
+// login, watch and admission, or one of etcd's. intercept.Guard converts them, so clients receive only gRPC statuses.
 package etcdapi

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 )
 
@@ -117,7 +118,7 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 	ttls, failure := s.renewOrForward(stream.Context(), toLeader, ids)
 
 	// A follower needs only the TTL. The rest would multiply the bytes, and with them the round trips of a batch.
-	forwarded := FromMember(stream.Context())
+	forwarded := intercept.FromMember(stream.Context())
 	for i, ttl := range ttls {
 		response := &pb.LeaseKeepAliveResponse{TTL: ttl}
 		if !forwarded {

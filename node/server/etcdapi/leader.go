@@ -18,6 +18,8 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/etcderr"
+	"raftsman.dev/node/server/intercept"
 )
 
 // leaderRetryTimeout bounds the time for retries of a request. As in etcd, it is 5 s and two election timeouts.
@@ -48,8 +50,8 @@ func serveOrForward[R any](
 	timeout := time.After(leaderRetryTimeout)
 	for {
 		r, err := local()
-		if !errors.Is(err, outcome.ErrNotLeader) || FromMember(ctx) {
-			return r, toStatus(err)
+		if !errors.Is(err, outcome.ErrNotLeader) || intercept.FromMember(ctx) {
+			return r, etcderr.ToStatus(err)
 		}
 
 		conn, leaderCtx, err := l.get()
@@ -57,7 +59,7 @@ func serveOrForward[R any](
 			r, err = forward(ctx, leaderCtx, conn, remote)
 		}
 
-		err = toStatus(err)
+		err = etcderr.ToStatus(err)
 		notServed := errors.Is(err, rpctypes.ErrGRPCNotLeader) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 		mayRetry := notServed || (mayRepeat && status.Code(err) == codes.Unavailable)
 		if !mayRetry {
@@ -70,9 +72,9 @@ func serveOrForward[R any](
 		case <-timeout:
 			return r, err
 		case <-l.member.Stopping(): // a removed member never learns of the next leader
-			return r, toStatus(outcome.ErrStopped)
+			return r, etcderr.ToStatus(outcome.ErrStopped)
 		case <-ctx.Done():
-			return r, toStatus(ctx.Err())
+			return r, etcderr.ToStatus(ctx.Err())
 		}
 	}
 }
@@ -83,7 +85,7 @@ func forward[R any](
 	conn *grpc.ClientConn,
 	remote func(context.Context, *grpc.ClientConn) (R, error),
 ) (R, error) {
-	forwardCtx, cancel := context.WithCancel(withForwardedCaller(ctx))
+	forwardCtx, cancel := context.WithCancel(intercept.WithForwardedCaller(ctx))
 	defer cancel()
 	defer context.AfterFunc(leaderCtx, cancel)()
 

@@ -20,6 +20,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/intercept"
 )
 
 // fakeFollower implements the services of a member that knows only the leader's address.
@@ -204,7 +205,8 @@ func TestLeaderConnRejects(t *testing.T) {
 	a, address := newFakeLeader(t, "a")
 	f := newFakeFollower(address)
 	l := &leaderConn{member: f}
-	marked := peer.NewContext(ctx, &peer.Peer{AuthInfo: memberInfo{}})
+	_, ofMember, _ := intercept.MemberCredentials().ServerHandshake(nil)
+	marked := peer.NewContext(ctx, &peer.Peer{AuthInfo: ofMember})
 	if _, err := promote(marked, l); !errors.Is(err, rpctypes.ErrGRPCNotLeader) {
 		t.Fatal(err)
 	}

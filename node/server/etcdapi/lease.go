@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -163,7 +164,7 @@ func (s *leaseServer) attachedKeys(ctx context.Context, id int64) ([][]byte, err
 	v := s.services.View().Within(ctx, kv.Budget{Step: slot.Step})
 	defer v.Close()
 
-	err := check(ctx, s.services.AuthState(), func(r auth.Rights) error {
+	err := intercept.Check(ctx, s.services.AuthState(), func(r auth.Rights) error {
 		return slot.Run(func() error { return v.AuthorizeLease(r, auth.Read, id) })
 	})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
@@ -266,7 +267,7 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 // memory, in each of its calls.
 func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, created kv.Revision)) error {
 	// The view may be newer than the first check.
-	if err := check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
+	if err := intercept.Check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
 		return err
 	}
 
@@ -276,7 +277,7 @@ func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, c
 
 // awaitDeletion waits until one of the keys may have been deleted after a revision.
 func (q *queue) awaitDeletion(ctx context.Context, after kv.Revision, keys ...[]byte) error {
-	defer endStage(ctx, stageQueue)
+	defer intercept.EndStage(ctx, intercept.StageQueue)
 
 	var requests []watch.Request
 	for _, key := range keys {
@@ -292,7 +293,7 @@ func (q *queue) follow(ctx context.Context, requests []watch.Request, f func(*kv
 	defer w.Close()
 
 	for _, r := range requests {
-		r.Authorize = q.services.watchAuthorizer(callerOf(ctx))
+		r.Authorize = q.services.watchAuthorizer(intercept.CallerOf(ctx))
 		r.Fragment = true // no revision is too large then
 		if err := w.add(ctx, r); err != nil {
 			return err

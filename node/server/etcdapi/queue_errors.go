@@ -2,10 +2,13 @@ package etcdapi
 
 import (
 	"errors"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/server/etcderr"
 )
 
 // The errors of the Lock and Election services, with etcd's messages.
@@ -26,6 +29,10 @@ var codeless = []error{
 	rpctypes.ErrGRPCCorrupt,
 }
 
+func isCodeless(translated error) bool {
+	return slices.ContainsFunc(codeless, func(target error) bool { return errors.Is(translated, target) })
+}
+
 // unknownError is an error that clients receive with the code Unknown.
 type unknownError struct{ cause error }
 
@@ -35,7 +42,7 @@ func (e unknownError) Unwrap() error { return e.cause }
 
 // GRPCStatus returns the status for the client.
 func (e unknownError) GRPCStatus() *status.Status {
-	if translated := toStatus(e.cause); anyOf(codeless...)(translated) {
+	if translated := etcderr.ToStatus(e.cause); isCodeless(translated) {
 		return status.New(codes.Unknown, status.Convert(translated).Message())
 	}
 	return status.New(codes.Unknown, e.cause.Error())
@@ -43,7 +50,7 @@ func (e unknownError) GRPCStatus() *status.Status {
 
 // toQueueError converts an error of a transaction to that of the Lock and Election services. It keeps nil.
 func toQueueError(err error) error {
-	if anyOf(codeless...)(toStatus(err)) {
+	if isCodeless(etcderr.ToStatus(err)) {
 		return unknownError{err}
 	}
 	return err

@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
@@ -43,7 +44,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 	defer v.Close()
 	return streamWithinBudget(ctx, v, q, min(s.limits.RequestBytes, streamChunk), func(c kv.Chunk) error {
 		// The view may be newer than the first check.
-		if err := check(ctx, s.services.AuthState(), permits); err != nil {
+		if err := intercept.Check(ctx, s.services.AuthState(), permits); err != nil {
 			return err
 		}
 

@@ -3,30 +3,18 @@ package etcdapi
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
-
-// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: a value
-// that it reads is damaged on this member.
-type AppliedError struct {
-	Revision kv.Revision // the store's revision after the transaction
-}
-
-// Error says that the transaction was applied, and what to do next.
-func (e *AppliedError) Error() string {
-	return fmt.Sprintf("the transaction was applied at revision %d, but its response is unreadable: "+
-		"do not retry it; read the keys from another member", e.Revision)
-}
 
 // Header is the part of a response that describes the member that sent it.
 type Header struct {
@@ -64,7 +52,7 @@ type Services struct {
 	Auth
 	Watch  *watch.Hub
 	Logins *login.Service
-	Audit  *Audit
+	Audit  *intercept.Audit
 	// Scratch is the disk space in which snapshots sort their keys. It may be nil.
 	Scratch *extsort.Scratch
 	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or
@@ -83,7 +71,7 @@ func (s Services) awaitReadable(ctx context.Context, serializable bool) error {
 		return err
 	}
 
-	defer endStage(ctx, stageReadIndex)
+	defer intercept.EndStage(ctx, intercept.StageReadIndex)
 	return s.Barrier(ctx)
 }
 
@@ -106,7 +94,7 @@ type Member interface {
 type KV interface {
 	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
 	// itself are in Result.Err. It first waits in the queue for writes, and may fail like
-	// admission.Account.AdmitWrite. *AppliedError: the transaction was applied, but it has no response.
+	// admission.Account.AdmitWrite. *etcderr.AppliedError: the transaction was applied, but has no response.
 	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
 	// Barrier returns once this member has applied everything that was committed when it was called. A read of its
 	// store is then linearizable (ReadIndex, thesis §6.4).
@@ -125,10 +113,7 @@ type KV interface {
 
 // Auth provides the users and roles.
 type Auth interface {
-	// AuthState returns this member's current users and roles: see kv.Store.Auth.
-	AuthState() *auth.State
-	// CatchUp is KV.Barrier, but is not counted as a read.
-	CatchUp(ctx context.Context) error
+	intercept.Users
 	// Authorize and AuthorizeLease are the methods of kv.Store.
 	Authorize(r auth.Rights, c kv.Command) error
 	AuthorizeLease(r auth.Rights, access auth.Access, id int64) error

@@ -15,6 +15,8 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcderr"
+	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
@@ -55,7 +57,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	all := watchers{
 		Stream:    w,
 		services:  &s.services,
-		authorize: s.services.watchAuthorizer(callerOf(ctx)),
+		authorize: s.services.watchAuthorizer(intercept.CallerOf(ctx)),
 		account:   grpclimit.Account(ctx),
 	}
 	go func() {
@@ -129,12 +131,12 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 	q := fromWatchCreate(r)
 	q.Authorize = w.authorize
 
-	err := w.services.confirmRefusal(ctx, func() error { return w.add(ctx, q) })
+	err := intercept.ConfirmRefusal(ctx, w.services, func() error { return w.add(ctx, q) })
 	if errors.Is(err, admission.ErrFull) {
 		return w.Reject(ctx, err)
 	}
 	if rejectsOnlyWatcher(err) {
-		w.services.Audit.record(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
+		w.services.Audit.RecordWatcher(ctx, err)
 		return w.Reject(ctx, err)
 	}
 	return err
@@ -227,9 +229,9 @@ func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
 	}
 
 	if auth.IsRefusal(r.Err) {
-		out.CancelReason = toStatus(r.Err).Error() // with the code, as in etcd: its clients compare the text
+		out.CancelReason = etcderr.ToStatus(r.Err).Error() // with the code, as in etcd: its clients compare the text
 	} else if r.Err != nil {
-		out.CancelReason = status.Convert(toStatus(r.Err)).Message()
+		out.CancelReason = status.Convert(etcderr.ToStatus(r.Err)).Message()
 	}
 
 	return out

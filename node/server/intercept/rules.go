@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"

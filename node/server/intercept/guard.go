@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"context"
@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/etcderr"
 )
 
 // Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
@@ -54,7 +55,7 @@ func (g *Guard) RegisterMetrics(r *metrics.Registry) {
 // Finish counts the error of a call, and converts it to a gRPC status.
 func (g *Guard) Finish(err error) error {
 	g.rejections.count(err)
-	return toStatus(err)
+	return etcderr.ToStatus(err)
 }
 
 // CheckLeader checks whether a leader is known. It must be called once per election timeout.

@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"context"
@@ -48,8 +48,8 @@ func userIdentity(state *auth.State, caller auth.Caller) fair.User {
 }
 
 // chargeToCaller moves the connection of a request to the share of its caller, if that is a user.
-func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) {
-	state := s.AuthState()
+func (a *Authorizer) chargeToCaller(ctx context.Context, caller auth.Caller) {
+	state := a.Users.AuthState()
 	if !state.Enabled() || FromMember(ctx) {
 		return
 	}
@@ -60,10 +60,10 @@ func (s *Services) chargeToCaller(ctx context.Context, caller auth.Caller) {
 	}
 }
 
-// loginSource names what a client cannot change at will: its certificate, and its IPv4 address or IPv6 network. The
+// LoginSource names what a client cannot change at will: its certificate, and its IPv4 address or IPv6 network. The
 // logins from one source have one share of the processors, so a client that guesses passwords delays itself, and the
 // user whose name it guesses can log in from elsewhere.
-func loginSource(ctx context.Context) string {
+func LoginSource(ctx context.Context) string {
 	address, _ := netip.ParseAddrPort(remoteOf(ctx)) // all invalid addresses are one source
 	ip := address.Addr().Unmap()
 	network, _ := ip.Prefix(min(ip.BitLen(), 64))

@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/logging"
+	"raftsman.dev/node/server/etcderr"
 )
 
 // slowRequest is the duration from which a unary call is logged, as in etcd.
@@ -19,15 +20,16 @@ type Work struct {
 	Applies  time.Duration
 }
 
-// stage is a part of the way of a unary call.
-type stage int
+// Stage is a part of the way of a unary call.
+type Stage int
 
+// The stages of a call.
 const (
-	stageAdmission   stage = iota // waiting for the member to catch up and for memory; identifying the caller
-	stageReadIndex                // waiting until the store is up to date
-	stageRead                     // reading the store
-	stageReplication              // from the proposal until it is applied
-	stageQueue                    // waiting for a lock, or to be elected
+	StageAdmission   Stage = iota // waiting for the member to catch up and for memory; identifying the caller
+	StageReadIndex                // waiting until the store is up to date
+	StageRead                     // reading the store
+	StageReplication              // from the proposal until it is applied
+	StageQueue                    // waiting for a lock, or to be elected
 	stages
 )
 
@@ -53,8 +55,8 @@ func (t *timeline) Value(key any) any {
 	return t.Context.Value(key)
 }
 
-// endStage adds the time since the end of the previous stage to a stage. It does nothing for a stream.
-func endStage(ctx context.Context, s stage) {
+// EndStage adds the time since the end of the previous stage to a stage. It does nothing for a stream.
+func EndStage(ctx context.Context, s Stage) {
 	if t, ok := ctx.Value(timelineKey{}).(*timeline); ok {
 		elapsed := time.Since(t.began)
 		t.spent[s] += elapsed - t.recorded
@@ -105,5 +107,5 @@ func resultOf(err error) string {
 	if err == nil {
 		return "ok"
 	}
-	return status.Convert(toStatus(err)).Message()
+	return status.Convert(etcderr.ToStatus(err)).Message()
 }

@@ -1,8 +1,10 @@
-package etcdapi
+// Package etcderr converts a member's errors to the gRPC codes and messages that etcd's clients expect.
+package etcderr
 
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -105,8 +107,8 @@ func withCode(err error, code codes.Code) translation {
 
 func unavailable(message string) error { return status.Error(codes.Unavailable, "raftsman: "+message) }
 
-// toStatus converts an error to a gRPC status. A gRPC status and nil are returned unchanged.
-func toStatus(err error) error {
+// ToStatus converts an error to a gRPC status. A gRPC status and nil are returned unchanged.
+func ToStatus(err error) error {
 	if _, ok := status.FromError(err); ok {
 		return err
 	}
@@ -138,4 +140,16 @@ func toStatus(err error) error {
 	}
 
 	return status.Error(code, "raftsman: "+err.Error())
+}
+
+// AppliedError says that a transaction was committed and applied, but that its response cannot be returned: a value
+// that it reads is damaged on this member.
+type AppliedError struct {
+	Revision kv.Revision // the store's revision after the transaction
+}
+
+// Error says that the transaction was applied, and what to do next.
+func (e *AppliedError) Error() string {
+	return fmt.Sprintf("the transaction was applied at revision %d, but its response is unreadable: "+
+		"do not retry it; read the keys from another member", e.Revision)
 }

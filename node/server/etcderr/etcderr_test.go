@@ -1,4 +1,4 @@
-package etcdapi
+package etcderr
 
 import (
 	"errors"
@@ -17,7 +17,7 @@ import (
 // TestAppliedErrorIsUnavailable: a transaction that was applied but has no response gets the code of an unknown
 // outcome, never one that means that nothing was done. The message says what happened.
 func TestAppliedErrorIsUnavailable(t *testing.T) {
-	got := status.Convert(toStatus(fmt.Errorf("propose: %w", &AppliedError{Revision: 17})))
+	got := status.Convert(ToStatus(fmt.Errorf("propose: %w", &AppliedError{Revision: 17})))
 	if got.Code() != codes.Unavailable || !strings.Contains(got.Message(), "was applied at revision 17") {
 		t.Errorf("%v: %s", got.Code(), got.Message())
 	}
@@ -26,7 +26,7 @@ func TestAppliedErrorIsUnavailable(t *testing.T) {
 // TestNoSpaceOnTheLeader: a write that the leader has rejected for lack of space gets etcd's error for that, although
 // a copy of it may still be applied.
 func TestNoSpaceOnTheLeader(t *testing.T) {
-	if got := toStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
+	if got := ToStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
 		t.Errorf("%v", got)
 	}
 }
@@ -38,7 +38,7 @@ func TestLimitsAreFinal(t *testing.T) {
 		limit.ErrLeases, limit.ErrLeaseShare, limit.ErrResponseBytes.At(7), limit.ErrLeases.At(7),
 		limit.ErrAuthBytes, limit.ErrNameBytes, limit.ErrUserRoles,
 	} {
-		got := status.Convert(toStatus(fmt.Errorf("apply: %w", err)))
+		got := status.Convert(ToStatus(fmt.Errorf("apply: %w", err)))
 		final := got.Code() == codes.InvalidArgument || got.Code() == codes.FailedPrecondition
 		if !final || got.Message() != "raftsman: "+err.Error() {
 			t.Errorf("%v: %s", got.Code(), got.Message())

@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"errors"
@@ -68,7 +68,7 @@ func denialReasons() []reason {
 		{"no_user", anyOf(auth.ErrNoUser)},
 		{"invalid_token", anyOf(auth.ErrInvalidToken)},
 		{"wrong_password", anyOf(login.ErrFailed)},
-		{"permission_denied", anyOf(auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied)}, // see serveOrForward
+		{"permission_denied", anyOf(auth.ErrDenied, rpctypes.ErrGRPCPermissionDenied)}, // the latter from the leader
 	}
 }
 

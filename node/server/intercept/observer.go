@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"context"
@@ -84,7 +84,7 @@ func (o *Observer) Unary(
 	case pb.KV_Put_FullMethodName, pb.KV_DeleteRange_FullMethodName, pb.KV_Txn_FullMethodName:
 		o.writes.Observe(took)
 	}
-	if took-t.spent[stageQueue] >= slowRequest {
+	if took-t.spent[StageQueue] >= slowRequest {
 		o.logSlow(t, info.FullMethod, took, err)
 	}
 	return response, err

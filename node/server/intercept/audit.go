@@ -1,4 +1,4 @@
-package etcdapi
+package intercept
 
 import (
 	"cmp"
@@ -38,6 +38,11 @@ func (a *Audit) RegisterMetrics(r *metrics.Registry) {
 	a.denials.register(r, "raftsman_denied_requests_total", "Calls, logins and new watchers that this member denied.")
 }
 
+// RecordWatcher handles a new watcher that was rejected. Its stream continues, so no interceptor sees the error.
+func (a *Audit) RecordWatcher(ctx context.Context, err error) {
+	a.record(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
+}
+
 // record handles a call that has ended. It logs the call if its rule says so, or if it was denied.
 func (a *Audit) record(ctx context.Context, method string, r rule, request any, err error) {
 	if !a.denials.count(err) {
@@ -58,7 +63,7 @@ func (a *Audit) record(ctx context.Context, method string, r rule, request any, 
 
 // auditLine returns the keys and values for a call. Without a valid token, the caller is the user of the certificate.
 func auditLine(ctx context.Context, method string, request any, err error) []any {
-	caller := cmp.Or(callerOf(ctx).Name, certificateUser(ctx), "anonymous")
+	caller := cmp.Or(CallerOf(ctx).Name, certificateUser(ctx), "anonymous")
 	line := []any{
 		"caller", caller,
 		"remote", remoteOf(ctx),

@@ -1,9 +1,8 @@
-package etcdapi
+package intercept
 
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,56 +28,16 @@ func logTo(lines *[]string) logr.Logger {
 	return funcr.New(func(_, line string) { *lines = append(*lines, line) }, funcr.Options{})
 }
 
-func newPutObserver(log logr.Logger, work *Work) (*Observer, *grpc.UnaryServerInfo) {
-	o := NewObserver(log, func() Work { return *work })
+func newPutObserver(log logr.Logger) (*Observer, *grpc.UnaryServerInfo) {
+	o := NewObserver(log, func() Work { return Work{} })
 	o.AddMethods(map[string]grpc.ServiceInfo{"etcdserverpb.KV": {Methods: []grpc.MethodInfo{{Name: "Put"}}}})
 	return o, &grpc.UnaryServerInfo{FullMethod: pb.KV_Put_FullMethodName}
-}
-
-// slowDisk is a member whose proposals each wait for one sync of the log.
-type slowDisk struct {
-	KV
-	sync time.Duration
-	work Work
-}
-
-func (d *slowDisk) Propose(context.Context, kv.Command) (kv.Result, error) {
-	<-time.After(d.sync)
-	d.work.LogSyncs += d.sync
-	return kv.Result{}, nil
-}
-
-func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var lines []string
-		disk := &slowDisk{}
-		o, info := newPutObserver(logTo(&lines), &disk.work)
-		a := &Authorizer{Services: Services{KV: disk, Auth: authDisabled(), Audit: NewAudit(logr.Discard())}}
-
-		propose := func(ctx context.Context, _ any) (any, error) { return a.Services.propose(ctx, kv.Command{}) }
-		waitForMemory := func(ctx context.Context, request any) (any, error) {
-			<-time.After(50 * time.Millisecond)
-			return a.unary(ctx, request, info, propose)
-		}
-		for _, disk.sync = range []time.Duration{249 * time.Millisecond, 400 * time.Millisecond} {
-			if _, err := o.Unary(t.Context(), &pb.PutRequest{Key: []byte("secret")}, info, waitForMemory); err != nil {
-				t.Fatal(err)
-			}
-		}
-
-		want := `"level"=0 "msg"="slow request" "call"="/etcdserverpb.KV/Put" "remote"="" "result"="ok" ` +
-			`"took"="450ms" "admission"="50ms" "replication"="400ms" "other"="0s" ` +
-			`"memberLogSyncs"="400ms" "memberApplies"="0s" "omitted"=0`
-		if !slices.Equal(lines, []string{want}) {
-			t.Errorf("log:\n%s\nwant:\n%s", strings.Join(lines, "\n"), want)
-		}
-	})
 }
 
 func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string
-		o, info := newPutObserver(logTo(&lines), &Work{})
+		o, info := newPutObserver(logTo(&lines))
 		for range 100 {
 			o.logSlow(&timeline{Context: t.Context()}, info.FullMethod, time.Second, nil)
 		}
@@ -153,10 +112,10 @@ func expectReasons(t *testing.T, r *metrics.Registry, want map[string]float64) {
 
 // BenchmarkObserver measures what the metrics and the stages add to a put on the member that receives it.
 func BenchmarkObserver(b *testing.B) {
-	o, info := newPutObserver(logr.Discard(), &Work{})
+	o, info := newPutObserver(logr.Discard())
 	handle := func(ctx context.Context, _ any) (any, error) {
-		endStage(ctx, stageAdmission)
-		endStage(ctx, stageReplication)
+		EndStage(ctx, StageAdmission)
+		EndStage(ctx, StageReplication)
 		return nil, nil
 	}
 

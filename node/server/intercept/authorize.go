@@ -1,0 +1,119 @@
+package intercept
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"raftsman.dev/node/server/login"
+	"raftsman.dev/node/store/auth"
+)
+
+// Authorizer identifies the caller of every request, enforces the rule of its method, and writes the audit log.
+type Authorizer struct {
+	Users  Users
+	Logins *login.Service
+	Audit  *Audit
+}
+
+// Users provides the users and roles of a member.
+type Users interface {
+	// AuthState returns this member's current users and roles: see kv.Store.Auth.
+	AuthState() *auth.State
+	// CatchUp returns once this member has applied everything that was committed when it was called. It is not counted
+	// as a read.
+	CatchUp(ctx context.Context) error
+}
+
+// Unary is the interceptor for unary requests.
+func (a *Authorizer) Unary(
+	ctx context.Context,
+	request any,
+	info *grpc.UnaryServerInfo,
+	handle grpc.UnaryHandler,
+) (response any, err error) {
+	rule := ruleFor(info.FullMethod, request)
+	ctx, err = a.admit(ctx, rule.callers)
+	EndStage(ctx, StageAdmission)
+	if err == nil {
+		response, err = handle(ctx, request)
+	}
+	a.Audit.record(ctx, info.FullMethod, rule, request, err)
+	return response, err
+}
+
+// Stream is the interceptor for streams.
+func (a *Authorizer) Stream(
+	server any,
+	s grpc.ServerStream,
+	info *grpc.StreamServerInfo,
+	handle grpc.StreamHandler,
+) error {
+	rule := ruleFor(info.FullMethod, nil)
+	ctx, err := a.admit(s.Context(), rule.callers)
+	if err == nil {
+		err = handle(server, contextStream{s, ctx})
+	}
+	a.Audit.record(ctx, info.FullMethod, rule, nil, err)
+	return err
+}
+
+// admit returns a context with the caller, and an error if the caller is not among the allowed ones.
+func (a *Authorizer) admit(ctx context.Context, allowed callers) (context.Context, error) {
+	switch allowed {
+	case noCaller:
+		return ctx, auth.ErrDenied
+	case probes:
+		return ctx, nil
+	}
+
+	caller, err := a.identify(ctx)
+	if caller != (auth.Caller{}) {
+		ctx = WithCaller(ctx, caller)
+	}
+	if err != nil {
+		return ctx, err
+	}
+	a.chargeToCaller(ctx, caller)
+
+	switch allowed {
+	case anyCaller:
+		return ctx, nil
+	case anyUser:
+		return ctx, Authorize(ctx, a.Users, func(auth.Rights) error { return nil })
+	default:
+		return ctx, Authorize(ctx, a.Users, auth.Rights.CheckRoot)
+	}
+}
+
+// Check passes the caller's rights in a state to permits, unless authentication is disabled.
+func Check(ctx context.Context, state *auth.State, permits func(auth.Rights) error) error {
+	if !state.Enabled() {
+		return nil
+	}
+	rights, err := state.RightsOf(CallerOf(ctx))
+	if err != nil {
+		return err
+	}
+	return permits(rights)
+}
+
+// Authorize is Check on this member's current state, with ConfirmRefusal.
+func Authorize(ctx context.Context, users Users, permits func(auth.Rights) error) error {
+	return ConfirmRefusal(ctx, users, func() error { return Check(ctx, users.AuthState(), permits) })
+}
+
+// ConfirmRefusal calls try. If that refuses the caller, it catches up and calls it once more: this member may not have
+// applied a grant that another member has already acknowledged.
+func ConfirmRefusal(ctx context.Context, users Users, try func() error) error {
+	if err := try(); err == nil || !auth.IsRefusal(err) {
+		return err
+	}
+
+	err := users.CatchUp(ctx)
+	EndStage(ctx, StageReadIndex)
+	if err != nil {
+		return err
+	}
+	return try()
+}

@@ -1,0 +1,54 @@
+package intercept_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/go-logr/logr"
+	"google.golang.org/grpc"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/intercept"
+	"raftsman.dev/node/store/auth"
+)
+
+type authDisabled struct{ intercept.Users }
+
+func (authDisabled) AuthState() *auth.State { return auth.New() }
+
+// TestEveryMethodHasARule covers CVE-2026-33413.
+func TestEveryMethodHasARule(t *testing.T) {
+	server := grpc.NewServer()
+	defer server.Stop()
+	defer etcdapi.Register(server, etcdapi.Services{}, etcdapi.Limits{})()
+
+	healthpb.RegisterHealthServer(server, healthpb.UnimplementedHealthServer{})
+	unused := intercept.MethodsWithRule()
+	for service, info := range server.GetServiceInfo() {
+		for _, m := range info.Methods {
+			method := "/" + service + "/" + m.Name
+			if !unused[method] {
+				t.Errorf("%s has no rule: add one to rules.go", method)
+			}
+			delete(unused, method)
+		}
+	}
+
+	if len(unused) > 0 {
+		t.Errorf("rules for methods that are not registered: %v", unused)
+	}
+}
+
+// TestMethodWithoutRuleIsRefused covers CVE-2026-33186: a path without its first slash.
+func TestMethodWithoutRuleIsRefused(t *testing.T) {
+	a := &intercept.Authorizer{Users: authDisabled{}, Audit: intercept.NewAudit(logr.Discard())}
+	handle := func(context.Context, any) (any, error) { return nil, nil }
+	for method, want := range map[string]error{"/etcdserverpb.KV/Put": nil, "etcdserverpb.KV/Put": auth.ErrDenied} {
+		_, err := a.Unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, handle)
+		if !errors.Is(err, want) {
+			t.Errorf("%s: %v, want %v", method, err, want)
+		}
+	}
+}
