@@ -12,8 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/server/etcdapi/v3electionpb"
-	"raftsman.dev/node/server/etcdapi/v3lockpb"
+	"raftsman.dev/node/server/etcdapi/concurrency"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
@@ -67,8 +66,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	pb.RegisterWatchServer(s, &watchServer{services: services, limits: limits})
 	pb.RegisterLeaseServer(s, &leaseServer{services: services, limits: limits, leader: leader})
 	pb.RegisterAuthServer(s, &authServer{services: services})
-	v3lockpb.RegisterLockServer(s, &lockServer{kv: keys})
-	v3electionpb.RegisterElectionServer(s, &electionServer{kv: keys})
+	concurrency.Register(s, queueStore{kvServer: keys, Users: services.Auth})
 	registerUsage(s, &usageServer{services: services})
 	return leader.close
 }

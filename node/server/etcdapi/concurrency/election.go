@@ -1,4 +1,4 @@
-package etcdapi
+package concurrency
 
 import (
 	"bytes"
@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
@@ -15,7 +16,7 @@ import (
 
 type electionServer struct {
 	v3electionpb.UnimplementedElectionServer
-	kv *kvServer
+	store Store
 }
 
 // Campaign returns when the lease leads. As in etcd, the header is that of the moment at which it became a candidate.
@@ -31,13 +32,13 @@ func (s *electionServer) campaign(
 	ctx context.Context,
 	r *v3electionpb.CampaignRequest,
 ) (*v3electionpb.CampaignResponse, error) {
-	q, err := s.kv.openQueue(ctx, r.GetName())
+	q, err := openQueue(ctx, s.store, r.GetName())
 	if err != nil {
 		return nil, err
 	}
 	defer q.close()
 
-	lease, err := q.leaseOrGrant(ctx, r.GetLease(), q.keyOf)
+	lease, err := leaseOrGrant(ctx, q.store, r.GetLease(), q.keyOf)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +79,7 @@ func (s *electionServer) Proclaim(
 	}
 
 	own := ticketOf(r.GetLeader())
-	lease, err := s.kv.leaseOrGrant(ctx, r.GetLeader().GetLease(), func(int64) []byte { return own.key })
+	lease, err := leaseOrGrant(ctx, s.store, r.GetLeader().GetLease(), func(int64) []byte { return own.key })
 	if err != nil {
 		return nil, toQueueError(err)
 	}
@@ -93,7 +94,7 @@ func (s *electionServer) proclaim(
 	lease int64,
 	value []byte,
 ) (*pb.ResponseHeader, error) {
-	r, err := s.kv.Txn(ctx, &pb.TxnRequest{Compare: t.isCurrent(), Success: putOps(t.key, value, lease)})
+	r, err := s.store.Txn(ctx, &pb.TxnRequest{Compare: t.isCurrent(), Success: putOps(t.key, value, lease)})
 	if err == nil && !r.GetSucceeded() {
 		return nil, errNotElected
 	}
@@ -109,7 +110,7 @@ func (s *electionServer) Resign(
 		return nil, errNoLeaderKey
 	}
 
-	left, err := s.kv.leave(ctx, ticketOf(r.GetLeader()))
+	left, err := leave(ctx, s.store, ticketOf(r.GetLeader()))
 	return &v3electionpb.ResignResponse{Header: left.GetHeader()}, toQueueError(err)
 }
 
@@ -118,17 +119,17 @@ func (s *electionServer) Leader(
 	ctx context.Context,
 	r *v3electionpb.LeaderRequest,
 ) (out *v3electionpb.LeaderResponse, err error) {
-	q, err := s.kv.openQueue(ctx, r.GetName())
+	q, err := openQueue(ctx, s.store, r.GetName())
 	if err != nil {
 		return nil, err
 	}
 	defer q.close()
 
-	if err := q.services.awaitReadable(ctx, false); err != nil {
+	if err := q.store.AwaitReadable(ctx); err != nil {
 		return nil, err
 	}
 
-	key, _, err := q.first(ctx, func(leader *kv.KeyValue, revision kv.Revision) error {
+	key, _, err := q.first(ctx, func(leader *mvccpb.KeyValue, revision kv.Revision) error {
 		out = s.leaderResponse(leader, revision)
 		return grpclimit.Reservation(ctx).Await(ctx, len(leader.Key)+len(leader.Value))
 	})
@@ -138,25 +139,25 @@ func (s *electionServer) Leader(
 	return out, err
 }
 
-func (s *electionServer) leaderResponse(leader *kv.KeyValue, revision kv.Revision) *v3electionpb.LeaderResponse {
-	return &v3electionpb.LeaderResponse{Header: header(s.kv.services, revision), Kv: toKeyValue(leader)}
+func (s *electionServer) leaderResponse(leader *mvccpb.KeyValue, revision kv.Revision) *v3electionpb.LeaderResponse {
+	return &v3electionpb.LeaderResponse{Header: s.store.Header(revision), Kv: leader}
 }
 
 // Observe sends the current leader, and then each new leader and each new value. Like etcd's, it sends nothing while
 // there is no leader, and skips leaders that have resigned before it learns of their predecessor's end.
 func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electionpb.Election_ObserveServer) error {
 	ctx := stream.Context()
-	q, err := s.kv.openQueue(ctx, r.GetName())
+	q, err := openQueue(ctx, s.store, r.GetName())
 	if err != nil {
 		return err
 	}
 	defer q.close()
 
-	if err := q.services.awaitReadable(ctx, false); err != nil {
+	if err := q.store.AwaitReadable(ctx); err != nil {
 		return err
 	}
 
-	send := func(leader *kv.KeyValue, revision kv.Revision) error {
+	send := func(leader *mvccpb.KeyValue, revision kv.Revision) error {
 		return stream.Send(s.leaderResponse(leader, revision))
 	}
 	for {
@@ -167,7 +168,7 @@ func (s *electionServer) Observe(r *v3electionpb.LeaderRequest, stream v3electio
 }
 
 // observeLeader waits for a leader, and sends its values until its key is deleted or the queue must be read again.
-func observeLeader(ctx context.Context, q *queue, send func(*kv.KeyValue, kv.Revision) error) error {
+func observeLeader(ctx context.Context, q *queue, send func(*mvccpb.KeyValue, kv.Revision) error) error {
 	key, revision, err := q.first(ctx, send)
 	if err != nil {
 		return err
@@ -175,19 +176,19 @@ func observeLeader(ctx context.Context, q *queue, send func(*kv.KeyValue, kv.Rev
 
 	if key == nil {
 		anyPut := watch.Request{Key: q.prefix, End: q.end, Start: revision + 1, NoDelete: true}
-		err := q.follow(ctx, []watch.Request{anyPut}, func(e *kv.Event) (bool, error) {
-			key, revision = bytes.Clone(e.KV.Key), e.KV.ModRevision
-			return false, send(&e.KV, revision)
+		err := q.store.Follow(ctx, []watch.Request{anyPut}, func(e *mvccpb.Event) (bool, error) {
+			key, revision = bytes.Clone(e.Kv.Key), kv.Revision(e.Kv.ModRevision)
+			return false, send(e.Kv, revision)
 		})
 		if err != nil || key == nil {
 			return err
 		}
 	}
 
-	return q.follow(ctx, []watch.Request{{Key: key, Start: revision + 1}}, func(e *kv.Event) (bool, error) {
-		if e.Deletion() {
+	return q.store.Follow(ctx, []watch.Request{{Key: key, Start: revision + 1}}, func(e *mvccpb.Event) (bool, error) {
+		if e.Type == mvccpb.Event_DELETE {
 			return false, nil
 		}
-		return true, send(&e.KV, e.KV.ModRevision)
+		return true, send(e.Kv, kv.Revision(e.Kv.ModRevision))
 	})
 }

@@ -1,4 +1,4 @@
-package etcdapi_test
+package concurrency_test
 
 import (
 	"context"
@@ -225,8 +225,9 @@ func TestQueuePermissions(t *testing.T) {
 	denied(elections.Proclaim(cluster.User, &v3electionpb.ProclaimRequest{Leader: leader}))
 	denied(elections.Resign(cluster.User, &v3electionpb.ResignRequest{Leader: leader}))
 	denied(elections.Leader(cluster.User, &v3electionpb.LeaderRequest{Name: foreign}))
-	denied(firstResponse(cluster.User, conn, v3electionpb.Election_Observe_FullMethodName,
-		&v3electionpb.LeaderRequest{Name: foreign}))
+	observer, err := elections.Observe(cluster.User, &v3electionpb.LeaderRequest{Name: foreign})
+	nodetest.NoError(t, err)
+	denied(observer.Recv())
 
 	leases, err := pb.NewLeaseClient(conn).LeaseLeases(cluster.Root, &pb.LeaseLeasesRequest{})
 	if err != nil || len(leases.GetLeases()) != 1 {

@@ -1,4 +1,4 @@
-package etcdapi
+package concurrency
 
 import (
 	"bytes"
@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
@@ -26,8 +27,6 @@ const (
 	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
 	// and in those of its predecessor and the holder.
 	waiterKeyCopies = 5
-	// smallValueBytes is reserved to read the first key of a queue. A larger value is measured first.
-	smallValueBytes = 4 << 10
 	// withdrawTimeout bounds the deletion of the key of a call that has failed.
 	withdrawTimeout = 5 * time.Second
 )
@@ -41,7 +40,7 @@ var errTicketGone = errors.New("the key was deleted during the wait")
 //
 // A queue belongs to one call, whose memory it charges until close.
 type queue struct {
-	*kvServer
+	store       Store
 	prefix, end []byte
 	close       func()
 }
@@ -53,17 +52,17 @@ type ticket struct {
 }
 
 // openQueue returns the queue of a name, if the caller may read it. The caller must close it.
-func (s *kvServer) openQueue(ctx context.Context, name []byte) (*queue, error) {
+func openQueue(ctx context.Context, store Store, name []byte) (*queue, error) {
 	if len(name) >= limit.KeyBytes {
 		return nil, limit.ErrKeyBytes
 	}
 
 	q := &queue{
-		kvServer: s,
-		prefix:   slices.Concat(name, []byte{'/'}),
-		end:      slices.Concat(name, []byte{'/' + 1}),
+		store:  store,
+		prefix: slices.Concat(name, []byte{'/'}),
+		end:    slices.Concat(name, []byte{'/' + 1}),
 	}
-	if err := s.services.authorize(ctx, q.permitsReading); err != nil {
+	if err := intercept.Authorize(ctx, store, q.permitsReading); err != nil {
 		return nil, err
 	}
 
@@ -78,24 +77,12 @@ func (q *queue) permitsReading(r auth.Rights) error {
 
 func (q *queue) keyOf(lease int64) []byte { return fmt.Appendf(slices.Clip(q.prefix), "%x", lease) }
 
-// leaseOrGrant returns the lease of a request. For 0 it grants one, if the caller may write the key that keyOf returns
-// for it.
-func (s *kvServer) leaseOrGrant(ctx context.Context, lease int64, keyOf func(lease int64) []byte) (int64, error) {
+// leaseOrGrant returns the lease of a request. For 0 it grants one, as Store.Grant does.
+func leaseOrGrant(ctx context.Context, store Store, lease int64, keyOf func(lease int64) []byte) (int64, error) {
 	if lease != 0 {
 		return lease, nil
 	}
-	if err := s.services.Serving(); err != nil {
-		return 0, err
-	}
-
-	lease = newLeaseID()
-	permits := func(r auth.Rights) error { return r.Check(auth.Write, auth.RangeOf(keyOf(lease), nil)) }
-	if err := s.services.authorize(ctx, permits); err != nil {
-		return 0, err
-	}
-
-	_, err := s.services.propose(ctx, s.limits.grant(&kv.Lease{ID: lease, TTL: sessionTTL}))
-	return lease, err
+	return store.Grant(ctx, sessionTTL, keyOf)
 }
 
 // joined is the result of queue.join.
@@ -109,7 +96,7 @@ type joined struct {
 // join appends the key of a lease to the queue. A key that exists already keeps its place and its value.
 func (q *queue) join(ctx context.Context, lease int64, value []byte) (joined, error) {
 	key := q.keyOf(lease)
-	r, err := q.Txn(ctx, &pb.TxnRequest{
+	r, err := q.store.Txn(ctx, &pb.TxnRequest{
 		Compare: ticket{key: key}.isCurrent(),
 		Success: putOps(key, value, lease),
 		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
@@ -145,9 +132,9 @@ func putOps(key, value []byte, lease int64) []*pb.RequestOp {
 }
 
 // leave deletes the key of a ticket, unless it was created again or one of the conditions fails.
-func (s *kvServer) leave(ctx context.Context, t ticket, conditions ...*pb.Compare) (*pb.TxnResponse, error) {
+func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare) (*pb.TxnResponse, error) {
 	remove := &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: t.key}}
-	return s.Txn(ctx, &pb.TxnRequest{
+	return store.Txn(ctx, &pb.TxnRequest{
 		Compare: append(t.isCurrent(), conditions...),
 		Success: []*pb.RequestOp{{Request: remove}},
 	})
@@ -162,7 +149,7 @@ func (s *kvServer) leave(ctx context.Context, t ticket, conditions ...*pb.Compar
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	// The client was sent away, and retries elsewhere with this very key. A deletion from here could arrive seconds
 	// later, and would fail that retry. So the key stays, as it does after a crash of this member.
-	if u := q.services.Status().Unhealthy; u != nil && u.SendsClientsAway {
+	if q.store.SendsClientsAway() {
 		return
 	}
 
@@ -171,7 +158,7 @@ func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 
 	for {
 		if holder.key != nil {
-			if r, err := q.leave(ctx, own, holder.isCurrent()...); err != nil || r.GetSucceeded() {
+			if r, err := leave(ctx, q.store, own, holder.isCurrent()...); err != nil || r.GetSucceeded() {
 				return
 			}
 		}
@@ -197,7 +184,7 @@ func (q *queue) awaitFirst(ctx context.Context, own joined) (kv.Revision, error)
 			err = q.awaitDeletion(ctx, p.revision, p.previous.key, own.key)
 		}
 		if err == nil { // a member that lags may not know yet that the caller's lease has ended
-			err = q.services.awaitReadable(ctx, false)
+			err = q.store.AwaitReadable(ctx)
 		}
 		if err != nil {
 			q.withdraw(ctx, own.ticket, p.holder)
@@ -217,7 +204,7 @@ func (p place) isFirst() bool { return p.holder.key == nil }
 
 // placeOf returns the place of a ticket in the newest state. The error is errTicketGone if it has none.
 func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
-	v := q.services.View()
+	v := q.store.View()
 	defer v.Close()
 
 	p := place{revision: v.Revision()}
@@ -243,8 +230,8 @@ func (q *queue) placeOf(ctx context.Context, own ticket) (place, error) {
 
 // first passes the first key of the queue to f, with its value, unless the queue is empty. It returns the key, or nil,
 // and the revision of that state. The value is charged until f returns.
-func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) error) ([]byte, kv.Revision, error) {
-	v := q.services.View()
+func (q *queue) first(ctx context.Context, f func(*mvccpb.KeyValue, kv.Revision) error) ([]byte, kv.Revision, error) {
+	v := q.store.View()
 	defer v.Close()
 
 	var oldest ticket
@@ -257,9 +244,7 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 		return nil, v.Revision(), err
 	}
 
-	err = streamWithinBudget(ctx, v, &kv.RangeRequest{Key: oldest.key}, smallValueBytes, func(c kv.Chunk) error {
-		return f(&c.KVs[0], v.Revision())
-	})
+	err = q.store.ReadKey(ctx, v, oldest.key, func(first *mvccpb.KeyValue) error { return f(first, v.Revision()) })
 	return oldest.key, v.Revision(), err
 }
 
@@ -267,11 +252,11 @@ func (q *queue) first(ctx context.Context, f func(*kv.KeyValue, kv.Revision) err
 // memory, in each of its calls.
 func (q *queue) eachTicket(ctx context.Context, v *kv.View, f func(key []byte, created kv.Revision)) error {
 	// The view may be newer than the first check.
-	if err := intercept.Check(ctx, q.services.AuthState(), q.permitsReading); err != nil {
+	if err := intercept.Check(ctx, q.store.AuthState(), q.permitsReading); err != nil {
 		return err
 	}
 
-	slot := slotOf(ctx)
+	slot := grpclimit.Account(ctx).Slot(ctx)
 	return slot.Run(func() error { return v.EachKey(ctx, q.prefix, q.end, kv.Budget{Step: slot.Step}, f) })
 }
 
@@ -283,39 +268,5 @@ func (q *queue) awaitDeletion(ctx context.Context, after kv.Revision, keys ...[]
 	for _, key := range keys {
 		requests = append(requests, watch.Request{Key: key, Start: after + 1, NoPut: true})
 	}
-	return q.follow(ctx, requests, func(*kv.Event) (bool, error) { return false, nil })
-}
-
-// follow passes the events of new watchers to f, until that returns false or an error. It also returns nil if events
-// are compacted, or too large for the hub: the caller then reads the queue again.
-func (q *queue) follow(ctx context.Context, requests []watch.Request, f func(*kv.Event) (more bool, _ error)) error {
-	w := watchers{Stream: q.services.Watch.Stream(), services: &q.services, account: grpclimit.Account(ctx)}
-	defer w.Close()
-
-	for _, r := range requests {
-		r.Authorize = q.services.watchAuthorizer(intercept.CallerOf(ctx))
-		r.Fragment = true // no revision is too large then
-		if err := w.add(ctx, r); err != nil {
-			return err
-		}
-	}
-
-	for {
-		r, err := w.Next(ctx)
-		q.services.extendToken(ctx)
-		switch {
-		case ctx.Err() != nil:
-			return context.Cause(ctx)
-		case err != nil:
-			return err
-		case r.Canceled, r.Large != nil:
-			return r.Err
-		}
-
-		for _, e := range r.Events {
-			if more, err := f(&e.Event); !more || err != nil {
-				return err
-			}
-		}
-	}
+	return q.store.Follow(ctx, requests, func(*mvccpb.Event) (bool, error) { return false, nil })
 }

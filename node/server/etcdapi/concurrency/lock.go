@@ -1,4 +1,4 @@
-package etcdapi
+package concurrency
 
 import (
 	"context"
@@ -11,7 +11,7 @@ import (
 
 type lockServer struct {
 	v3lockpb.UnimplementedLockServer
-	kv *kvServer
+	store Store
 }
 
 // Lock returns when the lease holds the lock. It returns at once if the lease holds it already.
@@ -21,13 +21,13 @@ func (s *lockServer) Lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 }
 
 func (s *lockServer) lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lockpb.LockResponse, error) {
-	q, err := s.kv.openQueue(ctx, r.GetName())
+	q, err := openQueue(ctx, s.store, r.GetName())
 	if err != nil {
 		return nil, err
 	}
 	defer q.close()
 
-	lease, err := q.leaseOrGrant(ctx, r.GetLease(), q.keyOf)
+	lease, err := leaseOrGrant(ctx, q.store, r.GetLease(), q.keyOf)
 	if err != nil {
 		return nil, err
 	}
@@ -43,11 +43,11 @@ func (s *lockServer) lock(ctx context.Context, r *v3lockpb.LockRequest) (*v3lock
 	if err != nil {
 		return nil, err
 	}
-	return &v3lockpb.LockResponse{Header: header(s.kv.services, revision), Key: own.key}, nil
+	return &v3lockpb.LockResponse{Header: s.store.Header(revision), Key: own.key}, nil
 }
 
 // Unlock deletes the key of a lock. As in etcd, it deletes any key that the caller may write.
 func (s *lockServer) Unlock(ctx context.Context, r *v3lockpb.UnlockRequest) (*v3lockpb.UnlockResponse, error) {
-	deleted, err := s.kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.GetKey()})
+	deleted, err := s.store.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: r.GetKey()})
 	return &v3lockpb.UnlockResponse{Header: deleted.GetHeader()}, toQueueError(err)
 }

@@ -1,0 +1,91 @@
+package etcdapi
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/server/intercept"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/watch"
+)
+
+// smallValueBytes is reserved to read the first key of a queue. A larger value is measured first.
+const smallValueBytes = 4 << 10
+
+// queueStore implements concurrency.Store.
+type queueStore struct {
+	*kvServer
+	intercept.Users
+}
+
+func (s queueStore) Header(revision kv.Revision) *pb.ResponseHeader {
+	return header(s.services, revision)
+}
+
+func (s queueStore) AwaitReadable(ctx context.Context) error {
+	return s.services.awaitReadable(ctx, false)
+}
+
+func (s queueStore) View() *kv.View { return s.services.View() }
+
+func (s queueStore) SendsClientsAway() bool {
+	unhealthy := s.services.Status().Unhealthy
+	return unhealthy != nil && unhealthy.SendsClientsAway
+}
+
+func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64) []byte) (int64, error) {
+	if err := s.services.Serving(); err != nil {
+		return 0, err
+	}
+
+	lease := newLeaseID()
+	permits := func(r auth.Rights) error { return r.Check(auth.Write, auth.RangeOf(keyOf(lease), nil)) }
+	if err := s.services.authorize(ctx, permits); err != nil {
+		return 0, err
+	}
+
+	_, err := s.services.propose(ctx, s.limits.grant(&kv.Lease{ID: lease, TTL: ttl}))
+	return lease, err
+}
+
+func (s queueStore) ReadKey(ctx context.Context, v *kv.View, key []byte, f func(*mvccpb.KeyValue) error) error {
+	return streamWithinBudget(ctx, v, &kv.RangeRequest{Key: key}, smallValueBytes, func(c kv.Chunk) error {
+		return f(toKeyValue(&c.KVs[0]))
+	})
+}
+
+func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func(*mvccpb.Event) (bool, error)) error {
+	w := watchers{Stream: s.services.Watch.Stream(), services: &s.services, account: grpclimit.Account(ctx)}
+	defer w.Close()
+
+	for _, r := range requests {
+		r.Authorize = s.services.watchAuthorizer(intercept.CallerOf(ctx))
+		r.Fragment = true // no revision is too large then
+		if err := w.add(ctx, r); err != nil {
+			return err
+		}
+	}
+
+	for {
+		r, err := w.Next(ctx)
+		s.services.extendToken(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return err
+		case r.Canceled, r.Large != nil:
+			return r.Err
+		}
+
+		for _, e := range r.Events {
+			if more, err := f(toEvent(&e.Event, nil)); !more || err != nil {
+				return err
+			}
+		}
+	}
+}
