@@ -108,6 +108,8 @@ func coveredFaults() []coveredFault {
 		{"request repeated", []string{"request repeated"}}, {"serializable read", []string{"serializable read"}},
 		{"linearizable read", []string{"linearizable read"}},
 		{"compare and swap", []string{"compare-and-swap"}},
+		{"revision watched", []string{"revision watched"}},
+		{"watcher compacted", []string{"watcher compacted"}},
 		{"limit of work", []string{"write rejected: work"}},
 		{"limit of the response", []string{"write rejected: response"}},
 	}

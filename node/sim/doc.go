@@ -35,7 +35,7 @@
 //	store/lease                 runs; events call the steps of Manager.Run and Manager.Renew
 //	store/compactor             none: compactions are proposed at random (housekeeping.go)
 //	store/auth                  none: authentication stays disabled; the tests of kv cover its commands
-//	store/watch                 none: it has random tests of its own
+//	store/watch                 runs, with watchers of all keys; ticks call Hub.Step (watchers.go)
 //	store/prefixes              none: it only reads
 //
 //	replication                 the layer of the replicated log

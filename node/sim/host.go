@@ -65,6 +65,7 @@ type process struct {
 	incoming       *snapshotTransfer                   // the snapshot that it receives
 	transfers      map[raft.MemberID]*snapshotTransfer // outgoing snapshots
 	leases         *lease.Manager
+	watchers       *watchers
 	sender         *snapshot.Sender
 	receiver       *snapshot.Receiver
 	throttle       *snapshot.Throttle
@@ -297,6 +298,7 @@ func (h *host) crash() {
 	stores := h.crashBackends(h.w)
 	_ = h.sender.Close() // of a process that has ended
 	h.backend().Set()
+	h.closeWatchers()
 	err := h.store.Close()
 	if !h.damageDetected {
 		h.failOnError("close the store", err)

@@ -88,6 +88,7 @@ func (h *host) disturbClock() {
 }
 
 func (h *host) tick() {
+	h.stepWatchers()
 	if h.w.now >= h.clock.frozen {
 		// No round trips are measured here. A slow process reports up to six ticks, so that leaders yield in any state.
 		h.replica.ReportDelay(int(h.lag / (10 * millisecond)))

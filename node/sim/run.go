@@ -126,6 +126,9 @@ func (w *World) converge() {
 	if err := w.checker.checkFinalStates(w.members()); err != nil {
 		w.fail("after all faults ended: %w", err)
 	}
+	for _, h := range w.members() {
+		h.checkWatchersCatchUp()
+	}
 	w.checkNothingPending()
 }
 
@@ -314,6 +317,7 @@ func (w *World) close() {
 	for _, h := range w.runningHosts() {
 		h.replica.Stop()
 		_ = h.sender.Close()
+		h.closeWatchers()
 		h.failOnError("close the store", h.store.Close())
 	}
 }

@@ -58,6 +58,9 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 		if h.runID == runID && h.leases != nil {
 			h.stopOnError(h.applyLeaseChanges(c))
 		}
+		if h.runID == runID && h.watchers != nil {
+			h.watchers.hub.Publish(c)
+		}
 	}
 
 	h.backend().Set(h.diskFault.store)

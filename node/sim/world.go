@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/kv"
 )
 
 // Virtual time is in microseconds since the start of the run.
@@ -40,19 +41,21 @@ type World struct {
 	// emit receives the lines of the trace; it may be nil.
 	emit func(string)
 	// Faults counts the faults that occurred, by name.
-	Faults map[string]int
-	leases map[int64]*heldLease
-	failed error
+	Faults  map[string]int
+	leases  map[int64]*heldLease
+	watched map[kv.Revision][]byte // the encoded events that watchers have received
+	failed  error
 }
 
 func newWorld(seed uint64, plan FaultPlan, report func(string)) *World {
 	w := &World{
-		seed:   seed,
-		rng:    rand.New(rand.NewPCG(seed, 0x5eed)),
-		plan:   plan,
-		emit:   report,
-		Faults: map[string]int{},
-		leases: map[int64]*heldLease{},
+		seed:    seed,
+		rng:     rand.New(rand.NewPCG(seed, 0x5eed)),
+		plan:    plan,
+		emit:    report,
+		Faults:  map[string]int{},
+		leases:  map[int64]*heldLease{},
+		watched: map[kv.Revision][]byte{},
 	}
 	w.net = network{w: w, links: map[link]*linkState{}}
 	w.checker = newStateChecker(w)

@@ -129,7 +129,7 @@ func TestConcurrentWatchers(t *testing.T) {
 	defer cancel()
 
 	c := &stressTest{t: t, store: newStore(), written: make(chan struct{})}
-	c.hub = newHub(Options{
+	c.hub = NewStepped(Options{
 		History:          c.store.view,
 		Revision:         1,
 		RingBytes:        10_000,
@@ -142,7 +142,7 @@ func TestConcurrentWatchers(t *testing.T) {
 	c.hub.limits.reservedBytes = 100 // less than any event: with full queues, all are left to the senders
 	// The ticks of this test are much faster than its clients.
 	c.hub.limits.unreadTicks = math.MaxInt64
-	go c.hub.pump.run()
+	c.hub.running.Go(c.hub.pump.run)
 	var all sync.WaitGroup
 	for seed := range uint64(8) {
 		all.Go(func() {

@@ -26,6 +26,22 @@
 // A watcher in a group has received everything below the higher of its own next revision and the group's. Lower
 // revisions are skipped. A watcher can therefore join a group that is behind it without receiving events twice.
 //
+// In this example A watches from now on, B from revision 4 and C from revision 7. The store is at revision 10. "@3" is
+// a group's revision, and "C:7" a watcher that skips the revisions below 7.
+//
+//	                               synced group      catch-up group    without a group
+//	B and C are created            @10  A                              B:4  C:7  (waiting)
+//	they get one group             @10  A            @3   B  C:7
+//	it reads 4 to 6, for B         @10  A            @6   B  C
+//	11 finds A's queue full        @11               @6   B  C         A:11      (blocked)
+//	A's client reads               @11               @6   B  C         A:11      (waiting)
+//	A joins the older group        @11               @6   B  C  A:11
+//	12 arrives; it reads 7 to 12   @11               @12  B  C  A
+//	it is merged                   @11  A:13  B:13  C:13
+//
+// History was read once for all three. A has received 11 late, but neither 7 to 10 again, nor will any of them receive
+// 12 again from the synced group. Hub.CheckInvariants lists what holds between two iterations of the pump.
+//
 // # Bounds
 //
 // The ring holds at most Options.RingBytes. It is empty while the member has no watchers; a new watcher with an old

@@ -383,7 +383,7 @@ func (r *groupRead) flush() {
 			w.progressDue = 0
 		default:
 			r.group.remove(w)
-			w.next = r.revision
+			w.next = r.revision // the group has kept its position so far
 			r.pump.markBehind(w)
 		}
 		w.batch, w.large = nil, nil

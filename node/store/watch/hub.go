@@ -115,9 +115,9 @@ type Hub struct {
 		tick      time.Time // the newest one that the pump has not processed
 		closed    bool
 	}
-	notify  chan struct{} // wakes the pump
-	done    chan struct{} // closed to stop the pump
-	stopped chan struct{} // closed when the pump has stopped
+	notify  chan struct{}  // wakes the pump
+	done    chan struct{}  // closed to stop the pump
+	running sync.WaitGroup // the pump's goroutine
 
 	watchers atomic.Int64
 	behind   atomic.Int64
@@ -132,19 +132,19 @@ type Hub struct {
 
 // New starts a hub. It must be closed.
 func New(o Options) *Hub {
-	h := newHub(o)
-	go h.pump.run()
+	h := NewStepped(o)
+	h.running.Go(h.pump.run)
 	return h
 }
 
-func newHub(o Options) *Hub {
+// NewStepped is New without a goroutine, for simulations. The hub delivers events only during calls of Step.
+func NewStepped(o Options) *Hub {
 	o.setDefaults()
 	h := &Hub{
-		opts:    o,
-		limits:  defaultLimits(),
-		notify:  make(chan struct{}, 1),
-		done:    make(chan struct{}),
-		stopped: make(chan struct{}),
+		opts:   o,
+		limits: defaultLimits(),
+		notify: make(chan struct{}, 1),
+		done:   make(chan struct{}),
 	}
 
 	h.mu.ring.max = o.RingBytes
@@ -152,6 +152,9 @@ func newHub(o Options) *Hub {
 	h.pump.hub, h.pump.synced = h, &watcherGroup{revision: o.Revision}
 	return h
 }
+
+// Step runs one iteration of the pump of a hub from NewStepped. It reports whether the pump has made progress.
+func (h *Hub) Step() bool { return h.pump.iterate() }
 
 // Publish publishes the changes of a batch. The applier calls it after each batch, in order, once the store shows the
 // batch, before the batch's proposers receive their results, and before GC. Publish never waits for a watcher.
@@ -210,7 +213,7 @@ func (h *Hub) Close() {
 		close(h.done)
 	}
 
-	<-h.stopped
+	h.running.Wait()
 	h.closeKept(0)
 }
 

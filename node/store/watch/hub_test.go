@@ -25,7 +25,7 @@ type fixture struct {
 func newFixture(t *testing.T, o Options) *fixture {
 	b := &fixture{T: t, store: newStore()}
 	o.History, o.Revision = b.store.view, 1
-	b.hub = newHub(o)
+	b.hub = NewStepped(o)
 	b.stream = b.hub.Stream()
 	return b
 }
@@ -33,7 +33,7 @@ func newFixture(t *testing.T, o Options) *fixture {
 func (b *fixture) runUntilIdle() {
 	b.Helper()
 	for range 10_000 {
-		if !b.hub.pump.turn() {
+		if !b.hub.Step() {
 			return
 		}
 	}
@@ -286,7 +286,7 @@ func TestRepeatedProgressRequests(t *testing.T) {
 	for i := range rounds {
 		b.write(put(2, "a"))
 		b.stream.Progress()
-		b.hub.pump.turn()
+		b.hub.Step()
 		for {
 			r, ok, err := b.stream.take()
 			if err != nil {
@@ -461,14 +461,14 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	b.runUntilIdle()
 	b.hub.limits = limits{events: 1, bytes: 1, lookups: 1, catchUpGroups: 1}
 	b.watch(Request{Key: key(1), Start: 2})
-	b.hub.pump.turn()
+	b.hub.Step()
 	near := b.hub.Stream()
 	if _, err := near.Watch(context.Background(), Request{Key: key(1), Start: 1000}); err != nil {
 		t.Fatal(err)
 	}
 
 	for range 20 {
-		b.hub.pump.turn()
+		b.hub.Step()
 	}
 
 	if n := len(near.mu.items); n != 2 {
@@ -494,14 +494,14 @@ func TestRecentWatcherWithoutRing(t *testing.T) {
 	for range 20 {
 		b.watch(Request{Key: key(1), Start: 2})
 	}
-	b.hub.pump.turn()
+	b.hub.Step()
 
 	near := b.hub.Stream()
 	if _, err := near.Watch(t.Context(), Request{Key: key(1), Start: 1000}); err != nil {
 		t.Fatal(err)
 	}
 	for range 20 {
-		b.hub.pump.turn()
+		b.hub.Step()
 	}
 
 	if s := b.hub.Stats(); s.Behind != 20 || len(near.mu.items) != 2 {
@@ -515,7 +515,7 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 	holds := func(want bool) {
 		t.Helper()
 		b.write(put(1, "a"))
-		b.hub.pump.turn()
+		b.hub.Step()
 		if s := b.hub.Stats(); s.RingBytes > 0 != want {
 			t.Errorf("%d watchers, and the ring has %d bytes", s.Watchers, s.RingBytes)
 		}
@@ -530,7 +530,7 @@ func TestRingIsEmptyWithoutWatchers(t *testing.T) {
 	}
 
 	b.stream.Close()
-	b.hub.pump.turn()
+	b.hub.Step()
 	holds(false)
 }
 
@@ -557,7 +557,7 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	}
 
 	turns := 0
-	for b.hub.pump.turn() {
+	for b.hub.Step() {
 		turns++
 		if turns > 2*revisions/4 {
 			t.Fatalf("%d turns of 4 revisions for %d revisions, and %d watchers are still behind",
@@ -595,7 +595,7 @@ func TestPreviousVersionLookupsPerTurn(t *testing.T) {
 
 		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
 		before, turns := 0, 0
-		for b.hub.pump.turn() {
+		for b.hub.Step() {
 			turns++
 			after := b.store.lookups()
 			if after-before > seeks {
@@ -643,7 +643,7 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 			b.write(put(1, "b"))
 		}
 
-		b.hub.pump.turn()
+		b.hub.Step()
 		next, answers := kv.Revision(2), 0
 		for range 100 {
 			r, ok, err := b.stream.take()
@@ -664,7 +664,7 @@ func TestCatchUpGroupOvertakesSyncedGroup(t *testing.T) {
 			if synced := b.hub.pump.synced.revision; answers == 1 && synced >= next {
 				t.Fatalf("budget %d: the synced group is at %d and was not overtaken at %d", budget, synced, next)
 			}
-			if !b.hub.pump.turn() && !ok {
+			if !b.hub.Step() && !ok {
 				break
 			}
 		}

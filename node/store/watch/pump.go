@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"raftsman.dev/node/invariants"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -13,7 +14,7 @@ type pump struct {
 	hub              *Hub
 	compacted        kv.Revision // the store's compact revision at the start of the turn
 	synced           *watcherGroup
-	catchUpGroups    []*watcherGroup // none is empty
+	catchUpGroups    []*watcherGroup // an empty one stays until it is next in the rotation
 	rotation         int
 	waiting          []*watcher    // watchers without a group
 	assignNeeded     bool          // assignGroups has to run: waiting has changed, or a catch-up group has ended
@@ -23,9 +24,8 @@ type pump struct {
 }
 
 func (p *pump) run() {
-	defer close(p.hub.stopped)
 	for {
-		if p.turn() {
+		if p.iterate() {
 			wake(p.hub.notify)
 		}
 		select {
@@ -36,9 +36,9 @@ func (p *pump) run() {
 	}
 }
 
-// turn does a bounded amount of work, the newest events first. It reports whether it made progress: if not, there is
-// nothing to do until the pump is woken.
-func (p *pump) turn() bool {
+// iterate does a bounded amount of work, the newest events first. It reports whether it made progress: if not, there
+// is nothing to do until the pump is woken.
+func (p *pump) iterate() bool {
 	p.hub.mu.Lock()
 	commands := p.hub.mu.commands
 	now := p.hub.mu.tick
@@ -67,6 +67,9 @@ func (p *pump) turn() bool {
 	}
 	p.releaseHistory()
 
+	if p.hub.watchers.Load() <= maxCheckedWatchers {
+		invariants.Check(p.hub.CheckInvariants)
+	}
 	return moved
 }
 
@@ -272,7 +275,7 @@ func (p *pump) advanceCatchUpGroup() bool {
 	p.catchUpGroups = slices.Delete(p.catchUpGroups, i, i+1)
 	p.assignNeeded = len(p.waiting) > 0
 	for _, w := range g.members.items {
-		w.next = g.next(w)
+		w.next = g.next(w) // g may have overtaken the synced group, which must not repeat the revisions in between
 		p.markCaughtUp(w)
 		p.synced.add(w)
 	}

@@ -41,7 +41,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 		total:     map[string]int{},
 	}
 
-	w.hub = newHub(Options{
+	w.hub = NewStepped(Options{
 		History:          w.store.view,
 		Revision:         1,
 		RingBytes:        1 + rng.IntN(4000),
@@ -201,7 +201,10 @@ func (w *world) step() {
 	case n < 40:
 		w.publish()
 	case n < 65:
-		w.hub.pump.turn()
+		w.hub.Step()
+		if err := w.hub.CheckInvariants(); err != nil {
+			w.t.Fatal(err)
+		}
 		w.replaceEnded()
 	case n < 80:
 		w.client().read(w.t, 1+w.rng.IntN(8))
@@ -248,7 +251,7 @@ func (w *world) runUntilIdle() {
 			w.t.Fatal("the hub still has work after 1,000,000 turns")
 		}
 		if more {
-			more = w.hub.pump.turn()
+			more = w.hub.Step()
 		}
 
 		read = false

@@ -1,0 +1,119 @@
+package watch
+
+import (
+	"errors"
+	"fmt"
+)
+
+// maxCheckedWatchers is up to how many watchers a build with invariants checks them after each iteration. A check
+// visits every watcher, so tests with 100,000 of them would not end.
+const maxCheckedWatchers = 256
+
+// CheckInvariants returns an error unless all of these hold. It must be called between two iterations of the pump, on
+// the pump's goroutine.
+//
+//  1. A watcher that the pump has started is in exactly one place: in a group, waiting for a group, or blocked by its
+//     stream. In none it would never receive another event, and in two it would receive events twice.
+//  2. Such a watcher counts as behind unless it is in the synced group. Compacted history is kept for that count.
+//  3. A member of a group is in the index for its filters, or postponed. It is postponed if it must skip the group's
+//     next revision, because matching an event does not compare revisions.
+//  4. No member holds events that are not queued: a group stops only at the end of a revision.
+//  5. A blocked watcher will resume: its stream has a response for the client to take, or has notified the pump.
+//  6. A waiting watcher will get a group: an assignment is due, or follows the end of a catch-up group.
+//  7. The ring is empty, or ends at the published revision. Otherwise the next batch would leave a gap in it.
+func (h *Hub) CheckInvariants() error {
+	p := &h.pump
+	places := map[*watcher]int{}
+
+	for _, g := range append([]*watcherGroup{p.synced}, p.catchUpGroups...) {
+		for _, w := range g.members.items {
+			places[w]++
+			if err := g.checkMember(w); err != nil {
+				return fmt.Errorf("watcher %d in the group at revision %d: %w", w.ID, g.revision, err)
+			}
+		}
+	}
+
+	for _, w := range p.waiting {
+		places[w]++
+	}
+	if len(p.waiting) > 0 && !p.assignNeeded && len(p.catchUpGroups) == 0 {
+		return fmt.Errorf("%d watchers wait for a group, but no assignment will follow", len(p.waiting))
+	}
+
+	for _, s := range h.streams() {
+		if err := s.checkWatchers(places); err != nil {
+			return err
+		}
+	}
+	return h.checkRing()
+}
+
+func (g *watcherGroup) checkMember(w *watcher) error {
+	postponed := w.slot < len(g.later) && g.later[w.slot] == w
+	indexed := g.indexOf(w).contains(w)
+
+	switch {
+	case w.removed || w.group != g:
+		return errors.New("it has left the group")
+	case indexed == postponed:
+		return fmt.Errorf("indexed: %v, postponed: %v", indexed, postponed)
+	case indexed && w.next > g.revision+1:
+		return fmt.Errorf("it is indexed, but must skip the revisions below %d", w.next)
+	case len(w.batch) > 0 || w.large != nil:
+		return errors.New("it holds events that are not queued")
+	}
+	return nil
+}
+
+func (x *index) contains(w *watcher) bool {
+	var b *bucket
+	if w.single {
+		b = x.keys[w.key]
+	} else if n := x.ranges.find(w.key, w.end); n != nil {
+		b = &n.bucket
+	}
+	return b != nil && w.slot < len(b.watchers) && b.watchers[w.slot] == w
+}
+
+// checkWatchers checks the watchers of a stream. places counts how often each is in a group or waits for one.
+func (s *Stream) checkWatchers(places map[*watcher]int) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for _, w := range s.mu.blocked.items {
+		places[w]++
+		if len(s.mu.items) == 0 && !s.mu.resumeRequested {
+			return fmt.Errorf("watcher %d is blocked by an empty queue", w.ID)
+		}
+	}
+
+	s.hub.mu.Lock()
+	hasCommands := len(s.hub.mu.commands) > 0
+	s.hub.mu.Unlock()
+
+	for _, w := range s.mu.watchers {
+		awaitsStart := hasCommands && places[w] == 0 && !w.behind
+		synced := w.group == s.hub.pump.synced
+
+		switch {
+		case w.ended || awaitsStart:
+		case places[w] != 1:
+			return fmt.Errorf("watcher %d is in %d places", w.ID, places[w])
+		case w.behind == synced:
+			return fmt.Errorf("watcher %d: behind: %v, in the synced group: %v", w.ID, w.behind, synced)
+		}
+	}
+	return nil
+}
+
+func (h *Hub) checkRing() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	spans := h.mu.ring.spans
+	if n := len(spans); n > 0 && spans[n-1].last != h.mu.revision {
+		return fmt.Errorf("the ring ends at revision %d, but %d is published", spans[n-1].last, h.mu.revision)
+	}
+	return nil
+}

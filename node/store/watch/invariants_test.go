@@ -1,0 +1,32 @@
+package watch
+
+import (
+	"strings"
+	"testing"
+)
+
+// TestViolationsAreFound breaks each invariant in a hub that has one synced watcher.
+func TestViolationsAreFound(t *testing.T) {
+	for want, violate := range map[string]func(h *Hub, w *watcher){
+		"in 0 places":    func(h *Hub, w *watcher) { h.pump.synced.remove(w) },
+		"in 2 places":    func(h *Hub, w *watcher) { h.pump.addWaiting(w) },
+		"behind: true":   func(h *Hub, w *watcher) { h.pump.markBehind(w) },
+		"has left":       func(_ *Hub, w *watcher) { w.removed = true },
+		"indexed: false": func(_ *Hub, w *watcher) { w.NoPut = true },
+		"must skip":      func(_ *Hub, w *watcher) { w.next = 9 },
+		"not queued":     func(_ *Hub, w *watcher) { w.leaveToSender() },
+		"an empty queue": func(_ *Hub, w *watcher) { w.stream.mu.blocked.add(w) },
+		"no assignment":  func(h *Hub, w *watcher) { h.pump.waiting = []*watcher{w} },
+		"the ring ends":  func(h *Hub, _ *watcher) { h.mu.revision++ },
+	} {
+		b := newFixture(t, Options{})
+		id := b.watch(Request{Key: key(1)})
+		b.write(put(1, "a"))
+		b.responses()
+
+		violate(b.hub, b.stream.mu.watchers[id])
+		if err := b.hub.CheckInvariants(); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want an error with %q", err, want)
+		}
+	}
+}
