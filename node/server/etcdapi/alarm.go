@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -17,11 +16,6 @@ import (
 // There are two kinds. A client's alarm is replicated, and lasts until a client deactivates it. The alarm NOSPACE for
 // low disk space follows measurements: it is listed under this member's ID, and a deactivation has no effect on it.
 func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
-	if r.GetAction() != pb.AlarmRequest_GET { // see ruleFor
-		if err := s.services.authorize(ctx, auth.Rights.CheckRoot); err != nil {
-			return nil, err
-		}
-	}
 	if err := s.services.CatchUp(ctx); err != nil {
 		return nil, err
 	}

@@ -25,8 +25,7 @@ func (n needs) metBy(v *health.Verdict) bool {
 	return n == needsNothing || (n == needsLeader && v.ReachesLeader)
 }
 
-// needsOf returns the needs of a call. request is nil for a stream. A request that is not decoded yet, because it is
-// large or compressed, does not count as serializable.
+// needsOf returns the needs of a call. request is nil for a stream.
 func needsOf(method string, request any) needs {
 	switch method {
 	case pb.KV_Range_FullMethodName:

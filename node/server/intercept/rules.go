@@ -97,15 +97,7 @@ var rules = map[string]rule{
 // ruleFor returns the rule of a call. request is nil for a stream.
 func ruleFor(method string, request any) rule {
 	r, ok := request.(*pb.AlarmRequest)
-	if !ok || method != pb.Maintenance_Alarm_FullMethodName {
-		return rules[method]
-	}
-
-	decoded := len(r.ProtoReflect().GetUnknown()) == 0 // grpclimit may decode the action later
-	switch {
-	case !decoded:
-		return rule{anyUser, audited} // the handler requires root for a change
-	case r.GetAction() == pb.AlarmRequest_GET:
+	if ok && method == pb.Maintenance_Alarm_FullMethodName && r.GetAction() == pb.AlarmRequest_GET {
 		return rule{anyUser, notAudited}
 	}
 	return rules[method]

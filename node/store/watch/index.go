@@ -1,13 +1,13 @@
 package watch
 
-import "math/bits"
+import "math/rand/v2"
 
 // index finds the watchers of a key: a map holds the watchers of single keys, a tree those of ranges. The zero index is
 // empty.
 type index struct {
 	keys   map[string]*bucket
 	ranges *node
-	seed   uint64
+	random rand.PCG // for the priorities of nodes; the same sequence in every run
 }
 
 // bucket holds the watchers of one key or of one range. Each watcher stores its position in the slice.
@@ -44,7 +44,7 @@ func (x *index) add(w *watcher) {
 
 	n := x.ranges.find(w.key, w.end)
 	if n == nil {
-		n = &node{key: w.key, end: w.end, priority: x.randomPriority()}
+		n = &node{key: w.key, end: w.end, priority: x.random.Uint64()}
 		x.ranges = x.ranges.insert(n)
 	}
 
@@ -71,16 +71,6 @@ func (x *index) match(key []byte, f func(*watcher)) {
 		}
 	}
 	x.ranges.match(key, f)
-}
-
-// randomPriority returns the priority of a new tree node: evenly distributed, and the same in every run. The generator
-// is splitmix64.
-func (x *index) randomPriority() uint64 {
-	x.seed += 0x9e3779b97f4a7c15
-	z := x.seed
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return bits.RotateLeft64(z^z>>31, 17)
 }
 
 // node is a range [key, end) in a treap: ordered by key and end, a heap by priority. An empty end means no upper bound.

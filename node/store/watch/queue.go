@@ -21,7 +21,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if w.ended || s.mu.err != nil || s.cancelIfDeniedLocked(w) {
+	if w.ended || s.cancelIfDeniedLocked(w) {
 		return true
 	}
 
@@ -91,7 +91,7 @@ func (s *Stream) unreadBytes() int {
 func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.ended || s.mu.err != nil || s.mu.bytes > 0 || w.lastProgress >= s.mu.first {
+	if w.ended || s.mu.bytes > 0 || w.lastProgress >= s.mu.first {
 		return false
 	}
 	s.pushLocked(item{Response: Response{ID: w.ID, Revision: revision, Request: &w.Request}})
