@@ -344,7 +344,7 @@ func (m *Member) newWatchHub() *watch.Hub {
 		RingBytes:        m.cfg.Sizes.RecentBytes,
 		QueueBytes:       m.servers.admission.MaxEventBytes(),
 		MessageBytes:     m.servers.admission.MaxResponseBytes(),
-		Quota:            m.servers.admission,
+		Memory:           m.servers.admission,
 		ProgressInterval: m.cfg.WatchProgressInterval,
 		Rand:             newRand(),
 	})

@@ -52,7 +52,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 }
 
 // checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own
-// name resolve to this member (DNS rebinding), and its GET requests then look like those of any other client.
+// name resolve to this member (DNS rebinding), and its GET requests then look like any other client's.
 func checkBrowser(r *http.Request, hosts []string) error {
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
 		return fmt.Errorf("web pages must not call the admin port: %w", err)

@@ -85,10 +85,10 @@ func TestScansAreBounded(t *testing.T) {
 	}
 }
 
-// TestRangesAreBounded: a range that needs more memory than the quota allows is rejected, and its memory is released.
+// TestRangesAreBounded: a range that needs more than the request memory is rejected, and its memory is released.
 // The same range succeeds as a stream.
 func TestRangesAreBounded(t *testing.T) {
-	cluster := nodetest.StartCluster(t, withQuota(2<<20), "a")
+	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
 	kv := cluster.KV("a")
 	ctx := nodetest.Context(t)
 	for i := range 100 {

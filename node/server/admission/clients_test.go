@@ -90,7 +90,7 @@ func TestConnectionsOfAnAPIServer(t *testing.T) {
 	nodetest.Put(t, cluster.KV("a"), "large", strings.Repeat("x", 1<<20))
 }
 
-// TestLargeWritesWait: writes that fit in the quota, but not in the log's queue together, all succeed.
+// TestLargeWritesWait: writes that fit in the request memory, but not in the log's queue together, all succeed.
 func TestLargeWritesWait(t *testing.T) {
 	t.Parallel()
 	kv := nodetest.StartCluster(t, withMemory(config.MinMemory), "a").KV("a")
@@ -110,7 +110,7 @@ func TestLargeWritesWait(t *testing.T) {
 // TestNoRoomForJSON: a body that finds no room gets the error after which clients retry.
 func TestNoRoomForJSON(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, withQuota(2<<20), "a")
+	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
 	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
 
 	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, `{"compare":[`+strings.Repeat(`{},`, 20_000)+`{}]}`)
@@ -207,7 +207,7 @@ func TestRequestBeyondMemory(t *testing.T) {
 // for, root connects with a certificate or a password, and another user keeps its connection.
 func TestFloodOfConnections(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartAuthCluster(t, withQuota(2<<20), "a")
+	cluster := nodetest.StartAuthCluster(t, withRequestMemory(2<<20), "a")
 	certificateOf := cluster.RequireCertificates()
 	dial := func(config *tls.Config) *grpc.ClientConn {
 		address := cluster.Member("a").ClientAddress()
@@ -224,7 +224,7 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 
 	// Like etcdctl with --user, this connection has only the certificate that the flood uses.
-	withPassword := dial(certificateOf("stranger"))
+	withPassword := dial(certificateOf("unknown"))
 	leases, err := pb.NewLeaseClient(withPassword).LeaseKeepAlive(login(t, withPassword, "u"))
 	nodetest.NoError(t, err)
 	renew := func() {
@@ -235,14 +235,14 @@ func TestFloodOfConnections(t *testing.T) {
 	}
 	renew()
 
-	flood("stranger")
+	flood("unknown")
 	renew()
 
-	for _, next := range []string{"stranger", "u"} {
+	for _, next := range []string{"unknown", "u"} {
 		flood(next)
 		nodetest.Put(t, pb.NewKVClient(dial(certificateOf("root"))), "repaired", "yes")
 
-		conn := dial(certificateOf("stranger"))
+		conn := dial(certificateOf("unknown"))
 		_, err := pb.NewKVClient(conn).Put(login(t, conn, "root"), &pb.PutRequest{Key: []byte("repaired")})
 		nodetest.NoError(t, err)
 	}
@@ -257,7 +257,7 @@ func login(t *testing.T, conn *grpc.ClientConn, user string) context.Context {
 	return metadata.AppendToOutgoingContext(t.Context(), "token", r.Token)
 }
 
-func withQuota(bytes int64) func(*node.Config) {
+func withRequestMemory(bytes int64) func(*node.Config) {
 	return func(cfg *node.Config) {
 		cfg.Sizes = config.SizesFor(1 << 30)
 		cfg.Sizes.ClientBytes = bytes

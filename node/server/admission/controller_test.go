@@ -118,7 +118,7 @@ func TestLargeRequestDisplacesNoSmallerShare(t *testing.T) {
 // TestSharesOfConnections: the same as TestSharesOfMemory for the number of connections. Only root and callers without
 // a user displace their own, beginning with the oldest.
 func TestSharesOfConnections(t *testing.T) {
-	const places = 90
+	const slots = 90
 	for _, test := range []struct {
 		first, second fair.User
 		kept          int // by the first one
@@ -127,27 +127,27 @@ func TestSharesOfConnections(t *testing.T) {
 		{alice, root, 18},
 		{anonymous, alice, 18},
 		{alice, anonymous, 85},
-		{alice, alice, places},
+		{alice, alice, slots},
 		{anonymous, anonymous, 0},
 		{root, root, 0},
 	} {
-		q := newController(limit, places)
+		q := newController(limit, slots)
 		var first []*Account
-		for range places {
+		for range slots {
 			first = append(first, open(t, q, test.first))
 		}
-		for range places {
+		for range slots {
 			_, _ = q.Open(test.second, func() {})
 		}
 
 		for i, a := range first {
-			if want := i < places-test.kept; a.isClosed() != want {
+			if want := i < slots-test.kept; a.isClosed() != want {
 				t.Fatalf("connection %d of %v is displaced by %v: %v, want %v",
 					i, test.first, test.second, a.isClosed(), want)
 			}
 		}
-		if q.Used() != places*ConnectionBytes {
-			t.Errorf("%d connections are charged, want %d", q.Used()/ConnectionBytes, places)
+		if q.Used() != slots*ConnectionBytes {
+			t.Errorf("%d connections are charged, want %d", q.Used()/ConnectionBytes, slots)
 		}
 	}
 }
@@ -211,8 +211,8 @@ func respond(ctx context.Context, r *Reservation, bytes int) error {
 	return r.Build(ctx, parts)
 }
 
-// TestResponsesTakeTurns: responses that fill the memory together when each is partly built all succeed.
-func TestResponsesTakeTurns(t *testing.T) {
+// TestResponsesWaitForEachOther: responses that fill the memory together when each is partly built all succeed.
+func TestResponsesWaitForEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 100)
 		var all sync.WaitGroup
@@ -227,7 +227,7 @@ func TestResponsesTakeTurns(t *testing.T) {
 
 		all.Wait()
 		if q.Used() != 20*ConnectionBytes {
-			t.Errorf("%d bytes are used, want those of 20 connections", q.Used())
+			t.Errorf("%d bytes are used, want the bytes of 20 connections", q.Used())
 		}
 	})
 }

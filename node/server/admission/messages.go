@@ -58,7 +58,7 @@ func (b *messageBody) Read(p []byte) (n int, err error) {
 // gRPC stream. It returns when the stream's handler has received that: gRPC would buffer any number of them.
 //
 // The message is charged like a request's body, but only until then, so a WebSocket may stay open for any time. The
-// error is ErrFull, or that of message, send or the context.
+// error is ErrFull, or comes from message, send or the context.
 func (r *Relay) ForwardMessage(ctx context.Context, message io.Reader, send func([]byte) error) error {
 	defer r.releasePart(&r.bodyBytes, math.MaxInt64)
 

@@ -64,8 +64,8 @@ type Reservation struct {
 }
 
 // Build builds a response whose size is not known. build calls reserve before it allocates each part, and returns the
-// error of reserve without having changed anything. It is then called again with more room. The error is that of build
-// or of Await.
+// error of reserve without having changed anything. It is then called again with more room. The error comes from build
+// or Await.
 func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes int) error) error) error {
 	for {
 		needed := 0

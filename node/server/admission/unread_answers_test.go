@@ -29,7 +29,7 @@ type slowClient struct {
 	times   int
 }
 
-// TestUnreadAnswers: responses that clients do not read use no more memory than the quota allows, for every kind of
+// TestUnreadAnswers: responses that clients do not read use no more than the request memory, for every kind of
 // request. Other clients are served meanwhile.
 func TestUnreadAnswers(t *testing.T) {
 	t.Parallel()
@@ -182,7 +182,7 @@ func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
 	nodetest.NoError(t, err)
 }
 
-// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more memory than the quota allows
+// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more than the request memory
 // either.
 func TestClientMemoryOverJSON(t *testing.T) {
 	t.Parallel()
@@ -251,8 +251,8 @@ func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
 	}
 }
 
-// TestUnreadAnswersThatGrew: responses stay within the quota even if they are larger than when their memory was
-// reserved.
+// TestUnreadAnswersThatGrew: responses stay within the request memory even if they are larger than when their memory
+// was reserved.
 func TestUnreadAnswersThatGrew(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)

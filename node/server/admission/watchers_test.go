@@ -10,11 +10,12 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestWatchersAreCharged: a watcher counts towards the quota even with a short key, until it ends for whatever reason.
+// TestWatchersAreCharged: a watcher counts towards the request memory even with a short key, until it ends for whatever
+// reason.
 func TestWatchersAreCharged(t *testing.T) {
 	t.Parallel()
-	const quotaBytes = 8 << 20
-	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
+	const memoryBytes = 8 << 20
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
 	client := cluster.KV("a")
 	nodetest.Put(t, client, "k", "v")
 	if _, err := client.Compact(nodetest.Context(t), &pb.CompactionRequest{Revision: 2}); err != nil {
@@ -46,18 +47,18 @@ func TestWatchersAreCharged(t *testing.T) {
 
 	const measuredBytes = 400 // of one watcher
 	for n := 0; !create(&pb.WatchCreateRequest{Key: []byte("k")}, 1).Canceled; n++ {
-		if n*measuredBytes > quotaBytes {
+		if n*measuredBytes > memoryBytes {
 			t.Fatalf("%d watchers were created", n)
 		}
 	}
 }
 
-// TestWatchedKeys: the keys of a watcher count towards the quota until the watcher is canceled or its stream ends. A
-// watcher whose keys exceed the quota is rejected.
+// TestWatchedKeys: the keys of a watcher count towards the request memory until the watcher is canceled or its stream
+// ends. A watcher whose keys exceed the request memory is rejected.
 func TestWatchedKeys(t *testing.T) {
 	t.Parallel()
-	const quotaBytes = 16 << 20
-	cluster := nodetest.StartCluster(t, withQuota(quotaBytes), "a")
+	const memoryBytes = 16 << 20
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
 	used := func() int64 { return int64(cluster.Metric("a", "raftsman_request_memory_bytes")) }
 	ctx, cancel := context.WithCancel(nodetest.Context(t))
 	defer cancel()
@@ -81,7 +82,7 @@ func TestWatchedKeys(t *testing.T) {
 
 	for ; !answer.Canceled; answer = send(create) {
 		created++
-		if created<<20 > quotaBytes {
+		if created<<20 > memoryBytes {
 			t.Fatalf("%d watchers with keys of 1 MiB were created", created)
 		}
 	}

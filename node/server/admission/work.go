@@ -80,7 +80,7 @@ func (s *Slot) Release() {
 	}
 }
 
-// Run runs work between Step and Release. The error is that of Step or of work.
+// Run runs work between Step and Release. The error comes from Step or work.
 func (s *Slot) Run(work func() error) error {
 	defer s.Release()
 	if err := s.Step(); err != nil {

@@ -17,9 +17,9 @@ import (
 const (
 	// DirMember is a TLS directory for all members.
 	DirMember = "member"
-	// DirOperator holds the CredentialFiles for the admin port, and DirClient those of the user root.
+	// DirOperator holds the CredentialFiles for the admin port, and DirClient the files for the user root.
 	DirOperator, DirClient = "operator", "client"
-	// DirRoots holds both roots with their keys. Members do not need them.
+	// DirRoots holds both CAs with their keys. Members do not need them.
 	DirRoots = "roots"
 )
 
@@ -32,7 +32,7 @@ func CredentialFiles(dir string) Files {
 	}
 }
 
-// Create makes a new directory with two roots and all certificates of a cluster whose members run at the hosts. It
+// Create makes a new directory with two CAs and all certificates of a cluster whose members run at the hosts. It
 // never overwrites: if the directory exists, the error matches os.ErrExist. Other errors name an invalid flag, or come
 // from the file system.
 func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
@@ -71,15 +71,15 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 // issueAll returns the files of Create, by their paths below its directory.
 func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Duration) (contents, error) {
 	all := contents{}
-	roots := map[string]*pki.CA{}
+	cas := map[string]*pki.CA{}
 	for _, name := range []string{"member", "client"} {
-		root, err := pki.NewCA("raftsman "+name+" root", now, lifetime)
+		ca, err := pki.NewCA("raftsman "+name+" root", now, lifetime)
 		if err != nil {
 			return nil, err
 		}
-		roots[name] = root
-		all[filepath.Join(DirRoots, name+".crt")] = root.Cert
-		all[filepath.Join(DirRoots, name+".key")] = root.Key
+		cas[name] = ca
+		all[filepath.Join(DirRoots, name+".crt")] = ca.Cert
+		all[filepath.Join(DirRoots, name+".key")] = ca.Key
 	}
 
 	member := pki.Leaf{
@@ -99,22 +99,22 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 
 	holders := []struct {
 		files Files
-		root  *pki.CA
+		ca    *pki.CA
 		leaf  pki.Leaf
 	}{
-		{Options{Dir: DirMember}.Files(Peer), roots["member"], member},
-		{Options{Dir: DirMember}.Files(Client), roots["client"], server},
-		{CredentialFiles(DirOperator), roots["member"], operator},
-		{CredentialFiles(DirClient), roots["client"], client},
+		{Options{Dir: DirMember}.Files(Peer), cas["member"], member},
+		{Options{Dir: DirMember}.Files(Client), cas["client"], server},
+		{CredentialFiles(DirOperator), cas["member"], operator},
+		{CredentialFiles(DirClient), cas["client"], client},
 	}
 	for _, h := range holders {
-		pair, err := h.root.Issue(h.leaf, now, lifetime)
+		pair, err := h.ca.Issue(h.leaf, now, lifetime)
 		if err != nil {
 			return nil, err
 		}
 		all[h.files.Cert] = pair.Cert
 		all[h.files.Key] = pair.Key
-		all[h.files.CA] = h.root.Cert
+		all[h.files.CA] = h.ca.Cert
 	}
 	return all, nil
 }
@@ -150,11 +150,11 @@ func OperatorConfig(f Files) (*tls.Config, error) {
 		return nil, err
 	}
 
-	roots, err := pki.ParseCertificates(text)
+	cas, err := pki.ParseCertificates(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.CA, err)
 	}
 
 	id, _ := pki.IdentityOf(pair.Leaf) // without one, no member is accepted
-	return pki.DialConfig(id.Cluster, pair, roots, time.Now), nil
+	return pki.DialConfig(id.Cluster, pair, cas, time.Now), nil
 }

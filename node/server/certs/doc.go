@@ -1,16 +1,16 @@
 // Package certs secures the four ports of a member. Keeper is the only constructor of TLS settings: it performs the
-// handshakes of accepted connections, dials peers, and reloads certificates, roots and the client mode. Package pki
+// handshakes of accepted connections, dials peers, and reloads certificates, CAs and the client mode. Package pki
 // defines identities and modes.
 //
 // # Who may connect in mode Require
 //
 //	peer     a member of this cluster
 //	admin    an operator of this cluster
-//	client   the holder of a certificate of a client root, unless it names a member or an operator
+//	client   the holder of a certificate of a client CA, unless it names a member or an operator
 //	metrics  the same; also TLS clients without a certificate, because the kubelet's probes have none
 //	         (see Keeper.MayMonitor)
 //
-// Without an operator (Options.OrdinaryPeers), a certificate of a member root that names no identity is a member's, if
+// Without an operator (Options.OrdinaryPeers), a certificate of a member CA that names no identity is a member's, if
 // it allows both server and client authentication. A member that has such a certificate itself accepts them on its
 // admin port too.
 //
@@ -18,7 +18,7 @@
 //
 // The name of the cluster is that in the member's own certificate. In mode Allow, the client and metrics ports also
 // accept plain text: the first byte shows which of the two a client uses. TLS sessions are not resumed, so every
-// handshake is checked against the current roots.
+// handshake is checked against the current CAs.
 //
 // # Two server certificates
 //
@@ -33,8 +33,8 @@
 // reads agree. Unusable files are reported, and the previous ones stay in use. An expired certificate is usable: the
 // member must keep running to load its replacement.
 //
-// A reload closes the connections that the new mode forbids, and peer and admin connections whose root is no longer
+// A reload closes the connections that the new mode forbids, and peer and admin connections whose CA is no longer
 // trusted. Clients with a certificate stay connected unless it is revoked, by a revocation list or by pki.Grants, so
-// that a new root interrupts no request; their permissions are checked for every request. The expiry of a certificate
+// that a new CA interrupts no request; their permissions are checked for every request. The expiry of a certificate
 // closes no connection.
 package certs

@@ -63,7 +63,7 @@ func (p Port) role() pki.Role {
 type Files struct {
 	// Cert holds the certificate, followed by its intermediate certificates; Key holds its private key.
 	Cert, Key string
-	// CA holds the roots for the other side's certificate. The client port may omit it: its clients then need no
+	// CA holds the CAs for the other side's certificate. The client port may omit it: its clients then need no
 	// certificate.
 	CA string
 }
@@ -75,7 +75,7 @@ func (f Files) Enabled() bool { return f.Cert != "" }
 type Options struct {
 	// Dir is a TLS directory with the files of pki.Files, for all ports.
 	Dir string
-	// The files of Admin default to those of Peer. The metrics port uses those of Client.
+	// The files of Admin default to Peer's. The metrics port uses Client's.
 	Peer, Admin, Client Files
 	// OrdinaryPeers lets a certificate that names no pki.Identity stand for a member, as in etcd.
 	OrdinaryPeers bool
@@ -85,7 +85,7 @@ type Options struct {
 	PlainMetrics bool
 	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
 	MinVersion TLSVersion
-	// ClientCRL is a file with revocation lists for the certificates of clients. It replaces that of Dir.
+	// ClientCRL is a file with revocation lists for the certificates of clients. It replaces the file in Dir.
 	ClientCRL string
 }
 
@@ -113,7 +113,7 @@ func (o Options) Validate() error {
 	}
 	if o.ClientCRL != "" && o.Files(Client).CA == "" {
 		return errors.New("--client-crl-file is given without --trusted-ca-file or --tls-dir: " +
-			"name the roots of clients, or the port does not ask for their certificates")
+			"name the CAs of clients, or the port does not ask for their certificates")
 	}
 	if o.PeerNames.isSet() && !o.Files(Peer).Enabled() {
 		return errors.New("--peer-cert-allowed-cn and --peer-cert-allowed-hostname need TLS between the members: " +
@@ -195,7 +195,7 @@ func (o Options) read() (contents, error) {
 	return all, nil
 }
 
-// readPort adds the certificate, the key and the roots of a port.
+// readPort adds the certificate, the key and the CAs of a port.
 func (o Options) readPort(all contents, port Port) error {
 	f := o.Files(port)
 	files := []struct {

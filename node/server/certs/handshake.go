@@ -76,7 +76,7 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 }
 
 // DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
-// plain text. The error is that of the TCP connection or of the TLS handshake.
+// plain text. The error comes from the TCP connection or the TLS handshake.
 func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
 	// An address may be outdated, so TCP gets little time. Once a machine has answered, TLS may take what ctx allows.
 	dialer := net.Dialer{Timeout: 2 * time.Second, KeepAlive: 5 * time.Second}
@@ -96,7 +96,7 @@ func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error)
 
 	dialed := net.Conn(c)
 	if c.secure {
-		config := pki.DialConfig(p.cluster, p.pair, p.roots, k.now)
+		config := pki.DialConfig(p.cluster, p.pair, p.cas, k.now)
 		config.VerifyConnection = p.server.VerifyConnection // the same rule in both directions
 		dialed, err = k.completeTLS(ctx, c, tls.Client(c, config), p)
 	} else {
@@ -148,7 +148,7 @@ type conn struct {
 
 	secure    bool
 	chain     []*x509.Certificate   // of the other side
-	verified  [][]*x509.Certificate // from a client's certificate to its roots
+	verified  [][]*x509.Certificate // from a client's certificate to its CAs
 	since     time.Time             // when the chain was verified
 	protocols []string
 }

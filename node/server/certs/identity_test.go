@@ -44,8 +44,8 @@ func helloOf(m, to *nodetest.Member, kind byte) []byte {
 	return append(b, peerChecksum(b)...)
 }
 
-// recollectionOf returns the recollection of a member that has seen nothing of the receiver.
-func recollectionOf(m *nodetest.Member) []byte {
+// peerRecordOf returns the peer record of a member that has seen nothing of the receiver.
+func peerRecordOf(m *nodetest.Member) []byte {
 	b := make([]byte, 49)
 	binary.LittleEndian.PutUint64(b, m.PeerIdentity().RunID)
 	return append(b, peerChecksum(b)...)
@@ -94,23 +94,23 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(cluster.WithTLS, "a")
 	for _, x := range []struct {
-		leaf            pki.Leaf
-		root, otherRoot *nodetest.Authority
-		ports           []string
+		leaf        pki.Leaf
+		ca, otherCA *nodetest.Authority
+		ports       []string
 	}{
 		{nodetest.MemberLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"peer"}},
 		{nodetest.OperatorLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"admin"}},
 		{nodetest.ClientLeaf(), cluster.ClientCA, cluster.MemberCA, []string{"client", "metrics"}},
 	} {
 		who := x.leaf.CommonName
-		old := x.root.Presenting(x.leaf)
+		old := x.ca.Presenting(x.leaf)
 		old.MaxVersion = tls.VersionTLS12
-		wantPorts(t, cluster, who, x.root.Presenting(x.leaf), x.ports...)
+		wantPorts(t, cluster, who, x.ca.Presenting(x.leaf), x.ports...)
 		wantPorts(t, cluster, who+" with TLS 1.2", old)
-		wantPorts(t, cluster, "expired "+who, x.root.Expired().Presenting(x.leaf))
-		wantPorts(t, cluster, who+" of the cluster's other root", x.otherRoot.Presenting(x.leaf))
-		wantPorts(t, cluster, who+" of a foreign root with the same name",
-			nodetest.NewAuthority(t, x.root.Certificate.Subject.CommonName).Presenting(x.leaf))
+		wantPorts(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
+		wantPorts(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
+		wantPorts(t, cluster, who+" of a foreign CA with the same name",
+			nodetest.NewAuthority(t, x.ca.Certificate.Subject.CommonName).Presenting(x.leaf))
 	}
 
 	wantPorts(t, cluster, "member of another cluster",
@@ -124,13 +124,13 @@ func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
 // TestOrdinaryPeerCertificates: members with certificates as for etcd form a cluster, and accept only their like.
 func TestOrdinaryPeerCertificates(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
-	root := cluster.MemberCA
+	ca := cluster.MemberCA
 	leaf := func(name, host string) pki.Leaf {
 		return pki.Leaf{CommonName: name, Hosts: []string{host}, Server: true, Client: true}
 	}
 	cluster.Bootstrap(func(cfg *node.Config) {
-		cert, key := root.Sign(leaf(cfg.Name, "peer.example"))
-		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, root)
+		cert, key := ca.Sign(leaf(cfg.Name, "peer.example"))
+		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, ca)
 		cfg.PeerNames.CommonNames = []string{"a", "b"}
 		cfg.PeerNames.Hosts = []string{"peer.example"}
 
@@ -146,14 +146,14 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	onlyServer := peer
 	onlyServer.Client = false
 
-	wantPorts(t, cluster, "peer", root.Presenting(peer), "peer", "admin")
+	wantPorts(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
 	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
-	wantPorts(t, cluster, "expired peer", root.Expired().Presenting(peer))
+	wantPorts(t, cluster, "expired peer", ca.Expired().Presenting(peer))
 	wantPorts(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
-	wantPorts(t, cluster, "client of the peer CA", root.Presenting(onlyClient))
-	wantPorts(t, cluster, "server of the peer CA", root.Presenting(onlyServer))
-	wantPorts(t, cluster, "another name", root.Presenting(leaf("c", "peer.example")))
-	wantPorts(t, cluster, "another host", root.Presenting(leaf("b", "other.example")))
+	wantPorts(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
+	wantPorts(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
+	wantPorts(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
+	wantPorts(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
 
 	cluster.Stop("a")
 	cfg := cluster.Config("a")
@@ -191,7 +191,7 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.Identity.Boot)) // msgpack
 	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
-	forged := slices.Concat(helloOf(sender, target, 1), recollectionOf(sender), header,
+	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
 		peerChecksum(header, body), body)
 
 	for who, config := range map[string]*tls.Config{
@@ -314,27 +314,27 @@ func TestTLSNeverFallsBackToPlainText(t *testing.T) {
 	}
 }
 
-// TestPortsServeDuringFlood: all ports serve their users while strangers hold more connections than the ports have
-// places.
+// TestPortsServeDuringFlood: all ports serve their users while unauthenticated clients hold more connections than the
+// ports have slots.
 func TestPortsServeDuringFlood(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cluster.WithTLS(cfg)
 		cfg.Default()
-		cfg.Sizes.ClientBytes = 1 << 20 // 16 places
+		cfg.Sizes.ClientBytes = 1 << 20 // 16 slots
 	}, "a")
 	m := cluster.Member("a")
 	d, err := listen.ProcessDescriptors()
 	nodetest.NoError(t, err)
 
-	for address, places := range map[string]int{
+	for address, slots := range map[string]int{
 		m.ClientAddress():  16,
 		m.PeerAddress():    d.Peer,
 		m.AdminAddress():   d.Admin,
 		m.MetricsAddress(): d.Metrics,
 	} {
-		for range 5 * places { // waiting for their deadlines would exceed nodetest.Timeout
+		for range 5 * slots { // waiting for their deadlines would exceed nodetest.Timeout
 			_, _ = nodetest.DialFrom(t, "127.0.0.2", address).Write([]byte{0x16}) // begins a TLS handshake
 		}
 	}

@@ -156,7 +156,7 @@ func TestSingleFiles(t *testing.T) {
 
 	must(f.connect(Admin, other.as(DirOperator)))
 	if _, err := f.connect(Admin, f.as(DirOperator)); err == nil {
-		t.Error("the admin port trusts the peer's roots beside its own")
+		t.Error("the admin port trusts the peer's CAs beside its own")
 	}
 
 	old := f.as(DirClient)
@@ -198,7 +198,7 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 	}
 }
 
-// TestReloadDuringHandshake: a client cannot keep a removed root valid by delaying its handshake.
+// TestReloadDuringHandshake: a client cannot keep a removed CA valid by delaying its handshake.
 func TestReloadDuringHandshake(t *testing.T) {
 	f, other := newFixture(t), newFixture(t)
 	slow := f.as(DirMember)
@@ -209,16 +209,16 @@ func TestReloadDuringHandshake(t *testing.T) {
 	if _, err := f.connect(Peer, slow); err == nil {
 		t.Error("accepted")
 	}
-	f.wantLogged("no valid member root", 1)
+	f.wantLogged("no valid member CA", 1)
 }
 
 // TestDialPeerVerifies: a member does not talk to a server that is not a member of its cluster.
 func TestDialPeerVerifies(t *testing.T) {
 	f := newFixture(t)
 	for name, config := range map[string]*tls.Config{
-		"member":       f.as(DirMember),
-		"operator":     f.as(DirOperator),
-		"another root": newFixture(t).as(DirMember),
+		"member":     f.as(DirMember),
+		"operator":   f.as(DirOperator),
+		"another CA": newFixture(t).as(DirMember),
 	} {
 		l := must(tls.Listen("tcp", "127.0.0.1:0", config))
 		defer l.Close()
@@ -349,9 +349,9 @@ func TestCreate(t *testing.T) {
 // TestFallbackCertificate: a client gets the fallback only for a name that this has and the server certificate lacks.
 func TestFallbackCertificate(t *testing.T) {
 	f := newFixture(t)
-	root := must(pki.NewCA("company", f.clock, time.Hour))
+	ca := must(pki.NewCA("company", f.clock, time.Hour))
 	issue := func(name, certFile, keyFile string, hosts ...string) {
-		pair := must(root.Issue(pki.Leaf{CommonName: name, Hosts: hosts, Server: true}, f.clock, time.Hour))
+		pair := must(ca.Issue(pki.Leaf{CommonName: name, Hosts: hosts, Server: true}, f.clock, time.Hour))
 		f.update(keyFile, string(pair.Key))
 		f.update(certFile, string(pair.Cert))
 	}

@@ -39,7 +39,7 @@ func (k *Keeper) RegisterMetrics(r *metrics.Registry) {
 		func(s Stats) (float64, bool) { return s.CertificateLifetime.Seconds(), s.CertificateLifetime > 0 })
 	byPort("raftsman_tls_root_expiry_timestamp_seconds", metrics.TypeGauge,
 		"When the last of the roots that the port trusts expires, in Unix time.",
-		func(s Stats) (float64, bool) { return timestamp(s.RootExpiry) })
+		func(s Stats) (float64, bool) { return timestamp(s.CAExpiry) })
 }
 
 func timestamp(t time.Time) (seconds float64, exists bool) { return float64(t.Unix()), !t.IsZero() }

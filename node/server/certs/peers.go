@@ -47,7 +47,7 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 	if p.ordinary {
 		want.Cluster = cmp.Or(p.cluster, id.Cluster)
 	}
-	if err := pki.Verify(chain, p.roots, at, want); err != nil || p.port != Peer {
+	if err := pki.Verify(chain, p.cas, at, want); err != nil || p.port != Peer {
 		return err
 	}
 	return p.names.check(chain[0])
@@ -57,7 +57,7 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 // so it needs both usages. This keeps out the usual certificates of clients if one CA signs for all.
 func (p *policy) verifyOrdinary(chain []*x509.Certificate, at time.Time) error {
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		if err := pki.VerifyChain(chain, p.roots, at, usage); err != nil {
+		if err := pki.VerifyChain(chain, p.cas, at, usage); err != nil {
 			return fmt.Errorf("a member needs a certificate of the peer CA for server and client authentication: %w",
 				err)
 		}
@@ -67,6 +67,6 @@ func (p *policy) verifyOrdinary(chain []*x509.Certificate, at time.Time) error {
 
 // mayAdmitClientsOf reports whether only the usages of a certificate keep a client from the peer port.
 func (p *policy) mayAdmitClientsOf(client *policy) bool {
-	isShared := func(root *x509.Certificate) bool { return slices.ContainsFunc(client.roots, root.Equal) }
-	return p.ordinary && !p.names.isSet() && slices.ContainsFunc(p.roots, isShared)
+	isShared := func(ca *x509.Certificate) bool { return slices.ContainsFunc(client.cas, ca.Equal) }
+	return p.ordinary && !p.names.isSet() && slices.ContainsFunc(p.cas, isShared)
 }

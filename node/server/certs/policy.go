@@ -18,9 +18,9 @@ type policy struct {
 	mode pki.Mode // ModeDisable for a port without a certificate
 
 	pair    tls.Certificate
-	chain   []*x509.Certificate // that of pair
+	chain   []*x509.Certificate // parsed from pair
 	cluster string              // named in pair, if any; only on the peer and admin ports
-	roots   []*x509.Certificate
+	cas     []*x509.Certificate
 	revoked pki.Revoked // only on the client and metrics ports
 	grants  pki.Grants  // likewise
 	server  *tls.Config
@@ -52,8 +52,8 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	}
 
 	if f.CA != "" {
-		if p.roots, err = pki.ParseCertificates(c[f.CA]); err != nil {
-			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted roots",
+		if p.cas, err = pki.ParseCertificates(c[f.CA]); err != nil {
+			return nil, fmt.Errorf("%s: %w: use the PEM certificates of the trusted CAs",
 				o.describe(port, CAFile, f.CA), err)
 		}
 	}
@@ -91,7 +91,7 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 	return p, nil
 }
 
-// revoked returns the revoked certificates of clients: those of --client-crl-file, or else of the TLS directory.
+// revoked returns the revoked certificates of clients: from --client-crl-file, or else from the TLS directory.
 func (o Options) revoked(c contents) (pki.Revoked, error) {
 	flag, path := "--client-crl-file", o.ClientCRL
 	if path == "" {
@@ -178,8 +178,8 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 	case p.port.role() != "":
 		c.ClientAuth = tls.RequireAnyClientCert // VerifyConnection verifies it
 		c.VerifyConnection = func(s tls.ConnectionState) error { return p.verifyRole(s.PeerCertificates, now()) }
-	case p.roots != nil:
-		c.ClientCAs = pki.NewPool(p.roots)
+	case p.cas != nil:
+		c.ClientCAs = pki.NewPool(p.cas)
 		c.ClientAuth = tls.VerifyClientCertIfGiven
 		c.VerifyConnection = func(s tls.ConnectionState) error {
 			return errors.Join(rejectMembers(s), p.revoked.Check(s.PeerCertificates), p.checkGrants(s.VerifiedChains))
@@ -192,9 +192,9 @@ func (p *policy) serverConfig(now func() time.Time) *tls.Config {
 	return c
 }
 
-func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.roots != nil }
+func (p *policy) needsCertificate() bool { return p.mode == pki.ModeRequire && p.cas != nil }
 
-// rejectMembers keeps the roles apart even if one root signs for both members and clients.
+// rejectMembers keeps the roles apart even if one CA signs for both members and clients.
 func rejectMembers(s tls.ConnectionState) error {
 	if len(s.PeerCertificates) > 0 {
 		if id, ok := pki.IdentityOf(s.PeerCertificates[0]); ok {
@@ -223,7 +223,7 @@ func (p *policy) recheck(c *conn) error {
 	return errors.Join(p.revoked.Check(c.chain), p.checkGrants(c.verified))
 }
 
-// checkGrants returns an error if the operator has revoked the certificate of some verified chains, or their roots.
+// checkGrants returns an error if the operator has revoked the certificate of some verified chains, or their CAs.
 func (p *policy) checkGrants(chains [][]*x509.Certificate) (err error) {
 	for _, chain := range chains {
 		if err = p.grants.Check(chain); err == nil {
@@ -248,8 +248,8 @@ func (p *policy) warning(now time.Time) string {
 			p.chain[0].NotBefore.Format(time.RFC3339))
 	case p.port != Peer:
 		return ""
-	case pki.VerifyChain(p.chain, p.roots, now, x509.ExtKeyUsageAny) != nil:
-		return "no valid member root has signed the certificate: members with the same roots reject it"
+	case pki.VerifyChain(p.chain, p.cas, now, x509.ExtKeyUsageAny) != nil:
+		return "no valid member CA has signed the certificate: members with the same CAs reject it"
 	}
 
 	if err := p.verifyRole(p.chain, now); err != nil {

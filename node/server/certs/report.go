@@ -85,10 +85,10 @@ type Stats struct {
 	// Plain and Anonymous count the open connections without TLS, and those with TLS but without a client certificate.
 	Plain, Anonymous int
 	FailedHandshakes uint64
-	// CertificateExpiry is that of the port's own certificate, RootExpiry that of the trusted root that expires last.
+	// CertificateExpiry is when the port's own certificate expires, CAExpiry when the last trusted CA does.
 	// They are zero if there is none.
-	CertificateExpiry, RootExpiry time.Time
-	CertificateLifetime           time.Duration
+	CertificateExpiry, CAExpiry time.Time
+	CertificateLifetime         time.Duration
 }
 
 // Stats returns the metrics of a port.
@@ -99,9 +99,9 @@ func (k *Keeper) Stats(port Port) (s Stats) {
 		s.CertificateLifetime = p.chain[0].NotAfter.Sub(p.chain[0].NotBefore)
 	}
 
-	for _, root := range p.roots {
-		if root.NotAfter.After(s.RootExpiry) {
-			s.RootExpiry = root.NotAfter
+	for _, ca := range p.cas {
+		if ca.NotAfter.After(s.CAExpiry) {
+			s.CAExpiry = ca.NotAfter
 		}
 	}
 
@@ -128,8 +128,8 @@ type failures struct {
 	logged time.Time
 }
 
-// reportFailure counts and logs a failed handshake. Strangers can cause it, so the rate and the length of the lines are
-// limited.
+// reportFailure counts and logs a failed handshake. Unauthenticated clients can cause it, so the rate and the length of
+// the lines are limited.
 func (k *Keeper) reportFailure(c *conn, err error) {
 	if errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
 		return // this member has ended the handshake

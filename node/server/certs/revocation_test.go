@@ -26,9 +26,9 @@ import (
 // revocationList returns a list in DER that revokes the certificates of clients.
 func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config) []byte {
 	t.Helper()
-	root, err := tls.X509KeyPair(a.Cert, a.Key)
+	ca, err := tls.X509KeyPair(a.Cert, a.Key)
 	nodetest.NoError(t, err)
-	root.Leaf.KeyUsage |= x509.KeyUsageCRLSign
+	ca.Leaf.KeyUsage |= x509.KeyUsageCRLSign
 
 	list := &x509.RevocationList{Number: big.NewInt(1), NextUpdate: time.Now()}
 	for _, client := range clients {
@@ -37,7 +37,7 @@ func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config)
 		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
 	}
 
-	der, err := x509.CreateRevocationList(rand.Reader, list, root.Leaf, root.PrivateKey.(crypto.Signer))
+	der, err := x509.CreateRevocationList(rand.Reader, list, ca.Leaf, ca.PrivateKey.(crypto.Signer))
 	nodetest.NoError(t, err)
 	return der
 }
@@ -128,7 +128,7 @@ func TestRevocationInDirectory(t *testing.T) {
 	})
 }
 
-// TestGrants: the end of a grant and the withdrawal of a root reject new connections and close open ones. Other
+// TestGrants: the end of a grant and the withdrawal of a CA reject new connections and close open ones. Other
 // certificates of the same user keep working.
 func TestGrants(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
@@ -180,10 +180,10 @@ func TestGrants(t *testing.T) {
 	}
 }
 
-func TestRevocationNeedsRoots(t *testing.T) {
+func TestRevocationNeedsCAs(t *testing.T) {
 	cfg := nodetest.NewCluster(t).NewConfig("a")
 	cfg.ClientCRL = "clients.crl"
 	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--trusted-ca-file") {
-		t.Errorf("a list without roots: %v", err)
+		t.Errorf("a list without CAs: %v", err)
 	}
 }

@@ -153,8 +153,8 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	wantScheme(t, cluster, encrypted, "http")
 }
 
-// TestNewRootsNeedNoRestart: both roots are replaced without a failed request (etcd-io/etcd#11555).
-func TestNewRootsNeedNoRestart(t *testing.T) {
+// TestNewCAsNeedNoRestart: both CAs are replaced without a failed request (etcd-io/etcd#11555).
+func TestNewCAsNeedNoRestart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	members := nodetest.NewAuthority(t, "members")

@@ -11,7 +11,7 @@ const (
 	TLS13 TLSVersion = "TLS1.3"
 )
 
-// cipherSuites are those of TLS 1.2 with forward secrecy and authenticated encryption. Go's default also has CBC.
+// cipherSuites are the suites of TLS 1.2 with forward secrecy and authenticated encryption. Go's default also has CBC.
 var cipherSuites = []uint16{
 	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
 	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,

@@ -12,7 +12,7 @@ import (
 )
 
 // TestOfferedProtocols: whatever a client offers besides h2, it can open more streams than the HTTP server allows, and
-// its certificate identifies it. So does that of an HTTP/2 client of the JSON gateway.
+// its certificate identifies it. So does the certificate of an HTTP/2 client of the JSON gateway.
 func TestOfferedProtocols(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	certificateOf := cluster.RequireCertificates()

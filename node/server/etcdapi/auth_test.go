@@ -24,7 +24,7 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestAuthIsOff: the Auth service responds like that of an etcd with disabled authentication. Clients with a configured
+// TestAuthIsOff: the Auth service responds like an etcd with disabled authentication. Clients with a configured
 // user depend on it, because they authenticate first.
 func TestAuthIsOff(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")

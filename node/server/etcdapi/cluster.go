@@ -144,7 +144,7 @@ func changeMembers[R any](ctx context.Context, s *clusterServer, change memberCh
 	return response, err
 }
 
-// memberAt returns the member whose peer address is that of one of the URLs.
+// memberAt returns the member whose peer address matches one of the URLs.
 func memberAt(all raft.Membership, peerURLs []string) (raft.Member, bool) {
 	for _, peerURL := range peerURLs {
 		parsed, err := url.Parse(peerURL)

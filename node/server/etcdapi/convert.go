@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// The functions below validate requests and convert them to those of the store. Their errors are etcd's.
+// The functions below validate requests and convert them to the store's types. Their errors are etcd's.
 
 func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
 	_, orderExists := pb.RangeRequest_SortOrder_name[int32(r.GetSortOrder())]

@@ -128,7 +128,7 @@ func TestUnimplemented(t *testing.T) {
 	}
 }
 
-// TestRevisions: headers, revisions and metadata of keys are those of etcd.
+// TestRevisions: headers, revisions and metadata of keys are the same as in etcd.
 func TestRevisions(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	client := cluster.KV("a")

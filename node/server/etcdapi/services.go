@@ -41,8 +41,8 @@ type Status struct {
 	Unhealthy              *admin.Unhealthy // nil if this member is healthy
 }
 
-// Services are the parts of a member that answer clients. All methods are safe for concurrent use. Errors are those
-// of package outcome and package kv, and the context's.
+// Services are the parts of a member that answer clients. All methods are safe for concurrent use. Errors come from
+// the packages outcome and kv, or from the context.
 type Services struct {
 	Member
 	KV
@@ -122,7 +122,7 @@ type Auth interface {
 // Leases serves leases. TTLs are in seconds.
 type Leases interface {
 	// Renew restarts the time to live of leases and returns their granted TTLs, 0 for one that does not exist. With an
-	// error it returns those of the first leases. Only the leader can serve it (ErrNotLeader).
+	// error it returns the TTLs of the first leases. Only the leader can serve it (ErrNotLeader).
 	Renew(ctx context.Context, ids []int64) (ttls []int64, err error)
 	// TimeLeft returns the granted and the remaining TTL, or kv.ErrLeaseNotFound. Only the leader can serve it.
 	TimeLeft(ctx context.Context, id int64) (granted, remaining int64, err error)

@@ -74,15 +74,15 @@ func newServer(options ...grpc.ServerOption) *grpc.Server {
 	return s
 }
 
-// issue creates a certificate for 127.0.0.1 and for clients, and a pool with its root.
+// issue creates a certificate for 127.0.0.1 and for clients, and a pool with its CA.
 func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
-	root, err := pki.NewCA("root of "+name, time.Now(), time.Hour)
+	ca, err := pki.NewCA("root of "+name, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	pair, err := root.Issue(pki.Leaf{CommonName: name, Hosts: []string{"127.0.0.1"}, Server: true, Client: true},
+	pair, err := ca.Issue(pki.Leaf{CommonName: name, Hosts: []string{"127.0.0.1"}, Server: true, Client: true},
 		time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func issue(t *testing.T, name string) (tls.Certificate, *x509.CertPool) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return certificate, pki.NewPool([]*x509.Certificate{root.Certificate})
+	return certificate, pki.NewPool([]*x509.Certificate{ca.Certificate})
 }
 
 // A service sees the certificate and the address of the HTTP caller. The request cannot replace them.

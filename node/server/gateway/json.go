@@ -170,10 +170,10 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// pieceBytes is how much of a response a client must read within Options.WriteTimeout.
-const pieceBytes = 256 << 10
+// chunkBytes is how much of a response a client must read within Options.WriteTimeout.
+const chunkBytes = 256 << 10
 
-// deadlineWriter sets a deadline for each piece that is written.
+// deadlineWriter sets a deadline for each chunk that is written.
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout time.Duration
@@ -188,12 +188,12 @@ func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Dura
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
 	w.relay.EndEncoding()
 	w.written = true
-	for piece := range slices.Chunk(b, pieceBytes) {
+	for chunk := range slices.Chunk(b, chunkBytes) {
 		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 			return written, err
 		}
 
-		n, err := w.ResponseWriter.Write(piece)
+		n, err := w.ResponseWriter.Write(chunk)
 		written += n
 		if err != nil {
 			return written, err

@@ -163,8 +163,8 @@ func (s *socket) write(field string, value any) error {
 		return err
 	}
 
-	pieces := time.Duration(1 + len(text)/pieceBytes)
-	if err := s.conn.SetWriteDeadline(time.Now().Add(pieces * s.WriteTimeout)); err != nil {
+	chunks := time.Duration(1 + len(text)/chunkBytes)
+	if err := s.conn.SetWriteDeadline(time.Now().Add(chunks * s.WriteTimeout)); err != nil {
 		return err
 	}
 	return s.conn.WriteMessage(websocket.TextMessage, text)

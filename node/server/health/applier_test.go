@@ -15,7 +15,7 @@ func TestSlowApplier(t *testing.T) {
 		applier runner.ApplierStatus
 		live    bool
 	}{
-		"a short turn":          {runner.ApplierStatus{Busy: time.Second, Stalled: time.Second}, true},
+		"a short iteration":     {runner.ApplierStatus{Busy: time.Second, Stalled: time.Second}, true},
 		"a long deletion":       {runner.ApplierStatus{Busy: long, Stalled: time.Second}, true},
 		"stuck":                 {runner.ApplierStatus{Busy: long, Stalled: long}, false},
 		"stuck after a restart": {runner.ApplierStatus{Busy: long, Stalled: long, Replaying: true}, true},

@@ -100,7 +100,7 @@ func (a *assessor) recordWait(o observation) time.Duration {
 		a.uncommitted = 0
 	}
 
-	// A slow commit alone may be that of a large entry. If reads stop too, it shows when the fault began: behind a link
+	// A slow commit alone may be due to a large entry. If reads stop too, it shows when the fault began: behind a link
 	// that drops only large packets, a leader's writes fail seconds before its reads.
 	wait := max(o.read, o.logWrite)
 	if o.confirmation >= a.period {

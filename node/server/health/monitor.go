@@ -19,7 +19,7 @@ import (
 // Verdict returns the result of the last check of the member's health.
 func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
 
-// Monitor checks the member's health until ctx ends, and logs its faults and those of its peers. It passes each
+// Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. It passes each
 // verdict to checked, which must not block.
 func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func(*Verdict)) {
 	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}

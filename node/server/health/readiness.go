@@ -217,8 +217,8 @@ func (r *Readiness) Member(v Versions) Member {
 func (r *Readiness) checkLive(context.Context) error { return checkProgress(r.runner.Status()) }
 
 // checkProgress fails if the main loop or the applier makes no progress. All members apply the same entries, so one
-// entry must not make them restart again and again: a turn that writes may take any time, and so may an entry that was
-// in the log at the start, because the restart has not helped then.
+// entry must not make them restart again and again: an iteration that writes may take any time, and so may an entry
+// that was in the log at the start, because the restart has not helped then.
 func checkProgress(status *runner.Status) error {
 	if stalled := time.Since(status.LastTick); stalled > stuckAfter {
 		return fmt.Errorf("the main loop has made no progress for %v", stalled)

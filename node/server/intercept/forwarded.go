@@ -26,7 +26,7 @@ func FromMember(ctx context.Context) bool {
 	return ok && p.AuthInfo == memberInfo{}
 }
 
-// memberCredentials mark connections as those of members. The peer port has authenticated them already.
+// memberCredentials mark connections as coming from members. The peer port has authenticated them already.
 type memberCredentials struct {
 	credentials.TransportCredentials
 }

@@ -129,7 +129,7 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 	return response, g.finishCall(ctx, err)
 }
 
-// finishCall is Finish for the error of a handler. It logs that of a limit.
+// finishCall is Finish for the error of a handler. It logs an exceeded limit.
 func (g *Guard) finishCall(ctx context.Context, err error) error {
 	if account := grpclimit.Account(ctx); err != nil && account != nil && exceedsLimit(err) {
 		err = account.Refuse(err)

@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/metrics"
 )
 
-// Observer counts and times the calls of a gRPC server, and logs the slow ones. Its interceptors must precede those of
-// the Guard, so that they see the status that the client receives.
+// Observer counts and times the calls of a gRPC server, and logs the slow ones. Its interceptors must precede the
+// Guard's, so that they see the status that the client receives.
 type Observer struct {
 	log      logr.Logger
 	work     func() Work

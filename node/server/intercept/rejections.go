@@ -50,7 +50,7 @@ func rejectionReasons() []reason {
 	}
 }
 
-// exceedsLimit reports whether an error is that of a limit outside package admission, which logs its own.
+// exceedsLimit reports whether an error comes from a limit outside package admission, which logs its own.
 func exceedsLimit(err error) bool {
 	return errors.As(err, new(limit.Error)) ||
 		anyOf(outcome.ErrBusy, watch.ErrUnread, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps)(err)

@@ -21,15 +21,16 @@ const maxHandshakeBytes = 32 << 10
 var errLargeHandshake = errors.New("the handshake is larger than 32 KiB")
 
 // Handshake prepares an accepted connection, and returns the connection that the server uses. If trusted is false, the
-// connection is served, but remains a stranger.
+// connection is served, but remains untrusted.
 type Handshake func(raw net.Conn) (_ net.Conn, trusted bool, _ error)
 
 // Options configure a port.
 type Options struct {
 	// MaxConnections is how many connections may be open at the same time. One more for each address may wait.
 	MaxConnections int
-	// StrangerBytes bounds the bytes that all open strangers together have sent. Values below 128 KiB mean 128 KiB.
-	StrangerBytes int
+	// UntrustedBytes bounds the bytes that all open untrusted connections together have sent. Values below 128 KiB mean
+	// 128 KiB.
+	UntrustedBytes int
 	// Idle is how long a connection must have been idle before it may be closed in favor of a waiting one.
 	Idle time.Duration
 	// Handshake runs for each connection, in a goroutine of its own. The connection is closed if it fails or takes
@@ -41,9 +42,9 @@ type Options struct {
 // Listener is a TCP listener with a limit on its open connections. It returns them after their handshake.
 type Listener struct {
 	sockets []net.Listener // one for each address
-	waiting sync.Mutex     // held while a connection waits for a place: places wakes only one
+	waiting sync.Mutex     // held while a connection waits for a slot: slots wakes only one
 	options Options
-	places  *places
+	slots   *slots
 	closed  context.Context
 	stop    context.CancelFunc // ends closed
 	start   sync.Once          // of run, by the first Accept: a port without a server performs no handshakes
@@ -57,7 +58,7 @@ type Listener struct {
 func Listen(addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
 		options: o,
-		places:  newPlaces(o),
+		slots:   newSlots(o),
 		ready:   make(chan net.Conn),
 		failed:  make(chan error),
 	}
@@ -77,8 +78,8 @@ func Listen(addresses []string, o Options) (*Listener, error) {
 // Addr returns the first address.
 func (l *Listener) Addr() net.Addr { return l.sockets[0].Addr() }
 
-// Accept returns the next connection that has a place and has completed its handshake. The error is
-// net.ErrClosed after Close, or that of the TCP listener.
+// Accept returns the next connection that has a slot and has completed its handshake. The error is
+// net.ErrClosed after Close, or comes from the TCP listener.
 func (l *Listener) Accept() (net.Conn, error) {
 	l.start.Do(func() {
 		for _, socket := range l.sockets {
@@ -110,14 +111,14 @@ func (l *Listener) run(socket net.Listener) {
 
 		c := &conn{
 			Conn:     inner,
-			places:   l.places,
+			slots:    l.slots,
 			ip:       inner.RemoteAddr().(*net.TCPAddr).AddrPort().Addr(),
 			accepted: time.Now(),
 		}
 
 		c.lastUsed.Store(c.accepted.UnixNano())
 		l.waiting.Lock()
-		admitted := l.places.await(l.closed, c)
+		admitted := l.slots.await(l.closed, c)
 		l.waiting.Unlock()
 		if !admitted {
 			_ = inner.Close() // it was never served
@@ -144,7 +145,7 @@ func (l *Listener) handshake(c *conn) {
 	c.established = true
 	c.trusted = trusted
 	if trusted {
-		l.places.trust(c)
+		l.slots.trust(c)
 	}
 
 	select {
@@ -170,7 +171,7 @@ func (l *Listener) Close() error {
 // conn is an accepted connection that records when it last transferred data.
 type conn struct {
 	net.Conn
-	places   *places
+	slots    *slots
 	ip       netip.Addr
 	accepted time.Time
 	lastUsed atomic.Int64 // Unix time in ns
@@ -194,7 +195,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.handshakeBytes += n
 	}
 	if !c.trusted {
-		c.places.charge(c, n)
+		c.slots.charge(c, n)
 	}
 
 	return n, err
@@ -209,6 +210,6 @@ func (c *conn) Write(b []byte) (int, error) {
 }
 
 func (c *conn) Close() error {
-	defer c.places.release(c)
+	defer c.slots.release(c)
 	return c.Conn.Close()
 }

@@ -80,9 +80,9 @@ func TestLongestIdleConnectionIsClosed(t *testing.T) {
 	sendByte(t, first, firstServer)
 	sendByte(t, third, thirdServer)
 	sendByte(t, fourth, fourthServer)
-	l.places.mu.Lock()
-	defer l.places.mu.Unlock()
-	if n := len(l.places.mu.trusted); n != 3 {
+	l.slots.mu.Lock()
+	defer l.slots.mu.Unlock()
+	if n := len(l.slots.mu.trusted); n != 3 {
 		t.Errorf("%d connections are open, the bound is 3", n)
 	}
 }
@@ -119,11 +119,11 @@ func TestActiveConnectionsStayOpen(t *testing.T) {
 		defer c.Close()
 		sendByte(t, late, c)
 	case <-time.After(testTimeout):
-		t.Fatal("a place was freed and the connection that waits for it is not served")
+		t.Fatal("a slot was freed and the connection that waits for it is not served")
 	}
 }
 
-// TestCloseEndsWait: a closed listener does not wait for a place.
+// TestCloseEndsWait: a closed listener does not wait for a slot.
 func TestCloseEndsWait(t *testing.T) {
 	l := open(t, Options{MaxConnections: 1, Idle: time.Hour})
 	client, server := connect(t, l)
@@ -144,7 +144,7 @@ func TestCloseEndsWait(t *testing.T) {
 			t.Errorf("accept fails with %v", err)
 		}
 	case <-time.After(testTimeout):
-		t.Fatal("accept waits for a place on a closed listener")
+		t.Fatal("accept waits for a slot on a closed listener")
 	}
 
 	if err := late.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {

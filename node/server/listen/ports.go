@@ -34,8 +34,8 @@ type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
 	client := Options{
 		Handshake:      h.Client,
-		MaxConnections: clients + handshakePlaces(clients),
-		StrangerBytes:  clients * clientHandshakeBytes,
+		MaxConnections: clients + handshakeSlots(clients),
+		UntrustedBytes: clients * clientHandshakeBytes,
 	}
 
 	p := &Ports{}
@@ -65,12 +65,12 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 	return p, nil
 }
 
-// handshakePlaces is how many connections the client port accepts beyond those that its server keeps. A new client can
+// handshakeSlots is how many connections the client port accepts beyond those that its server keeps. A new client can
 // thus always show who it is, and the server decides who has to leave.
-func handshakePlaces(clients int) int { return max(minStrangers, clients/8) }
+func handshakeSlots(clients int) int { return max(minUntrusted, clients/8) }
 
 // Clients returns how many of the wanted client connections the descriptors allow.
-func (d Descriptors) Clients(wanted int) int { return min(wanted, d.Client-handshakePlaces(d.Client)) }
+func (d Descriptors) Clients(wanted int) int { return min(wanted, d.Client-handshakeSlots(d.Client)) }
 
 // Close closes what is open; closing twice is harmless.
 func (p *Ports) Close() error {
@@ -94,7 +94,7 @@ type Descriptors struct{ Client, Peer, Metrics, Admin, Store int }
 const (
 	// minDescriptors is the lowest limit of open files with which a member starts: it leaves clients 48 connections.
 	minDescriptors = 256
-	// internalDescriptors are those of the log, the connections to other members, snapshots and the runtime.
+	// internalDescriptors are for the log, the connections to other members, snapshots and the runtime.
 	internalDescriptors = 64
 )
 
@@ -109,7 +109,7 @@ func ProcessDescriptors() (Descriptors, error) {
 }
 
 // divide divides a limit of open files. Pebble keeps 74 files open at least and 1000 by default, and exceeds its
-// bound by the files that it writes and those of long reads: a quarter is left for them.
+// bound by the files that it writes and the files of long reads: a quarter is left for them.
 func divide(limit uint64) (Descriptors, error) {
 	if limit < minDescriptors {
 		return Descriptors{}, fmt.Errorf("the process may open %d files, and a member needs %d at least: "+

@@ -45,7 +45,7 @@ func newFixture(token string) *fixture {
 	return f
 }
 
-// start replaces the service by one without caches, like that of another member.
+// start replaces the service by one without caches, as on another member.
 func (f *fixture) start(token string) {
 	f.Service = must(New(Config{Token: token, BcryptCost: 4, Now: func() time.Time { return f.clock }}))
 }

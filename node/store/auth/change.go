@@ -57,7 +57,7 @@ type Change struct {
 }
 
 // Apply returns the state after a change; s itself if the change has no effect. It does not check who requests the
-// change. Errors are those of a change, from ErrUserExists to ErrInvalidChange, and those of the limits.
+// change. It returns the errors of a change, from ErrUserExists to ErrInvalidChange, and of the limits.
 func (s *State) Apply(c *Change) (*State, error) {
 	if s.includes(c) {
 		return s, nil

@@ -12,7 +12,7 @@
 // # Format (frozen)
 //
 // Numbers are unsigned varints; booleans are 0 or 1. Strings are length-prefixed. A list is its length and its
-// elements. The version and the checksum are those of the row or command that contains the value (see package kv).
+// elements. The version and the checksum belong to the row or command that contains the value (see package kv).
 //
 //	state       revision, enabled, token key, list of users, list of roles; both lists are sorted by name
 //	user        name, number, no password, password hash, sorted list of role names

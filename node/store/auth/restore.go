@@ -7,7 +7,7 @@ import (
 
 // Restore returns the state of another cluster at a revision of at least 1. If tokenKey is not empty, authentication is
 // enabled, and tokenKey becomes State.TokenKey. Every user gets the number revision+1, so that no token of the other
-// cluster is valid. The state's revision is that number too. The errors are those of the changes that would create the
+// cluster is valid. The state's revision is that number too. The errors come from the changes that would create the
 // state, except that the user root may be missing.
 func Restore(revision uint64, tokenKey string, users []User, roles []Role) (*State, error) {
 	if revision <= 1 && len(users)+len(roles) == 0 && tokenKey == "" {

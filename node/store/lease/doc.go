@@ -18,11 +18,11 @@
 //     not applied when it called Work. The second rule protects a lease that reuses the ID of a revoked one while a
 //     decision about the old lease waits to be appended.
 //
-// Claim: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by an
-// entry committed at q, no decision taken before q+TTL expires it.
+// Guarantee: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by
+// an entry committed at q, no decision taken before q+TTL expires it.
 //
 // Within one leadership term, the lease expires TTL after its renewal in lease time, which never runs faster than real
-// time (see below). A renewal that is confirmed after the expiry was handed out would break the claim. Such a lease
+// time (see below). A renewal that is confirmed after the expiry was handed out would break the guarantee. Such a lease
 // returns ErrExpiring until the result of the expiry is known.
 //
 // Across terms, let the next leader start to count at s. By condition 2 the old leader still had a quorum after q, so
@@ -34,8 +34,8 @@
 // the smaller value. A deposed leader that does not know of its successor confirms only requests from before s
 // (condition 2), and its checkpoints and expiries have no effect (condition 4).
 //
-// The claim also holds for a request that was confirmed in one term and renewed in a later term of the same member: the
-// later term began after q.
+// The guarantee also holds for a request that was confirmed in one term and renewed in a later term of the same member:
+// the later term began after q.
 //
 // # Lease time
 //

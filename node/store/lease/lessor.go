@@ -116,7 +116,7 @@ func New(opt Options) *Lessor {
 	return &Lessor{opt: opt, leases: map[int64]*lease{}}
 }
 
-// Reset replaces all leases by those of the store, after the store was opened or has switched to a snapshot. It ends
+// Reset replaces all leases by the store's leases, after the store was opened or has switched to a snapshot. It ends
 // the leadership term.
 func (le *Lessor) Reset(leases []kv.Lease) {
 	le.EndTerm()

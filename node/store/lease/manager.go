@@ -263,7 +263,7 @@ func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.election.Secon
 
 // Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
 // if it does not exist. With an error it returns the results of the first leases. Errors: outcome.ErrNotLeader,
-// outcome.ErrUnknown after a timeout, those of Barrier, or the context's.
+// outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
 func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
 	if m.log.LeaderTerm() == 0 {
 		return nil, outcome.ErrNotLeader
@@ -317,7 +317,7 @@ func (m *Manager) RenewAhead(id int64) int64 {
 }
 
 // RenewConfirmed renews a lease for a request that arrived before Log.Barrier.
-// Errors are those of Lessor.Renew; changed is closed when a retry may have another result.
+// It fails like Lessor.Renew; changed is closed when a retry may have another result.
 func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, err error) {
 	changed, err = m.query(func(le *Lessor, now time.Duration) (err error) {
 		ttl, err = le.Renew(id, now)
@@ -327,7 +327,7 @@ func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, 
 }
 
 // TimeLeft returns for how many seconds a lease was granted and how many are left. Errors:
-// kv.ErrLeaseNotFound, and those of Renew.
+// kv.ErrLeaseNotFound, and the errors of Renew.
 func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
 	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
 		return m.query(func(le *Lessor, now time.Duration) (err error) {

@@ -260,7 +260,7 @@ func (p *modelTest) work() {
 
 	expiring, checkpoints := p.model.inFlight()
 	w, next := p.k.Work(p.now)
-	quiet := p.now < p.next
+	nothingDue := p.now < p.next
 	p.next = next
 	if p.model.term == 0 {
 		if !w.Empty() || next != never {
@@ -272,7 +272,7 @@ func (p *modelTest) work() {
 	if want := overdue[:min(len(overdue), 5, 7-expiring)]; !slices.Equal(w.Expired, want) {
 		p.Errorf("expired %v, want %v", w.Expired, want)
 	}
-	if quiet && !w.Empty() {
+	if nothingDue && !w.Empty() {
 		p.Errorf("%+v is handed out before it was announced", w)
 	}
 	if next < p.now || next > p.now+p.model.opt.Pause/2 {

@@ -93,7 +93,7 @@ func (p *pump) releaseHistory() {
 	case h.watchers.Load() == 0:
 		h.closeKept(math.MaxInt64)
 	case h.behind.Load() == 0 && h.large.Load() == 0:
-		// A watcher that was admitted during this turn may need what was compacted after the turn began.
+		// A watcher that was admitted during this iteration may need what was compacted after the iteration began.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:
 		h.closeKept(0)

@@ -5,9 +5,9 @@
 //
 // The applier publishes a batch with Hub.Publish, which never blocks: it only appends the batch, as encoded by the
 // store, to a ring buffer. One goroutine, the pump, owns every watcher and every index and does all other work in
-// bounded turns. A stream (one client connection) has a queue of responses, and its sender takes them with Next. The
-// pump never waits for a stream either: for a watcher whose responses do not fit in the queue it keeps only the next
-// revision that the watcher needs.
+// bounded iterations. A stream (one client connection) has a queue of responses, and its sender takes them with Next.
+// The pump never waits for a stream either: for a watcher whose responses do not fit in the queue it keeps only the
+// next revision that the watcher needs.
 //
 //	Publish --> ring (bytes bounded) --\
 //	                                    +--> pump: groups of watchers --> queue of a stream (bytes bounded) --> Next

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// limits bound one turn of a group (which always ends at the end of a revision), the number of catch-up groups, and the
-// reserve of a stream.
+// limits bound one iteration of a group (which always ends at the end of a revision), the number of catch-up groups,
+// and the reserve of a stream.
 type limits struct {
 	events  int // read from history
 	matches int // of an event and a watcher
@@ -35,7 +35,7 @@ type limits struct {
 	unreadTicks int64
 }
 
-// With these limits a turn takes a few milliseconds, and new events wait that long. Other values only change the
+// With these limits an iteration takes a few milliseconds, and new events wait that long. Other values only change the
 // timing.
 func defaultLimits() limits {
 	return limits{
@@ -171,7 +171,7 @@ func (p *pump) fail(g *watcherGroup, err error) {
 	}
 }
 
-// groupRead is one turn of a group.
+// groupRead is one iteration of a group.
 type groupRead struct {
 	hub   *Hub
 	pump  *pump
@@ -187,7 +187,7 @@ type groupRead struct {
 	heldBytes       int         // bytes of copied, without previous versions, and of the watchers' lists
 	revisionLookups int         // lookups of previous versions for this revision
 	number          uint32      // of the next event within this revision
-	events          int         // read in this turn, like the next three
+	events          int         // read in this iteration, like the next three
 	matches         int
 	bytes           int
 	lookups         int
@@ -208,14 +208,14 @@ func (r *groupRead) close() error {
 	return r.view.Close()
 }
 
-// full reports whether the turn has reached one of its limits.
+// full reports whether the iteration has reached one of its limits.
 func (r *groupRead) full() bool {
 	l := &r.hub.limits
 	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes || r.lookups >= l.lookups
 }
 
-// spans reads from the ring. The caller has limited their bytes to one turn, so only matches and lookups of previous
-// versions can end it early.
+// spans reads from the ring. The caller has limited their bytes to one iteration, so only matches and lookups of
+// previous versions can end it early.
 func (r *groupRead) spans(spans []span) error {
 	l := &r.hub.limits
 	for _, s := range spans {
@@ -390,7 +390,7 @@ func (r *groupRead) flush() {
 	}
 
 	r.hub.release(r.copied)
-	clear(r.copied) // so that they can be freed before the turn ends
+	clear(r.copied) // so that they can be freed before the iteration ends
 	r.touched = r.touched[:0]
 	r.copied = r.copied[:0]
 	r.prevBytes = 0

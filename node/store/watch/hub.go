@@ -45,8 +45,8 @@ type History interface {
 	Close() error
 }
 
-// Quota is memory that the queued events share with others. Its methods must not block.
-type Quota interface {
+// SharedMemory is memory that the queued events share with others. Its methods must not block.
+type SharedMemory interface {
 	// ChargeEvents adds to the bytes of queued events, or subtracts from them.
 	ChargeEvents(bytes int64)
 	RoomForEvents() bool
@@ -73,8 +73,8 @@ type Options struct {
 	// MessageBytes bounds the keys and values of one revision for a watcher that accepts no fragments. Default
 	// QueueBytes.
 	MessageBytes int64
-	// Quota, if not nil, is charged for these events. While it has no room, the queues count as full.
-	Quota Quota
+	// Memory, if not nil, is charged for these events. While it has no room, the queues count as full.
+	Memory SharedMemory
 	// ProgressInterval is the idle time after which a watcher with Request.Progress receives a progress notification;
 	// default 10 minutes. Rand, if not nil, lengthens each interval by up to a tenth. Only the pump uses Rand.
 	ProgressInterval time.Duration
@@ -197,8 +197,8 @@ func (h *Hub) Tick(now time.Time) {
 	}
 }
 
-// Close ends all streams with ErrClosed and stops the pump. It waits for the pump's last turn, so no History is open
-// afterwards.
+// Close ends all streams with ErrClosed and stops the pump. It waits for the pump's last iteration, so no History is
+// open afterwards.
 func (h *Hub) Close() {
 	h.mu.Lock()
 	closed := h.mu.closed

@@ -14,7 +14,7 @@ import (
 
 func never() bool { return false }
 
-// fixture is a hub with one stream. The test calls the pump's turns itself.
+// fixture is a hub with one stream. The test calls the pump's iterations itself.
 type fixture struct {
 	*testing.T
 	hub    *Hub
@@ -37,7 +37,7 @@ func (b *fixture) runUntilIdle() {
 			return
 		}
 	}
-	b.Fatal("the pump still has work after 10,000 turns")
+	b.Fatal("the pump still has work after 10,000 iterations")
 }
 
 func (b *fixture) write(changes ...kv.KeyValue) { b.hub.Publish(b.store.write(never, changes)) }
@@ -275,7 +275,7 @@ func TestProgressOnlyWhenIdle(t *testing.T) {
 func TestRepeatedProgressRequests(t *testing.T) {
 	const ahead, rounds = 5, 40
 	b := newFixture(t, Options{})
-	b.hub.limits.bytes = 1 // one revision a turn
+	b.hub.limits.bytes = 1 // one revision per iteration
 	b.watch(Request{Key: key(1)})
 	b.wantResponses("0@1 created")
 	for range ahead {
@@ -479,8 +479,8 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 }
 
-// A watcher that is a few revisions behind does not wait for those of old revisions either if the ring is empty, as it
-// is after a large deletion. And a turn of the old ones ends early if each event has many watchers.
+// A watcher that is a few revisions behind does not wait for watchers of old revisions either if the ring is empty, as
+// it is after a large deletion. And an iteration of the old ones ends early if each event has many watchers.
 func TestRecentWatcherWithoutRing(t *testing.T) {
 	b := newFixture(t, Options{RingBytes: 1})
 	for range 1000 {
@@ -556,12 +556,12 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 		b.watch(Request{Key: key(1), Start: kv.Revision(2 + 10*i)})
 	}
 
-	turns := 0
+	iterations := 0
 	for b.hub.Step() {
-		turns++
-		if turns > 2*revisions/4 {
-			t.Fatalf("%d turns of 4 revisions for %d revisions, and %d watchers are still behind",
-				turns, revisions, b.hub.Stats().Behind)
+		iterations++
+		if iterations > 2*revisions/4 {
+			t.Fatalf("%d iterations of 4 revisions for %d revisions, and %d watchers are still behind",
+				iterations, revisions, b.hub.Stats().Behind)
 		}
 	}
 
@@ -582,8 +582,9 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 	}
 }
 
-// Looking up a previous version takes far longer than reading an event, so the number of lookups in a turn is limited.
-func TestPreviousVersionLookupsPerTurn(t *testing.T) {
+// Looking up a previous version takes far longer than reading an event, so the number of lookups in an iteration is
+// limited.
+func TestPreviousVersionLookupsPerIteration(t *testing.T) {
 	const revisions, seeks = 100, 8
 	for _, ring := range []int{1, 1 << 20} {
 		b := newFixture(t, Options{RingBytes: ring})
@@ -594,13 +595,13 @@ func TestPreviousVersionLookupsPerTurn(t *testing.T) {
 		}
 
 		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
-		before, turns := 0, 0
+		before, iterations := 0, 0
 		for b.hub.Step() {
-			turns++
+			iterations++
 			after := b.store.lookups()
 			if after-before > seeks {
-				t.Errorf("ring of %d bytes: turn %d looked up %d versions, want at most %d",
-					ring, turns, after-before, seeks)
+				t.Errorf("ring of %d bytes: iteration %d looked up %d versions, want at most %d",
+					ring, iterations, after-before, seeks)
 			}
 			before = after
 		}

@@ -2,8 +2,8 @@ package watch
 
 import "math/rand/v2"
 
-// index finds the watchers of a key: a map holds the watchers of single keys, a tree those of ranges. The zero index is
-// empty.
+// index finds the watchers of a key: a map holds the watchers of single keys, a tree the watchers of ranges. The zero
+// index is empty.
 type index struct {
 	keys   map[string]*bucket
 	ranges *node
@@ -162,7 +162,7 @@ func (n *node) remove(key, end string) *node {
 	return n.updateMaxEnd()
 }
 
-// join merges two trees. All ranges of a sort before those of b.
+// join merges two trees. All ranges of a sort before the ranges of b.
 func join(a, b *node) *node {
 	switch {
 	case a == nil:

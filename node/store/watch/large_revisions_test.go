@@ -267,8 +267,8 @@ func TestCompactionSparesWatcherThatKeptUp(t *testing.T) {
 	}
 }
 
-// All watchers wait for a turn of the pump, so its work must not be the product of watchers and events.
-func TestWorkOfTurnIsBounded(t *testing.T) {
+// All watchers wait for an iteration of the pump, so its work must not be the product of watchers and events.
+func TestWorkOfIterationIsBounded(t *testing.T) {
 	const n = 3000
 	var puts []kv.KeyValue
 	for i := range n {

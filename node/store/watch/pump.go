@@ -12,7 +12,7 @@ import (
 // pump delivers events to the watchers. Only the hub's goroutine uses it.
 type pump struct {
 	hub              *Hub
-	compacted        kv.Revision // the store's compact revision at the start of the turn
+	compacted        kv.Revision // the store's compact revision at the start of the iteration
 	synced           *watcherGroup
 	catchUpGroups    []*watcherGroup // an empty one stays until it is next in the rotation
 	rotation         int
@@ -240,7 +240,7 @@ func (h *Hub) ringStart() kv.Revision {
 // collectWaiting adds to a catch-up group the waiting watchers whose next revision it reaches soon.
 func (p *pump) collectWaiting(g *watcherGroup) {
 	if p.assignNeeded || len(p.waiting) == 0 {
-		return // waiting is not sorted now: assignGroups runs before the next turn of a catch-up group
+		return // waiting is not sorted now: assignGroups runs before the next iteration of a catch-up group
 	}
 
 	compareNext := func(w *watcher, r kv.Revision) int { return cmp.Compare(w.next, r) }

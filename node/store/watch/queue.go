@@ -204,13 +204,13 @@ func (h *Hub) addQueued(bytes int) {
 	if bytes == 0 {
 		return
 	}
-	if h.opts.Quota != nil {
-		h.opts.Quota.ChargeEvents(int64(bytes))
+	if h.opts.Memory != nil {
+		h.opts.Memory.ChargeEvents(int64(bytes))
 	}
 	h.queued.Add(int64(bytes))
 }
 
 // hasRoom reports whether all queues together have room for another revision.
 func (h *Hub) hasRoom() bool {
-	return h.queued.Load() <= h.opts.QueueBytes && (h.opts.Quota == nil || h.opts.Quota.RoomForEvents())
+	return h.queued.Load() <= h.opts.QueueBytes && (h.opts.Memory == nil || h.opts.Memory.RoomForEvents())
 }

@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// world is a hub, its store and its clients. Pump turns, publications and reads happen only when the test calls them.
+// world is a hub, its store and its clients. Pump iterations, publications and reads happen only when the test calls
+// them.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -25,7 +26,7 @@ type world struct {
 	clients     []*client
 	keys        int
 	now         time.Time
-	turns       int // in settle
+	iterations  int // in settle
 	total       map[string]int
 }
 
@@ -193,7 +194,7 @@ func (w *world) step() {
 	switch {
 	case n < 19:
 		w.write()
-	case n < 20: // more than the pump handles in one turn, so that a catch-up group may overtake the synced group
+	case n < 20: // more than the pump handles in one iteration, so that a catch-up group may overtake the synced group
 		for range w.rng.IntN(20) {
 			w.write()
 		}
@@ -241,14 +242,14 @@ func (w *world) checkQueuedBytes() {
 	}
 }
 
-// runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of turns. Like
-// Hub.run it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
+// runUntilIdle runs the hub and the clients until nothing is left to do. It fails after a bounded number of iterations.
+// Like Hub.run it stops calling the pump until the pump is woken, so that a missing wake-up is detected.
 func (w *world) runUntilIdle() {
 	w.publishAll()
 	for more, read := true, true; more || read; {
-		w.turns++
-		if w.turns > 1_000_000 {
-			w.t.Fatal("the hub still has work after 1,000,000 turns")
+		w.iterations++
+		if w.iterations > 1_000_000 {
+			w.t.Fatal("the hub still has work after 1,000,000 iterations")
 		}
 		if more {
 			more = w.hub.Step()

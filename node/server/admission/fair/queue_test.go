@@ -83,7 +83,7 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	})
 }
 
-// TestInvariants checks those of the package doc after each of many random calls.
+// TestInvariants checks the invariants of the package doc after each of many random calls.
 func TestInvariants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))

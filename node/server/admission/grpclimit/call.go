@@ -154,7 +154,7 @@ func (c *call) respond(response proto.Message) (*outgoing, error) {
 
 // SendLarge builds and sends a message that takes at most the given bytes of memory. It builds the message only when
 // there is room, and a large one in a slot, because many clients may ask for one at the same time. The error is
-// admission.ErrSlowClient if there is no room in time, *admission.TooLargeError, or that of build, the stream or its
+// admission.ErrSlowClient if there is no room in time, *admission.TooLargeError, or comes from build, the stream or its
 // context.
 func SendLarge(s grpc.ServerStream, bytes int, build func(*admission.Slot) (proto.Message, error)) error {
 	c := callOf(s.Context())

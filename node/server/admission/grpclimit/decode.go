@@ -32,7 +32,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 }
 
 // receive reads the next request into m. It reserves the memory by which the request grows, before it decompresses and
-// before it decodes it. The error is that of read, of package admission or of the context, or a gRPC status.
+// before it decodes it. The error comes from read, package admission or the context, or is a gRPC status.
 func (c *call) receive(read func(any) error, m proto.Message) error {
 	var in incoming
 	if err := read(&in); status.Code(err) == codes.ResourceExhausted {

@@ -36,7 +36,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 		defer out.slot.Release() // gRPC may wait for the client next
 	}
 
-	pieces, err := encode(message, out.size)
+	chunks, err := encode(message, out.size)
 	if err != nil {
 		out.call.account.Release(out.reserved)
 		return nil, fmt.Errorf("encode %T: %w", message, err)
@@ -47,32 +47,32 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	kept := min(out.reserved, out.call.cost(out.size))
 	out.call.account.Release(out.reserved - kept)
 	if out.call.stream != nil {
-		out.call.stream.addUnsent(pieces.Len(), kept)
+		out.call.stream.addUnsent(chunks.Len(), kept)
 	} else {
 		out.call.relay.AddUnsent(kept)
 	}
-	return pieces, nil
+	return chunks, nil
 }
 
-// pieceBytes is the size of the buffers into which a larger message is encoded.
-const pieceBytes = 256 << 10
+// chunkBytes is the size of the buffers into which a larger message is encoded.
+const chunkBytes = 256 << 10
 
 // encode encodes a message of the given size. It removes the parts of a large message as it encodes them, so that the
 // message and its encoded form together never take much more memory than one of them.
 func encode(m proto.Message, size int) (mem.BufferSlice, error) {
-	e := encoder{pieces: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, pieceBytes))}
+	e := encoder{chunks: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, chunkBytes))}
 	err := e.message(m, size)
-	e.endPiece()
-	return e.pieces, err
+	e.endChunk()
+	return e.chunks, err
 }
 
 type encoder struct {
-	pieces mem.BufferSlice
-	buffer []byte // the piece that is being written
+	chunks mem.BufferSlice
+	buffer []byte // the chunk that is being written
 }
 
 func (e *encoder) message(m proto.Message, size int) (err error) {
-	if size > pieceBytes {
+	if size > chunkBytes {
 		if err := e.nestedMessages(m.ProtoReflect()); err != nil {
 			return err
 		}
@@ -108,11 +108,11 @@ func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 	return err
 }
 
-// unknownFields removes the fields that are encoded already, and makes them a piece without copying them.
+// unknownFields removes the fields that are encoded already, and makes them a chunk without copying them.
 func (e *encoder) unknownFields(m protoreflect.Message) {
 	if encoded := m.GetUnknown(); len(encoded) > 0 {
-		e.endPiece()
-		e.pieces = append(e.pieces, mem.SliceBuffer(encoded))
+		e.endChunk()
+		e.chunks = append(e.chunks, mem.SliceBuffer(encoded))
 		m.SetUnknown(nil)
 	}
 }
@@ -133,18 +133,18 @@ func (e *encoder) makeRoom(bytes int) {
 	}
 
 	const tagBytes = 16
-	e.endPiece()
+	e.endChunk()
 	part := bytes + tagBytes
-	e.buffer = make([]byte, 0, max(1, pieceBytes/part)*part)
+	e.buffer = make([]byte, 0, max(1, chunkBytes/part)*part)
 }
 
-// endPiece adds the buffer to the pieces. A buffer that is not nearly full is copied: its whole capacity would stay in
+// endChunk adds the buffer to the chunks. A buffer that is not nearly full is copied: its whole capacity would stay in
 // memory without a charge.
-func (e *encoder) endPiece() {
-	piece := e.buffer
-	if len(piece) < cap(piece)-cap(piece)/16 {
-		piece = bytes.Clone(piece)
+func (e *encoder) endChunk() {
+	chunk := e.buffer
+	if len(chunk) < cap(chunk)-cap(chunk)/16 {
+		chunk = bytes.Clone(chunk)
 	}
-	e.pieces = append(e.pieces, mem.SliceBuffer(piece))
+	e.chunks = append(e.chunks, mem.SliceBuffer(chunk))
 	e.buffer = nil
 }

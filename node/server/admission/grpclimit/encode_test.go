@@ -32,37 +32,37 @@ func TestEncode(t *testing.T) {
 	}
 
 	encoded := page(1)
-	encoded.ProtoReflect().SetUnknown(protowire.AppendBytes([]byte{9<<3 | 2}, make([]byte, 3*pieceBytes)))
+	encoded.ProtoReflect().SetUnknown(protowire.AppendBytes([]byte{9<<3 | 2}, make([]byte, 3*chunkBytes)))
 
 	for name, m := range map[string]proto.Message{
 		"encoded":     encoded,
 		"empty":       &pb.RangeResponse{},
 		"small":       page(1, 2),
 		"many":        page(slices.Repeat([]int{10}, 50_000)...),
-		"half pieces": page(slices.Repeat([]int{pieceBytes/2 + 1}, 8)...),
-		"mixed":       page(slices.Repeat([]int{0, pieceBytes + 1, 10, pieceBytes - 20}, 4)...),
-		"nested":      inTxn(page(1), page(pieceBytes, pieceBytes), page(), page(3*pieceBytes)),
-		"only bytes":  &pb.SnapshotResponse{Header: &pb.ResponseHeader{Revision: 1}, Blob: make([]byte, pieceBytes)},
+		"half chunks": page(slices.Repeat([]int{chunkBytes/2 + 1}, 8)...),
+		"mixed":       page(slices.Repeat([]int{0, chunkBytes + 1, 10, chunkBytes - 20}, 4)...),
+		"nested":      inTxn(page(1), page(chunkBytes, chunkBytes), page(), page(3*chunkBytes)),
+		"only bytes":  &pb.SnapshotResponse{Header: &pb.ResponseHeader{Revision: 1}, Blob: make([]byte, chunkBytes)},
 	} {
 		want, size := proto.Clone(m), proto.Size(m)
-		pieces, err := encode(m, size)
+		chunks, err := encode(m, size)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 
 		got := m.ProtoReflect().New().Interface()
-		if err := proto.Unmarshal(pieces.Materialize(), got); err != nil || !proto.Equal(got, want) {
+		if err := proto.Unmarshal(chunks.Materialize(), got); err != nil || !proto.Equal(got, want) {
 			t.Errorf("%s: the decoded message differs: %v", name, err)
 		}
 
 		capacity := 0
-		for _, piece := range pieces {
-			capacity += cap(piece.ReadOnlyData())
+		for _, chunk := range chunks {
+			capacity += cap(chunk.ReadOnlyData())
 		}
-		if pieces.Len() != size || capacity > size+size/8 {
-			t.Errorf("%s: %d bytes are encoded as %d, in buffers of %d", name, size, pieces.Len(), capacity)
+		if chunks.Len() != size || capacity > size+size/8 {
+			t.Errorf("%s: %d bytes are encoded as %d, in buffers of %d", name, size, chunks.Len(), capacity)
 		}
-		if size > 2*pieceBytes && proto.Size(m) > 100 {
+		if size > 2*chunkBytes && proto.Size(m) > 100 {
 			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
 		}
 	}

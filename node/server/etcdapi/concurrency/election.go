@@ -19,7 +19,7 @@ type electionServer struct {
 	store Store
 }
 
-// Campaign returns when the lease leads. As in etcd, the header is that of the moment at which it became a candidate.
+// Campaign returns when the lease leads. As in etcd, the header describes the moment at which it became a candidate.
 func (s *electionServer) Campaign(
 	ctx context.Context,
 	r *v3electionpb.CampaignRequest,

@@ -48,7 +48,7 @@ func (e unknownError) GRPCStatus() *status.Status {
 	return status.New(codes.Unknown, e.cause.Error())
 }
 
-// toQueueError converts an error of a transaction to that of the Lock and Election services. It keeps nil.
+// toQueueError converts an error of a transaction to the error of the Lock and Election services. It keeps nil.
 func toQueueError(err error) error {
 	if isCodeless(etcderr.ToStatus(err)) {
 		return unknownError{err}

@@ -25,7 +25,7 @@ const (
 	// waiterBytes is the memory of a call that waits in a queue or observes it: its deeper stack and its watch stream.
 	waiterBytes = 32 << 10
 	// waiterKeyCopies is how often such a call holds the queue's name: in both ends of the range, in its own key,
-	// and in those of its predecessor and the holder.
+	// and in the keys of its predecessor and the holder.
 	waiterKeyCopies = 5
 	// withdrawTimeout bounds the deletion of the key of a call that has failed.
 	withdrawTimeout = 5 * time.Second
@@ -35,8 +35,8 @@ const (
 var errTicketGone = errors.New("the key was deleted during the wait")
 
 // queue is a lock or an election: the keys NAME/LEASE, with the lease's ID in hexadecimal, in the order of their
-// creation. The first key holds the lock or leads. etcd's client libraries use the same keys, so their users and those
-// of the services exclude each other.
+// creation. The first key holds the lock or leads. etcd's client libraries use the same keys, so their users and the
+// users of the services exclude each other.
 //
 // A queue belongs to one call, whose memory it charges until close.
 type queue struct {
@@ -145,7 +145,7 @@ func leave(ctx context.Context, store Store, t ticket, conditions ...*pb.Compare
 //
 // A key that is the first one already stays: another call with the same lease may have got the lock with it, such as a
 // retry on another member. holder is the first key as far as it is known. Errors are dropped, because the client gets
-// that of its call, and the key ends with its lease at the latest.
+// the error of its call, and the key ends with its lease at the latest.
 func (q *queue) withdraw(ctx context.Context, own, holder ticket) {
 	// The client was sent away, and retries elsewhere with this very key. A deletion from here could arrive seconds
 	// later, and would fail that retry. So the key stays, as it does after a crash of this member.

@@ -173,7 +173,7 @@ func TestLockLeases(t *testing.T) {
 	}
 }
 
-// TestWaitersAreCharged: waiters and observers hold memory of the quota until they leave.
+// TestWaitersAreCharged: waiters and observers hold request memory until they leave.
 func TestWaitersAreCharged(t *testing.T) {
 	const each = 20
 	const leastBytes = 30 << 10 // a request without a queue holds 14 KiB, a stream 22 KiB

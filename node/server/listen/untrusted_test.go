@@ -61,8 +61,8 @@ func wantClosed(t *testing.T, c net.Conn) {
 	}
 }
 
-// TestFloodDisplacesOnlyItself: strangers displace neither a trusted connection nor a slow handshake from another
-// address.
+// TestFloodDisplacesOnlyItself: untrusted connections displace neither a trusted connection nor a slow handshake from
+// another address.
 func TestFloodDisplacesOnlyItself(t *testing.T) {
 	for name, text := range map[string]string{"silent": "", "slow": "x", "served without trust": "x\n"} {
 		t.Run(name, func(t *testing.T) {
@@ -95,9 +95,9 @@ func TestHandshakeLimits(t *testing.T) {
 	wantClosed(t, slow)
 }
 
-// TestBytesOfStrangers: on a port with free places, strangers that send much displace each other, but not an address
-// with more connections. Trusted connections do not count.
-func TestBytesOfStrangers(t *testing.T) {
+// TestBytesOfUntrustedConnections: on a port with free slots, untrusted connections that send much displace each other,
+// but not an address with more connections. Trusted connections do not count.
+func TestBytesOfUntrustedConnections(t *testing.T) {
 	large := strings.Repeat("x", maxHandshakeBytes-1)
 	for name, text := range map[string]string{"in the handshake": large, "served without trust": "\n" + large} {
 		t.Run(name, func(t *testing.T) {
@@ -108,7 +108,7 @@ func TestBytesOfStrangers(t *testing.T) {
 			}
 
 			first := begin(t, l, "127.0.0.2", text)
-			for range minStrangerBytes / maxHandshakeBytes {
+			for range minUntrustedBytes / maxHandshakeBytes {
 				begin(t, l, "127.0.0.2", text)
 			}
 

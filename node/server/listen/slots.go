@@ -1,0 +1,158 @@
+package listen
+
+import (
+	"context"
+	"net/netip"
+	"sync"
+	"time"
+)
+
+// minUntrusted is how many untrusted connections may displace idle connections, so that a few clients can connect to a
+// full port at the same time. Further untrusted connections displace each other.
+const minUntrusted = 4
+
+// minUntrustedBytes is the lowest Options.UntrustedBytes: enough for about 50 handshakes at the same time.
+const minUntrustedBytes = 128 << 10
+
+// slots limits the open connections of a port.
+type slots struct {
+	options Options
+	freed   chan struct{} // receives a signal when a connection is closed
+	mu      struct {
+		sync.Mutex
+		trusted        map[*conn]struct{}
+		untrusted      map[*conn]int // the bytes that each has sent, up to maxHandshakeBytes
+		untrustedBytes int           // their sum
+	}
+}
+
+func newSlots(o Options) *slots {
+	p := &slots{options: o, freed: make(chan struct{}, 1)}
+	p.mu.trusted = map[*conn]struct{}{}
+	p.mu.untrusted = map[*conn]int{}
+	return p
+}
+
+// await waits until there is a slot for the connection. It returns false when ctx ends.
+func (p *slots) await(ctx context.Context, c *conn) bool {
+	for {
+		wait := p.admit(c)
+		if wait == 0 {
+			return true
+		}
+		select {
+		case <-p.freed:
+		case <-time.After(wait):
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// admit takes a slot. If there is none, it closes another connection, or returns the time until it may do so.
+func (p *slots) admit(c *conn) (wait time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.mu.trusted)+len(p.mu.untrusted) >= p.options.MaxConnections {
+		next, wait := p.nextToCloseLocked()
+		if wait > 0 {
+			return wait
+		}
+		p.closeLocked(next)
+	}
+	p.mu.untrusted[c] = 0
+	return 0
+}
+
+// charge counts bytes that an untrusted connection has sent, and closes untrusted connections until their total is
+// within the limit.
+func (p *slots) charge(c *conn, bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, open := p.mu.untrusted[c]
+	if !open {
+		return
+	}
+
+	p.mu.untrusted[c] = min(before+bytes, maxHandshakeBytes)
+	p.mu.untrustedBytes += p.mu.untrusted[c] - before
+	for p.mu.untrustedBytes > max(p.options.UntrustedBytes, minUntrustedBytes) {
+		p.closeLocked(p.nextUntrustedLocked(byBytes))
+	}
+}
+
+func (p *slots) closeLocked(c *conn) {
+	p.removeLocked(c)
+	_ = c.Conn.Close() // its server receives the error
+}
+
+func (p *slots) removeLocked(c *conn) {
+	p.mu.untrustedBytes -= p.mu.untrusted[c]
+	delete(p.mu.untrusted, c)
+	delete(p.mu.trusted, c)
+}
+
+// nextToCloseLocked returns the connection to be closed next, and for how long it is still protected.
+func (p *slots) nextToCloseLocked() (next *conn, wait time.Duration) {
+	if len(p.mu.untrusted) >= minUntrusted || len(p.mu.trusted) == 0 {
+		return p.nextUntrustedLocked(byConnections), 0
+	}
+
+	for c := range p.mu.trusted {
+		if next == nil || c.lastUsed.Load() < next.lastUsed.Load() {
+			next = c
+		}
+	}
+
+	wait = p.options.Idle - time.Since(time.Unix(0, next.lastUsed.Load()))
+	if wait > 0 && len(p.mu.untrusted) > 0 {
+		return p.nextUntrustedLocked(byConnections), 0
+	}
+	return next, max(wait, 0)
+}
+
+func byConnections(int) int { return 1 }
+func byBytes(bytes int) int { return bytes }
+
+// nextUntrustedLocked returns the oldest untrusted connection from the IP address whose untrusted connections have the
+// greatest total weight.
+func (p *slots) nextUntrustedLocked(weight func(bytes int) int) (next *conn) {
+	count := map[netip.Addr]int{}
+	for c, bytes := range p.mu.untrusted {
+		count[c.ip] += weight(bytes)
+	}
+
+	precedes := func(a, b *conn) bool {
+		if count[a.ip] != count[b.ip] {
+			return count[a.ip] > count[b.ip]
+		}
+		return a.accepted.Before(b.accepted)
+	}
+	for c := range p.mu.untrusted {
+		if next == nil || precedes(c, next) {
+			next = c
+		}
+	}
+	return next
+}
+
+// trust protects a connection from being closed as untrusted, unless that has happened already.
+func (p *slots) trust(c *conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if _, open := p.mu.untrusted[c]; open {
+		p.removeLocked(c)
+		p.mu.trusted[c] = struct{}{}
+	}
+}
+
+// release frees the slot of a closed connection.
+func (p *slots) release(c *conn) {
+	p.mu.Lock()
+	p.removeLocked(c)
+	p.mu.Unlock()
+	select {
+	case p.freed <- struct{}{}:
+	default:
+	}
+}
