@@ -1,0 +1,123 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/kv"
+)
+
+var errApplierLags = errors.New("the applier lags")
+
+// laggingLeader is the log and the time of a leader whose store applies nothing more. One of the waiting entries
+// revokes lease 2.
+type laggingLeader struct {
+	Log
+	term       uint64
+	confirmErr error
+	now        time.Duration
+}
+
+func (l *laggingLeader) LeaderTerm() uint64                  { return l.term }
+func (l *laggingLeader) ConfirmLeader(context.Context) error { return l.confirmErr }
+func (l *laggingLeader) Barrier(context.Context) error       { return errApplierLags }
+func (l *laggingLeader) MayRevoke(id int64) bool             { return id == 2 }
+
+// newLeadingManager returns a manager that counts two leases in term 1: lease 1 has 10 s, and lease 2 has 20 s.
+func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
+	store, err := kv.Open(t.TempDir(), kv.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = store.Close() })
+
+	l := &laggingLeader{term: 1}
+	clock := Clock{Now: func() time.Duration { return l.now }, After: time.After}
+	m, err := NewManager(l, store, time.Second, clock)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	granted := []kv.LeaseChange{{Lease: kv.Lease{ID: 1, TTL: 10}}, {Lease: kv.Lease{ID: 2, TTL: 20}}}
+	if err := m.Applied(kv.Changes{Index: 1, Term: 1, Leases: granted}); err != nil {
+		t.Fatal(err)
+	}
+	m.Decisions() // begins the term
+	return m, l
+}
+
+// A lease is renewed while the applier lags. Only a lease that may be revoked, or not granted yet, waits for it.
+func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
+	m, _ := newLeadingManager(t)
+
+	for second, want := range map[int64]error{1: nil, 2: errApplierLags, 3: errApplierLags} {
+		answered := []int64{10}
+		if want == nil {
+			answered = append(answered, 10)
+		}
+
+		ttls, err := m.Renew(t.Context(), []int64{1, second})
+		if !errors.Is(err, want) || !slices.Equal(ttls, answered) {
+			t.Errorf("leases 1 and %d: %v, %v; want %v, %v", second, ttls, err, answered, want)
+		}
+	}
+}
+
+// A leader that is cut off still takes itself for the leader. Its successor would not know of the renewal.
+func TestRenewalNeedsAQuorum(t *testing.T) {
+	m, l := newLeadingManager(t)
+	l.confirmErr = outcome.ErrLeaderChanged
+
+	if ttls, err := m.Renew(t.Context(), []int64{1}); len(ttls) > 0 || !errors.Is(err, l.confirmErr) {
+		t.Errorf("got %v, %v; want %v", ttls, err, l.confirmErr)
+	}
+}
+
+// The leader of term 2 may have revoked the lease. A member that leads again in term 3 knows that only once it has
+// applied an entry of its own.
+func TestRenewalsWaitForEarlierTerms(t *testing.T) {
+	m, l := newLeadingManager(t)
+	expect := func(when string, want int64) {
+		t.Helper()
+		if ttl := m.RenewAhead(1); ttl != want {
+			t.Errorf("%s: renewed for %d s, want %d", when, ttl, want)
+		}
+	}
+
+	l.term = 3
+	expect("right after the election", 0)
+
+	m.Decisions()
+	expect("before an entry of the term is applied", 0)
+
+	if err := m.Applied(kv.Changes{Index: 3, Term: 3}); err != nil {
+		t.Fatal(err)
+	}
+	m.Decisions()
+	expect("after an entry of the term is applied", 10)
+}
+
+// An expiry that has timed out may still be committed, so only a rejected one lets the lease be renewed.
+func TestRenewalAfterFailedExpiry(t *testing.T) {
+	for failure, want := range map[error]error{outcome.ErrBusy: nil, outcome.ErrUnknown: ErrExpiring} {
+		m, l := newLeadingManager(t)
+
+		var decided []Decision
+		for len(decided) == 0 && l.now < time.Minute {
+			l.now += time.Second / 2
+			decided, _ = m.Decisions()
+		}
+		if len(decided) != 1 {
+			t.Fatalf("decided %v, want the expiry of lease 1", decided)
+		}
+
+		m.Proposed(decided[0], failure)
+		if _, _, err := m.RenewConfirmed(1); !errors.Is(err, want) {
+			t.Errorf("after %q: %v, want %v", failure, err, want)
+		}
+	}
+}
