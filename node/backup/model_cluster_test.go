@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
 )
@@ -77,7 +78,7 @@ func (w *world) emptyVolume() volume {
 	store := newStore(w.t)
 	defer store.Close()
 
-	open := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
+	open := command.Command{ID: command.ID{Origin: 1, Boot: 1, Seq: 1}, Open: true}
 	nodetest.Expect(w.t, nil)(store.Apply([]kv.Entry{{Index: 1, Term: 1, Command: open.AppendTo(nil)}}, 0, nil))
 
 	first := &state{since: time.Now(), revision: 1, keys: map[string]version{}, leases: map[int64]int64{}}
@@ -205,10 +206,10 @@ func (c *modelCluster) leading() *modelMember {
 }
 
 // commit applies a command on the leader and to the model.
-func (c *modelCluster) commit(command kv.Command) {
+func (c *modelCluster) commit(command command.Command) {
 	leader := c.leading()
 	index := leader.store.Applied().Index + 1
-	command.ID = kv.CommandID{Origin: 1, Boot: 1, Seq: index}
+	command.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
 	command.Floor = index
 
 	c.mu.Lock()

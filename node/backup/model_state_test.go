@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -37,7 +38,7 @@ func (s *state) next() *state {
 }
 
 // apply changes the state as a command does.
-func (s *state) apply(c kv.Command) {
+func (s *state) apply(c command.Command) {
 	before := maps.Clone(s.keys)
 	switch {
 	case c.Grant != nil:

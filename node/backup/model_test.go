@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -267,7 +268,7 @@ func (w *world) step() {
 // write commits a random command. There are few values, so that two histories often have equal writes.
 func (w *world) write(c *modelCluster) {
 	leases := sortedKeys(c.last().leases)
-	var command kv.Command
+	var command command.Command
 
 	dice := w.rand.IntN(12)
 	switch {
@@ -277,13 +278,13 @@ func (w *world) write(c *modelCluster) {
 		id := w.unique()
 		command.Grant = &kv.Lease{ID: id, TTL: ttlOf(id)}
 	case dice == 2 && len(leases) > 0:
-		command.Revoke = &kv.Revocation{Leases: []int64{pick(w, leases)}}
+		command.Revoke = &command.Revocation{Leases: []int64{pick(w, leases)}}
 	default:
 		for _, i := range w.rand.Perm(5)[:1+w.rand.IntN(3)] {
 			key := []byte{byte('a' + i)}
-			op := kv.Op{Put: &kv.PutRequest{Key: key, Value: []byte{byte('x' + w.rand.IntN(2))}}}
+			op := command.Op{Put: &command.PutRequest{Key: key, Value: []byte{byte('x' + w.rand.IntN(2))}}}
 			if w.chance(4) {
-				op = kv.Op{Delete: &kv.DeleteRequest{Key: key}}
+				op = command.Op{Delete: &command.DeleteRequest{Key: key}}
 			} else if len(leases) > 0 && w.chance(3) {
 				op.Put.Lease = pick(w, leases)
 			}
@@ -305,7 +306,7 @@ func ttlOf(lease int64) int64 { return 100 + lease }
 // compact compacts at the current revision.
 func (w *world) compact() {
 	if store := w.cluster.leading().store; store.Compacted() < store.Revision() {
-		w.cluster.commit(kv.Command{Compact: &kv.Compaction{Revision: store.Revision()}})
+		w.cluster.commit(command.Command{Compact: &command.Compaction{Revision: store.Revision()}})
 		w.logf("compacted at revision %d", store.Revision())
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
 )
@@ -36,7 +37,7 @@ func volumeBytesOf(seed uint64) int64 {
 
 // fitIntoVolume enlarges the values of a command if volumes are small, and reports whether the cluster accepts it. A
 // cluster that lacks room compacts first, as its user would. That frees nothing that is not archived.
-func (w *world) fitIntoVolume(c *modelCluster, command *kv.Command) bool {
+func (w *world) fitIntoVolume(c *modelCluster, command *command.Command) bool {
 	if w.volumeBytes == 0 {
 		return true
 	}
@@ -58,7 +59,7 @@ func (w *world) fitIntoVolume(c *modelCluster, command *kv.Command) bool {
 
 	store := c.leading().store
 	if !fits() && store.Compacted() < store.Revision() {
-		c.commit(kv.Command{Compact: &kv.Compaction{Revision: store.Revision()}})
+		c.commit(command.Command{Compact: &command.Compaction{Revision: store.Revision()}})
 		w.logf("cluster %s is low on space, and has compacted at revision %d", c.cluster, store.Revision())
 	}
 	return fits()

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -69,10 +70,18 @@ func (w *World) probe(h *host) {
 	if !h.alteration.active {
 		return
 	}
-	is := kv.Compare{Key: []byte(h.alteration.key), Target: kv.CompareValue, Value: []byte(h.alteration.value)}
+	is := command.Compare{
+		Key:    []byte(h.alteration.key),
+		Target: command.CompareValue,
+		Value:  []byte(h.alteration.value),
+	}
 	// An error is ignored: probe runs several times.
-	_, _ = w.propose(kv.Command{
-		Txn: kv.Txn{Compares: []kv.Compare{is}, Success: put("probe", "sound"), Failure: put("probe", "altered")},
+	_, _ = w.propose(command.Command{
+		Txn: command.Txn{
+			Compares: []command.Compare{is},
+			Success:  put("probe", "sound"),
+			Failure:  put("probe", "altered"),
+		},
 	})
 }
 
@@ -86,7 +95,8 @@ func (w *World) exposeAlterations() {
 		}
 		if h.up() && h.alteration.active {
 			h.later(0, h.flush)
-			_, _ = w.propose(kv.Command{Compact: &kv.Compaction{Revision: h.store.Revision()}}) // repeated every second
+			// Repeated every second.
+			_, _ = w.propose(command.Command{Compact: &command.Compaction{Revision: h.store.Revision()}})
 		}
 	}
 }

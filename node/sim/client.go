@@ -7,7 +7,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // Operation is one request of a client, as the client observed it. Times are on the virtual clock.
@@ -97,7 +97,7 @@ func (c *client) sendRequest() {
 
 	switch op.Kind {
 	case Put:
-		c.propose(kv.Txn{Success: put(op.Key, op.Value)})
+		c.propose(command.Txn{Success: put(op.Key, op.Value)})
 	case Swap:
 		c.propose(swap(op.Key, op.Expected, op.Value))
 	default:
@@ -152,21 +152,21 @@ func (c *client) timeOut(requested int) {
 }
 
 // swap writes value if the key holds the expected value; "" stands for a key that does not exist.
-func swap(key, expected, value string) kv.Txn {
-	is := kv.Compare{Key: []byte(key), Target: kv.CompareValue, Value: []byte(expected)}
+func swap(key, expected, value string) command.Txn {
+	is := command.Compare{Key: []byte(key), Target: command.CompareValue, Value: []byte(expected)}
 	if expected == "" {
-		is = kv.Compare{Key: []byte(key), Target: kv.CompareVersion}
+		is = command.Compare{Key: []byte(key), Target: command.CompareVersion}
 	}
-	return kv.Txn{Compares: []kv.Compare{is}, Success: put(key, value)}
+	return command.Txn{Compares: []command.Compare{is}, Success: put(key, value)}
 }
 
 // put returns the operations of a transaction that writes one key.
-func put(key, value string) []kv.Op {
-	return []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}}}
+func put(key, value string) []command.Op {
+	return []command.Op{{Put: &command.PutRequest{Key: []byte(key), Value: []byte(value)}}}
 }
 
-func (c *client) propose(txn kv.Txn) {
-	p, err := c.member.propose(kv.Command{Txn: txn})
+func (c *client) propose(txn command.Txn) {
+	p, err := c.member.propose(command.Command{Txn: txn})
 	if err != nil {
 		c.scheduleNext() // certainly not done
 		return

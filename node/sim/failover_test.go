@@ -7,7 +7,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // inBusyGroups runs a scenario with many seeds, in groups of three and of five. Clients write and read, and there is no
@@ -81,7 +81,7 @@ func TestSimFailover(t *testing.T) {
 
 // writeAt proposes a write at a member.
 func writeAt(h *host) <-chan replica.Outcome {
-	p, err := h.propose(kv.Command{Txn: kv.Txn{Success: put(fmt.Sprint("failover-", h.name), "v")}})
+	p, err := h.propose(command.Command{Txn: command.Txn{Success: put(fmt.Sprint("failover-", h.name), "v")}})
 	if err != nil {
 		panic(err)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -16,7 +17,7 @@ func (h *host) doHousekeeping() {
 }
 
 // propose proposes a command at a host's replica. After an error the command is certainly not executed.
-func (h *host) propose(c kv.Command) (*replica.Proposal, error) {
+func (h *host) propose(c command.Command) (*replica.Proposal, error) {
 	p, err := h.replica.Register(c, h.replica.Now())
 	if err != nil {
 		return nil, err
@@ -26,7 +27,7 @@ func (h *host) propose(c kv.Command) (*replica.Proposal, error) {
 }
 
 // propose proposes a command at the leader. After an error the command is certainly not executed.
-func (w *World) propose(c kv.Command) (*replica.Proposal, error) {
+func (w *World) propose(c command.Command) (*replica.Proposal, error) {
 	l := w.leader()
 	if l == nil || w.now < l.pausedUntil {
 		return nil, outcome.ErrNoLeader
@@ -57,7 +58,7 @@ func await[T any](w *World, answer <-chan T, f func(T)) {
 // maxLeases is the highest number of leases.
 const maxLeases = 8
 
-func (h *host) housekeepingCommand() kv.Command {
+func (h *host) housekeepingCommand() command.Command {
 	w := h.w
 	id := int64(1 + w.rng.IntN(maxLeases))
 	key := fmt.Appendf(nil, "leased-%d", w.rng.IntN(20))
@@ -66,27 +67,38 @@ func (h *host) housekeepingCommand() kv.Command {
 	switch w.rng.IntN(8) {
 	case 0:
 		back := kv.Revision(w.rng.IntN(60))
-		return kv.Command{Compact: &kv.Compaction{Revision: h.store.Revision() - back}}
+		return command.Command{Compact: &command.Compaction{Revision: h.store.Revision() - back}}
 	case 1:
-		return kv.Command{
+		return command.Command{
 			Grant:  &kv.Lease{ID: id, TTL: 1 + w.rng.Int64N(100)},
-			Limits: kv.Limits{Leases: w.rng.IntN(maxLeases)},
+			Limits: command.Limits{Leases: w.rng.IntN(maxLeases)},
 		}
 	case 2:
-		return kv.Command{Revoke: &kv.Revocation{Leases: []int64{id}}}
+		return command.Command{Revoke: &command.Revocation{Leases: []int64{id}}}
 	case 3:
-		return kv.Command{Revoke: &kv.Revocation{Term: at.Term, AppliedIndex: at.Index, Leases: []int64{id, id + 1}}}
+		return command.Command{Revoke: &command.Revocation{
+			Term:         at.Term,
+			AppliedIndex: at.Index,
+			Leases:       []int64{id, id + 1},
+		}}
 	case 4:
-		return kv.Command{
-			Checkpoint: &kv.Checkpoint{
+		return command.Command{
+			Checkpoint: &command.Checkpoint{
 				Term:         at.Term,
 				AppliedIndex: at.Index,
 				Leases:       []kv.Lease{{ID: id, RemainingTTL: w.rng.Int64N(50)}},
 			},
 		}
 	case 5:
-		return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key, End: []byte("leased-3")}}}}}
+		return command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &command.DeleteRequest{
+			Key: key,
+			End: []byte("leased-3"),
+		}}}}}
 	}
 
-	return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: key, Value: key, Lease: id}}}}}
+	return command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
+		Key:   key,
+		Value: key,
+		Lease: id,
+	}}}}}
 }

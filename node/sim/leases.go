@@ -7,6 +7,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/lease"
 )
@@ -42,7 +43,7 @@ const leaseElectionTimeout = 500 * time.Millisecond
 // leaseLog reports to the lease manager whether its member leads. The world itself proposes and confirms.
 type leaseLog struct{ *host }
 
-func (l leaseLog) Propose(context.Context, kv.Command) (kv.Result, error) {
+func (l leaseLog) Propose(context.Context, command.Command) (kv.Result, error) {
 	return kv.Result{}, outcome.ErrStopped
 }
 
@@ -115,7 +116,7 @@ func (w *World) grantLease(held *heldLease) {
 
 	requested := w.now
 	retry := func() { w.after(w.between(100*millisecond, second), func() { w.grantLease(held) }) }
-	p, err := w.propose(kv.Command{Grant: &kv.Lease{ID: held.id, TTL: held.ttl}})
+	p, err := w.propose(command.Command{Grant: &kv.Lease{ID: held.id, TTL: held.ttl}})
 	if err != nil {
 		retry()
 		return
@@ -197,7 +198,7 @@ func (w *World) releaseLease(held *heldLease) {
 	}
 
 	held.released = true
-	p, err := pick(w, running).propose(kv.Command{Revoke: &kv.Revocation{Leases: []int64{held.id}}})
+	p, err := pick(w, running).propose(command.Command{Revoke: &command.Revocation{Leases: []int64{held.id}}})
 	if err != nil {
 		return
 	}

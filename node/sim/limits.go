@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/limit"
 )
 
@@ -37,27 +37,31 @@ func (h *host) writeAtLimits() {
 }
 
 // limitedCommand returns a transaction that puts a marker, and then reads or deletes the markers before it.
-func (h *host) limitedCommand(marker []byte) kv.Command {
+func (h *host) limitedCommand(marker []byte) command.Command {
 	const scanWork = 100 // of a range without keys
 	rng, first := h.w.rng, []byte("limited-")
 
-	put := kv.Op{Put: &kv.PutRequest{Key: marker, Value: make([]byte, rng.IntN(700))}}
-	scan := kv.Op{Range: &kv.RangeRequest{
+	put := command.Op{Put: &command.PutRequest{Key: marker, Value: make([]byte, rng.IntN(700))}}
+	scan := command.Op{Range: &command.RangeRequest{
 		Key:   first,
 		End:   marker,
 		Limit: rng.Int64N(3),
-		Order: kv.SortOrder(rng.IntN(3)),
+		Order: command.SortOrder(rng.IntN(3)),
 	}}
 	switch rng.IntN(3) {
 	case 0:
-		scan = kv.Op{Delete: &kv.DeleteRequest{Key: first, End: marker, PrevKV: rng.IntN(2) == 0}}
+		scan = command.Op{Delete: &command.DeleteRequest{Key: first, End: marker, PrevKV: rng.IntN(2) == 0}}
 	case 1:
 		scan.Range.Revision = h.store.Revision()
 	}
 
-	return kv.Command{
-		Limits: kv.Limits{Work: scanWork + rng.IntN(16), FreePass: rng.IntN(4) == 0, ResponseBytes: rng.IntN(3000)},
-		Txn:    kv.Txn{Success: []kv.Op{put, scan}},
+	return command.Command{
+		Limits: command.Limits{
+			Work:          scanWork + rng.IntN(16),
+			FreePass:      rng.IntN(4) == 0,
+			ResponseBytes: rng.IntN(3000),
+		},
+		Txn: command.Txn{Success: []command.Op{put, scan}},
 	}
 }
 
@@ -66,7 +70,9 @@ func (h *host) checkNotWritten(key []byte) {
 	if h.store == nil {
 		return
 	}
-	res, err := h.store.Read(context.Background(), kv.Txn{Success: []kv.Op{{Range: &kv.RangeRequest{Key: key}}}})
+	res, err := h.store.Read(context.Background(), command.Txn{
+		Success: []command.Op{{Range: &command.RangeRequest{Key: key}}},
+	})
 	if err == nil && res.Responses[0].Range.Count > 0 {
 		h.w.fail("member %d has the key %s of a rejected transaction", h.id, key)
 	}

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"strings"
 
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // readKey reads a key from the host's own store.
 func (h *host) readKey(key string) (value string, revision int64, err error) {
-	res, err := h.store.Read(context.Background(), kv.Txn{
-		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key)}}},
+	res, err := h.store.Read(context.Background(), command.Txn{
+		Success: []command.Op{{Range: &command.RangeRequest{Key: []byte(key)}}},
 	})
 	if err != nil {
 		return "", 0, err

@@ -5,7 +5,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // Report is the result of a run.
@@ -139,7 +139,8 @@ func (w *World) runUntilConverged() bool {
 	written := false
 	return w.runUntil(w.now+healTime, func() bool {
 		if last == nil {
-			last, _ = w.propose(kv.Command{Txn: kv.Txn{Success: put("last", "word")}}) // repeated after an error
+			// Repeated after an error.
+			last, _ = w.propose(command.Command{Txn: command.Txn{Success: put("last", "word")}})
 			return false
 		}
 
@@ -181,7 +182,7 @@ func (w *World) checkImmediateAppend() {
 		return
 	}
 
-	p, err := l.replica.Register(kv.Command{Txn: kv.Txn{Success: put("at rest", "")}}, l.replica.Now())
+	p, err := l.replica.Register(command.Command{Txn: command.Txn{Success: put("at rest", "")}}, l.replica.Now())
 	l.failOnError("propose at rest", err)
 	if err != nil {
 		return

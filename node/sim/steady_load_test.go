@@ -9,7 +9,7 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/replication/replica"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // The sizes come from a real case, divided by 100: values of 100 KB on machines with 100 Mbit/s.
@@ -45,7 +45,7 @@ func (l *steadyLoad) write() {
 	for range loadValueBytes {
 		value.WriteByte(byte(w.rng.Uint32()))
 	}
-	p, err := l.member.propose(kv.Command{Txn: kv.Txn{Success: put("load", value.String())}})
+	p, err := l.member.propose(command.Command{Txn: command.Txn{Success: put("load", value.String())}})
 	if err != nil {
 		return
 	}

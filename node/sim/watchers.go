@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 	"raftsman.dev/node/store/watch"
 )
 
@@ -106,7 +107,7 @@ func (w *World) checkEvents(c *watchClient, events []*watch.Event) error {
 	for len(events) > 0 {
 		var encoded []byte
 		for len(events) > 0 && events[0].KV.ModRevision == c.next {
-			encoded = kv.AppendEvent(encoded, 0, &events[0].Event)
+			encoded = mvcc.AppendEvent(encoded, 0, &events[0].Event)
 			events = events[1:]
 		}
 		if encoded == nil {

@@ -31,6 +31,7 @@ import (
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
 )
@@ -79,7 +80,7 @@ func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
 	nodetest.NoError(t, err)
 	m.store = store
 	m.retainBytes.Store(1 << 20)
-	m.apply(kv.Command{Open: true})
+	m.apply(command.Command{Open: true})
 
 	m.archiver = archive.New(archive.Config{Location: repository.Dir, Interval: uploadInterval}, archive.Member{
 		Store:        store,
@@ -165,7 +166,7 @@ func (m *soloMember) purge() {
 
 // compact compacts at the current revision.
 func (m *soloMember) compact() {
-	m.apply(kv.Command{Compact: &kv.Compaction{Revision: m.store.Revision()}})
+	m.apply(command.Command{Compact: &command.Compaction{Revision: m.store.Revision()}})
 	m.purge()
 }
 
@@ -178,12 +179,12 @@ func (m *soloMember) retainedAfter() kv.Revision {
 	return revision
 }
 
-func (m *soloMember) apply(c kv.Command) {
+func (m *soloMember) apply(c command.Command) {
 	m.applying.Lock()
 	defer m.applying.Unlock()
 
 	index := m.store.Applied().Index + 1
-	c.ID = kv.CommandID{Origin: 1, Boot: 1, Seq: index}
+	c.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
 	c.Floor = index
 
 	results, err := m.store.Apply([]kv.Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
@@ -194,11 +195,11 @@ func (m *soloMember) apply(c kv.Command) {
 
 // put writes the keys in one transaction, which takes one revision.
 func (m *soloMember) put(value string, keys ...string) {
-	var txn kv.Txn
+	var txn command.Txn
 	for _, key := range keys {
-		txn.Success = append(txn.Success, kv.Op{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}})
+		txn.Success = append(txn.Success, command.Op{Put: &command.PutRequest{Key: []byte(key), Value: []byte(value)}})
 	}
-	m.apply(kv.Command{Txn: txn})
+	m.apply(command.Command{Txn: txn})
 }
 
 // advance moves the simulated clock, and waits until the archiver has done all that was due.
@@ -599,7 +600,10 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	advance(3 * uploadInterval)
 
 	before := m.store.Revision()
-	m.apply(kv.Command{Txn: kv.Txn{Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: []byte("k"), End: []byte("l")}}}}})
+	m.apply(command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &command.DeleteRequest{
+		Key: []byte("k"),
+		End: []byte("l"),
+	}}}}})
 	return int64(before)
 }
 
@@ -696,7 +700,7 @@ func TestRollbackOfUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		repository := nodetest.NewRepository(t)
 		before := startSolo(t, repository)
-		before.apply(kv.Command{Auth: &auth.Change{Op: auth.AddRole, Role: "abandoned"}})
+		before.apply(command.Command{Auth: &auth.Change{Op: auth.AddRole, Role: "abandoned"}})
 		before.term.Store(1)
 		advance(uploadInterval)
 		before.term.Store(0)

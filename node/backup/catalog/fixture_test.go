@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 const (
@@ -115,7 +116,7 @@ func (f fixture) event(revision int64) kv.KeyValue {
 
 func (f fixture) historySum(revision int64) (sum uint64) {
 	for r := int64(2); r <= revision; r++ {
-		sum += kv.EventSum(new(f.event(r)))
+		sum += mvcc.EventSum(new(f.event(r)))
 	}
 	return sum
 }

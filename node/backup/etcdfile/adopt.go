@@ -53,7 +53,7 @@ func (f *File) Notes() []string {
 func (f *File) SkipLongKeys() {
 	f.skipsLongKeys = true
 	f.Keys -= len(f.longKeys)
-	f.census.ForgetLongKeys()
+	f.importCheck.ForgetLongKeys()
 }
 
 func (o *oddities) countOddities(v kv.KeyValue) {

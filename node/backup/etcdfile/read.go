@@ -63,13 +63,13 @@ type File struct {
 	// keepsLeases says that keys keep leases that are not in the file.
 	keepsLeases bool
 
-	history bool
-	db      *bbolt.DB
-	events  iter.Seq2[kv.KeyValue, error]
-	records int       // in the bucket of the keys
-	newest  recordSet // the last record of each key in Contents, counted from 1
-	leases  map[int64]bool
-	census  kv.Census
+	history     bool
+	db          *bbolt.DB
+	events      iter.Seq2[kv.KeyValue, error]
+	records     int       // in the bucket of the keys
+	newest      recordSet // the last record of each key in Contents, counted from 1
+	leases      map[int64]bool
+	importCheck kv.ImportCheck
 }
 
 // Open verifies the checksum of a snapshot file and reads it. It does not change the file. It sorts the keys in the
@@ -131,7 +131,7 @@ func open(ctx context.Context, path, scratch string, options openOptions) (*File
 // CheckLimits returns an error if a member cannot hold the file's data, because it exceeds fixed limits (package
 // limit). It names each of them. Open has checked the limits of users and roles.
 func (f *File) CheckLimits() error {
-	err := f.census.Check(len(f.Contents.Leases))
+	err := f.importCheck.Check(len(f.Contents.Leases))
 	if err == nil {
 		return nil
 	}
@@ -457,7 +457,7 @@ func (f *File) findHead(tx buckets) error {
 		}
 
 		if !f.inContents(v) {
-			f.census.AddKey(v.Key) // one of Events
+			f.importCheck.AddKey(v.Key) // one of Events
 		}
 		f.countOddities(v)
 		return nil
@@ -494,7 +494,7 @@ func (f *File) countKeys(tx buckets) error {
 		if size := len(v.Key); size > limit.KeyBytes {
 			f.longKeys = append(f.longKeys, fmt.Sprintf("the key of %d bytes that begins with %.64q", size, v.Key))
 		}
-		f.census.AddKey(v.Key)
+		f.importCheck.AddKey(v.Key)
 		if detached {
 			f.Detached++
 		}

@@ -112,7 +112,7 @@ func (s *survey) add(bucket string, r record) error {
 		return invalidRecord(bucket, r.key)
 	}
 	s.Head = max(s.Head, v.ModRevision)
-	s.census.AddKey(v.Key)
+	s.importCheck.AddKey(v.Key)
 	if v.Version > 0 {
 		s.Keys++
 	}

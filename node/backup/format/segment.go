@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 const (
@@ -114,7 +115,7 @@ func (c *chainer) add(event *kv.KeyValue) error {
 		c.completed = c.digests()
 	}
 	c.revision = event.ModRevision
-	c.sum += kv.EventSum(event)
+	c.sum += mvcc.EventSum(event)
 	c.hasEvents = true
 	return nil
 }

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -27,9 +28,9 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 	var entries []raft.Entry
 
 	for i, key := range keys {
-		c := kv.Command{
-			ID:  kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)},
-			Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key)}}}},
+		c := command.Command{
+			ID:  command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)},
+			Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte(key)}}}},
 		}
 
 		e := raft.Entry{

@@ -11,12 +11,12 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/wait"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // OpenToClients opens the cluster to clients, on every member. Errors as for runner.Runner.Propose.
 func (s *Service) OpenToClients(ctx context.Context) error {
-	_, err := s.Runner.Propose(ctx, kv.Command{Open: true})
+	_, err := s.Runner.Propose(ctx, command.Command{Open: true})
 	return err
 }
 

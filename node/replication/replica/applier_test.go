@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
 )
@@ -124,14 +125,14 @@ func TestIterationEndsWithTheBatch(t *testing.T) {
 	}
 	defer store.Close()
 
-	var puts kv.Txn
+	var puts command.Txn
 	for key := range 8000 {
-		puts.Success = append(puts.Success, kv.Op{Put: &kv.PutRequest{Key: fmt.Append(nil, key)}})
+		puts.Success = append(puts.Success, command.Op{Put: &command.PutRequest{Key: fmt.Append(nil, key)}})
 	}
 
 	run := payloads(0, 0, 0, 0)
 	for i := range run.entries {
-		c := kv.Command{ID: kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, Txn: puts}
+		c := command.Command{ID: command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}, Txn: puts}
 		run.entries[i].Payload = c.AppendTo(nil)
 	}
 
@@ -156,25 +157,27 @@ func TestGCKeepsUpWithWrites(t *testing.T) {
 	a := Applier{store: store, proposals: newProposalTracker(1, 1, 1, 1)}
 	index := raft.Index(0)
 
-	entry := func(c kv.Command) raft.Entry {
+	entry := func(c command.Command) raft.Entry {
 		index++
-		c.ID, c.Floor = kv.CommandID{Origin: 1, Boot: 1, Seq: uint64(index)}, uint64(index)-1
+		c.ID, c.Floor = command.ID{Origin: 1, Boot: 1, Seq: uint64(index)}, uint64(index)-1
 		return raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: c.AppendTo(nil)}
 	}
 
 	iterate := func() {
 		var run applyWork
 		for n := range 8 {
-			var puts kv.Txn
+			var puts command.Txn
 			for key := range 64 {
-				puts.Success = append(puts.Success, kv.Op{
-					Put: &kv.PutRequest{Key: []byte{byte(n), byte(key)}, Value: make([]byte, 256)},
+				puts.Success = append(puts.Success, command.Op{
+					Put: &command.PutRequest{Key: []byte{byte(n), byte(key)}, Value: make([]byte, 256)},
 				})
 			}
-			run.entries = append(run.entries, entry(kv.Command{Txn: puts}))
+			run.entries = append(run.entries, entry(command.Command{Txn: puts}))
 		}
 
-		run.entries = append(run.entries, entry(kv.Command{Compact: &kv.Compaction{Revision: store.Revision()}}))
+		run.entries = append(run.entries, entry(command.Command{
+			Compact: &command.Compaction{Revision: store.Revision()},
+		}))
 		a.queue(run)
 		if _, err := a.Run(); err != nil {
 			t.Fatal(err)

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // CheckMessage returns an error if no member sends such a message: one that matches raft.ErrMalformed or
@@ -34,7 +34,7 @@ func CheckMessage(m *raft.Message) error {
 
 // checkForwarded verifies that the proposals of a message are commands of its sender.
 func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
-	var commands kv.CommandChecker
+	var commands command.Checker
 	for i := range proposals {
 		id, err := commands.Check(proposals[i].Payload)
 		if err != nil {
@@ -50,7 +50,7 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
 }
 
 func checkCommands(entries []raft.Entry) error {
-	var commands kv.CommandChecker
+	var commands command.Checker
 	for i := range entries {
 		if e := &entries[i]; e.Kind == raft.EntryCommand {
 			if _, err := commands.Check(e.Payload); err != nil {

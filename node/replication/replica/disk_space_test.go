@@ -10,17 +10,17 @@ import (
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // remove proposes a transaction that deletes keys at a member.
 func (h *host) remove(keys ...string) (*Proposal, error) {
-	var deletes []kv.Op
+	var deletes []command.Op
 	for _, key := range keys {
-		deletes = append(deletes, kv.Op{Delete: &kv.DeleteRequest{Key: []byte(key)}})
+		deletes = append(deletes, command.Op{Delete: &command.DeleteRequest{Key: []byte(key)}})
 	}
 
-	p, err := h.replica.Register(kv.Command{Txn: kv.Txn{Success: deletes}}, h.replica.Now())
+	p, err := h.replica.Register(command.Command{Txn: command.Txn{Success: deletes}}, h.replica.Now())
 	if err == nil {
 		h.replica.Propose([]*Proposal{p})
 		h.replica.Pump()

@@ -9,6 +9,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -69,7 +70,7 @@ func newProposalTracker(origin raft.MemberID, boot raft.Boot, maxCount, maxBytes
 // one without an outcome, so the replicated window of command IDs stays bounded. kind has the flags of the proposal. A
 // preferred one is exempt from maxBytes.
 func (t *proposalTracker) register(
-	cmd kv.Command,
+	cmd command.Command,
 	kind raft.Proposal,
 	preferred bool,
 	deadline uint64,
@@ -91,7 +92,7 @@ func (t *proposalTracker) register(
 	}
 
 	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
-	cmd.ID = kv.CommandID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
+	cmd.ID = command.ID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
 	cmd.Floor = t.mu.low
 	p.encoded.Ref = p.seq
 	p.encoded.Payload = cmd.AppendTo(nil)
@@ -102,7 +103,7 @@ func (t *proposalTracker) register(
 }
 
 // isOwn reports whether id belongs to a command of this member in this boot. Safe for concurrent use.
-func (t *proposalTracker) isOwn(id kv.CommandID) bool {
+func (t *proposalTracker) isOwn(id command.ID) bool {
 	return id.Origin == uint64(t.origin) && id.Boot == uint64(t.boot)
 }
 
@@ -113,7 +114,7 @@ func (t *proposalTracker) answers(entries []kv.Entry) {
 	for i := range entries {
 		e := &entries[i]
 		var p *Proposal
-		if id := kv.IDOf(e.Command); t.isOwn(id) {
+		if id := command.IDOf(e.Command); t.isOwn(id) {
 			p = t.mu.pending[id.Seq]
 		}
 
@@ -122,7 +123,7 @@ func (t *proposalTracker) answers(entries []kv.Entry) {
 }
 
 // applied delivers results of this boot's commands to their proposals.
-func (t *proposalTracker) applied(id kv.CommandID, result kv.Result) {
+func (t *proposalTracker) applied(id command.ID, result kv.Result) {
 	if !t.isOwn(id) {
 		return
 	}

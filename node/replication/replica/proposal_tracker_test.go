@@ -7,12 +7,16 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // put returns a small command.
-func put() kv.Command {
-	return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("k"), Value: []byte("v")}}}}}
+func put() command.Command {
+	return command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
+		Key:   []byte("k"),
+		Value: []byte("v"),
+	}}}}}
 }
 
 // outcomeOf returns a proposal's outcome, or nil if it has none yet.
@@ -51,8 +55,8 @@ func TestSequencesAndFloors(t *testing.T) {
 
 	floor := func(p *Proposal) uint64 {
 		t.Helper()
-		c, err := kv.DecodeCommand(p.encoded.Payload)
-		if err != nil || c.ID != (kv.CommandID{Origin: 7, Boot: 3, Seq: p.seq}) {
+		c, err := command.Decode(p.encoded.Payload)
+		if err != nil || c.ID != (command.ID{Origin: 7, Boot: 3, Seq: p.seq}) {
 			t.Fatalf("command %+v: %v", c.ID, err)
 		}
 		return c.Floor
@@ -66,7 +70,7 @@ func TestSequencesAndFloors(t *testing.T) {
 	}
 
 	answer := func(seq uint64) {
-		w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
+		w.applied(command.ID{Origin: 7, Boot: 3, Seq: seq}, kv.Result{Revision: kv.Revision(seq)})
 	}
 	answer(2)
 	if p := mustRegister(t, w, 100); floor(p) != 1 {
@@ -95,10 +99,10 @@ func TestSequencesAndFloors(t *testing.T) {
 func TestOnlyOwnResultsCount(t *testing.T) {
 	w := newProposalTracker(7, 3, 10, 1<<20)
 	p := mustRegister(t, w, 100)
-	w.applied(kv.CommandID{Origin: 8, Boot: 3, Seq: 1}, kv.Result{})
-	w.applied(kv.CommandID{Origin: 7, Boot: 2, Seq: 1}, kv.Result{})
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{Duplicate: true})
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 8, Boot: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 2, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{Duplicate: true})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
 	if o := outcomeOf(p); o != nil {
 		t.Fatalf("outcome %+v, want none", o)
 	}
@@ -114,11 +118,11 @@ func TestRoomForProposals(t *testing.T) {
 		t.Fatalf("a third of two: %v", err)
 	}
 	// An answer to sequence 2 makes no room: the window begins at the lowest sequence number without an outcome.
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("a third of two behind a hole: %v", err)
 	}
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 
 	size := len(first.encoded.Payload)
@@ -128,12 +132,12 @@ func TestRoomForProposals(t *testing.T) {
 	if _, err := w.register(put(), raft.Proposal{}, false, 100); !errors.Is(err, outcome.ErrBusy) {
 		t.Fatalf("bytes over the bound: %v", err)
 	}
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 1}, kv.Result{})
 	mustRegister(t, w, 100)
 	if w.mu.bytes != 2*size {
 		t.Fatalf("%d bytes are counted, want %d", w.mu.bytes, 2*size)
 	}
-	empty := kv.Command{Txn: kv.Txn{Success: []kv.Op{{}}}}
+	empty := command.Command{Txn: command.Txn{Success: []command.Op{{}}}}
 	if _, err := w.register(empty, raft.Proposal{}, false, 100); !errors.Is(err, kv.ErrMalformed) {
 		t.Fatalf("a command that is none: %v", err)
 	}
@@ -193,7 +197,7 @@ func TestStopAnswersAllProposals(t *testing.T) {
 	a := mustRegister(t, w, 50)
 	b := mustRegister(t, w, 50)
 	c := mustRegister(t, w, 50)
-	w.applied(kv.CommandID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
+	w.applied(command.ID{Origin: 7, Boot: 3, Seq: 2}, kv.Result{})
 	w.stop()
 
 	for _, p := range []*Proposal{a, c} {

@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -226,7 +227,7 @@ func (r *Replica) Applier() *Applier { return &r.applier }
 // Register assigns an ID to a command and adds it to the waiting proposals. The owner then passes it to Propose. Safe
 // for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or one that matches kv.ErrMalformed; the command has no
 // effect then.
-func (r *Replica) Register(cmd kv.Command, now uint64) (*Proposal, error) {
+func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	kind := raft.Proposal{Grows: cmd.Grows(), Repairs: r.applier.store.Repairs(&cmd)}
 	space := r.clusterSpace.Load()
 	if !space.Accepts(kind) {

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // revocations holds the leases that entries of the log revoke, until this member has applied those entries. Another
@@ -23,7 +23,7 @@ func (r *revocations) add(entries []raft.Entry) {
 		if e.Kind != raft.EntryCommand {
 			continue
 		}
-		for _, id := range kv.LeasesRevokedBy(e.Payload) {
+		for _, id := range command.LeasesRevokedBy(e.Payload) {
 			r.mu.Lock()
 			r.byLease[id] = max(r.byLease[id], e.Index)
 			r.mu.Unlock()

@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -424,8 +425,8 @@ func (w *world) checkEqual() {
 
 // put proposes one write at a member.
 func (h *host) put(key, value string) (*Proposal, error) {
-	p, err := h.replica.Register(kv.Command{
-		Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte(value)}}}},
+	p, err := h.replica.Register(command.Command{
+		Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte(key), Value: []byte(value)}}}},
 	}, h.replica.Now())
 	if err == nil {
 		h.replica.Propose([]*Proposal{p})
@@ -436,8 +437,8 @@ func (h *host) put(key, value string) (*Proposal, error) {
 
 // value reads from a member's own store.
 func (h *host) value(key string) (string, int64) {
-	res, err := h.store.Read(context.Background(), kv.Txn{
-		Success: []kv.Op{{Range: &kv.RangeRequest{Key: []byte(key)}}},
+	res, err := h.store.Read(context.Background(), command.Txn{
+		Success: []command.Op{{Range: &command.RangeRequest{Key: []byte(key)}}},
 	})
 	h.must(err)
 	kvs := res.Responses[0].Range.KVs

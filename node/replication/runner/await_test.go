@@ -9,7 +9,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // awaitInBackground starts AwaitStatus, and returns once the condition was checked for the first time.
@@ -77,7 +77,7 @@ func TestAwaitPurged(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var puts kv.Command
+	var puts command.Command
 	for key := range byte(100) {
 		puts.Txn.Success = append(puts.Txn.Success, put(string('0'+rune(key))).Txn.Success...)
 	}
@@ -87,7 +87,7 @@ func TestAwaitPurged(t *testing.T) {
 		}
 	}
 	newest := r.disk.Store.Revision()
-	compact := kv.Command{Compact: &kv.Compaction{Revision: newest}}
+	compact := command.Command{Compact: &command.Compaction{Revision: newest}}
 	if _, err := r.Propose(ctx, compact); err != nil || r.disk.Store.Compacted() != newest {
 		t.Fatalf("compacted up to revision %d, want %d: %v", r.disk.Store.Compacted(), newest, err)
 	}

@@ -8,20 +8,21 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // Propose replicates a command and returns its result once this member has applied it. Errors: ErrBusy, ErrNoSpace,
-// ErrNoLeader, ErrUnknown or ErrStopped of package outcome, one of kv.Command.Check, or the context's. After
+// ErrNoLeader, ErrUnknown or ErrStopped of package outcome, one of command.Command.Check, or the context's. After
 // ErrUnknown, ErrStopped or the context's error, the command may still be applied. limit.ErrWork is usually in
 // the result, but is the error if a deletion exceeds it while its disk space is measured.
-func (r *Runner) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
+func (r *Runner) Propose(ctx context.Context, c command.Command) (kv.Result, error) {
 	return r.ProposeThen(ctx, c, func() {})
 }
 
 // ProposeThen is Propose, and calls ended once the command has its outcome. If ctx ends first, that is after it has
 // returned: the command keeps its place in memory and in the log also without a client.
-func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, ended func()) (kv.Result, error) {
+func (r *Runner) ProposeThen(ctx context.Context, c command.Command, ended func()) (kv.Result, error) {
 	result, err := r.propose(ctx, c, ended)
 	if err != nil {
 		r.counters.failedProposals.Add(1)
@@ -29,7 +30,7 @@ func (r *Runner) ProposeThen(ctx context.Context, c kv.Command, ended func()) (k
 	return result, err
 }
 
-func (r *Runner) propose(ctx context.Context, c kv.Command, ended func()) (kv.Result, error) {
+func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (kv.Result, error) {
 	status := r.Status()
 	cluster := storage.Cluster{Members: len(status.Membership.Members), Space: status.Space}
 	reserved, err := r.disk.ReserveFor(ctx, &c, cluster)

@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/storage/ondisk"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -112,8 +113,11 @@ func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
 	return r
 }
 
-func put(key string) kv.Command {
-	return kv.Command{Txn: kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte(key), Value: []byte("v")}}}}}
+func put(key string) command.Command {
+	return command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
+		Key:   []byte(key),
+		Value: []byte("v"),
+	}}}}}
 }
 
 // A member that is bootstrapped leads, applies commands and confirms reads. After Stop every request fails.

@@ -6,7 +6,7 @@ import (
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 const (
@@ -37,7 +37,7 @@ type Cluster struct {
 // The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
 // fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
 // the context's.
-func (d *Disk) ReserveFor(ctx context.Context, c *kv.Command, cluster Cluster) (bytes int64, err error) {
+func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (bytes int64, err error) {
 	repairs := d.Store.Repairs(c)
 	bytes, deletesMany := c.DiskBytes()
 	room := d.room(d.Space.Free(), false, cluster)
@@ -91,7 +91,7 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 // as for ReserveFor.
 func (d *Disk) measureDeletion(
 	ctx context.Context,
-	c *kv.Command,
+	c *command.Command,
 	repairs bool,
 	cluster Cluster,
 ) (bytes, room int64, err error) {

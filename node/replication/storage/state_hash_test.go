@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -23,10 +24,13 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	nodetest.NoError(t, err)
 	at := s.Applied()
 
-	c := kv.Command{
-		ID:    kv.CommandID{Origin: 1, Boot: 1, Seq: 1},
+	c := command.Command{
+		ID:    command.ID{Origin: 1, Boot: 1, Seq: 1},
 		Floor: 1,
-		Txn:   kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("key7"), Value: []byte("wrong")}}}},
+		Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
+			Key:   []byte("key7"),
+			Value: []byte("wrong"),
+		}}}},
 	}
 
 	_, err = s.Apply([]kv.Entry{{Index: at.Index + 1, Term: at.Term, Command: c.AppendTo(nil)}}, 0, nil)

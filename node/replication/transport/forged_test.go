@@ -28,6 +28,7 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -116,7 +117,7 @@ func (f forger) sendImpossible() {
 	term := uint64(s.Term)
 	last := uint64(s.Last)
 	garbage := []byte("garbage")
-	future := kv.Command{ID: kv.CommandID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
+	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
 
 	frames := map[string]forgedFrame{
 		"an appended command that does not decode": {

@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // SetAccess implements admin.Node: it returns once this member has applied the change.
@@ -33,7 +33,7 @@ func (m Member) SetAccess(ctx context.Context, request admin.AccessRequest) erro
 	}
 
 	change := &auth.Change{Op: auth.SetManaged, Managed: managed, TokenKey: rand.Text()}
-	res, err := m.Runner.Propose(ctx, kv.Command{Auth: change})
+	res, err := m.Runner.Propose(ctx, command.Command{Auth: change})
 	if res.Err != nil {
 		return &admin.Error{Reason: admin.ReasonInvalid, Message: res.Err.Error()}
 	}

@@ -12,15 +12,16 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
 // says.
-func largeResponseTxn(reads int) kv.Txn {
-	t := kv.Txn{Success: []kv.Op{{Put: &kv.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
+func largeResponseTxn(reads int) command.Txn {
+	t := command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
 	for range reads {
-		t.Success = append(t.Success, kv.Op{Range: &kv.RangeRequest{Key: []byte{0}, End: []byte{0}}})
+		t.Success = append(t.Success, command.Op{Range: &command.RangeRequest{Key: []byte{0}, End: []byte{0}}})
 	}
 	return t
 }
@@ -45,7 +46,7 @@ func TestOnlyProposerBuildsResponse(t *testing.T) {
 	putBytes(t, follower, data)
 
 	took := allocated(func() {
-		res, err := follower.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)})
+		res, err := follower.Runner.Propose(t.Context(), command.Command{Txn: largeResponseTxn(reads)})
 		if err != nil || len(res.Responses) != reads+1 {
 			t.Fatalf("%d responses, %v", len(res.Responses), err)
 		}
@@ -67,7 +68,7 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	m := cluster.Member("a")
 	putBytes(t, m, data)
-	_, err := m.Runner.Propose(t.Context(), kv.Command{Txn: largeResponseTxn(reads)})
+	_, err := m.Runner.Propose(t.Context(), command.Command{Txn: largeResponseTxn(reads)})
 	nodetest.NoError(t, err)
 
 	revision := m.Disk.Store.Revision()
@@ -97,8 +98,8 @@ func TestReplayBuildsNoResponses(t *testing.T) {
 func putBytes(t *testing.T, m *nodetest.Member, bytes int) {
 	t.Helper()
 	for i := range 64 {
-		op := kv.Op{Put: &kv.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
-		_, err := m.Runner.Propose(t.Context(), kv.Command{Txn: kv.Txn{Success: []kv.Op{op}}})
+		op := command.Op{Put: &command.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
+		_, err := m.Runner.Propose(t.Context(), command.Command{Txn: command.Txn{Success: []command.Op{op}}})
 		nodetest.NoError(t, err)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/lease"
 	"raftsman.dev/node/store/watch"
@@ -76,7 +77,7 @@ func (b Backend) work() intercept.Work {
 }
 
 // Propose implements etcdapi.KV.
-func (b Backend) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
+func (b Backend) Propose(ctx context.Context, c command.Command) (kv.Result, error) {
 	ticket, err := grpclimit.Account(ctx).AdmitWrite(ctx, grpclimit.RequestBytes(ctx), c.Limits.Work)
 	if err != nil {
 		return kv.Result{}, err
@@ -93,7 +94,7 @@ func (b Backend) Propose(ctx context.Context, c kv.Command) (kv.Result, error) {
 func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarrier(ctx) }
 
 // Read implements etcdapi.KV.
-func (b Backend) Read(ctx context.Context, t kv.Txn) (res kv.Result, err error) {
+func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err error) {
 	err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(bytes int) error) (err error) {
 		budget := kv.Budget{Reserve: reserve}
 		if !t.IsSmall() {
@@ -135,7 +136,9 @@ func (b Backend) AuthState() *auth.State { return b.Disk.Store.Auth() }
 func (b Backend) CatchUp(ctx context.Context) error { return b.Runner.Barrier(ctx) }
 
 // Authorize implements etcdapi.Auth.
-func (b Backend) Authorize(r auth.Rights, c kv.Command) error { return b.Disk.Store.Authorize(r, c) }
+func (b Backend) Authorize(r auth.Rights, c command.Command) error {
+	return b.Disk.Store.Authorize(r, c)
+}
 
 // AuthorizeLease implements etcdapi.Auth.
 func (b Backend) AuthorizeLease(r auth.Rights, access auth.Access, id int64) error {

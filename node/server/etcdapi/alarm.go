@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -20,7 +21,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 		return nil, err
 	}
 
-	var alarms []kv.Alarm
+	var alarms []command.Alarm
 	var err error
 	switch r.GetAction() {
 	case pb.AlarmRequest_GET:
@@ -37,21 +38,21 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 }
 
 // listAlarms returns the alarms of a type; for NONE, all.
-func (s *maintenanceServer) listAlarms(of pb.AlarmType) []kv.Alarm {
+func (s *maintenanceServer) listAlarms(of pb.AlarmType) []command.Alarm {
 	st := s.services.Status()
 	all := slices.Clone(st.Alarms)
-	measured := kv.Alarm{Member: s.services.Header().MemberID, Type: kv.AlarmNoSpace}
+	measured := command.Alarm{Member: s.services.Header().MemberID, Type: command.AlarmNoSpace}
 	if st.NoSpace && !slices.Contains(all, measured) {
 		all = append(all, measured)
 	}
 
-	isOther := func(a kv.Alarm) bool { return of != pb.AlarmType_NONE && of != pb.AlarmType(a.Type) }
+	isOther := func(a command.Alarm) bool { return of != pb.AlarmType_NONE && of != pb.AlarmType(a.Type) }
 	return slices.DeleteFunc(all, isOther)
 }
 
 // changeAlarm returns the alarm that is active now, or that it has deactivated. A request that would change nothing
 // is not proposed, so `etcdctl alarm disarm` needs no disk space unless a client has activated an alarm.
-func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest) ([]kv.Alarm, error) {
+func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest) ([]command.Alarm, error) {
 	if r.GetAlarm() == pb.AlarmType_NONE {
 		return nil, nil
 	}
@@ -59,8 +60,9 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 		return nil, status.Error(codes.InvalidArgument, "raftsman: unknown alarm: use NOSPACE or CORRUPT")
 	}
 
-	change := &kv.AlarmChange{
-		Alarm:  kv.Alarm{Member: r.GetMemberID(), Type: kv.AlarmType(r.GetAlarm())}, // the store numbers them like etcd
+	change := &command.AlarmChange{
+		// The store numbers them like etcd.
+		Alarm:  command.Alarm{Member: r.GetMemberID(), Type: command.AlarmType(r.GetAlarm())},
 		Active: r.GetAction() == pb.AlarmRequest_ACTIVATE,
 	}
 
@@ -68,7 +70,7 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 	if change.Active != slices.Contains(s.services.Status().Alarms, change.Alarm) {
 		err := s.services.Serving()
 		if err == nil {
-			res, err = s.services.propose(ctx, kv.Command{Alarm: change})
+			res, err = s.services.propose(ctx, command.Command{Alarm: change})
 		}
 		if err != nil {
 			return nil, err
@@ -76,7 +78,7 @@ func (s *maintenanceServer) changeAlarm(ctx context.Context, r *pb.AlarmRequest)
 	}
 
 	if change.Active || res.Succeeded {
-		return []kv.Alarm{change.Alarm}, nil
+		return []command.Alarm{change.Alarm}, nil
 	}
 	return nil, nil
 }

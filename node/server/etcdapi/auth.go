@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 type authServer struct {
@@ -48,7 +48,7 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.services.propose(ctx, kv.Command{Auth: &c})
+	res, err := s.services.propose(ctx, command.Command{Auth: &c})
 	return header(s.services, res.Revision), err
 }
 

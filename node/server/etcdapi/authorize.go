@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -19,7 +20,7 @@ func (s *Services) authorize(ctx context.Context, permits func(auth.Rights) erro
 //
 // While authentication is disabled, a command has no caller, which keeps the log smaller. If authentication is enabled
 // before the command is applied, it does nothing, and is proposed again with its caller.
-func (s *Services) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
+func (s *Services) propose(ctx context.Context, c command.Command) (kv.Result, error) {
 	for {
 		err := s.authorize(ctx, func(r auth.Rights) error {
 			c.Caller = intercept.CallerOf(ctx)
@@ -42,7 +43,7 @@ func (s *Services) propose(ctx context.Context, c kv.Command) (kv.Result, error)
 
 // read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again: see
 // kv.Store.Auth.
-func (s *Services) read(ctx context.Context, c kv.Command) (kv.Result, error) {
+func (s *Services) read(ctx context.Context, c command.Command) (kv.Result, error) {
 	before := s.AuthState()
 	permits := func(r auth.Rights) error { return s.Authorize(r, c) }
 	if err := s.authorize(ctx, permits); err != nil {

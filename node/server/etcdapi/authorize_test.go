@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -21,20 +22,20 @@ type laggingMember struct {
 	accesses         []string // the callers of the proposals, and "read" for each read
 }
 
-func (m *laggingMember) services() *Services                     { return &Services{Member: m, KV: m, Auth: m} }
-func (m *laggingMember) Header() Header                          { return Header{} }
-func (m *laggingMember) Serving() error                          { return nil }
-func (m *laggingMember) AuthState() *auth.State                  { return m.state }
-func (m *laggingMember) CatchUp(context.Context) error           { m.state = m.committed; return nil }
-func (m *laggingMember) Barrier(ctx context.Context) error       { return m.CatchUp(ctx) }
-func (m *laggingMember) Authorize(auth.Rights, kv.Command) error { return nil }
+func (m *laggingMember) services() *Services                          { return &Services{Member: m, KV: m, Auth: m} }
+func (m *laggingMember) Header() Header                               { return Header{} }
+func (m *laggingMember) Serving() error                               { return nil }
+func (m *laggingMember) AuthState() *auth.State                       { return m.state }
+func (m *laggingMember) CatchUp(context.Context) error                { m.state = m.committed; return nil }
+func (m *laggingMember) Barrier(ctx context.Context) error            { return m.CatchUp(ctx) }
+func (m *laggingMember) Authorize(auth.Rights, command.Command) error { return nil }
 
-func (m *laggingMember) Read(context.Context, kv.Txn) (kv.Result, error) {
+func (m *laggingMember) Read(context.Context, command.Txn) (kv.Result, error) {
 	m.state, m.accesses = m.committed, append(m.accesses, "read")
 	return kv.Result{}, nil
 }
 
-func (m *laggingMember) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
+func (m *laggingMember) Propose(_ context.Context, c command.Command) (kv.Result, error) {
 	m.state, m.accesses = m.committed, append(m.accesses, c.Caller.Name)
 	_, err := m.state.RightsOf(c.Caller)
 	return kv.Result{Err: err}, nil
@@ -59,17 +60,17 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 	without := enabled()
 	with := enabled(auth.Role{Name: "u"})
 	read, write := (*Services).read, (*Services).propose
-	compact := func(b *Services, ctx context.Context, _ kv.Command) (kv.Result, error) {
+	compact := func(b *Services, ctx context.Context, _ command.Command) (kv.Result, error) {
 		_, err := (&kvServer{services: *b}).Compact(ctx, &pb.CompactionRequest{})
 		return kv.Result{}, err
 	}
-	members := func(b *Services, ctx context.Context, _ kv.Command) (kv.Result, error) {
+	members := func(b *Services, ctx context.Context, _ command.Command) (kv.Result, error) {
 		_, err := (&clusterServer{services: *b}).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 		return kv.Result{}, err
 	}
 
 	for name, c := range map[string]struct {
-		request          func(*Services, context.Context, kv.Command) (kv.Result, error)
+		request          func(*Services, context.Context, command.Command) (kv.Result, error)
 		state, committed *auth.State
 		accesses         []string
 		err              error
@@ -88,7 +89,7 @@ func TestRequestsDuringAuthChanges(t *testing.T) {
 		"refused read":              {read, without, without, nil, auth.ErrDenied},
 	} {
 		m := &laggingMember{state: c.state, committed: c.committed}
-		_, err := c.request(m.services(), intercept.WithCaller(t.Context(), auth.Caller{Name: "u"}), kv.Command{})
+		_, err := c.request(m.services(), intercept.WithCaller(t.Context(), auth.Caller{Name: "u"}), command.Command{})
 		if !errors.Is(err, c.err) || !slices.Equal(m.accesses, c.accesses) {
 			t.Errorf("%s: %v after %q, want %v after %q", name, err, m.accesses, c.err, c.accesses)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
@@ -20,7 +21,13 @@ const (
 )
 
 // streamWithinBudget is kv.View.Stream with memory for one chunk, and with a slot while a chunk is read.
-func streamWithinBudget(ctx context.Context, v *kv.View, r *kv.RangeRequest, bytes int, f func(kv.Chunk) error) error {
+func streamWithinBudget(
+	ctx context.Context,
+	v *kv.View,
+	r *command.RangeRequest,
+	bytes int,
+	f func(kv.Chunk) error,
+) error {
 	account := grpclimit.Account(ctx)
 	slot := account.Slot(ctx)
 	defer slot.Release()
@@ -52,8 +59,8 @@ func streamWithinBudget(ctx context.Context, v *kv.View, r *kv.RangeRequest, byt
 // changes nothing, so it can be proposed again with larger ones:
 //
 //	delete 500 KB with prev_kv    16 KiB: rejected    128 KiB: rejected    1 MiB: applied
-func (s *kvServer) writeWithinBudget(ctx context.Context, t kv.Txn) (kv.Result, error) {
-	c := kv.Command{Txn: t}
+func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Result, error) {
+	c := command.Command{Txn: t}
 	if !t.IsSmall() {
 		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
 	}

@@ -7,12 +7,13 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // The functions below validate requests and convert them to the store's types. Their errors are etcd's.
 
-func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
+func fromRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	_, orderExists := pb.RangeRequest_SortOrder_name[int32(r.GetSortOrder())]
 	_, targetExists := pb.RangeRequest_SortTarget_name[int32(r.GetSortTarget())]
 	switch {
@@ -22,13 +23,13 @@ func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
 		return nil, rpctypes.ErrGRPCInvalidSortOption
 	}
 
-	q := &kv.RangeRequest{ // the store numbers sort orders and targets like etcd
+	q := &command.RangeRequest{ // the store numbers sort orders and targets like etcd
 		Key:       r.GetKey(),
 		End:       r.GetRangeEnd(),
 		Limit:     r.GetLimit(),
 		Revision:  kv.Revision(r.GetRevision()),
-		Order:     kv.SortOrder(r.GetSortOrder()),
-		Target:    kv.SortTarget(r.GetSortTarget()),
+		Order:     command.SortOrder(r.GetSortOrder()),
+		Target:    command.SortTarget(r.GetSortTarget()),
 		KeysOnly:  r.GetKeysOnly(),
 		CountOnly: r.GetCountOnly(),
 		MinMod:    kv.Revision(r.GetMinModRevision()),
@@ -36,14 +37,15 @@ func fromRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
 		MinCreate: kv.Revision(r.GetMinCreateRevision()),
 		MaxCreate: kv.Revision(r.GetMaxCreateRevision()),
 	}
-	if q.Target == kv.SortByKey && q.Order == kv.SortAscend {
-		q.Order = kv.SortNone // keys are read in this order anyway, and without a sort the read can stop at the limit
+	if q.Target == command.SortByKey && q.Order == command.SortAscend {
+		// Keys are read in this order anyway, and without a sort the read can stop at the limit.
+		q.Order = command.SortNone
 	}
 
 	return q, nil
 }
 
-func fromPut(r *pb.PutRequest) (*kv.PutRequest, error) {
+func fromPut(r *pb.PutRequest) (*command.PutRequest, error) {
 	switch {
 	case len(r.GetKey()) == 0:
 		return nil, rpctypes.ErrGRPCEmptyKey
@@ -52,7 +54,7 @@ func fromPut(r *pb.PutRequest) (*kv.PutRequest, error) {
 	case r.GetIgnoreLease() && r.GetLease() != 0:
 		return nil, rpctypes.ErrGRPCLeaseProvided
 	}
-	return &kv.PutRequest{
+	return &command.PutRequest{
 		Key:         r.GetKey(),
 		Value:       r.GetValue(),
 		Lease:       r.GetLease(),
@@ -62,16 +64,16 @@ func fromPut(r *pb.PutRequest) (*kv.PutRequest, error) {
 	}, nil
 }
 
-func fromDelete(r *pb.DeleteRangeRequest) (*kv.DeleteRequest, error) {
+func fromDelete(r *pb.DeleteRangeRequest) (*command.DeleteRequest, error) {
 	if len(r.GetKey()) == 0 {
 		return nil, rpctypes.ErrGRPCEmptyKey
 	}
-	return &kv.DeleteRequest{Key: r.GetKey(), End: r.GetRangeEnd(), PrevKV: r.GetPrevKv()}, nil
+	return &command.DeleteRequest{Key: r.GetKey(), End: r.GetRangeEnd(), PrevKV: r.GetPrevKv()}, nil
 }
 
 // fromTxn converts a transaction and the transactions nested in it. remaining is how many operations it may have. As in
 // etcd, a nested transaction may have as many as its parent leaves.
-func fromTxn(r *pb.TxnRequest, remaining int) (t kv.Txn, err error) {
+func fromTxn(r *pb.TxnRequest, remaining int) (t command.Txn, err error) {
 	ops := max(len(r.GetCompare()), len(r.GetSuccess()), len(r.GetFailure()))
 	if ops > remaining {
 		return t, rpctypes.ErrGRPCTooManyOps
@@ -94,9 +96,9 @@ func fromTxn(r *pb.TxnRequest, remaining int) (t kv.Txn, err error) {
 	return t, err
 }
 
-func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
+func fromOps(ops []*pb.RequestOp, remaining int) (all []command.Op, err error) {
 	for _, op := range ops {
-		var to kv.Op
+		var to command.Op
 		switch x := op.GetRequest().(type) {
 		case *pb.RequestOp_RequestRange:
 			to.Range, err = fromRange(x.RequestRange)
@@ -105,7 +107,7 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
 		case *pb.RequestOp_RequestDeleteRange:
 			to.Delete, err = fromDelete(x.RequestDeleteRange)
 		case *pb.RequestOp_RequestTxn:
-			to.Txn = new(kv.Txn)
+			to.Txn = new(command.Txn)
 			*to.Txn, err = fromTxn(x.RequestTxn, remaining)
 		default:
 			err = rpctypes.ErrGRPCKeyNotFound // an empty operation: the same error as in etcd
@@ -123,23 +125,23 @@ func fromOps(ops []*pb.RequestOp, remaining int) (all []kv.Op, err error) {
 // fromCompare converts a compare. ok is false if the compare always succeeds. As in etcd, an unknown target equals the
 // value that it is compared with. A compare with an unknown result succeeds, except for the value of a key that does
 // not exist.
-func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
+func fromCompare(c *pb.Compare) (q command.Compare, ok bool) {
 	if _, known := pb.Compare_CompareResult_name[int32(c.GetResult())]; !known { // no key has version 0
-		exists := kv.Compare{
+		exists := command.Compare{
 			Key:    c.GetKey(),
 			End:    c.GetRangeEnd(),
-			Target: kv.CompareVersion,
-			Result: kv.CompareNotEqual,
+			Target: command.CompareVersion,
+			Result: command.CompareNotEqual,
 		}
 		return exists, c.GetTarget() == pb.Compare_VALUE
 	}
 
 	// The store numbers targets and results like etcd.
-	q = kv.Compare{
+	q = command.Compare{
 		Key:    c.GetKey(),
 		End:    c.GetRangeEnd(),
-		Target: kv.CompareTarget(c.GetTarget()),
-		Result: kv.CompareResult(c.GetResult()),
+		Target: command.CompareTarget(c.GetTarget()),
+		Result: command.CompareResult(c.GetResult()),
 	}
 
 	switch c.GetTarget() {
@@ -154,7 +156,12 @@ func fromCompare(c *pb.Compare) (q kv.Compare, ok bool) {
 	case pb.Compare_LEASE:
 		q.Number = c.GetLease()
 	default: // no key has version -1
-		return kv.Compare{Key: q.Key, End: q.End, Target: kv.CompareVersion, Number: -1}, q.Result != kv.CompareEqual
+		return command.Compare{
+			Key:    q.Key,
+			End:    q.End,
+			Target: command.CompareVersion,
+			Number: -1,
+		}, q.Result != command.CompareEqual
 	}
 
 	return q, true

@@ -5,17 +5,18 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // TestUnknownCompares: compares with an unknown target or result have the same outcome as in etcd.
 func TestUnknownCompares(t *testing.T) {
 	key := []byte("k")
-	never := kv.Compare{Key: key, Target: kv.CompareVersion, Result: kv.CompareEqual, Number: -1}
+	never := command.Compare{Key: key, Target: command.CompareVersion, Result: command.CompareEqual, Number: -1}
 	for _, c := range []struct {
 		target pb.Compare_CompareTarget
 		result pb.Compare_CompareResult
-		want   *kv.Compare // nil: the compare always succeeds
+		want   *command.Compare // nil: the compare always succeeds
 	}{
 		{5, pb.Compare_EQUAL, nil},
 		{5, pb.Compare_NOT_EQUAL, &never},
@@ -23,7 +24,11 @@ func TestUnknownCompares(t *testing.T) {
 		{5, pb.Compare_GREATER, &never},
 		{5, 4, nil},
 		{pb.Compare_MOD, -1, nil},
-		{pb.Compare_VALUE, 4, &kv.Compare{Key: key, Target: kv.CompareVersion, Result: kv.CompareNotEqual}},
+		{
+			pb.Compare_VALUE,
+			4,
+			&command.Compare{Key: key, Target: command.CompareVersion, Result: command.CompareNotEqual},
+		},
 		{-1, pb.Compare_NOT_EQUAL, &never},
 	} {
 		got, ok := fromCompare(&pb.Compare{Key: key, Target: c.target, Result: c.result})

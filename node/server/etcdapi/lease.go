@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -69,7 +70,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 	if err := s.services.Serving(); err != nil {
 		return nil, err
 	}
-	res, err := s.services.propose(ctx, kv.Command{Revoke: &kv.Revocation{Leases: []int64{r.GetID()}}})
+	res, err := s.services.propose(ctx, command.Command{Revoke: &command.Revocation{Leases: []int64{r.GetID()}}})
 	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 

@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -21,7 +22,7 @@ func (g *fakeLeases) Serving() error { return nil }
 func (g *fakeLeases) MinTTL() int64  { return 2 }
 func (g *fakeLeases) Header() Header { return Header{} }
 
-func (g *fakeLeases) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
+func (g *fakeLeases) Propose(_ context.Context, c command.Command) (kv.Result, error) {
 	l := c.Grant
 	g.calls++
 	if g.taken[l.ID] || g.calls <= g.collisions {

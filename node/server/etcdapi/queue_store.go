@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
@@ -53,7 +54,7 @@ func (s queueStore) Grant(ctx context.Context, ttl int64, keyOf func(lease int64
 }
 
 func (s queueStore) ReadKey(ctx context.Context, v *kv.View, key []byte, f func(*mvccpb.KeyValue) error) error {
-	return streamWithinBudget(ctx, v, &kv.RangeRequest{Key: key}, smallValueBytes, func(c kv.Chunk) error {
+	return streamWithinBudget(ctx, v, &command.RangeRequest{Key: key}, smallValueBytes, func(c kv.Chunk) error {
 		return f(toKeyValue(&c.KVs[0]))
 	})
 }

@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -33,7 +34,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, out pb.KV_RangeStreamServer) 
 		return err
 	}
 	permits := func(r auth.Rights) error {
-		return s.services.Authorize(r, kv.Command{Txn: kv.Txn{Success: []kv.Op{{Range: q}}}})
+		return s.services.Authorize(r, command.Command{Txn: command.Txn{Success: []command.Op{{Range: q}}}})
 	}
 	if err := s.services.authorize(ctx, permits); err != nil {
 		return err
@@ -79,13 +80,13 @@ func (s *Services) limitView(ctx context.Context) (stop func()) {
 }
 
 // fromStreamedRange is fromRange, but rejects what a stream cannot do. The messages are etcd's.
-func fromStreamedRange(r *pb.RangeRequest) (*kv.RangeRequest, error) {
+func fromStreamedRange(r *pb.RangeRequest) (*command.RangeRequest, error) {
 	q, err := fromRange(r)
 	if err != nil {
 		return nil, err
 	}
 
-	if q.Order != kv.SortNone || q.Target != kv.SortByKey {
+	if q.Order != command.SortNone || q.Target != command.SortByKey {
 		return nil, status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	}
 	if q.MinMod != 0 || q.MaxMod != 0 || q.MinCreate != 0 || q.MaxCreate != 0 {
@@ -101,8 +102,8 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.Co
 		return nil, err
 	}
 
-	compaction := &kv.Compaction{Revision: kv.Revision(r.GetRevision())}
-	res, err := s.services.propose(ctx, kv.Command{Compact: compaction})
+	compaction := &command.Compaction{Revision: kv.Revision(r.GetRevision())}
+	res, err := s.services.propose(ctx, command.Command{Compact: compaction})
 	if err != nil {
 		return nil, err
 	}

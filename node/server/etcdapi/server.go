@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/etcdapi/concurrency"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
@@ -24,9 +25,9 @@ type Limits struct {
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
 	TxnOps int
-	// TxnWork is kv.Limits.Work for the last attempt of a write, which also has FreePass. Default 1,000,000.
+	// TxnWork is command.Limits.Work for the last attempt of a write, which also has FreePass. Default 1,000,000.
 	TxnWork int
-	// Leases is kv.Limits.Leases for all grants. Default 200,000.
+	// Leases is command.Limits.Leases for all grants. Default 200,000.
 	Leases int
 }
 
@@ -43,8 +44,8 @@ func (l *Limits) Default() {
 }
 
 // grant returns the command that grants a lease.
-func (l Limits) grant(lease *kv.Lease) kv.Command {
-	return kv.Command{Grant: lease, Limits: kv.Limits{Leases: l.Leases}}
+func (l Limits) grant(lease *kv.Lease) command.Command {
+	return command.Command{Grant: lease, Limits: command.Limits{Leases: l.Leases}}
 }
 
 // frameOverhead is how many bytes a message may be larger than RequestBytes before gRPC itself rejects it, as in etcd.
@@ -89,7 +90,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResp
 	if err != nil {
 		return nil, err
 	}
-	res, err := s.read(ctx, kv.Txn{Success: []kv.Op{{Range: q}}}, r.GetSerializable())
+	res, err := s.read(ctx, command.Txn{Success: []command.Op{{Range: q}}}, r.GetSerializable())
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err != nil {
 		return nil, err
 	}
-	res, err := s.write(ctx, r, kv.Txn{Success: []kv.Op{{Put: q}}})
+	res, err := s.write(ctx, r, command.Txn{Success: []command.Op{{Put: q}}})
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +116,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	res, err := s.write(ctx, r, kv.Txn{Success: []kv.Op{{Delete: q}}})
+	res, err := s.write(ctx, r, command.Txn{Success: []command.Op{{Delete: q}}})
 	if err != nil {
 		return nil, err
 	}
@@ -151,14 +152,14 @@ func serializable(r *pb.TxnRequest) bool {
 	return !slices.ContainsFunc(r.GetSuccess(), linearizable) && !slices.ContainsFunc(r.GetFailure(), linearizable)
 }
 
-func (s *kvServer) read(ctx context.Context, t kv.Txn, serializable bool) (kv.Result, error) {
+func (s *kvServer) read(ctx context.Context, t command.Txn, serializable bool) (kv.Result, error) {
 	if err := s.services.awaitReadable(ctx, serializable); err != nil {
 		return kv.Result{}, err
 	}
-	return s.services.read(ctx, kv.Command{Txn: t})
+	return s.services.read(ctx, command.Command{Txn: t})
 }
 
-func (s *kvServer) write(ctx context.Context, r proto.Message, t kv.Txn) (kv.Result, error) {
+func (s *kvServer) write(ctx context.Context, r proto.Message, t command.Txn) (kv.Result, error) {
 	if err := s.services.Serving(); err != nil {
 		return kv.Result{}, err
 	}

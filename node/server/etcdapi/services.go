@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
 )
@@ -37,7 +38,7 @@ type Status struct {
 	Leader, Index, Applied uint64
 	Learner                bool
 	NoSpace                bool             // writes that grow the data are rejected for lack of disk space
-	Alarms                 []kv.Alarm       // that clients have activated
+	Alarms                 []command.Alarm  // that clients have activated
 	Unhealthy              *admin.Unhealthy // nil if this member is healthy
 }
 
@@ -95,13 +96,13 @@ type KV interface {
 	// Propose replicates a command and returns its result once this member has applied it. Errors of the command
 	// itself are in Result.Err. It first waits in the queue for writes, and may fail like
 	// admission.Account.AdmitWrite. *etcderr.AppliedError: the transaction was applied, but has no response.
-	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
+	Propose(ctx context.Context, c command.Command) (kv.Result, error)
 	// Barrier returns once this member has applied everything that was committed when it was called. A read of its
 	// store is then linearizable (ReadIndex, thesis §6.4).
 	Barrier(ctx context.Context) error
 	// Read executes a read-only transaction on this member's current state. It waits for memory for the response and,
 	// unless the transaction is small, for a processor. It may fail like admission.Reservation.Build.
-	Read(ctx context.Context, txn kv.Txn) (kv.Result, error)
+	Read(ctx context.Context, txn command.Txn) (kv.Result, error)
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
 	// Purges returns a number that rises whenever this member deletes compacted versions, and whether it is low on disk
@@ -115,7 +116,7 @@ type KV interface {
 type Auth interface {
 	intercept.Users
 	// Authorize and AuthorizeLease are the methods of kv.Store.
-	Authorize(r auth.Rights, c kv.Command) error
+	Authorize(r auth.Rights, c command.Command) error
 	AuthorizeLease(r auth.Rights, access auth.Access, id int64) error
 }
 

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/server/intercept"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -24,7 +25,7 @@ type slowDisk struct {
 	work intercept.Work
 }
 
-func (d *slowDisk) Propose(context.Context, kv.Command) (kv.Result, error) {
+func (d *slowDisk) Propose(context.Context, command.Command) (kv.Result, error) {
 	<-time.After(d.sync)
 	d.work.LogSyncs += d.sync
 	return kv.Result{}, nil
@@ -40,7 +41,7 @@ func TestSlowRequestIsLoggedWithItsStages(t *testing.T) {
 		a := &intercept.Authorizer{Users: services, Audit: intercept.NewAudit(logr.Discard())}
 		info := &grpc.UnaryServerInfo{FullMethod: pb.KV_Put_FullMethodName}
 
-		propose := func(ctx context.Context, _ any) (any, error) { return services.propose(ctx, kv.Command{}) }
+		propose := func(ctx context.Context, _ any) (any, error) { return services.propose(ctx, command.Command{}) }
 		waitForMemory := func(ctx context.Context, request any) (any, error) {
 			<-time.After(50 * time.Millisecond)
 			return a.Unary(ctx, request, info, propose)

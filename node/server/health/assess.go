@@ -10,7 +10,7 @@ import (
 	"raftsman.dev/node/raft/quorum"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
-	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/command"
 )
 
 // Times in periods. A period is the election timeout, and at least a second.
@@ -46,7 +46,7 @@ func (v *Verdict) SendsClientsAway() bool { return v.Unhealthy != nil && v.Unhea
 type observation struct {
 	status   *runner.Status
 	peers    map[raft.MemberID]transport.PeerStatus
-	alarms   []kv.Alarm
+	alarms   []command.Alarm
 	caughtUp bool // a read has completed since the start
 
 	// The ages of unfinished work; 0 if there is none.

@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -104,7 +105,7 @@ type Log interface {
 	// Leads reports whether this member is the leader.
 	Leads() bool
 	// Propose returns once this member has applied the command.
-	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
+	Propose(ctx context.Context, c command.Command) (kv.Result, error)
 }
 
 // Run compacts the history at the interval given by keep while this member leads, until ctx ends.
@@ -129,9 +130,9 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 		}
 
 		// While authentication is enabled, the user root exists and may compact. Otherwise the caller is ignored.
-		res, err := replicated.Propose(ctx, kv.Command{
+		res, err := replicated.Propose(ctx, command.Command{
 			Caller:  auth.Caller{Name: auth.Root},
-			Compact: &kv.Compaction{Revision: at},
+			Compact: &command.Compaction{Revision: at},
 		})
 		if err = cmp.Or(err, res.Err); err != nil {
 			logging.Warn(log,

@@ -10,6 +10,7 @@ import (
 	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -68,7 +69,7 @@ func (l *enablingLeader) Revision() kv.Revision  { return 10 }
 func (l *enablingLeader) Compacted() kv.Revision { return l.compacted }
 func (l *enablingLeader) Leads() bool            { return true }
 
-func (l *enablingLeader) Propose(_ context.Context, c kv.Command) (res kv.Result, err error) {
+func (l *enablingLeader) Propose(_ context.Context, c command.Command) (res kv.Result, err error) {
 	l.callers = append(l.callers, c.Caller)
 	l.state, err = l.state.Apply(&auth.Change{Op: auth.SetManaged, Managed: auth.Managed{Prefix: "s:", Enabled: true}})
 	if err != nil {

@@ -29,8 +29,8 @@ type Contents struct {
 //
 // It writes many batches. After an error, or a crash before Finish has returned, the store is incomplete, and the
 // caller must delete it. Errors match ErrMalformed if the input is not a valid state or history, and the errors of
-// package limit if it exceeds one; Census finds that out beforehand. Only the applying goroutine may use a Loader, and
-// it must call Close.
+// package limit if it exceeds one; ImportCheck finds that out beforehand. Only the applying goroutine may use a Loader,
+// and it must call Close.
 type Loader struct {
 	b            *batch
 	pending      []KeyValue    // the events of the next revision that are not written yet
@@ -351,14 +351,14 @@ type Completion struct {
 	Open bool
 }
 
-// Finish completes the store and makes it durable. Errors come from Commit and Census.Check, and ErrMalformed if a
+// Finish completes the store and makes it durable. Errors come from Commit and ImportCheck.Check, and ErrMalformed if a
 // key is attached to a missing lease.
 func (l *Loader) Finish(c Completion) error {
 	attached, err := l.AttachedLeases()
 	if err != nil {
 		return err
 	}
-	if err := new(Census).Check(len(c.Leases)); err != nil {
+	if err := new(ImportCheck).Check(len(c.Leases)); err != nil {
 		return err
 	}
 

@@ -213,9 +213,9 @@ func (d finderCounter) NewFinder() (engine.Finder, error) {
 	return d.DB.NewFinder()
 }
 
-// TestCensus: the error names every limit that the data exceeds, and none that it only reaches.
-func TestCensus(t *testing.T) {
-	var c Census
+// TestImportCheck: the error names every limit that the data exceeds, and none that it only reaches.
+func TestImportCheck(t *testing.T) {
+	var c ImportCheck
 	c.AddKey(make([]byte, limit.KeyBytes))
 	if err := c.Check(limit.MaxLeases); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -18,7 +19,7 @@ type tightLog struct {
 	revoked []int64
 }
 
-func (l *tightLog) Propose(_ context.Context, c kv.Command) (kv.Result, error) {
+func (l *tightLog) Propose(_ context.Context, c command.Command) (kv.Result, error) {
 	if slices.Contains(c.Revoke.Leases, 3) {
 		return kv.Result{}, &outcome.DeletionError{}
 	}
@@ -47,7 +48,7 @@ func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
 	expired := []int64{1, 2, 3, 4, 5}
 	m.propose(t.Context(), Decision{
 		Work:    Work{Term: 1, Expired: expired},
-		Command: kv.Command{Revoke: &kv.Revocation{Term: 1, Leases: expired}},
+		Command: command.Command{Revoke: &command.Revocation{Term: 1, Leases: expired}},
 	})
 
 	slices.Sort(log.revoked)

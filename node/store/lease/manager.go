@@ -11,13 +11,14 @@ import (
 	"time"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 )
 
 // Log is the replicated log as leases use it.
 type Log interface {
 	// Propose replicates a command and returns its result once this member has applied it.
-	Propose(ctx context.Context, c kv.Command) (kv.Result, error)
+	Propose(ctx context.Context, c command.Command) (kv.Result, error)
 	// ConfirmLeader confirms that this member led after it was called, or that it knows the leader that did.
 	ConfirmLeader(ctx context.Context) error
 	// Barrier is ConfirmLeader, and also waits until the store has applied everything that was committed then.
@@ -193,7 +194,7 @@ func (m *Manager) propose(ctx context.Context, d Decision) {
 		revocation.Leases = half
 		part := Decision{
 			Work:    Work{Term: d.Work.Term, Expired: half},
-			Command: kv.Command{Revoke: &revocation},
+			Command: command.Command{Revoke: &revocation},
 		}
 		halves.Go(func() { m.propose(ctx, part) })
 	}
@@ -202,7 +203,7 @@ func (m *Manager) propose(ctx context.Context, d Decision) {
 // Decision is a command that the leader proposes about leases, and the work that it does.
 type Decision struct {
 	Work    Work
-	Command kv.Command
+	Command command.Command
 }
 
 // Decisions returns what this member must propose now, as the leader, and after which time it must be called again at
@@ -246,13 +247,17 @@ func decisions(w Work, seen uint64) (all []Decision) {
 	if len(w.Expired) > 0 {
 		all = append(all, Decision{
 			Work:    Work{Term: w.Term, Expired: w.Expired},
-			Command: kv.Command{Revoke: &kv.Revocation{Term: w.Term, AppliedIndex: seen, Leases: w.Expired}},
+			Command: command.Command{Revoke: &command.Revocation{Term: w.Term, AppliedIndex: seen, Leases: w.Expired}},
 		})
 	}
 	if len(w.Checkpoints) > 0 {
 		all = append(all, Decision{
-			Work:    Work{Term: w.Term, Checkpoints: w.Checkpoints},
-			Command: kv.Command{Checkpoint: &kv.Checkpoint{Term: w.Term, AppliedIndex: seen, Leases: w.Checkpoints}},
+			Work: Work{Term: w.Term, Checkpoints: w.Checkpoints},
+			Command: command.Command{Checkpoint: &command.Checkpoint{
+				Term:         w.Term,
+				AppliedIndex: seen,
+				Leases:       w.Checkpoints,
+			}},
 		})
 	}
 	return all

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // changeGenerator generates batches with one revision and one event each.
@@ -24,7 +25,7 @@ func (t *changeGenerator) next(key []byte) kv.Changes {
 		ModRevision:    t.revision,
 		Version:        1,
 	}}
-	return kv.Changes{Revision: t.revision, Blocks: [][]byte{kv.AppendEvent(nil, 0, &e)}}
+	return kv.Changes{Revision: t.revision, Blocks: [][]byte{mvcc.AppendEvent(nil, 0, &e)}}
 }
 
 func (t *changeGenerator) view() History { return &view{store: newStore(), revision: t.revision} }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // limits bound one iteration of a group (which always ends at the end of a revision), the number of catch-up groups,
@@ -221,7 +222,7 @@ func (r *groupRead) spans(spans []span) error {
 	for _, s := range spans {
 		for _, b := range s.blocks {
 			full := false
-			err := kv.EachEvent(b, func(e kv.Event) bool {
+			err := mvcc.EachEvent(b, func(e kv.Event) bool {
 				full = e.KV.ModRevision > r.revision && (r.matches > l.matches || r.lookups >= l.lookups)
 				return !full && r.process(&e)
 			})

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // store simulates the store: all events ever written, and which of them can still be read.
@@ -52,7 +53,7 @@ func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 				block = nil
 				last = 0
 			}
-			block = kv.AppendEvent(block, last, &e)
+			block = mvcc.AppendEvent(block, last, &e)
 			last = e.KV.ModRevision
 		}
 	}

@@ -1,11 +1,8 @@
 package kv
 
-import (
-	"raftsman.dev/node/store/command"
-	"raftsman.dev/node/store/mvcc"
-)
+import "raftsman.dev/node/store/command"
 
-// Former names of package command, until all callers import it.
+// The tests write many commands, and use these short names for them.
 
 type (
 	Command        = command.Command
@@ -51,21 +48,3 @@ const (
 	AlarmNoSpace    = command.AlarmNoSpace
 	AlarmCorrupt    = command.AlarmCorrupt
 )
-
-// IDOf is command.IDOf.
-func IDOf(b []byte) CommandID { return command.IDOf(b) }
-
-// LeasesRevokedBy is command.LeasesRevokedBy.
-func LeasesRevokedBy(b []byte) []int64 { return command.LeasesRevokedBy(b) }
-
-// DecodeCommand is command.Decode.
-func DecodeCommand(b []byte) (Command, error) { return command.Decode(b) }
-
-// EventSum is mvcc.EventSum.
-func EventSum(e *KeyValue) uint64 { return mvcc.EventSum(e) }
-
-// EachEvent is mvcc.EachEvent.
-func EachEvent(b []byte, f func(Event) bool) error { return mvcc.EachEvent(b, f) }
-
-// AppendEvent is mvcc.AppendEvent.
-func AppendEvent(b []byte, last Revision, e *Event) []byte { return mvcc.AppendEvent(b, last, e) }
