@@ -60,7 +60,7 @@ const chunkBytes = 256 << 10
 // encode encodes a message of the given size. It removes the parts of a large message as it encodes them, so that the
 // message and its encoded form together never take much more memory than one of them.
 func encode(m proto.Message, size int) (mem.BufferSlice, error) {
-	e := encoder{chunks: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, chunkBytes))}
+	e := encoder{chunks: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, chunkBytes)), left: size}
 	err := e.message(m, size)
 	e.endChunk()
 	return e.chunks, err
@@ -69,6 +69,7 @@ func encode(m proto.Message, size int) (mem.BufferSlice, error) {
 type encoder struct {
 	chunks mem.BufferSlice
 	buffer []byte // the chunk that is being written
+	left   int    // bytes of the message that are not in chunks yet
 }
 
 func (e *encoder) message(m proto.Message, size int) (err error) {
@@ -135,7 +136,7 @@ func (e *encoder) makeRoom(bytes int) {
 	const tagBytes = 16
 	e.endChunk()
 	part := bytes + tagBytes
-	e.buffer = make([]byte, 0, max(1, chunkBytes/part)*part)
+	e.buffer = make([]byte, 0, min(max(1, chunkBytes/part)*part, max(e.left, bytes)))
 }
 
 // endChunk adds the buffer to the chunks. A buffer that is not nearly full is copied: its whole capacity would stay in
@@ -147,4 +148,5 @@ func (e *encoder) endChunk() {
 	}
 	e.chunks = append(e.chunks, mem.SliceBuffer(chunk))
 	e.buffer = nil
+	e.left -= len(chunk)
 }
