@@ -1,4 +1,4 @@
-# The image of both the operator and the members: two static programs, no shell, not root. docs/containers.md shows its use.
+# The image of both the operator and the members: two static programs, no shell, not root. docs/guides/containers.md shows its use.
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
 FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 ARG TARGETARCH

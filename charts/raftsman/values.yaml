@@ -4,7 +4,7 @@ replicas: 1
 image:
   # The image of the operator. Members of RaftClusters without spec.image use it as well: if it changes, also by an upgrade of
   # the chart, these members are restarted with the new image, one at a time. Other members are not restarted.
-  # Required, as REGISTRY/REPOSITORY. The chart of a release has it set; docs/install.md shows how to build your own.
+  # Required, as REGISTRY/REPOSITORY. The chart of a release has it set; docs/guides/install.md shows how to build your own.
   repository: ""
   # The image's tag; empty means the chart's appVersion.
   tag: ""
@@ -109,7 +109,7 @@ metrics:
     alertLabels: {}
     # Names of alerts to leave out.
     disabled: []
-    # Where docs/runbooks.md is published. Each alert links to its section; if empty, the alerts have no link.
+    # Where docs/guides/runbooks.md is published. Each alert links to its section; if empty, the alerts have no link.
     runbookURL: ""
   dashboards:
     # Create a ConfigMap with two dashboards for the sidecar of Grafana.

@@ -1,4 +1,5 @@
-# A cluster that archives all changes, and is backed up every night. It needs the three Secrets; see docs/backup.md.
+# A cluster that archives all changes, and is backed up every night.
+# It needs three Secrets: see docs/guides/disaster-recovery.md.
 # Applied to an empty namespace, it restores its newest state. It begins empty only if it has never been backed up.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster

@@ -1,7 +1,7 @@
-# A cluster for production, with nightly backups and monitoring. docs/api.md describes all fields.
+# A cluster for production, with nightly backups and monitoring. docs/reference/api.md describes all fields.
 #
-# It needs three nodes, and three Secrets that docs/backup.md explains: s3, backup-identity and backup-signing. Keep
-# copies of the last two outside Kubernetes. Applied to an empty namespace, this file restores the newest data.
+# It needs three nodes, and three Secrets (docs/guides/disaster-recovery.md): s3, backup-identity and backup-signing.
+# Keep copies of the last two outside Kubernetes. Applied to an empty namespace, this file restores the newest data.
 #
 # With the chart raftcluster, the first spec is the value spec, the second one is schedules.nightly without its
 # clusterName, and podMonitor.enabled stands for the PodMonitor.
@@ -70,7 +70,7 @@ spec:
     verify: true
 ---
 # For the Prometheus operator. Omit it if Raftsman's chart has metrics.podMonitor.enabled, which covers all clusters.
-# That chart also has the alerts and dashboards, see docs/monitoring.md.
+# That chart also has the alerts and dashboards, see docs/guides/monitoring.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

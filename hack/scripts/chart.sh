@@ -24,7 +24,7 @@ if [ -n "$image" ]; then
   version=$(sed -n 's/^version: //p' charts/raftsman/Chart.yaml)
   fill raftsman repository "${image%:*}"
   fill raftsman tag "${image##*:}"
-  fill raftsman runbookURL "$url/blob/v$version/docs/runbooks.md"
+  fill raftsman runbookURL "$url/blob/v$version/docs/guides/runbooks.md"
   fill raftcluster image "$image"
   for chart in raftsman raftcluster; do
     printf 'home: %s\nsources: ["%s"]\n' "$url" "$url" >> "$top/$chart/Chart.yaml"

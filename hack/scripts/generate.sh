@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Generates all files that depend on the Go types and their markers: deepcopy code, the CRD, the operator's roles, and the
-# chart's copies of CRD and roles; also the dashboards, the code of the .proto files, docs/api.md and docs/reference.md.
+# chart's copies of CRD and roles; also the dashboards, the code of the .proto files, and pages of docs/reference.
 # With --check it writes nothing, and fails if a file is not up to date.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -14,7 +14,7 @@ esac
 
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
-mkdir -p "$out"/{api/v1beta1,config/crd/bases,config/rbac,charts/raftsman/{templates,monitoring},docs}
+mkdir -p "$out"/{api/v1beta1,config/crd/bases,config/rbac,charts/raftsman/{templates,monitoring},docs/reference}
 
 gen() { go tool -modfile=hack/tools/go.mod controller-gen "$@"; }
 
@@ -104,7 +104,7 @@ go run -C hack/dashboards . "$out/charts/raftsman/monitoring"
 go run -C hack/protogen . "$out"
 
 go build -ldflags "-s -w" -o "$out/raftsman" ./cmd/raftsman
-go run ./hack/reference "$out/raftsman" "$out/config/crd/bases" "$out/docs"
+go run ./hack/reference "$out/raftsman" "$out/config/crd/bases" "$out/docs/reference"
 rm "$out/raftsman"
 
 stale=0

@@ -172,7 +172,7 @@ start_on_kubeconfig() {
     fail "KUBECONFIG=$KUBECONFIG does not exist: set it to a kubeconfig, or unset it to run on this machine"
   [ -n "${IMG_GIVEN:-}" ] ||
     fail "KUBECONFIG is set, so IMG=REPOSITORY:TAG must name an image of Raftsman that this cluster can pull" \
-      "(see docs/install.md). To run on this machine instead: make quickstart KUBECONFIG="
+      "(see docs/guides/install.md). To run on this machine instead: make quickstart KUBECONFIG="
   check_image
 
   say "using the cluster of KUBECONFIG=$KUBECONFIG with image $image"
@@ -306,7 +306,7 @@ print_next_steps() {
   echo
   if [ "$mode" = loopback ]; then
     echo "Three members run in the background, without Kubernetes. To try the operator, run $make_down and then"
-    echo "make quickstart as root on Linux, or with KUBECONFIG=... IMG=... for your own cluster (docs/install.md)."
+    echo "make quickstart as root on Linux, or with KUBECONFIG=... IMG=... for your own cluster (docs/guides/install.md)."
     echo
   fi
 

@@ -1,5 +1,5 @@
 # Alerts for Raftsman, as a rule file of Prometheus. The chart turns it into a PrometheusRule, and adds the annotation
-# runbook_url if runbookURL is set. docs/runbooks.md has a section for each alert.
+# runbook_url if runbookURL is set. docs/guides/runbooks.md has a section for each alert.
 #
 # The series of members need the labels namespace and name, and the job etcd/NAMESPACE/NAME. The operator's series have
 # namespace and name of their own.

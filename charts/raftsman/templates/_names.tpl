@@ -26,7 +26,7 @@ default
 {{- end -}}
 
 {{- define "raftsman.image" -}}
-{{- $ask := "this chart names no image: add --set image.repository=REGISTRY/REPOSITORY (docs/install.md shows how to build the image)" -}}
+{{- $ask := "this chart names no image: add --set image.repository=REGISTRY/REPOSITORY (docs/guides/install.md shows how to build the image)" -}}
 {{- printf "%s:%s" (required $ask .Values.image.repository) (default .Chart.AppVersion .Values.image.tag) -}}
 {{- end -}}
 

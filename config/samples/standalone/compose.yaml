@@ -1,4 +1,4 @@
-# Three members on one machine, for development. docs/containers.md shows the steps.
+# Three members on one machine, for development. docs/guides/containers.md shows the steps.
 #
 # The members use plain text, so every container in this project's network controls the cluster. The client ports are
 # published on loopback only.
