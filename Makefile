@@ -77,6 +77,10 @@ release:
 generate: ## regenerate deepcopy code, CRDs, roles, dashboards and the references in docs/
 	hack/scripts/generate.sh
 
+.PHONY: docs
+docs: ## check the links in docs/, and build the site into dist/docs; needs npm
+	hack/scripts/docs.sh $(if $(SERVE),--serve)
+
 .PHONY: screenshots
 screenshots: build
 	hack/scripts/page.sh screenshots
@@ -141,7 +145,7 @@ test-all: export RAFTSMAN_ALL_SEEDS := 1
 test-all: ## run all tests in full length, with all seeds; needs root and about 3 hours
 	$(MAKE) test test-integration
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
-	$(MAKE) clients-extra page-test monitoring devcluster-test signer-test
+	$(MAKE) docs clients-extra page-test monitoring devcluster-test signer-test
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes

@@ -40,6 +40,11 @@ updates:
       tools:
         patterns: ["*"]
 
+  - package-ecosystem: npm
+    directory: /hack/docs
+    schedule:
+      interval: monthly
+
   - package-ecosystem: github-actions
     directory: /
     schedule:

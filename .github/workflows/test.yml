@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [verify, test, test-integration, race, cross]
+        target: [verify, test, test-integration, race, cross, docs]
     steps:
       - uses: actions/checkout@v5
         with:

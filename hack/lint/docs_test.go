@@ -14,13 +14,17 @@ import (
 // documents returns the documentation pages by their paths from the repository's root.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	files, err := filepath.Glob(filepath.Join(root, "docs", "*", "*.md"))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no page in docs/: %v", err)
 	}
 
+	for _, name := range []string{"docs/README.md", "README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"} {
+		files = append(files, filepath.Join(root, name))
+	}
+
 	pages := map[string]string{}
-	for _, file := range append(files, filepath.Join(root, "README.md"), filepath.Join(root, "CONTRIBUTING.md")) {
+	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -63,13 +67,57 @@ func TestDocumentsNameWhatExists(t *testing.T) {
 			}
 		}
 
-		if page != "docs/architecture.md" {
+		if page != "docs/concepts/architecture.md" {
 			continue
 		}
 
 		for _, m := range dotted.FindAllStringSubmatch(text, -1) {
 			if symbols[m[1]] == nil {
 				t.Errorf("%s names %s, which is not declared anywhere", page, m[1])
+			}
+		}
+	}
+}
+
+// TestDocumentsAreListed: the front page lists every page. The site's sidebar is built from it.
+func TestDocumentsAreListed(t *testing.T) {
+	pages := documents(t)
+	listed := map[string]bool{"docs/README.md": true}
+	for _, m := range regexp.MustCompile(`(?m)^- \[.+?\]\((.+?)\)`).FindAllStringSubmatch(pages["docs/README.md"], -1) {
+		listed["docs/"+m[1]] = true
+	}
+
+	for page := range pages {
+		if within(page, "docs") && !listed[page] {
+			t.Errorf("add %s to a list in docs/README.md", page)
+		}
+	}
+}
+
+// TestDocumentsNameExistingTests: a guarantee must not outlive the test that it cites.
+func TestDocumentsNameExistingTests(t *testing.T) {
+	cited := regexp.MustCompile("`(Test[A-Z]\\w*)`(?: in `([\\w/]+)`)?")
+	symbols := declared(t)
+
+	for page, text := range documents(t) {
+		for _, m := range cited.FindAllStringSubmatch(text, -1) {
+			inFolder := func(file string) bool { return strings.HasPrefix(file, m[2]) }
+			if !slices.ContainsFunc(symbols[m[1]], inFolder) {
+				t.Errorf("%s names %s, which does not exist", page, m[0])
+			}
+		}
+	}
+}
+
+// TestSourcesNameExistingPages: error messages, comments and tests that rarely run name only pages that exist.
+func TestSourcesNameExistingPages(t *testing.T) {
+	named := regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
+	pages := documents(t)
+
+	for _, file := range sources(t) {
+		for _, page := range named.FindAllString(string(file.text), -1) {
+			if pages[page] == "" {
+				t.Errorf("%s names %s, which does not exist", file.path, page)
 			}
 		}
 	}
