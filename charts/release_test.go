@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"sigs.k8s.io/yaml"
+
 	"raftsman.dev/hack/programs"
 )
 
@@ -96,7 +98,7 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 		{[]string{"show", "chart", cluster}, "home: " + releaseURL + "\n"},
 		{
 			[]string{"template", operator, "--set=metrics.prometheusRule.enabled=true"},
-			"runbook_url: " + releaseURL + "/blob/v" + version + "/docs/runbooks.md#raftsmanunavailable\n",
+			"runbook_url: " + releaseURL + "/blob/v" + version + "/docs/guides/runbooks.md#raftsmanunavailable\n",
 		},
 	} {
 		if out, err := helm(t, c.args...); err != nil || !strings.Contains(out, c.want) {
@@ -112,6 +114,43 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 	} {
 		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s: err %v, want %q in it", file, err, want)
+		}
+	}
+
+	checkChartsArePushed(t, dir)
+}
+
+// checkChartsArePushed runs the workflow's step for the charts on the files of a release, with a stand-in for Helm.
+func checkChartsArePushed(t *testing.T, dir string) {
+	t.Helper()
+	text, err := os.ReadFile("../.github/workflows/release.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var workflow struct {
+		Jobs map[string]struct{ Steps []struct{ Name, Run string } }
+	}
+	if err := yaml.Unmarshal(text, &workflow); err != nil {
+		t.Fatal(err)
+	}
+
+	script := `helm() { if [ "$1" = push ]; then test -s "$2"; echo "$2 $3"; else cat > /dev/null; fi; }; `
+	for _, step := range workflow.Jobs["publish"].Steps {
+		if step.Name == "Push the charts" {
+			script += step.Run
+		}
+	}
+
+	version := filepath.Base(dir)
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", script)
+	cmd.Dir = filepath.Dir(dir)
+	cmd.Env = append(os.Environ(), "GITHUB_REF_NAME=v"+version, "IMAGE=registry.example/team/raftsman")
+	out, err := cmd.CombinedOutput()
+
+	for _, chart := range []string{"raftsman", "raftcluster"} {
+		want := chart + "-" + version + ".tgz oci://registry.example/team/charts\n"
+		if err != nil || !strings.Contains(string(out), want) {
+			t.Errorf("err %v, want %q among the pushes:\n%s", err, want, out)
 		}
 	}
 }

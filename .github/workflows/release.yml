@@ -1,4 +1,5 @@
-# A tag vVERSION publishes the image index and drafts a release. CONTRIBUTING.md, "Release", has the steps.
+# A tag vVERSION publishes the image index and the charts, and drafts a release.
+# CONTRIBUTING.md, "Release", has the steps.
 name: release
 
 on:
@@ -48,7 +49,7 @@ jobs:
     timeout-minutes: 20
     permissions:
       contents: write # the release
-      packages: write # the image
+      packages: write # the image and the charts
     steps:
       - uses: actions/download-artifact@v5
         with:
@@ -72,6 +73,16 @@ jobs:
           echo "$TOKEN" | skopeo login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
           skopeo copy --all --preserve-digests \
             "oci-archive:$version/raftsman-$version.oci.tar" "docker://$IMAGE:$version"
+      # The operator's chart has the name and the tag of the image, so the charts need a path of their own.
+      - name: Push the charts
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          echo "$TOKEN" | helm registry login --username "$GITHUB_ACTOR" --password-stdin "${IMAGE%%/*}"
+          for chart in raftsman raftcluster; do
+            helm push "$version/$chart-$version.tgz" "oci://${IMAGE%/*}/charts"
+          done
       - name: Draft the release
         env:
           GH_TOKEN: ${{ github.token }}
