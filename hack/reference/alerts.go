@@ -41,5 +41,5 @@ func (p *page) alerts() error {
 }
 
 func runbookLink(name string) string {
-	return fmt.Sprintf("[%s](runbooks.md#%s)", code(name), strings.ToLower(name))
+	return fmt.Sprintf("[%s](../guides/runbooks.md#%s)", code(name), strings.ToLower(name))
 }

@@ -14,12 +14,12 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const apiIntroduction = `# API reference
+const apiIntroduction = `# Custom resources
 
 <!-- Written by hack/reference: change the types in api/v1beta1, and run make generate. -->
 
 The fields of raftsman.dev/v1beta1: [RaftCluster](#raftcluster) · [RaftBackup](#raftbackup) ·
-[RaftBackupSchedule](#raftbackupschedule). [Reference](reference.md#conditions) lists the conditions and their reasons.
+[RaftBackupSchedule](#raftbackupschedule). [Conditions and reasons](conditions.md) have their own page.
 
 A duration has the units ms, s, m and h, such as 90s or 720h. A quantity is a number with Kubernetes' suffixes, such as
 20Gi. A field whose name ends with Name refers to an object in the same namespace.
@@ -64,7 +64,7 @@ var kubernetesTypes = map[string]string{
 	"networkPolicy.metrics": "list of NetworkPolicyPeer",
 }
 
-// apiPage is docs/api.md. It lists the fields of a type once, and refers to that place afterwards.
+// apiPage is docs/reference/api.md. It lists the fields of a type once, and refers to that place afterwards.
 type apiPage struct {
 	page
 	listed []listedType
@@ -77,7 +77,7 @@ type listedType struct {
 	fields     map[string]schema
 }
 
-// apiReference returns docs/api.md for the CRDs in a directory.
+// apiReference returns docs/reference/api.md for the CRDs in a directory.
 func apiReference(dir string) (string, error) {
 	p := &apiPage{}
 	p.WriteString(apiIntroduction)

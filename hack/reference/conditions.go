@@ -23,7 +23,7 @@ func (p *page) conditions() error {
 	if err != nil {
 		return err
 	}
-	runbooks, err := os.ReadFile("docs/runbooks.md")
+	runbooks, err := os.ReadFile("docs/guides/runbooks.md")
 	if err != nil {
 		return err
 	}

@@ -8,13 +8,7 @@ import (
 	"strings"
 )
 
-// flags lists the flags of all commands, as their help prints them.
-func (p *page) flags(binary string) error {
-	p.paragraph("## Flags")
-	return p.commandFlags(binary, nil)
-}
-
-// commandFlags lists the flags of a command and of its subcommands.
+// commandFlags lists the flags of a command and of its subcommands, as their help prints them.
 func (p *page) commandFlags(binary string, command []string) error {
 	name := strings.Join(append([]string{"raftsman"}, command...), " ")
 	cmd := exec.Command(binary, append(slices.Clone(command), "--help")...)
@@ -25,7 +19,7 @@ func (p *page) commandFlags(binary string, command []string) error {
 	}
 
 	if flags := parseFlags(helpSections(string(help), "Flags:")); len(flags) > 0 {
-		p.paragraph("### " + name)
+		p.paragraph("## " + name)
 		p.table("flag", "value", "description")
 		for _, f := range flags {
 			p.row(code(f.name), f.value, f.description)

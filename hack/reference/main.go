@@ -1,6 +1,6 @@
-// Reference writes two pages of docs/: reference.md, with the tables of metrics, alerts, conditions and flags, and
-// api.md, with the fields of the custom resources. `make generate` runs it in the root of the repository. Its arguments
-// are the binary raftsman, the directory of the CRDs, and the directory for the pages.
+// Reference writes the generated pages of docs/reference: the fields of the custom resources, conditions, metrics with
+// alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are the binary raftsman, the
+// directory of the CRDs, and the directory for the pages.
 package main
 
 import (
@@ -10,14 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 )
-
-const introduction = `# Reference
-
-<!-- Written by hack/reference: change the source of a table, and run make generate. -->
-
-[Metrics of a member](#metrics-of-a-member) · [Metrics of the operator](#metrics-of-the-operator) · [Alerts](#alerts) ·
-[Conditions](#conditions) · [Reasons](#reasons) · [Flags](#flags)
-`
 
 func main() {
 	if len(os.Args) != 4 {
@@ -37,21 +29,37 @@ func write(binary, crds, docs string) error {
 		return err
 	}
 
-	p := &page{}
-	p.WriteString(introduction)
-	err = errors.Join(p.memberMetrics(), p.operatorMetrics(), p.alerts(), p.conditions(), p.flags(binary))
+	metrics := newPage("Metrics and alerts")
+	conditions := newPage("Conditions and reasons")
+	flags := newPage("Flags")
+	err = errors.Join(
+		metrics.memberMetrics(),
+		metrics.operatorMetrics(),
+		metrics.alerts(),
+		conditions.conditions(),
+		flags.commandFlags(binary, nil),
+	)
 	if err != nil {
 		return err
 	}
 
 	return errors.Join(
 		os.WriteFile(filepath.Join(docs, "api.md"), []byte(api), 0o644),
-		os.WriteFile(filepath.Join(docs, "reference.md"), []byte(p.String()), 0o644),
+		os.WriteFile(filepath.Join(docs, "metrics.md"), []byte(metrics.String()), 0o644),
+		os.WriteFile(filepath.Join(docs, "conditions.md"), []byte(conditions.String()), 0o644),
+		os.WriteFile(filepath.Join(docs, "flags.md"), []byte(flags.String()), 0o644),
 	)
 }
 
 // page is a page in Markdown.
 type page struct{ strings.Builder }
+
+func newPage(title string) *page {
+	p := &page{}
+	p.WriteString("# " + title + "\n")
+	p.paragraph("<!-- Written by hack/reference: change the source of a table, and run make generate. -->")
+	return p
+}
 
 // paragraph adds a paragraph or a heading.
 func (p *page) paragraph(text string) { p.WriteString("\n" + text + "\n") }
