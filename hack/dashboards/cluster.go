@@ -21,8 +21,8 @@ func cluster() board {
 		uid:   clusterUID,
 		title: "Raftsman / Cluster",
 		variables: []*dashboard.QueryVariableBuilder{
-			labelVariable("namespace", "Namespace", "raftsman_term", "namespace"),
-			labelVariable("cluster", "Cluster", `raftsman_term{namespace="$namespace"}`, "name"),
+			labelVariable("namespace", "Namespace", "up{"+memberJobs+"}", "namespace"),
+			labelVariable("cluster", "Cluster", "up{"+memberJobs+`, namespace="$namespace"}`, "name"),
 		},
 		rows: []row{overview(), requests(), replication(), storage(), resources(), protection()},
 	}
@@ -48,15 +48,16 @@ func overview() row {
 		figure("Leader", "The member that leads.", units.NoUnit, members.of("etcd_server_is_leader")+" == 1").
 			TextMode(common.BigValueTextModeName).
 			NoValue("none"),
-		figure("Ready members", "Voters that serve clients.", units.Short, ready),
-		figure("Failures survived", "How many more members may fail. Below 0 too few are healthy.", units.Short,
-			healthy+" - "+quorum).
+		figure("Ready members", "Voters that serve clients.", units.Short, ready+" or vector(0)"),
+		figure("Failures survived", "How many more members may fail. It is also 0 without a quorum.", units.Short,
+			"clamp_min("+healthy+" - "+quorum+", 0) or vector(0)").
 			Thresholds(colors("red", "green")),
 		figure("Keys", "Keys in the store.", units.Short, "max("+members.of("etcd_debugging_mvcc_keys_total")+")"),
 		figure("Room for data", "Free space above the reserve, on the fullest disk.", units.BytesIEC,
 			"min("+members.of("raftsman_disk_free_bytes")+" - raftsman_disk_reserve_bytes)"),
 		problems("Alerts", "Alerts of Raftsman that fire for this cluster.", "orange",
-			`ALERTS{alertname=~"Raftsman.+", alertstate="firing", namespace="$namespace", name="$cluster"}`),
+			`ALERTS{alertname=~"Raftsman.+", alertstate="firing", namespace="$namespace", name="$cluster"}`,
+			members.of("raftsman_ready")),
 	}}
 }
 

@@ -6,9 +6,10 @@ import (
 )
 
 const (
-	// allMembers selects the series of the members in the chosen namespaces, and allClusters the series of the
-	// operator.
-	allMembers  selector = `job=~"etcd/.+/.+", namespace=~"$namespace"`
+	memberJobs = `job=~"etcd/.+/.+"`
+
+	// allMembers selects the series of the members in the chosen namespaces, and allClusters the operator's series.
+	allMembers  selector = memberJobs + `, namespace=~"$namespace"`
 	allClusters selector = `namespace=~"$namespace"`
 
 	byCluster     = "namespace, name"
@@ -21,7 +22,7 @@ func fleet() board {
 		uid:   "raftsman-fleet",
 		title: "Raftsman / Fleet",
 		variables: []*dashboard.QueryVariableBuilder{
-			labelVariable("namespace", "Namespace", "raftsman_term", "namespace").
+			labelVariable("namespace", "Namespace", "up{"+memberJobs+"}", "namespace").
 				Multi(true).
 				IncludeAll(true).
 				AllValue(".*"),
@@ -35,6 +36,17 @@ func perCluster(aggregation, expr string) string {
 	return aggregation + " by (" + byCluster + ") (" + expr + ")"
 }
 
+// expectedClusters has a series for each cluster that should serve. Members that are down export nothing, so a panel
+// that looked only at their metrics would lose the clusters in the worst state. Prometheus still has the series up for
+// them. Once their Pods are gone too, only the operator knows the cluster.
+func expectedClusters() string {
+	scraped := perCluster("max", allMembers.of("up"))
+	desired := perCluster("max", allClusters.of("raftsman_cluster_members", `kind="desired"`))
+	available := perCluster("max", allClusters.of("raftsman_cluster_condition", `condition="Available"`))
+
+	return "(" + scraped + " or (" + desired + " > 0 unless " + available + " == 1))"
+}
+
 func fleetOverview() row {
 	hasLeader := perCluster("max", allMembers.of("etcd_server_has_leader"))
 	ready := perCluster("sum", allMembers.of("raftsman_ready"))
@@ -42,23 +54,26 @@ func fleetOverview() row {
 	free := allMembers.of("raftsman_disk_free_bytes") + " / raftsman_disk_size_bytes"
 	expiry := allMembers.of("raftsman_tls_certificate_expiry_timestamp_seconds")
 	backedUp := allClusters.of("raftsman_backup_last_success_timestamp_seconds")
-	scraped := perCluster("max", allMembers.of("up"))
+	noSpace := perCluster("max", allMembers.of("raftsman_no_space"))
+	stalled := allClusters.of("raftsman_cluster_condition", `condition="Stalled"`)
+	expected := expectedClusters()
 
 	return row{"Overview", []panel{
-		figure("Clusters", "Clusters that Prometheus scrapes.", units.Short, "count("+scraped+")"),
+		figure("Clusters", "Clusters that Prometheus scrapes, or that the operator reports as down.", units.Short,
+			"count("+expected+")"),
 		problems("Without a leader", "Clusters in which no member that answers knows a leader.", "red",
-			scraped+" unless "+hasLeader+" == 1"),
-		problems("With a member down", "Clusters with fewer ready members than voters.", "orange",
-			ready+" < "+voters),
+			expected+" unless "+hasLeader+" == 1", expected),
+		problems("With a member down", "Clusters in which a voter is not ready or does not answer.", "orange",
+			expected+" unless "+ready+" >= "+voters, expected),
 		problems("Out of space", "Clusters that reject puts for lack of disk space.", "red",
-			perCluster("max", allMembers.of("raftsman_no_space"))+" == 1"),
+			noSpace+" == 1", noSpace),
 		problems("Stalled", "RaftClusters on which the operator cannot continue without a person.", "red",
-			allClusters.of("raftsman_cluster_condition", `condition="Stalled"`)+" == 1"),
+			stalled+" == 1", stalled),
 		problems("Alerts", "Alerts of Raftsman that fire.", "orange",
-			allClusters.of("ALERTS", `alertname=~"Raftsman.+"`, `alertstate="firing"`)),
+			allClusters.of("ALERTS", `alertname=~"Raftsman.+"`, `alertstate="firing"`), ready),
 		clusterTable(
-			column{"Has a leader", units.BoolYesNo, hasLeader},
-			column{"Ready", units.Short, ready},
+			column{"Has a leader", units.BoolYesNo, hasLeader + " or 0 * " + expected},
+			column{"Ready", units.Short, ready + " or 0 * " + expected},
 			column{"Voters", units.Short, voters},
 			column{"Keys", units.Short, perCluster("max", allMembers.of("etcd_debugging_mvcc_keys_total"))},
 			column{"Store", units.BytesIEC, perCluster("max", allMembers.of("etcd_mvcc_db_total_size_in_bytes"))},

@@ -78,6 +78,8 @@ func figure(title, description, unit, expr string) *stat.PanelBuilder {
 		Unit(unit).
 		Span(4).
 		Height(4).
+		NoValue("unknown").
+		Mappings([]dashboard.ValueMapping{neutralIfAbsent()}).
 		GraphMode(common.BigValueGraphModeNone).
 		ColorMode(common.BigValueColorModeValue).
 		Thresholds(colors("text")).
@@ -85,9 +87,19 @@ func figure(title, description, unit, expr string) *stat.PanelBuilder {
 		WithTarget(prometheus.NewDataqueryBuilder().RefId(refID(0)).Expr(expr).LegendFormat("{{instance}}").Instant())
 }
 
-// problems returns a figure with the number of series of an expression, which has a color unless it is 0.
-func problems(title, description, color, expr string) panel {
-	return figure(title, description, units.Short, "count("+expr+") or vector(0)").Thresholds(colors("green", color))
+// neutralIfAbsent keeps Grafana from showing a missing value in the color of 0, which is often green.
+func neutralIfAbsent() dashboard.ValueMapping {
+	mapping := dashboard.NewSpecialValueMap()
+	mapping.Options.Match = dashboard.SpecialValueMatchNull
+	mapping.Options.Result.Color = new("text")
+	return dashboard.ValueMapping{SpecialValueMap: mapping}
+}
+
+// problems returns a figure with the number of series of an expression, which has a color unless it is 0. A process
+// that is down reports no problem either, so the figure is a green 0 only while evidence has a series.
+func problems(title, description, color, expr, evidence string) panel {
+	return figure(title, description, units.Short, "count("+expr+") or 0 * count("+evidence+")").
+		Thresholds(colors("green", color))
 }
 
 // colors returns the colors of the values up to 0, of 1, and so on. The last one is also the color of higher values.

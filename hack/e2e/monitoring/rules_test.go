@@ -209,17 +209,23 @@ func TestRules(t *testing.T) {
 			}
 
 			checks := []any{firingAt(faultBegins), firingAt(faultEnds-1, c.alerts...), firingAt(caseEnds - 1)}
-			test := map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": checks}
-			text, err := yaml.Marshal(map[string]any{"rule_files": []string{rules}, "tests": []any{test}})
-			nodetest.NoError(t, err)
-
-			file := filepath.Join(t.TempDir(), "test.yaml")
-			nodetest.WriteFile(t, file, text)
-			out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", file).CombinedOutput()
-			if err != nil {
-				t.Errorf("%v\n%s", err, out)
-			}
+			runChecks(t, promtool, series, checks, rules)
 		})
+	}
+}
+
+// runChecks lets promtool evaluate checks on series with one sample a minute.
+func runChecks(t *testing.T, promtool string, series, checks []any, ruleFiles ...string) {
+	t.Helper()
+	test := map[string]any{"interval": "1m", "input_series": series, "promql_expr_test": checks}
+	text, err := yaml.Marshal(map[string]any{"rule_files": ruleFiles, "tests": []any{test}})
+	nodetest.NoError(t, err)
+
+	file := filepath.Join(t.TempDir(), "test.yaml")
+	nodetest.WriteFile(t, file, text)
+	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", file).CombinedOutput()
+	if err != nil {
+		t.Errorf("%v\n%s", err, out)
 	}
 }
 
