@@ -15,19 +15,22 @@ type section struct{ page, heading string }
 
 // The sections whose commands the scenarios run.
 var (
-	docCredentials = section{"backup.md", "Store the credentials"}
-	docPublicKey   = section{"backup.md", "Keep the public key"}
-	docBackup      = section{"backup.md", "Take a backup"}
-	docSchedule    = section{"backup.md", "Schedule backups"}
-	docArchive     = section{"backup.md", "Name the target"}
-	docRestore     = section{"backup.md", "Restore"}
-	docDisaster    = section{"backup.md", "Survive a disaster with one manifest"}
-	docCopy        = section{"migration.md", "Begin the copy"}
-	docCutOver     = section{"migration.md", "Cut over"}
-	docLook        = section{"recovery.md", "1. Look at the disks"}
-	docPlan        = section{"recovery.md", "2. Request a plan"}
-	docConfirm     = section{"recovery.md", "3. Confirm the plan"}
-	docSalvage     = section{"recovery.md", "On Kubernetes"}
+	docInstall     = section{"get-started/kubernetes.md", "Install the operator"}
+	docCreate      = section{"get-started/kubernetes.md", "Create a cluster"}
+	docWrite       = section{"get-started/kubernetes.md", "Write a key"}
+	docCredentials = section{"guides/backup.md", "Store the credentials"}
+	docPublicKey   = section{"guides/backup.md", "Keep the public key"}
+	docBackup      = section{"guides/backup.md", "Take a backup"}
+	docSchedule    = section{"guides/backup.md", "Schedule backups"}
+	docArchive     = section{"guides/backup.md", "Name the target"}
+	docRestore     = section{"guides/restore.md", "Restore"}
+	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
+	docCopy        = section{"guides/migration.md", "Begin the copy"}
+	docCutOver     = section{"guides/migration.md", "Cut over"}
+	docLook        = section{"guides/recovery.md", "1. Look at the disks"}
+	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
+	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
+	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
 )
 
 // commandsOf returns the commands of a page by their heading.
@@ -40,14 +43,22 @@ func commandsOf(t *testing.T, page string) map[string]string {
 	return commands
 }
 
-// TestDocumentedCommandsRun needs no cluster. It checks that no section on data safety has a kubectl command that no
-// scenario runs.
+// TestDocumentedCommandsRun needs no cluster. It checks that these sections exist, and that their pages have no other
+// block with a kubectl command.
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
-		docPlan, docConfirm, docDisaster, docSalvage,
+		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}
-	for _, page := range []string{"backup.md", "migration.md", "recovery.md"} {
+	pages := map[string]bool{}
+	for _, s := range run {
+		pages[s.page] = true
+		if commandsOf(t, s.page)[s.heading] == "" {
+			t.Errorf("docs/%s has no commands below %q", s.page, s.heading)
+		}
+	}
+
+	for page := range pages {
 		for heading, commands := range commandsOf(t, page) {
 			if strings.Contains(commands, "kubectl") && !slices.Contains(run, section{page, heading}) {
 				t.Errorf("no scenario runs the commands of %q in docs/%s", heading, page)

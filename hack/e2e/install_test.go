@@ -14,12 +14,13 @@ import (
 	"raftsman.dev/hack/stress/load"
 )
 
-// install installs the operator with the Helm chart, creates the sample cluster and waits until it is Ready.
+// install follows docs/get-started/kubernetes.md: it installs the operator, creates a cluster and writes a key.
 func (s *suite) install(t *testing.T) {
 	c := s.demo()
 	s.kubectl(t, "version") // the API server responds
 	if _, err := s.k.Run(t.Context(), s.k.Helm, "status", release, "-n", system); err != nil {
-		s.helmInstall(t)
+		c.documented(t, docInstall, "helm ", s.k.Helm+" ", "charts/raftsman", s.chart(),
+			"registry.example/raftsman", repository+" --set image.pullPolicy=Never")
 	}
 
 	text, err := s.k.Run(t.Context(), s.k.Kubectl, "get", "deployment", "-n", system, "-o",
@@ -32,8 +33,7 @@ func (s *suite) install(t *testing.T) {
 	}
 
 	_, missing := s.k.Run(t.Context(), s.k.Kubectl, "get", "raftcluster", name)
-	s.kubectl(t, "apply", "-f", filepath.Join(s.repo, "config/samples/demo.yaml"))
-	s.kubectl(t, "wait", "--for=condition=Ready", "raftcluster/"+name, "--timeout=4m")
+	c.documented(t, docCreate)
 	live := c.get(t)
 	if live.Status.VotingMembers != 3 || live.Status.ReadyReplicas != 3 {
 		t.Errorf("kubectl wait returned although the cluster is not ready: %s", kube.Brief(live))
@@ -46,6 +46,10 @@ func (s *suite) install(t *testing.T) {
 
 	s.kubectl(t, "wait", "--for=condition=Available", "raftcluster/"+name, "--timeout=30s")
 	c.oneCluster(t, 3, live.Status.ClusterID)
+
+	if out := c.documented(t, docWrite); !strings.Contains(out, "\nOK\n") {
+		t.Errorf("the Pod has not written its key:\n%s", out)
+	}
 }
 
 // announced checks every status that was written. The first must be Reconciling, so that tools do not consider the
@@ -67,13 +71,6 @@ func (c cluster) announced(t *testing.T) {
 		if ready.Status == "True" && (reconciling.Type != "" || r.Status.Operation != nil) {
 			t.Errorf("Ready during an operation: %s", kube.Brief(r))
 		}
-	}
-}
-
-func (s *suite) helmInstall(t *testing.T) {
-	t.Helper()
-	if _, err := s.k.Run(t.Context(), s.k.Helm, s.release("install", s.chart())...); err != nil {
-		t.Fatal(err)
 	}
 }
 

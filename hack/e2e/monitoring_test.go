@@ -156,7 +156,7 @@ func (c cluster) answerDashboards(t *testing.T, server *prometheus.Server) {
 // diagnose runs the commands that the runbooks of alerts give for a diagnosis, without their filters.
 func (c cluster) diagnose(t *testing.T) {
 	t.Helper()
-	for heading, script := range commandsOf(t, "runbooks.md") {
+	for heading, script := range commandsOf(t, "guides/runbooks.md") {
 		for line := range strings.Lines(script) {
 			command, _, _ := strings.Cut(line, " | ")
 			args, isKubectl := strings.CutPrefix(command, "kubectl ")

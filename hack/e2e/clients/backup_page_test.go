@@ -25,8 +25,8 @@ import (
 	"raftsman.dev/node/server/certs"
 )
 
-// backupPage runs the command blocks of docs/backup.md in a shell, with the paths and addresses of the test. Its only
-// member is the page's member a.
+// backupPage runs the command blocks of two guides in a shell, with the paths and addresses of the test. Its only
+// member is the guides' member a.
 type backupPage struct {
 	*group
 	blocks []string
@@ -38,7 +38,7 @@ type backupPage struct {
 	client  *clientv3.Client
 }
 
-// TestBackupPage runs every command of docs/backup.md outside the section about the operator. The S3 server fails once.
+// TestBackupPage runs every command for backups and snapshots without Kubernetes. The S3 server fails once.
 func TestBackupPage(t *testing.T) {
 	p := need(t, "versitygw", "etcdctl", "etcdutl")
 	t.Parallel()
@@ -90,13 +90,9 @@ func TestBackupPage(t *testing.T) {
 
 func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
 	page := &backupPage{group: &group{t: t, system: raftsman, dir: t.TempDir()}, used: map[string]bool{}}
-	text, err := os.ReadFile("../../../docs/backup.md")
-	must(t, err)
-	for section := range strings.SplitSeq(string(text), "\n## ") {
-		for i, part := range strings.Split(section, "```") {
-			if i%2 == 1 && !strings.HasPrefix(section, "Under the operator\n") {
-				page.blocks = append(page.blocks, strings.TrimSpace(part))
-			}
+	for _, path := range []string{"docs/guides/standalone-backup.md", "docs/guides/snapshots.md"} {
+		for _, block := range blocksOf(t, path) {
+			page.blocks = append(page.blocks, strings.TrimSpace(block.Text))
 		}
 	}
 	ports, err := members.Reserve(0)

@@ -8,8 +8,8 @@
 //
 // APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/recipes.md.
 //
-// The tests of backups run the commands of Raftsman, and the commands of docs/backup.md, against a real S3 server
-// (versitygw).
+// The tests of backups run the commands of the guides against a real S3 server (versitygw). Others run the commands and
+// programs of docs/get-started.
 //
 // # The script
 //

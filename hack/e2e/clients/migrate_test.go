@@ -34,24 +34,24 @@ import (
 	"raftsman.dev/hack/e2e/internal/docpage"
 )
 
-// The sections of docs/migration.md whose commands these tests run, and a line that `raftsman migrate` prints.
+// The sections of the guide whose commands these tests run, and a line that `raftsman migrate` prints.
 const (
-	sectionMigrate  = "Outside Kubernetes"
+	sectionMigrate  = "Copy and cut over"
 	sectionUnfreeze = "If a migration fails"
 	readyLine       = "ready for the cut-over"
 )
 
 func migrationPage(t *testing.T) map[string][]string {
 	t.Helper()
-	page, err := docpage.Commands("../../../docs/migration.md")
+	page, err := docpage.Commands("../../../docs/guides/standalone-migration.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	return page
 }
 
-// TestMigrationPage fails if docs/migration.md has a command that no test runs. Package kubestore runs the commands of
-// the example and of the way back, and the end-to-end tests cover the operator.
+// TestMigrationPage fails if the guide has a command that no test runs. Package kubestore runs the commands of the
+// example and of the way back, and the end-to-end tests cover the operator.
 func TestMigrationPage(t *testing.T) {
 	got := map[string]int{}
 	for section, commands := range migrationPage(t) {

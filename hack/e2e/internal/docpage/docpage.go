@@ -6,24 +6,57 @@ import (
 	"strings"
 )
 
-// Scripts returns the text of the code blocks of a Markdown file, by the heading of their section.
-func Scripts(path string) (map[string]string, error) {
+// Block is a code block.
+type Block struct {
+	Heading  string // of its section
+	Language string
+	Text     string
+	// Output is the text of the next block, if that has the language "text" and is in the same section.
+	Output string
+}
+
+// Blocks returns the code blocks of a Markdown file in their order. It fails if the file cannot be read.
+func Blocks(path string) ([]Block, error) {
 	text, err := os.ReadFile(path)
-	scripts := map[string]string{}
+	var blocks []Block
+	var open *Block
 	heading := ""
-	inBlock := false
 
 	for line := range strings.Lines(string(text)) {
+		language, isFence := strings.CutPrefix(strings.TrimSpace(line), "```")
 		switch {
-		case strings.HasPrefix(strings.TrimSpace(line), "```"):
-			inBlock = !inBlock
-		case inBlock:
-			scripts[heading] += line
+		case isFence && open == nil:
+			open = &Block{Heading: heading, Language: language}
+		case isFence:
+			blocks = add(blocks, *open)
+			open = nil
+		case open != nil:
+			open.Text += line
 		case strings.HasPrefix(line, "#"):
 			heading = strings.Trim(line, "# \n")
 		}
 	}
 
+	return blocks, err
+}
+
+// add appends a block, or makes it the output of the previous one.
+func add(blocks []Block, b Block) []Block {
+	last := len(blocks) - 1
+	if b.Language == "text" && last >= 0 && blocks[last].Heading == b.Heading {
+		blocks[last].Output = b.Text
+		return blocks
+	}
+	return append(blocks, b)
+}
+
+// Scripts returns the text of the code blocks of a Markdown file, without outputs, by the heading of their section.
+func Scripts(path string) (map[string]string, error) {
+	blocks, err := Blocks(path)
+	scripts := map[string]string{}
+	for _, b := range blocks {
+		scripts[b.Heading] += b.Text
+	}
 	return scripts, err
 }
 

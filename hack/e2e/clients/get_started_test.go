@@ -1,0 +1,147 @@
+package clients
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/cmd/raftsman/launch"
+	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/stress/members"
+)
+
+const repository = "../../.."
+
+func blocksOf(t *testing.T, page string) []docpage.Block {
+	t.Helper()
+	blocks, err := docpage.Blocks(filepath.Join(repository, page))
+	must(t, err)
+	return blocks
+}
+
+// TestFirstSteps runs the commands of the tutorial in their order. Each must print exactly what the page shows.
+func TestFirstSteps(t *testing.T) {
+	p := need(t, "etcdctl")
+	t.Parallel()
+	blocks := blocksOf(t, "docs/get-started/first-steps.md")
+	g := startLocal(t, p, blocks[0].Text)
+
+	// The second block puts etcdctl on the PATH.
+	setup := exec.CommandContext(t.Context(), "bash", "-ec", blocks[1].Text+"command -v etcdctl")
+	setup.Dir = repository
+	etcdctl, err := setup.Output()
+	must(t, err)
+
+	adapt := strings.NewReplacer(
+		"etcdctl --endpoints 127.0.0.1:2379,127.0.0.1:2389,127.0.0.1:2399",
+		"ETCDCTL_ENDPOINTS="+strings.Join(addresses(g.members), ",")+" etcdctl",
+		"etcdctl watch", "exec etcdctl watch", // so that signals reach it
+	)
+	prelude := fmt.Sprintf("export PATH=%q:$PATH ETCDCTL_ENDPOINTS=%s\n",
+		filepath.Dir(string(etcdctl)), g.members[0].Client)
+
+	for _, block := range blocks[2:] {
+		block.Text = prelude + adapt.Replace(block.Text)
+		g.awaitOutput(block)
+	}
+}
+
+// startLocal runs a script that ends with `raftsman local` on free ports, and waits for the members.
+func startLocal(t *testing.T, p programs, script string) *group {
+	g := &group{t: t, system: raftsman, dir: t.TempDir()}
+	ports, err := members.Reserve(0)
+	must(t, err)
+	t.Cleanup(func() { must(t, ports.Release()) })
+	for _, m := range ports.Members(g.dir) {
+		g.members = append(g.members, &member{Member: m})
+	}
+
+	_, port, _ := strings.Cut(g.members[0].Client, ":")
+	script = strings.Replace(strings.TrimSpace(script), "make build\nbin/raftsman", "exec "+p.path(raftsman), 1)
+	process, err := launch.Start(filepath.Join(g.dir, "local.log"),
+		"env", "BROWSER=true", "TMPDIR="+g.dir, "bash", "-ec", script+" --base-port="+port)
+	must(t, err)
+	t.Cleanup(func() { must(t, launch.Stop(waitLimit, process)) })
+
+	g.identify()
+	return g
+}
+
+// awaitOutput runs a block until it has printed its output. A watch is then interrupted; anything else must end.
+func (g *group) awaitOutput(block docpage.Block) {
+	g.t.Helper()
+	log := filepath.Join(g.t.TempDir(), "output")
+	process, err := launch.Start(log, "bash", "-ec", block.Text)
+	must(g.t, err)
+	defer func() { _ = launch.Stop(waitLimit, process) }() // the output decides, not the exit status
+
+	isWatch := strings.Contains(block.Text, "etcdctl watch")
+	g.until(block.Heading, func(context.Context) error {
+		state, ended := process.State()
+		out, err := os.ReadFile(log)
+		matches := strings.TrimSpace(string(out)) == strings.TrimSpace(block.Output)
+		if err == nil && (!matches || ended == isWatch) {
+			err = fmt.Errorf("%s: - page, + output\n%s", state, diff(block.Output, string(out)))
+		}
+		return err
+	})
+}
+
+func TestConnectFromGo(t *testing.T) {
+	runProgram(t, need(t), "go", "go", "run")
+}
+
+func TestConnectFromNode(t *testing.T) {
+	p := need(t)
+	modules, err := nodeModules(t)
+	must(t, err)
+
+	runProgram(t, p, "js", "env", "NODE_PATH="+filepath.Join(modules, "node_modules"), "node")
+}
+
+func TestConnectFromPython(t *testing.T) {
+	const python = "/usr/bin/python3" // the one that has Debian's packages
+	p := need(t)
+
+	install := python + " -c 'import etcd3gw' || " +
+		"{ apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-etcd3gw; }"
+	if out, err := exec.CommandContext(t.Context(), "sh", "-c", install).CombinedOutput(); err != nil {
+		t.Fatalf("install the package python3-etcd3gw: %v\n%s", err, out)
+	}
+
+	runProgram(t, p, "python", python)
+}
+
+// runProgram runs the documented program in a language against members that require certificates.
+func runProgram(t *testing.T, p programs, language string, command ...string) {
+	t.Parallel()
+	blocks := blocksOf(t, "docs/get-started/connect.md")
+	i := slices.IndexFunc(blocks, func(b docpage.Block) bool { return b.Language == language })
+	if i < 0 {
+		t.Fatalf("the page has no program in %s", language)
+	}
+
+	g := newGroup(t, raftsman, p)
+	g.requireCertificates()
+	dir := t.TempDir()
+	g.issue(pki.Leaf{CommonName: "root", Client: true}, dir)
+	_, port, err := net.SplitHostPort(g.members[0].Client)
+	must(t, err)
+
+	file := filepath.Join(dir, "hello."+language)
+	adapt := strings.NewReplacer("demo.default.svc", "localhost", "2379", port, "/certs", dir)
+	must(t, os.WriteFile(file, []byte(adapt.Replace(blocks[i].Text)), 0o600))
+
+	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], file)...)
+	cmd.Stderr = os.Stderr
+	if out, err := cmd.Output(); err != nil || string(out) != "hello\n" {
+		t.Errorf("the program prints %q: %v", out, err)
+	}
+}
