@@ -70,13 +70,13 @@ func readPage(t *testing.T, name string) string {
 }
 
 func TestEveryAlertHasRunbook(t *testing.T) {
-	page := readPage(t, "runbooks.md")
+	page := readPage(t, "guides/runbooks.md")
 	for _, rule := range alerts(t, "runbookURL=https://example.org/r") {
 		_, rest, _ := strings.Cut(page, "\n### "+rule.Alert+"\n")
 		section, _, _ := strings.Cut(rest, "\n##")
 		for _, part := range []string{"Meaning", "Impact", "Diagnosis", "Mitigation"} {
 			if !strings.Contains(section, "**"+part+".**") {
-				t.Errorf("docs/runbooks.md lacks the part %s for %s", part, rule.Alert)
+				t.Errorf("docs/guides/runbooks.md lacks the part %s for %s", part, rule.Alert)
 			}
 		}
 
@@ -124,11 +124,11 @@ func TestNamedMetricsExist(t *testing.T) {
 	for _, rule := range alerts(t) {
 		texts[rule.Alert] = rule.Expr
 	}
-	for _, page := range []string{"runbooks.md", "monitoring.md"} {
+	for _, page := range []string{"guides/runbooks.md", "guides/monitoring.md"} {
 		texts[page] = readPage(t, page)
 	}
 
-	reference := readPage(t, "reference.md")
+	reference := readPage(t, "reference/metrics.md")
 	metric := regexp.MustCompile(`\b((?:raftsman|etcd|grpc_server)_\w+?)(?:_bucket|_sum|_count)?\b`)
 	for source, text := range texts {
 		for _, m := range metric.FindAllStringSubmatch(text, -1) {

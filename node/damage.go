@@ -31,7 +31,7 @@ func (m *Member) newRepairService() *repair.Service {
 
 // lastCopyAdvice says what to do if this member's data is damaged, and no other member has a better copy.
 func (m *Member) lastCopyAdvice() string {
-	return newcluster.SalvageAdvice(m.cfg.Program, m.cfg.DataDir) + " (docs/recovery.md)"
+	return newcluster.SalvageAdvice(m.cfg.Program, m.cfg.DataDir) + " (docs/guides/damaged-data.md)"
 }
 
 // withAdvice adds to an error of the start how the data can be reached without other members.
@@ -41,7 +41,7 @@ func (m *Member) withAdvice(err error) error {
 		return fmt.Errorf("%w; %s", err, m.lastCopyAdvice())
 	case errors.Is(err, wal.ErrMissing):
 		return fmt.Errorf("%w; if no other member has the data, `%s new-cluster` or `backup create --data-dir` "+
-			"takes it from the store alone (docs/recovery.md)", err, m.cfg.Program)
+			"takes it from the store alone (docs/guides/damaged-data.md)", err, m.cfg.Program)
 	}
 	return err
 }

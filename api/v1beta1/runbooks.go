@@ -19,7 +19,8 @@ func (s *RaftClusterStatus) FullMessage(message string) string {
 	return text
 }
 
-// RunbookMarker precedes the name of a runbook at the end of a message. The name is a heading in docs/runbooks.md.
+// RunbookMarker precedes the name of a runbook at the end of a message. The name is a heading in
+// docs/guides/runbooks.md.
 const RunbookMarker = "; runbook: "
 
 // RunbookOperatorNotRunning is the runbook for a status that no operator updates. No condition can have this reason.

@@ -105,7 +105,7 @@ func TestHelpFits(t *testing.T) {
 }
 
 func TestEveryCommandIsDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/plugin.md")
+	page, err := os.ReadFile("../../docs/reference/plugin.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestEveryCommandIsDocumented(t *testing.T) {
 	_, rights, _ := strings.Cut(string(page), "\n## Rights\n")
 	for _, cmd := range newRootCommand(nil).Commands() {
 		if cmd.Name() != "help" && !strings.Contains(rights, "`"+cmd.Name()+"`") {
-			t.Errorf("docs/plugin.md does not say which rights %s needs", cmd.Name())
+			t.Errorf("docs/reference/plugin.md does not say which rights %s needs", cmd.Name())
 		}
 	}
 }

@@ -151,7 +151,7 @@ func (p plugin) newCheckCommand() *cobra.Command {
 		Use:   "check [NAME]",
 		Short: "Run all checks of a cluster, and name the runbook for each problem",
 		Long: `Check quorum, members, disks, versions, placement, certificates, backups, archive and operator.
-Unlike status, also list the checks that have passed. The runbooks are in docs/runbooks.md.
+Unlike status, also list the checks that have passed. The runbooks are in docs/guides/runbooks.md.
 
 ` + status.ExitHelp,
 		Args: takes(0, 1),

@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// TestSalvage follows docs/recovery.md: a backup of a store with one bad value fails and names --salvage. That lists
-// the key, and its backup restores all others.
+// TestSalvage follows docs/guides/damaged-data.md: a backup of a store with one bad value fails and names --salvage.
+// That lists the key, and its backup restores all others.
 func TestSalvage(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	nodetest.Put(t, cluster.KV("a"), "bad", "flipped"+string(nodetest.Incompressible(5000)))

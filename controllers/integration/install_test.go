@@ -170,7 +170,7 @@ func TestSamples(t *testing.T) {
 	}
 }
 
-// TestRecipeManifests checks the RaftClusters of docs/recipes.md on the API server.
+// TestRecipeManifests checks the RaftClusters of docs/guides/recipes.md on the API server.
 func TestRecipeManifests(t *testing.T) {
 	t.Parallel()
 	all, err := recipes.Manifests("../..")

@@ -24,7 +24,7 @@ const (
 	imageDataDir = "/var/lib/raftsman"
 )
 
-// TestContainers runs the image and the samples of docs/containers.md under runc.
+// TestContainers runs the image and the samples of docs/guides/containers.md under runc.
 func TestContainers(t *testing.T) {
 	if os.Getenv(askedFor) == "" {
 		t.Skipf("NOT TESTED: the image and its samples under runc. Set %s=1 to test them, as root on Linux", askedFor)
@@ -70,7 +70,7 @@ func testDefaultCommand(t *testing.T, img unpackedImage) {
 	first.exec("raftsman", "backup", "create", "--endpoints=http://127.0.0.1:2379", "--to=/tmp/backups")
 	first.stop()
 
-	documented := regexp.MustCompile(`(?m)^  node .*`).FindString(readFile(t, "../../docs/containers.md"))
+	documented := regexp.MustCompile(`(?m)^  node .*`).FindString(readFile(t, "../../docs/guides/containers.md"))
 	o.command = strings.Fields(documented)
 	published := img.create(t, o)
 

@@ -21,7 +21,7 @@ import (
 	"raftsman.dev/node/backup/format"
 )
 
-// s3Target is the target of the examples in docs/backup.md.
+// s3Target is the target of the examples in docs/guides/backup.md.
 const s3Target = "{s3: {" + s3Bucket + "}}"
 
 // s3Bucket are the fields with which the examples reach their bucket.
@@ -35,7 +35,7 @@ func s3Directory(c cluster) string {
 // exampleTime is the time in the example of a restore.
 const exampleTime = "2026-12-24T14:05:00Z"
 
-// backedUp follows docs/backup.md under load, deletes the namespace, and restores a second between two writes.
+// backedUp follows docs/guides/backup.md under load, deletes the namespace, and restores a second between two writes.
 func (s *suite) backedUp(t *testing.T) {
 	s.objectStore(t)
 	c := s.fresh(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")

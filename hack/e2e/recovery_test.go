@@ -19,9 +19,9 @@ import (
 	"raftsman.dev/hack/stress/history"
 )
 
-// recovered destroys two of three disks at a random moment under load, and follows docs/recovery.md. It does so three
-// times, or RAFTSMAN_E2E_RECOVERIES times. In turn the disks are emptied, replaced by those that the previous round has
-// removed, and deleted.
+// recovered destroys two of three disks at a random moment under load, and follows docs/guides/recovery.md. It does so
+// three times, or RAFTSMAN_E2E_RECOVERIES times. In turn the disks are emptied, replaced by those that the previous
+// round has removed, and deleted.
 func (s *suite) recovered(t *testing.T) {
 	rounds, _ := strconv.Atoi(cmp.Or(os.Getenv("RAFTSMAN_E2E_RECOVERIES"), "3"))
 	seed := rand.Uint64()
@@ -122,7 +122,7 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 	})
 }
 
-// recoverFrom follows docs/recovery.md.
+// recoverFrom follows docs/guides/recovery.md.
 func (c cluster) recoverFrom(t *testing.T, survivor int) {
 	t.Helper()
 	id, _, _ := strings.Cut(c.documented(t, docLook), "\n")

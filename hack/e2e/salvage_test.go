@@ -10,7 +10,8 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// salvaged damages the volume of a cluster's only member, so that it cannot start, and follows docs/recovery.md.
+// salvaged damages the volume of a cluster's only member, so that it cannot start, and follows
+// docs/guides/damaged-data.md.
 func (s *suite) salvaged(t *testing.T) {
 	s.objectStore(t)
 	c := s.fresh(t, "salvaged", name, "{replicas: 1, networkPolicy: {clients: [{namespaceSelector: {}}]}}")

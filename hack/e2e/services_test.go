@@ -51,7 +51,7 @@ spec:
         volumeMounts: [{name: data, mountPath: /buckets/backups, subPath: backups}]
 `
 
-// etcdManifest is one member of etcd, as in docs/migration.md. Its parameter is the namespace.
+// etcdManifest is one member of etcd, as in docs/guides/migration.md. Its parameter is the namespace.
 const etcdManifest = `apiVersion: v1
 kind: Service
 metadata: {namespace: %[1]s, name: etcd}

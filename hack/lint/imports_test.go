@@ -176,13 +176,13 @@ func TestImportRules(t *testing.T) {
 }
 
 // TestLayersAreDrawn checks that the folders of node are its layers, that each has a package doc, and that the drawing
-// in docs/architecture.md has a box for each.
+// in docs/concepts/architecture.md has a box for each.
 func TestLayersAreDrawn(t *testing.T) {
 	entries, err := os.ReadDir(filepath.Join(root, "node"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := documents(t)["docs/architecture.md"]
+	page := documents(t)["docs/concepts/architecture.md"]
 
 	for _, entry := range entries {
 		if !entry.IsDir() {
@@ -197,7 +197,7 @@ func TestLayersAreDrawn(t *testing.T) {
 			t.Errorf("%s needs a doc.go that says what is in it: %v", folder, err)
 		}
 		if !strings.Contains(page, "┌─ "+entry.Name()+"/ ") {
-			t.Errorf("the drawing in docs/architecture.md has no box for %s", folder)
+			t.Errorf("the drawing in docs/concepts/architecture.md has no box for %s", folder)
 		}
 	}
 }

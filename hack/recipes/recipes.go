@@ -1,4 +1,4 @@
-// Package recipes reads docs/recipes.md, so that tests use exactly the manifests that users are told to apply.
+// Package recipes reads docs/guides/recipes.md, so that tests use exactly the manifests that users are told to apply.
 package recipes
 
 import (
@@ -24,7 +24,7 @@ var manifest = regexp.MustCompile("(?s)```yaml\n(apiVersion: raftsman.dev/.*?)``
 // Manifests returns the RaftCluster of each recipe by its heading. root is the root of the repository. It fails if the
 // page cannot be read, has no recipe, or has a section without exactly one RaftCluster.
 func Manifests(root string) (map[string][]byte, error) {
-	page, err := os.ReadFile(filepath.Join(root, "docs", "recipes.md"))
+	page, err := os.ReadFile(filepath.Join(root, "docs", "guides", "recipes.md"))
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func Manifests(root string) (map[string][]byte, error) {
 	}
 
 	if len(all) == 0 {
-		return nil, errors.New("docs/recipes.md has no recipe")
+		return nil, errors.New("docs/guides/recipes.md has no recipe")
 	}
 	return all, nil
 }
@@ -53,7 +53,7 @@ func Cluster(root, heading string) (*api.RaftCluster, error) {
 		return nil, err
 	}
 	if all[heading] == nil {
-		return nil, fmt.Errorf("docs/recipes.md has no recipe %q", heading)
+		return nil, fmt.Errorf("docs/guides/recipes.md has no recipe %q", heading)
 	}
 
 	c := &api.RaftCluster{}

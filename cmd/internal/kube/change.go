@@ -142,7 +142,7 @@ func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.Raft
 	case c.Spec.Backup != nil:
 		return spec, nil
 	}
-	return spec, fmt.Errorf("%s has no target for backups: set --claim, or spec.backup (docs/backup.md)", c.Name)
+	return spec, fmt.Errorf("%s has no target for backups: set --claim, or spec.backup (docs/guides/backup.md)", c.Name)
 }
 
 // AwaitBackup updates a RaftBackup until it is complete, and calls progress with each new state before that. It returns

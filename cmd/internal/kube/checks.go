@@ -209,6 +209,6 @@ func (c Cluster) checkBackups(
 	case !s.LastBackupAt.IsZero():
 		s.Pass(topicBackups, "%s", s.Backups)
 	case !s.Has(topicBackups) && !c.Archives():
-		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/backup.md")
+		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/guides/backup.md")
 	}
 }

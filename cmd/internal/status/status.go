@@ -133,7 +133,7 @@ type Check struct {
 	Topic   string `json:"topic"`
 	Result  Result `json:"result"`
 	Message string `json:"message"`
-	// Runbook is a heading in docs/runbooks.md.
+	// Runbook is a heading in docs/guides/runbooks.md.
 	Runbook string `json:"runbook,omitempty"`
 }
 

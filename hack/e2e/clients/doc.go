@@ -6,7 +6,7 @@
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //
-// APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/recipes.md.
+// APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/guides/recipes.md.
 //
 // The tests of backups run the commands of the guides against a real S3 server (versitygw). Others run the commands and
 // programs of docs/get-started.
@@ -22,7 +22,7 @@
 //	+ command       run another command at the same time, which must succeed
 //	= NAME regexp   set $NAME to the first group of regexp in the output
 //	~ sorted        ignore the order of the output's lines
-//	~ differs NAME  the outputs differ, as the section NAME of node/server/etcdapi/differences.md describes
+//	~ differs NAME  the outputs differ, as the section NAME of docs/reference/differences.md describes
 //	| text          a line of Raftsman's output if the outputs differ
 //
 // Commands go to the leader unless they have --endpoints. $ALL, $EP0, $EP1 and $EP2 are the client addresses, and $ID0,

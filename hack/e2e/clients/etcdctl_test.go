@@ -58,7 +58,7 @@ func TestScript(t *testing.T) {
 		if s.differs != "" {
 			differing++
 			if !allowed[s.differs] {
-				t.Errorf("line %d: node/server/etcdapi/differences.md has no section %q", s.line, s.differs)
+				t.Errorf("line %d: docs/reference/differences.md has no section %q", s.line, s.differs)
 			}
 		}
 		compare(t, s, theirs, ours)

@@ -149,7 +149,7 @@ func quoted(text string) (part, rest string, err error) {
 
 // permitted returns the names of the permitted differences, which are the sections of differences.md.
 func permitted() (map[string]bool, error) {
-	text, err := os.ReadFile("../../../node/server/etcdapi/differences.md")
+	text, err := os.ReadFile("../../../docs/reference/differences.md")
 	if err != nil {
 		return nil, err
 	}

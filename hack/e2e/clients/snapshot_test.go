@@ -26,9 +26,9 @@ import (
 // rootPassword is the password of the user root in the stores of TestSnapshots.
 const rootPassword = "secret"
 
-// TestSnapshots moves a random history from each system to the other and back, with the commands of docs/backup.md.
-// Keys with their metadata, leases, users and roles must stay equal, and the restored store must continue at the right
-// revision.
+// TestSnapshots moves a random history from each system to the other and back, with the commands of
+// docs/guides/snapshots.md. Keys with their metadata, leases, users and roles must stay equal, and the restored store
+// must continue at the right revision.
 func TestSnapshots(t *testing.T) {
 	p := need(t, etcd, "etcdctl", "etcdutl")
 	seed := cmp.Or(*asked.seed, rand.Uint64())

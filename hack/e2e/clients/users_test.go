@@ -16,8 +16,8 @@ import (
 // recipePassword is the password of the users of followRecipe.
 const recipePassword = "the-password"
 
-// followRecipe gives a group of Raftsman the users of a recipe in docs/recipes.md, and its client mode if that is
-// Require. It returns the name of the first user.
+// followRecipe gives a group of Raftsman the users of a recipe in docs/guides/recipes.md, and its client mode if that
+// is Require. It returns the name of the first user.
 func (g *group) followRecipe(heading string) (user string) {
 	g.t.Helper()
 	c, err := recipes.Cluster("../../..", heading)

@@ -5,7 +5,7 @@
 // them with `make kubestore`, as root on Linux.
 //
 // `make kubestore-migration` moves an API server from etcd to Raftsman under the same load, and back, with the commands
-// of docs/migration.md.
+// of docs/guides/standalone-migration.md.
 //
 // `make kubestore-start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs, and
 // checks that it fills its caches.

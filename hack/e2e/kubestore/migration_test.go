@@ -45,16 +45,16 @@ type migration struct {
 }
 
 // TestMigration moves the store of a running API server from etcd to Raftsman under load, and back by a snapshot. It
-// runs the commands of docs/migration.md.
+// runs the commands of docs/guides/standalone-migration.md.
 func TestMigration(t *testing.T) {
 	binary := os.Getenv(envMigration)
 	if binary == "" {
 		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-migration`")
 	}
-	page, err := docpage.Commands("../../../docs/migration.md")
+	page, err := docpage.Commands("../../../docs/guides/standalone-migration.md")
 	there, back := page["Example: a kube-apiserver"], page["The way back"]
 	if err != nil || len(there) != 2 || len(back) != 3 {
-		t.Fatalf("docs/migration.md has other commands than this test runs: %q, %q, %v", there, back, err)
+		t.Fatalf("the guide has other commands than this test runs: %q, %q, %v", there, back, err)
 	}
 	m := &migration{
 		stage: begin(t, *asked.cluster+"-move", "etcd"),

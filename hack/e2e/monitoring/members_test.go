@@ -70,7 +70,7 @@ func (m monitored) answerQueries() {
 	m.until("all queries have an answer", func(ctx context.Context) error { return m.prometheus.Answers(ctx, queries) })
 
 	// The queries of the runbooks may be empty while all is well.
-	runbooks, err := docpage.Scripts("../../../docs/runbooks.md")
+	runbooks, err := docpage.Scripts("../../../docs/guides/runbooks.md")
 	nodetest.NoError(m.t, err)
 	for heading, script := range runbooks {
 		for line := range strings.Lines(script) {

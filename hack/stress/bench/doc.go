@@ -96,12 +96,12 @@
 //	make bench-kube SIZE=short KUBE_FLAGS='--before FILE --etcd='
 //	make bench-kube SIZE=short KUBE_FLAGS='--system raftsman --parts highest --profiles DIR'
 //
-// docs/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags. --parts
-// selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others still
-// run. Without etcd, the fixed rate is half of Raftsman's highest rate, unless --rate sets it. The plots are written to
-// bin/plots, or to --plots. The command does not start with too little free space (15 GB for 60,000 Pods), and ends a
-// run when less than 2 GB are left. The bytes written are counted for the whole disk, so nothing else should write to
-// it.
+// docs/concepts/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags.
+// --parts selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others
+// still run. Without etcd, the fixed rate is half of Raftsman's highest rate, unless --rate sets it. The plots are
+// written to bin/plots, or to --plots. The command does not start with too little free space (15 GB for 60,000 Pods),
+// and ends a run when less than 2 GB are left. The bytes written are counted for the whole disk, so nothing else should
+// write to it.
 //
 // # Growth
 //

@@ -20,7 +20,7 @@ func (g *generator) alarmOp() op {
 }
 
 // duringAlarm returns a request while an alarm is active. Alarms are soon deactivated, because they forbid most
-// writes. The caller is root, and transactions are not nested: see node/server/etcdapi/differences.md.
+// writes. The caller is root, and transactions are not nested: see docs/reference/differences.md.
 func (g *generator) duringAlarm() op {
 	auth := g.oracle.auth
 	if auth.enabled && !auth.user(root).loggedIn {

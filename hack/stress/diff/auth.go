@@ -151,7 +151,7 @@ func sameRange(r keyRange) func(*authpb.Permission) bool {
 	}
 }
 
-// The following functions describe the differences that node/server/etcdapi/differences.md lists for Auth.
+// The following functions describe the differences that docs/reference/differences.md lists for Auth.
 
 // mayCancelWatchers reports whether a request may take from a user the right to read. Raftsman then cancels the user's
 // watchers, and etcd does not.

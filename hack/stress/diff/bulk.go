@@ -122,7 +122,7 @@ func compactNewest(ctx context.Context, s *side, o op) (proto.Message, error) {
 }
 
 // pauseWatch stops reading a stream, and resumes the others. Several unread streams may fill Raftsman's queues: see
-// node/server/etcdapi/differences.md.
+// docs/reference/differences.md.
 func pauseWatch(_ context.Context, s *side, o op) (proto.Message, error) {
 	for n, w := range s.streams {
 		w.setPaused(n == o.Stream)

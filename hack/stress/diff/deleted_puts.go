@@ -7,7 +7,7 @@ import (
 )
 
 // deletedOwnPut reports whether a transaction has put a key and then deleted it. A compaction at its revision removes
-// the event of the put in etcd, but not in Raftsman: see node/server/etcdapi/differences.md.
+// the event of the put in etcd, but not in Raftsman: see docs/reference/differences.md.
 func deletedOwnPut(q *pb.TxnRequest, r *pb.TxnResponse) bool {
 	var put []string
 	for _, o := range executed(q, r) {

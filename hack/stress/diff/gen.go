@@ -230,7 +230,7 @@ func (g *generator) rangeStreamOp() op {
 		g.sorted(r)
 	}
 	if r.GetSortOrder() == pb.RangeRequest_NONE && r.GetSortTarget() <= pb.RangeRequest_VALUE {
-		r.SortTarget = pb.RangeRequest_KEY // see node/server/etcdapi/differences.md
+		r.SortTarget = pb.RangeRequest_KEY // see docs/reference/differences.md
 	}
 	return op{Kind: "RangeStream", Req: r}
 }
@@ -300,7 +300,7 @@ func (g *generator) compactOp() op {
 }
 
 // hashKVOp omits revisions at which etcd computed a checksum during a compaction: see
-// node/server/etcdapi/differences.md.
+// docs/reference/differences.md.
 func (g *generator) hashKVOp() op {
 	for {
 		if at := g.revision(2); !g.oracle.compactions[at] {

@@ -75,7 +75,7 @@ func (g *generator) withCaller(o op) op {
 	return o
 }
 
-// callerBytes is more than etcd adds to the size of a request for its caller: see node/server/etcdapi/differences.md.
+// callerBytes is more than etcd adds to the size of a request for its caller: see docs/reference/differences.md.
 const callerBytes = 20
 
 func (g *generator) user() string {
@@ -136,7 +136,7 @@ func (g *generator) addUserOp() op {
 
 func (g *generator) changePasswordOp() op {
 	r := &pb.AuthUserChangePasswordRequest{Name: g.user()}
-	if r.Password = g.password(r.Name); r.Password != "" { // see node/server/etcdapi/differences.md
+	if r.Password = g.password(r.Name); r.Password != "" { // see docs/reference/differences.md
 		r.HashedPassword = pick(g, "", "", "ignored")
 	}
 	return op{Kind: "UserChangePassword", Req: r}

@@ -35,7 +35,7 @@ func (g *generator) txnOp() op {
 }
 
 // putsAndDeletesOpenRange reports whether a transaction may put a key and also delete it with an open-ended range
-// ("\0"). etcd accepts that and Raftsman does not: see node/server/etcdapi/differences.md.
+// ("\0"). etcd accepts that and Raftsman does not: see docs/reference/differences.md.
 func putsAndDeletesOpenRange(t *pb.TxnRequest) bool {
 	for _, branch := range [][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		puts, deletes := writes(branch)
@@ -149,7 +149,7 @@ func (g *generator) branch(depth int, reads bool) (all []*pb.RequestOp) {
 			if g.rarely(2) {
 				r.Revision = 0
 			}
-			r.Revision = max(r.Revision, 0) // see node/server/etcdapi/differences.md
+			r.Revision = max(r.Revision, 0) // see docs/reference/differences.md
 			all = append(all, opRange(r))
 		case n < 7:
 			all = append(all, opPut(g.put()))

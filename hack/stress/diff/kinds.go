@@ -249,7 +249,7 @@ func plainRange(q *pb.RangeRequest, r *pb.RangeResponse) {
 const maxStableSort = 12
 
 // plainTies reduces the keys of a large range to the field by which they are sorted. etcd returns keys that are equal
-// in that field in any order, and so a limit may also select other keys. See node/server/etcdapi/differences.md.
+// in that field in any order, and so a limit may also select other keys. See docs/reference/differences.md.
 func plainTies(q *pb.RangeRequest, r *pb.RangeResponse) {
 	if r.GetCount() <= maxStableSort {
 		return
@@ -271,7 +271,7 @@ func plainTies(q *pb.RangeRequest, r *pb.RangeResponse) {
 }
 
 // plainKeys removes the lease IDs from keys that were read without their values. etcd 3.7 omits them unless it sorts by
-// value. See node/server/etcdapi/differences.md.
+// value. See docs/reference/differences.md.
 func plainKeys(q *pb.RangeRequest, r *pb.RangeResponse) {
 	if !q.GetKeysOnly() || q.GetSortTarget() == pb.RangeRequest_VALUE {
 		return

@@ -53,7 +53,7 @@ func (k kind) withQueueErrors() kind {
 
 // errSharedWatch ends a sequence without a result. In etcd all calls of a service wait on one watch stream, which keeps
 // the token of the call that opened it. Whether that stream is still open for the next call depends on timing. See
-// node/server/etcdapi/differences.md.
+// docs/reference/differences.md.
 var errSharedWatch = status.Error(codes.Unavailable, "the call waited with the token of an earlier call")
 
 // queueError gives etcd's refusal of a caller the code that it has in the other services, and in Raftsman. It returns

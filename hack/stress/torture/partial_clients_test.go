@@ -29,7 +29,7 @@ const (
 	witnessPrefix   = "witness/"
 )
 
-// The keep-alive settings of all clients, as in docs/failures.md. gRPC allows no shorter interval.
+// The keep-alive settings of all clients, as in docs/get-started/connect.md. gRPC allows no shorter interval.
 const (
 	keepAliveTime    = 10 * time.Second
 	keepAliveTimeout = 3 * time.Second
