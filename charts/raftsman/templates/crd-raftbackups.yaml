@@ -122,8 +122,8 @@ spec:
                 type: object
               resources:
                 description: |-
-                  Resources of the Job's container. Empty means those of the cluster's jobPodTemplate; or else small requests, and
-                  limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+                  Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
+                  requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
                 properties:
                   claims:
                     description: |-
@@ -200,14 +200,14 @@ spec:
                           rule: '!self.contains(''/'')'
                       caSecretName:
                         description: CASecretName names a Secret whose ca.crt holds
-                          the roots of the server. Empty means the public roots.
+                          the CAs of the server. Empty means the public CAs.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       credentialsSecretName:
                         description: |-
                           CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                          Pod's own identity: that of the members' ServiceAccount, or of the node.
+                          Pod's own identity: the members' ServiceAccount, or the node's identity.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -271,8 +271,8 @@ spec:
                     description: Volume is a directory on a volume.
                     properties:
                       claimName:
-                        description: ClaimName names a PersistentVolumeClaim. All
-                          members mount that of an archive, so it must be ReadWriteMany
+                        description: |-
+                          ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
                           then.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
@@ -413,8 +413,8 @@ spec:
                 pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                 type: string
               revision:
-                description: Revision is that of the backup. It has all writes that
-                  were acknowledged before StartedAt.
+                description: Revision is the revision of the backup. It has all writes
+                  that were acknowledged before StartedAt.
                 format: int64
                 type: integer
               sha256:
@@ -443,14 +443,14 @@ spec:
                           rule: '!self.contains(''/'')'
                       caSecretName:
                         description: CASecretName names a Secret whose ca.crt holds
-                          the roots of the server. Empty means the public roots.
+                          the CAs of the server. Empty means the public CAs.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       credentialsSecretName:
                         description: |-
                           CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                          Pod's own identity: that of the members' ServiceAccount, or of the node.
+                          Pod's own identity: the members' ServiceAccount, or the node's identity.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -514,8 +514,8 @@ spec:
                     description: Volume is a directory on a volume.
                     properties:
                       claimName:
-                        description: ClaimName names a PersistentVolumeClaim. All
-                          members mount that of an archive, so it must be ReadWriteMany
+                        description: |-
+                          ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
                           then.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$

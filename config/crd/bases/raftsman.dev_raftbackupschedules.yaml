@@ -109,8 +109,8 @@ spec:
                     type: object
                   resources:
                     description: |-
-                      Resources of the Job's container. Empty means those of the cluster's jobPodTemplate; or else small requests, and
-                      limits for what the members have limits for, so that a ResourceQuota admits the Pod.
+                      Resources of the Job's container. Empty means the resources of the cluster's jobPodTemplate; or else small
+                      requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
                     properties:
                       claims:
                         description: |-
@@ -187,15 +187,15 @@ spec:
                               rule: '!self.contains(''/'')'
                           caSecretName:
                             description: CASecretName names a Secret whose ca.crt
-                              holds the roots of the server. Empty means the public
-                              roots.
+                              holds the CAs of the server. Empty means the public
+                              CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
                             description: |-
                               CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                              Pod's own identity: that of the members' ServiceAccount, or of the node.
+                              Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -259,9 +259,9 @@ spec:
                         description: Volume is a directory on a volume.
                         properties:
                           claimName:
-                            description: ClaimName names a PersistentVolumeClaim.
-                              All members mount that of an archive, so it must be
-                              ReadWriteMany then.
+                            description: |-
+                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                              then.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string

@@ -95,7 +95,7 @@ spec:
                       properties:
                         caKey:
                           default: ca.crt
-                          description: CAKey is the key with the roots of the server
+                          description: CAKey is the key with the CAs of the server
                             certificate.
                           maxLength: 253
                           pattern: ^\.?[-_a-zA-Z0-9][-._a-zA-Z0-9]*$
@@ -133,7 +133,7 @@ spec:
                       type: string
                       x-kubernetes-validations:
                       - message: namespace must be the name of one namespace; omit
-                          it for that of the RaftCluster
+                          it for the namespace of the RaftCluster
                         rule: self.matches('^([a-z0-9]([-a-z0-9]*[a-z0-9])?)?$')
                     password:
                       description: Password of the user. With a password in any entry,
@@ -224,7 +224,7 @@ spec:
                     password.secretName: choose two names'
                   rule: self.all(a, !has(a.certificate) || !self.exists(b, has(b.password)
                     && b.password.secretName == a.certificate.secretName))
-                - message: 'names with -client. are those of the Secrets for ServiceAccounts:
+                - message: 'names with -client. are reserved for the Secrets for ServiceAccounts:
                     choose another certificate.secretName'
                   rule: self.all(e, !has(e.certificate) || !e.certificate.secretName.contains('-client.'))
               allowEvenReplicas:
@@ -370,15 +370,15 @@ spec:
                               rule: '!self.contains(''/'')'
                           caSecretName:
                             description: CASecretName names a Secret whose ca.crt
-                              holds the roots of the server. Empty means the public
-                              roots.
+                              holds the CAs of the server. Empty means the public
+                              CAs.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
                           credentialsSecretName:
                             description: |-
                               CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                              Pod's own identity: that of the members' ServiceAccount, or of the node.
+                              Pod's own identity: the members' ServiceAccount, or the node's identity.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -442,9 +442,9 @@ spec:
                         description: Volume is a directory on a volume.
                         properties:
                           claimName:
-                            description: ClaimName names a PersistentVolumeClaim.
-                              All members mount that of an archive, so it must be
-                              ReadWriteMany then.
+                            description: |-
+                              ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                              then.
                             maxLength: 253
                             pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                             type: string
@@ -546,8 +546,9 @@ spec:
                         type: string
                       from:
                         description: |-
-                          From is the directory with the backups. That of a RaftCluster is its target with NAMESPACE/NAME appended to the
-                          prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's own.
+                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
+                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
+                          own.
                         properties:
                           s3:
                             description: S3 is a bucket of Amazon S3, or of another
@@ -564,15 +565,15 @@ spec:
                                   rule: '!self.contains(''/'')'
                               caSecretName:
                                 description: CASecretName names a Secret whose ca.crt
-                                  holds the roots of the server. Empty means the public
-                                  roots.
+                                  holds the CAs of the server. Empty means the public
+                                  CAs.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
                                 description: |-
                                   CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: that of the members' ServiceAccount, or of the node.
+                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
@@ -636,9 +637,9 @@ spec:
                             description: Volume is a directory on a volume.
                             properties:
                               claimName:
-                                description: ClaimName names a PersistentVolumeClaim.
-                                  All members mount that of an archive, so it must
-                                  be ReadWriteMany then.
+                                description: |-
+                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                                  then.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
@@ -657,7 +658,7 @@ spec:
                       identitySecretName:
                         description: |-
                           IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else that of spec.backup.encryption.
+                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -4004,8 +4005,8 @@ spec:
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
                     - message: 'remove ports and probes of the container member or
-                        raftsman: Services and rolling updates depend on those of
-                        the operator'
+                        raftsman: Services and rolling updates depend on the operator''s
+                        ports and probes'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.ports) || has(c.startupProbe)
                         || has(c.livenessProbe) || has(c.readinessProbe)))'
@@ -4202,7 +4203,7 @@ spec:
                 type: object
               paused:
                 description: Paused stops all changes by the operator. It still updates
-                  the status, and renews certificates and roots.
+                  the status, and renews certificates and CAs.
                 type: boolean
               podTemplate:
                 description: |-
@@ -7689,8 +7690,8 @@ spec:
                         in [''member'', ''raftsman'']) || !(has(c.image) || has(c.command)
                         || has(c.args)))'
                     - message: 'remove ports and probes of the container member or
-                        raftsman: Services and rolling updates depend on those of
-                        the operator'
+                        raftsman: Services and rolling updates depend on the operator''s
+                        ports and probes'
                       rule: '!has(self.containers) || self.containers.all(c, !(c.name
                         in [''member'', ''raftsman'']) || !(has(c.ports) || has(c.startupProbe)
                         || has(c.livenessProbe) || has(c.readinessProbe)))'
@@ -7712,7 +7713,7 @@ spec:
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name == ''member'' || has(c.image))'
                 - message: set the resources of the container member in spec.resources
-                    of the RaftCluster, from which those of Jobs follow
+                    of the RaftCluster, from which the resources of Jobs follow
                   rule: '!has(self.spec) || !has(self.spec.containers) || self.spec.containers.all(c,
                     c.name != ''member'' || !has(c.resources) || !(has(c.resources.requests)
                     || has(c.resources.limits) || has(c.resources.claims)))'
@@ -8233,7 +8234,7 @@ spec:
                       rule: '!self.contains(''d'')'
                   clientCASecretName:
                     description: |-
-                      ClientCASecretName names your own Secret whose ca.crt holds further roots of client certificates. They can sign a
+                      ClientCASecretName names your own Secret whose ca.crt holds further CAs of client certificates. They can sign a
                       certificate for any user, including root.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
@@ -8251,8 +8252,8 @@ spec:
                     type: string
                   extraHosts:
                     description: |-
-                      ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as that of a load
-                      balancer.
+                      ExtraHosts are further DNS names and IP addresses at which clients reach the cluster, such as the address of a
+                      load balancer.
                     items:
                       maxLength: 253
                       pattern: ^((\*\.)?[-a-zA-Z0-9]+(\.[-a-zA-Z0-9]+)*|[0-9a-fA-F]*(:[0-9a-fA-F]*){2,7})$
@@ -8285,8 +8286,8 @@ spec:
                     type: string
                   rootLifetime:
                     description: |-
-                      RootLifetime is how long a root is valid. Its replacement begins after two thirds of this time. Empty means
-                      87600h (ten years). A change replaces the roots.
+                      RootLifetime is how long a CA is valid. Its replacement begins after two thirds of this time. Empty means
+                      87600h (ten years). A change replaces the CAs.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -8308,18 +8309,18 @@ spec:
                   sharedRootSecretName:
                     description: |-
                       SharedRootSecretName names a Secret that the operator writes for a program that issues client certificates
-                      itself, such as Kamaji. ca.crt begins with a further root of clients, ca.key is its key, and tls.crt and tls.key
-                      are those of the user root. Removing the field revokes all certificates of that root.
+                      itself, such as Kamaji. ca.crt begins with a further CA of clients, ca.key is its key, and tls.crt and tls.key
+                      belong to the user root. Removing the field revokes all certificates of that CA.
                     maxLength: 253
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                     x-kubernetes-validations:
-                    - message: 'names with -client. are those of the Secrets for ServiceAccounts:
-                        choose another tls.sharedRootSecretName'
+                    - message: 'names with -client. are reserved for the Secrets for
+                        ServiceAccounts: choose another tls.sharedRootSecretName'
                       rule: '!self.contains(''-client.'')'
                   trustDelay:
                     description: |-
-                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new root.
+                      TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
                       Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
@@ -8334,8 +8335,8 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: tls.rootLifetime must be at least 4 times tls.certificateLifetime
-                    (default 2160h), so that a root can be replaced in time; raise
-                    rootLifetime or lower certificateLifetime
+                    (default 2160h), so that a CA can be replaced in time; raise rootLifetime
+                    or lower certificateLifetime
                   rule: '!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds()
                     >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime)
                     : duration(''2160h'')).getSeconds()'
@@ -8399,8 +8400,8 @@ spec:
                 || self.access.all(e, !has(e.certificate) || e.certificate.secretName
                 != self.tls.sharedRootSecretName)'
             - message: 'without a password, tls.clients: Allow gives every client
-                full access, also to the keys of the shared root''s users: set it
-                to Require, or add an entry of access with a password'
+                full access, also to the keys of the shared CA''s users: set it to
+                Require, or add an entry of access with a password'
               rule: '!(has(self.tls) && has(self.tls.sharedRootSecretName) && has(self.tls.clients)
                 && self.tls.clients == ''Allow'') || (has(self.access) && self.access.exists(e,
                 has(e.password)))'
@@ -8656,7 +8657,7 @@ spec:
                       if the volumes already held a cluster.
                     type: string
                   revision:
-                    description: Revision is that of the copy.
+                    description: Revision is the revision of the copy.
                     format: int64
                     type: integer
                   snapshotBytes:
@@ -8771,21 +8772,21 @@ spec:
                   after the restore, and a rollback of the spec may bring it back with this selection.
                 properties:
                   backupName:
-                    description: BackupName is that of spec.bootstrap.restore.
+                    description: BackupName is copied from spec.bootstrap.restore.
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
                   file:
-                    description: File is that of spec.bootstrap.restore.
+                    description: File is copied from spec.bootstrap.restore.
                     maxLength: 512
                     pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                     type: string
                   revision:
-                    description: Revision is that of spec.bootstrap.restore.
+                    description: Revision is copied from spec.bootstrap.restore.
                     format: int64
                     type: integer
                   time:
-                    description: Time is that of spec.bootstrap.restore.
+                    description: Time is copied from spec.bootstrap.restore.
                     maxLength: 25
                     type: string
                 type: object
@@ -8811,7 +8812,7 @@ spec:
                       Skipped, if the volumes already held a cluster.
                     type: string
                   revision:
-                    description: Revision is that of the restored state.
+                    description: Revision is the revision of the restored state.
                     format: int64
                     type: integer
                   signaturesVerified:
@@ -8827,7 +8828,7 @@ spec:
                       spec.backup.target had no backups, so nothing was restored.
                     type: boolean
                   time:
-                    description: Time is that of the restored state. It is absent
+                    description: Time is the time of the restored state. It is absent
                       if the source does not record it.
                     format: date-time
                     type: string
@@ -8898,13 +8899,13 @@ spec:
                       and certificates whose renewal is overdue.
                     type: string
                   rootsExpireAt:
-                    description: RootsExpireAt is when the first of the two roots
-                      with which the operator signs expires.
+                    description: RootsExpireAt is when the first of the two CAs with
+                      which the operator signs expires.
                     format: date-time
                     type: string
                   rotation:
-                    description: 'Rotation is the current step while roots change:
-                      Trusting, Issuing or Retiring.'
+                    description: 'Rotation is the current step while CAs change: Trusting,
+                      Issuing or Retiring.'
                     type: string
                   rotationRequest:
                     description: RotationRequest is the last value of the annotation
