@@ -206,19 +206,19 @@ func (c *modelCluster) leading() *modelMember {
 }
 
 // commit applies a command on the leader and to the model.
-func (c *modelCluster) commit(command command.Command) {
+func (c *modelCluster) commit(cmd command.Command) {
 	leader := c.leading()
 	index := leader.store.Applied().Index + 1
-	command.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
-	command.Floor = index
+	cmd.ID = command.ID{Origin: 1, Boot: 1, Seq: index}
+	cmd.Floor = index
 
 	c.mu.Lock()
-	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: command.AppendTo(nil)})
+	c.log = append(c.log, kv.Entry{Index: index, Term: 1, Command: cmd.AppendTo(nil)})
 	c.mu.Unlock()
 	c.leading()
 
 	next := c.last().next()
-	next.apply(command)
+	next.apply(cmd)
 	c.states = append(c.states, next)
 }
 

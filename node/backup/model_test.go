@@ -268,17 +268,17 @@ func (w *world) step() {
 // write commits a random command. There are few values, so that two histories often have equal writes.
 func (w *world) write(c *modelCluster) {
 	leases := sortedKeys(c.last().leases)
-	var command command.Command
+	var cmd command.Command
 
 	dice := w.rand.IntN(12)
 	switch {
 	case dice == 0:
-		command.Auth = &auth.Change{Op: auth.AddRole, Role: fmt.Sprint("role", w.unique())}
+		cmd.Auth = &auth.Change{Op: auth.AddRole, Role: fmt.Sprint("role", w.unique())}
 	case dice == 1:
 		id := w.unique()
-		command.Grant = &kv.Lease{ID: id, TTL: ttlOf(id)}
+		cmd.Grant = &kv.Lease{ID: id, TTL: ttlOf(id)}
 	case dice == 2 && len(leases) > 0:
-		command.Revoke = &command.Revocation{Leases: []int64{pick(w, leases)}}
+		cmd.Revoke = &command.Revocation{Leases: []int64{pick(w, leases)}}
 	default:
 		for _, i := range w.rand.Perm(5)[:1+w.rand.IntN(3)] {
 			key := []byte{byte('a' + i)}
@@ -288,14 +288,14 @@ func (w *world) write(c *modelCluster) {
 			} else if len(leases) > 0 && w.chance(3) {
 				op.Put.Lease = pick(w, leases)
 			}
-			command.Txn.Success = append(command.Txn.Success, op)
+			cmd.Txn.Success = append(cmd.Txn.Success, op)
 		}
 	}
 
-	if !w.fitIntoVolume(c, &command) {
+	if !w.fitIntoVolume(c, &cmd) {
 		return
 	}
-	c.commit(command)
+	c.commit(cmd)
 	if c == w.cluster {
 		w.logf("wrote %v", c.last())
 	}

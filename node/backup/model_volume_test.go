@@ -37,13 +37,13 @@ func volumeBytesOf(seed uint64) int64 {
 
 // fitIntoVolume enlarges the values of a command if volumes are small, and reports whether the cluster accepts it. A
 // cluster that lacks room compacts first, as its user would. That frees nothing that is not archived.
-func (w *world) fitIntoVolume(c *modelCluster, command *command.Command) bool {
+func (w *world) fitIntoVolume(c *modelCluster, cmd *command.Command) bool {
 	if w.volumeBytes == 0 {
 		return true
 	}
 
 	var bytes int64
-	for _, op := range command.Txn.Success {
+	for _, op := range cmd.Txn.Success {
 		if op.Put != nil {
 			op.Put.Value = bulky(op.Put.Value[0])
 			bytes += bulkyValueBytes

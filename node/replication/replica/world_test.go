@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
+
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"

@@ -69,7 +69,7 @@ func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcom
 
 // hello returns a hello of version 6.
 func (f Forgery) hello(kind byte) []byte {
-	b := append([]byte(magic), kind, 6, 6)
+	b := append([]byte(magic), kind, 7, 7)
 	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}
