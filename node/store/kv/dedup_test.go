@@ -109,7 +109,7 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 		for _, w := range words {
 			index++
 			c := Command{
-				ID:    CommandID{w.origin, w.boot, w.seq},
+				ID:    CommandID{Origin: w.origin, Boot: w.boot, Seq: w.seq},
 				Floor: w.floor,
 				Txn:   Txn{Success: []Op{{Put: &PutRequest{Key: []byte("k")}}}},
 			}
@@ -121,7 +121,8 @@ func testCommandsAreAppliedOnce(t *testing.T, g testEngine) {
 	hold := func(name string, words []word, results []Result) {
 		t.Helper()
 		for i, w := range words {
-			if r := results[i]; r.Duplicate == w.once || r.ID != (CommandID{w.origin, w.boot, w.seq}) {
+			id := CommandID{Origin: w.origin, Boot: w.boot, Seq: w.seq}
+			if r := results[i]; r.Duplicate == w.once || r.ID != id {
 				t.Errorf("%s: %+v (%s): duplicate %v", name, w, w.why, r.Duplicate)
 			}
 		}

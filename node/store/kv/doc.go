@@ -3,9 +3,10 @@
 // of every entry, and the store saves them in the same write as the data.
 //
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
-// numbers, map order) influences it.
+// numbers, map order) influences it. Any change to the outcome of a command needs a new command.Version.
 //
 //	store.go, view.go          opening and options; the state that readers see
+//	types.go, event.go         entries and their results; what watchers and the lessor receive
 //	apply.go, batch.go         the path of an entry; what is committed together
 //	dedup.go                   each command is applied at most once
 //	auth.go, alarm.go          whether permissions and alarms allow a command
@@ -13,7 +14,7 @@
 //	removal.go                 deletion of ranges, and of the keys of a lease
 //	lease.go, lease_counts.go  grant, revocation and checkpoint; the limits on the number of leases
 //	compact.go                 the compaction command, and how far GC may go
-//	read.go, range.go          reads outside the log; limit, filters and order of a range. stream.go sends it in chunks
+//	read.go, range.go          reads outside the log; limit, filters and order of a range; in chunks: stream.go
 //	import.go, generation.go   the snapshot of another member, and the switch to it
 //	restore.go                 Loader: fills an empty store from a backup or an etcd; limits.go checks the data first
 //	hash.go, state_hash.go     checksums that members compare; history_sum.go has the sums for backups

@@ -4,7 +4,8 @@
 // One goroutine writes through a Batch. Each commit returns a Snapshot, which any number of Views read.
 //
 //	store.go, state.go        Store, Snapshot, and the numbers that are stored with each commit
-//	batch.go, write_set.go    writes, and reads that include them; cache.go spares them their lookups
+//	version.go, span.go       KeyValue and Event; ranges and sets of keys
+//	batch.go, write_set.go    writes, and reads that include them; lookup.go and cache.go find previous versions
 //	partial.go                deletions that do not fit into memory, and their undoing after a crash
 //	view.go, reader.go        reads of events, and of keys at a revision; budget.go lets the caller pause them
 //	version_rows.go           rows k
@@ -21,8 +22,9 @@
 // # Versions and GC
 //
 // A write changes no earlier version. It adds a row k for reads, and an event for watchers and GC, which need the order
-// of revisions. A deletion is a version too. The events of one batch share a block (row h), and a large value has a row
-// of its own (v). The versions of a key are neighbours, the newest first, so one seek finds a key at any revision.
+// of revisions. A deletion is a version too. The events of one batch share blocks of 32 KiB (rows h), and a large value
+// has a row of its own (v). The versions of a key are neighbours, the newest first, so one seek finds a key at any
+// revision.
 //
 // A compaction at revision C only records C. Reads and watchers may still begin at C. Later GC removes:
 //
@@ -38,16 +40,18 @@
 //	compact 5:        put@4 put@6         delete@5                 5 6   a watcher may begin at 5
 //	compact 6:              put@6                                    6
 //
-// If revisions 5 and 6 shared a block, that block and delete@5 would stay until a compaction at 7. While the archive
-// still needs the events after a revision R, GC works as if C were at most R+1.
+// If revisions 5 and 6 shared a block, that block and delete@5 would stay until a compaction at 7. While the continuous
+// backup still needs the events after a revision R, GC works as if C were at most R+1. State.Purged is C-1 from the
+// first step of GC on.
 //
 // Members may differ in their blocks, segments, separated values and progress of GC. What can be read is the same.
 //
 // # The cost of a read
 //
-// A scan of the present passes the older versions of a key with one seek, and skips each segment without a live key.
-// Segments that are scanned often are served from memory. A count adds up segments, so it is cheap from the start on.
-// A scan at an earlier revision passes all keys that GC has not removed.
+// The key space is divided into segments of a few hundred keys, whose numbers of live and deleted keys are stored. A
+// count adds them up, so it is cheap even right after a restart. A scan skips the older versions of a key with one
+// seek, and skips each segment that has been empty since the scan's revision. Segments that are scanned often, or whose
+// keys are mostly deleted, are served from memory.
 //
 // # Rows
 //
@@ -67,7 +71,8 @@
 //	                     is the position of the block's last event: its revision, and its number within that
 //	                     revision, from 0
 //	a <lease (8)> <key>  a key that is attached to a lease; the value is empty
-//	s <key>              the segment from this key up to the next row s: live keys, deletions. The first key is empty
+//	s <key>              the segment from this key up to the next row s: number of live keys, number of deleted keys,
+//	                     revision of the last deletion. The first segment has the empty key
 //
 // An event in a history block: its revision minus the revision of the previous event, or its revision if it is
 // the first; key (length-prefixed); the revision of the version that it replaces, or 0; unless that is 0, the stored

@@ -26,7 +26,7 @@ type purgeStep struct {
 	events int    // that the current part has visited
 	bytes  int    // of the keys of the rows that the current part has deleted
 
-	deletions []*segment // the segment of each removed deletion
+	merged []*rangeSlot // of the segments that the step has merged
 }
 
 // Purge is the result of a step of GC.
@@ -61,7 +61,6 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 		return Purge{}, err
 	}
 
-	merged := step.index.removeDeletions(step.deletions)
 	step.index.fill(&step.rows)
 	fill(&step.rows)
 	if err := step.rows.Commit(); err != nil {
@@ -71,7 +70,7 @@ func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purg
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, slot := range merged {
+	for _, slot := range step.merged {
 		s.ranges.drop(slot)
 	}
 	snapshot := s.snapshotLocked(*state, step.index.root)
@@ -126,7 +125,7 @@ func (p *purgeStep) drop(events int) error {
 			p.events++
 			if e.Deletion() {
 				p.removeVersion(e.KV.Key, versionPlace{revision: e.KV.ModRevision})
-				p.deletions = append(p.deletions, p.index.root.find(e.KV.Key))
+				p.merged = append(p.merged, p.index.removeDeletion(&e.KV)...)
 			}
 			return true
 		})

@@ -139,7 +139,8 @@ func (v *View) checkSegments() error {
 	for _, want := range stored {
 		seg, before := v.index.locate(want.Lo)
 		sameKeys := bytes.Equal(seg.Lo, want.Lo) && bytes.Equal(seg.Hi, want.Hi)
-		if !sameKeys || seg.live != want.live || seg.deleted != want.deleted || before != total {
+		sameNumbers := seg.live == want.live && seg.deleted == want.deleted && seg.lastDeletion == want.lastDeletion
+		if !sameKeys || !sameNumbers || before != total {
 			return violated("segment %v after %d keys is stored as %v after %d", *seg, before, *want, total)
 		}
 		if err := v.checkKeysOf(seg); err != nil {
@@ -153,6 +154,9 @@ func (v *View) checkSegments() error {
 func (v *View) checkKeysOf(seg *segment) error {
 	var found rangeEntry
 	err := NewReader(v.snap).scanVersions(seg.Lo, seg.Hi, func(kv *KeyValue) error {
+		if kv.Version == 0 && kv.ModRevision > seg.lastDeletion {
+			return violated("key %q was deleted after the last deletion of its segment", kv.Key)
+		}
 		found.add(kv)
 		return nil
 	})

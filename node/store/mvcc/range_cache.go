@@ -153,17 +153,23 @@ func (c *rangeCache) update(touched []segmentWrites, w *WriteSet, revision Revis
 	}
 }
 
-// cached returns the entry of a segment that a reader at a revision is about to scan, or nil.
+// cached returns the entry of a segment that a reader at a revision is about to scan, or nil. It fills the entry of a
+// segment that is scanned often, or whose keys are mostly deleted: that entry is small, and saves the most.
 func (s *Store) cached(seg *segment, revision Revision) *rangeEntry {
-	if seg.slot.entry.Load() == nil && seg.slot.scans.Add(1) >= hotScans {
+	sparse := seg.deleted > 4*seg.live
+	if seg.slot.entry.Load() == nil && (sparse || seg.slot.scans.Add(1) >= hotScans) {
 		s.fillEntry(seg)
 	}
+	return seg.slot.use(revision)
+}
 
-	entry := seg.slot.entry.Load()
+// use returns the entry if it is valid at a revision, and nil otherwise.
+func (s *rangeSlot) use(revision Revision) *rangeEntry {
+	entry := s.entry.Load()
 	if entry == nil || entry.since > revision {
 		return nil
 	}
-	seg.slot.commits.Store(0)
+	s.commits.Store(0)
 	return entry
 }
 

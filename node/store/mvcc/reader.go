@@ -29,6 +29,32 @@ func (s Reader) Find(key []byte) (KeyValue, bool, error) {
 		return KeyValue{}, false, err
 	}
 
+	// The lookup of a deleted key passes the engine's tombstones of all its versions, so it counts like a scan.
+	seg := s.index.find(key)
+	mayBeDeleted := s.at == Latest && seg != nil && seg.lastDeletion > 0
+	if mayBeDeleted && s.knowsAbsent(seg, key) {
+		return KeyValue{}, false, nil
+	}
+
+	kv, exists, err := s.findRow(key)
+	if mayBeDeleted && !exists && err == nil {
+		s.store.cached(seg, s.revision)
+	}
+	return kv, exists, err
+}
+
+// knowsAbsent reports whether the memory shows that a key of a segment does not exist now.
+func (s Reader) knowsAbsent(seg *segment, key []byte) bool {
+	entry := seg.slot.use(s.revision)
+	if entry == nil {
+		return seg.live == 0
+	}
+	_, found := searchKey(entry.kvs, key)
+	return !found
+}
+
+// findRow is Find on the rows alone.
+func (s Reader) findRow(key []byte) (KeyValue, bool, error) {
 	finder, err := s.r.NewFinder()
 	if err != nil {
 		return KeyValue{}, false, engine.ReadError(fmt.Sprintf("key %q", key), err)
@@ -72,7 +98,7 @@ func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
 		return f(kv)
 	}
 
-	if s.at != Latest || s.index == nil {
+	if s.index == nil {
 		return s.scanVersions(lo, hi, visitLive)
 	}
 	if err := s.meter.add(command.SeekWork); err != nil {
@@ -81,7 +107,7 @@ func (s Reader) scanLive(lo, hi []byte, f func(*KeyValue) error) error {
 	return s.scanSegments(Span{lo, hi}, visitLive)
 }
 
-// scanSegments visits the segments that have live keys. f also receives some deletions.
+// scanSegments visits the segments that may have keys. f also receives some deletions.
 func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
 	var it *versionIter
 	defer func() {
@@ -90,19 +116,16 @@ func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
 		}
 	}()
 
-	_, passed := s.index.locate(keys.Lo)
-	for err == nil {
-		seg := s.index.holding(passed)
+	for more := true; more && err == nil; {
+		seg := s.nextSegment(keys)
 		if seg == nil {
 			break
 		}
 		part := keys.intersect(seg.Span)
-		if part.empty() {
-			break
-		}
-		passed += seg.live
+		keys.Lo = seg.Hi
+		more = seg.Hi != nil
 
-		if entry := s.store.cached(seg, s.revision); entry != nil {
+		if entry := s.entryOf(seg); entry != nil {
 			err = s.visitCached(entry.within(part), f)
 			continue
 		}
@@ -110,13 +133,40 @@ func (s Reader) scanSegments(keys Span, f func(*KeyValue) error) (err error) {
 		// With a later upper bound, the last move would pass the tombstones of all empty segments that follow.
 		if it != nil {
 			it.rows.SetBounds(rowBound(nil, part.Lo), upperBound(part.Hi))
-		} else if it, err = newVersionIter(s.r, part.Lo, part.Hi, Latest); err != nil {
+		} else if it, err = newVersionIter(s.r, part.Lo, part.Hi, s.at); err != nil {
 			break
 		}
 		it.meter = s.meter
 		err = it.each(f)
 	}
 	return err
+}
+
+// nextSegment returns the first segment that may have keys of a span at the reader's revision, or nil.
+func (s Reader) nextSegment(keys Span) *segment {
+	seg, before := s.index.locate(keys.Lo)
+	if s.at == Latest {
+		seg = s.index.holding(before)
+	}
+
+	for seg != nil && !keys.intersect(seg.Span).empty() {
+		if seg.live > 0 || seg.lastDeletion > s.at {
+			return seg
+		}
+		if seg.Hi == nil {
+			break
+		}
+		seg = s.index.find(seg.Hi)
+	}
+	return nil
+}
+
+// entryOf returns the cached keys of a segment, or nil. A scan of the past fills no entry, which would be too new.
+func (s Reader) entryOf(seg *segment) *rangeEntry {
+	if s.at == Latest {
+		return s.store.cached(seg, s.revision)
+	}
+	return seg.slot.use(s.at)
 }
 
 func (s Reader) visitCached(kvs []*KeyValue, f func(*KeyValue) error) error {

@@ -27,6 +27,7 @@ import (
 // Invariants:
 //   - The segments cover all keys without a gap or an overlap.
 //   - A segment's number of live keys is exact in every snapshot.
+//   - A segment without live keys has had none since its last deletion. So scans of the recent past skip it too.
 //   - The rows s of a snapshot are exactly its tree.
 const splitFactor = 4
 
@@ -34,8 +35,11 @@ const splitFactor = 4
 type segment struct {
 	Span
 	live int64
-	// deleted is about how many deletions GC has yet to remove. It only decides about splits and merges.
+	// deleted is at least the number of deleted keys that still have rows, unless GC is about to remove them. It only
+	// decides about splits, merges and caching.
 	deleted int64
+	// lastDeletion is a revision after which none of its absent keys was deleted.
+	lastDeletion Revision
 	// slot is shared by all states of the segment, until it is split or merged.
 	slot *rangeSlot
 }
@@ -50,6 +54,7 @@ func decodeSegment(key, value []byte) (*segment, error) {
 	s := newSegment(Span{Lo: bytes.Clone(key[1:])})
 	s.live = int64(d.Uvarint())
 	s.deleted = int64(d.Uvarint())
+	s.lastDeletion = Revision(d.Uvarint())
 	if !d.Done() || min(s.live, s.deleted) < 0 {
 		return nil, fmt.Errorf("row %x of a segment: %w", key, engine.ErrCorrupt)
 	}
@@ -124,6 +129,7 @@ func (e *indexEdit) fill(rows *engine.Writer) {
 		keyBytes := len(row)
 		row = binary.AppendUvarint(row, uint64(s.live))
 		row = binary.AppendUvarint(row, uint64(s.deleted))
+		row = binary.AppendUvarint(row, uint64(s.lastDeletion))
 		rows.SetOrDelete(row[:keyBytes], row[keyBytes:], bytes.Equal(s.Lo, lo))
 	}
 	e.changed = nil
@@ -175,6 +181,7 @@ func (e *indexEdit) addWrites(w *WriteSet, scan versionScan) ([]segmentWrites, e
 func (s *segment) count(kv *KeyValue) {
 	if kv.Version == 0 {
 		s.deleted++
+		s.lastDeletion = max(s.lastDeletion, kv.ModRevision)
 	} else {
 		s.live++
 	}
@@ -203,32 +210,24 @@ func (e *indexEdit) split(keys Span, scan versionScan) error {
 	return nil
 }
 
-// removeDeletions subtracts one deletion for each element of from, and merges the segments that become small with their
-// neighbours. It returns the slots of the merged segments.
-func (e *indexEdit) removeDeletions(from []*segment) (merged []*rangeSlot) {
-	removed := map[*segment]int64{}
-	var touched []*segment
-	for _, s := range from {
-		if removed[s] == 0 {
-			touched = append(touched, s)
-		}
-		removed[s]++
+// removeDeletion records that GC removes a deletion. GC works in the order of revisions, so with a segment's last one
+// all its deleted keys go. Subtracting each would be wrong: a split counts a key once, however often it was deleted.
+// The segment is then merged with small neighbours. The result has the slots of the merged segments.
+func (e *indexEdit) removeDeletion(kv *KeyValue) (merged []*rangeSlot) {
+	found := e.root.find(kv.Key)
+	if found.deleted == 0 || kv.ModRevision < found.lastDeletion {
+		return nil
 	}
 
-	for _, s := range touched {
-		after := *s
-		after.deleted = max(s.deleted-removed[s], 0)
-		e.put(&after)
-	}
+	s := new(*found)
+	s.deleted = 0
+	e.put(s)
 
-	for _, s := range touched {
-		s = e.root.find(s.Lo)
-		if s.Hi != nil {
-			merged = append(merged, e.mergeIfSmall(s, e.root.find(s.Hi))...)
-		}
-		if previous := e.root.previous(s); previous != nil {
-			merged = append(merged, e.mergeIfSmall(previous, e.root.find(s.Lo))...)
-		}
+	if s.Hi != nil {
+		merged = e.mergeIfSmall(s, e.root.find(s.Hi))
+	}
+	if previous := e.root.previous(s); previous != nil {
+		merged = append(merged, e.mergeIfSmall(previous, e.root.find(s.Lo))...)
 	}
 	return merged
 }
@@ -242,6 +241,7 @@ func (e *indexEdit) mergeIfSmall(first, second *segment) []*rangeSlot {
 	both := newSegment(Span{first.Lo, second.Hi})
 	both.live = first.live + second.live
 	both.deleted = first.deleted + second.deleted
+	both.lastDeletion = max(first.lastDeletion, second.lastDeletion)
 
 	// The engine's own tombstones stay until it compacts them, and no count shows them. Only one scan should pass them.
 	both.slot.scans.Store(hotScans)

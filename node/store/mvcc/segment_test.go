@@ -47,13 +47,51 @@ func TestScansCostTheirLiveKeys(t *testing.T) {
 	s.write("v", numbered(1000), numbered(4000))
 
 	s.reopen()
-	for range hotScans {
-		s.wantScan(2, 2*splitFactor*size)
-	}
+	s.wantScan(2, 2*splitFactor*size)
 	for i := 7; i < 5000; i += 100 {
 		s.write("v", numbered(i), numbered(1000))
 		s.wantScan(3, 0)
 		s.write("", numbered(i))
+	}
+}
+
+// TestKeysThatWereDeletedOften: GC of their earlier deletions merges no segments that still have their rows. The next
+// page of a list, which reads the recent past, skips these segments too.
+func TestKeysThatWereDeletedOften(t *testing.T) {
+	const size = 16
+	s := newTestStore(t, size)
+	for range 5 {
+		s.write("v", keysOf(0, 1000)...)
+		s.write("", keysOf(0, 1000)...)
+	}
+	s.compact(s.state.Revision - 1)
+	s.write("v", numbered(500))
+	s.write("v", numbered(501))
+	s.reopen()
+
+	s.moves = 0
+	if got := scanned(t, s.view().At(s.state.Revision-1), nil, nil); len(got) != 1 || s.moves > splitFactor*size {
+		t.Errorf("%v in %d moves", got, s.moves)
+	}
+	s.wantScan(2, splitFactor*size)
+}
+
+// TestPollingForDeletedKey: repeated reads of a deleted key need no row, also after GC.
+func TestPollingForDeletedKey(t *testing.T) {
+	s := newTestStore(t, 16)
+	s.write("v", keysOf(0, 3)...)
+	s.write("", numbered(1))
+	s.write("v", numbered(0))
+	s.compact(s.state.Revision)
+
+	reader := s.view().At(0)
+	for i := range 2 * hotScans {
+		if i == hotScans {
+			reader.r = unreadable{errors.New("a row was read")}
+		}
+		if _, exists, err := reader.Find(numbered(1)); exists || err != nil {
+			t.Fatalf("read %d: %t, %v", i, exists, err)
+		}
 	}
 }
 
@@ -148,6 +186,17 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 	n, err := v.At(0).Count(lo, hi)
 	if err != nil || !slices.Equal(got, want) || n != int64(len(want)) {
 		t.Fatalf("[%s, %s) at revision %d has %d keys %v, want %v: %v", lo, hi, v.Revision(), n, got, want, err)
+	}
+
+	_, exists, err := v.At(0).Find(lo)
+	if _, want, _ := NewReader(v.Rows()).Find(lo); err != nil || exists != want {
+		t.Fatalf("%s at revision %d exists: %t, %v", lo, v.Revision(), exists, err)
+	}
+
+	at := max(v.Revision()-Revision(rng.IntN(8)), v.Compacted(), 1)
+	got = scanned(t, v.At(at), lo, hi)
+	if want := scanned(t, Reader{r: v.Rows(), at: at}, lo, hi); !slices.Equal(got, want) {
+		t.Fatalf("[%s, %s) at revision %d of %d has %v, want %v", lo, hi, at, v.Revision(), got, want)
 	}
 
 	last := 1 + rng.IntN(10)
