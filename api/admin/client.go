@@ -59,6 +59,11 @@ func (c Client) Open(ctx context.Context, base string, request OpenRequest) erro
 	return c.do(ctx, http.MethodPost, base, "/v1/open", request, nil)
 }
 
+// Finalize raises the cluster version.
+func (c Client) Finalize(ctx context.Context, base string, request FinalizeRequest) error {
+	return c.do(ctx, http.MethodPost, base, "/v1/finalize", request, nil)
+}
+
 // SetAccess sets the users that the operator manages.
 func (c Client) SetAccess(ctx context.Context, base string, request AccessRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/access", request, nil)

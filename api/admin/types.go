@@ -49,6 +49,12 @@ type Status struct {
 	// member has isolated itself because its committed entries conflict with the entries of another member.
 	Problem string `json:"problem,omitempty"`
 
+	// ClusterVersion is the release whose rules and formats the cluster uses, as far as this member has applied the
+	// log. It is empty while the member's store is. It never falls, so the highest one of all members counts.
+	ClusterVersion string `json:"clusterVersion,omitempty"`
+	// Supports is set in every state.
+	Supports VersionRange `json:"supports,omitzero"`
+
 	Role    Role   `json:"role,omitempty"`
 	Term    uint64 `json:"term,omitempty"`
 	Leader  string `json:"leader,omitempty"`
@@ -184,6 +190,8 @@ type Member struct {
 	PeerAddress string   `json:"peerAddress"`
 	ClientURLs  []string `json:"clientURLs,omitempty"`
 	Suffrage    Suffrage `json:"suffrage"`
+	// Supports is what the cluster has recorded when the member was last connected. Requests leave it empty.
+	Supports VersionRange `json:"supports,omitzero"`
 }
 
 // Progress is the leader's view of one other member.
@@ -241,6 +249,7 @@ const (
 	ReasonUnknownMember Reason = "UnknownMember" // no such member, or it has the wrong suffrage
 	ReasonExists        Reason = "Exists"        // the member to be added exists already
 	ReasonLagging       Reason = "Lagging"       // a learner to be promoted has not caught up
+	ReasonUnsupported   Reason = "Unsupported"   // a member is not known to support the cluster version
 	ReasonInvalid       Reason = "Invalid"       // the request itself is wrong
 	ReasonUnavailable   Reason = "Unavailable"   // retry; the outcome may be unknown
 )
