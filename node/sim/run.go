@@ -209,8 +209,8 @@ func (w *World) pendingWork() string {
 	}
 
 	if l := w.leader(); l != nil { // the operator's changes are not among the proposals
-		if s := l.replica.BasicStatus(); s.Last != s.Commit {
-			return fmt.Sprintf("entries %d to %d are not committed", s.Commit+1, s.Last)
+		if s := l.replica.Status(); s.Last != s.Applied {
+			return fmt.Sprintf("the leader has not applied entries %d to %d", s.Applied+1, s.Last)
 		}
 	}
 	if id := w.unexpiredLease(); id != 0 {
