@@ -11,6 +11,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/repair"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/version"
 )
 
 func (m *Member) newRepairService() *repair.Service {
@@ -34,9 +35,14 @@ func (m *Member) lastCopyAdvice() string {
 	return newcluster.SalvageAdvice(m.cfg.Program, m.cfg.DataDir) + " (docs/guides/damaged-data.md)"
 }
 
+// finalizedAdvice follows a version.UnsupportedError.
+const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be taken back (docs/guides/upgrade.md)"
+
 // withAdvice adds to an error of the start how the data can be reached without other members.
 func (m *Member) withAdvice(err error) error {
 	switch {
+	case version.IsUnsupported(err):
+		return fmt.Errorf("data directory %s: %w; %s", m.cfg.DataDir, err, finalizedAdvice)
 	case newcluster.IsDamage(err) && !errors.Is(err, datadir.ErrForeign):
 		return fmt.Errorf("%w; %s", err, m.lastCopyAdvice())
 	case errors.Is(err, wal.ErrMissing):

@@ -10,6 +10,7 @@
 //	outcome      the errors of a request
 //	logging      warnings, and the log lines of a fault that lasts
 //	metrics      histograms, and the registry in which each package declares its metrics
+//	version      the cluster version, by which members of two releases work together
 //
 // Each of them imports only those that follow it. The packages sim and nodetest run members for tests.
 //

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // lifecycle stops a member, and reports why it failed.
@@ -69,6 +70,9 @@ func (m *Member) storageFailed(err error) {
 	m.diskOnce.Do(func() { close(m.diskFailed) })
 
 	remedy := ondisk.Remedy(err)
+	if version.IsUnsupported(err) {
+		remedy = finalizedAdvice
+	}
 	if errors.Is(err, kv.ErrCorrupt) {
 		m.damageOnce.Do(func() { err = storage.RecordDamage(m.dir, err) })
 		remedy = m.lastCopyAdvice()

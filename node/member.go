@@ -255,6 +255,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 	sizes := m.cfg.Sizes
 	store := ondisk.Pebble{
 		Options: kv.Options{
+			Versions:        m.cfg.ClusterVersions,
 			OpenFiles:       m.servers.descriptors.Store,
 			OnChange:        m.applied,
 			MemTableBytes:   sizes.MemTableBytes,
@@ -354,6 +355,7 @@ func (m *Member) newMembershipService(local *membership.Local) *membership.Servi
 	return membership.New(membership.Config{
 		Local:           local,
 		Runner:          m.runner,
+		Store:           m.disk.Store,
 		Managed:         m.cfg.Managed,
 		ElectionTimeout: m.cfg.ElectionTimeout,
 		Logger:          m.cfg.Log,
@@ -381,6 +383,7 @@ func (m *Member) newBootstrapper() *membership.Bootstrapper {
 func (m *Member) newTransport(local *membership.Local, diskState transport.DiskState) *transport.Transport {
 	return transport.New(transport.Config{
 		Self:         m.peerIdentity,
+		Versions:     m.peerVersions,
 		Listener:     m.ports.Peer,
 		Dial:         m.servers.certs.DialPeer,
 		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports(), m.repair},

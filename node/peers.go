@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/version"
 )
 
 // peerIdentity is this member's identity in a handshake.
@@ -27,6 +28,11 @@ func (m *Member) peerIdentity() transport.Identity {
 		Address:    m.cfg.AdvertisePeer,
 		ClientURLs: strings.Join(m.cfg.AdvertiseClient, ","),
 	}
+}
+
+// peerVersions is transport.Config.Versions.
+func (m *Member) peerVersions() version.Range {
+	return version.Range{Lowest: m.disk.Store.Version(), Highest: m.cfg.ClusterVersions.Highest}
 }
 
 // handler is the transport.Handler. The runner receives messages and snapshots, and Local joins a cluster.

@@ -141,7 +141,12 @@ func (m *Member) sampleActivity(ctx context.Context) {
 }
 
 func (m *Member) adminIdentity() adminport.Identity {
-	return adminport.Identity{Identity: m.identity, Version: m.cfg.Version, TLS: m.servers.certs.Status}
+	return adminport.Identity{
+		Identity: m.identity,
+		Version:  m.cfg.Version,
+		Supports: m.cfg.ClusterVersions,
+		TLS:      m.servers.certs.Status,
+	}
 }
 
 // serveUnusable starts the admin and metrics ports of a member that cannot use its data directory. Both report the

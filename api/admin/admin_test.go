@@ -33,6 +33,7 @@ func (s *scripted) Change(_ context.Context, r ChangeRequest) error {
 func (s *scripted) Transfer(_ context.Context, r TransferRequest) error { s.asked = r; return s.err }
 func (s *scripted) SetAccess(_ context.Context, r AccessRequest) error  { s.asked = r; return s.err }
 func (s *scripted) Migrate(_ context.Context, r MigrateRequest) error   { s.asked = r; return s.err }
+func (s *scripted) Finalize(_ context.Context, r FinalizeRequest) error { s.asked = r; return s.err }
 func (s *scripted) Open(_ context.Context, r OpenRequest) error         { s.asked = r; return s.err }
 
 func serve(t *testing.T, m Node) string {

@@ -35,12 +35,13 @@ type Node interface {
 	Change(ctx context.Context, request ChangeRequest) error
 	Transfer(ctx context.Context, request TransferRequest) error
 	Open(ctx context.Context, request OpenRequest) error
+	Finalize(ctx context.Context, request FinalizeRequest) error
 	SetAccess(ctx context.Context, request AccessRequest) error
 	Migrate(ctx context.Context, request MigrateRequest) error
 }
 
 // NewHandler returns the handler of the admin port: GET /v1/status, and POST /v1/form, /v1/change, /v1/transfer,
-// /v1/open, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
+// /v1/open, /v1/finalize, /v1/access and /v1/migrate. Every response that is not 2xx has an *Error as its body.
 func NewHandler(m Node) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { serveStatus(m.Status, w, r) })
@@ -48,6 +49,7 @@ func NewHandler(m Node) http.Handler {
 	handle(mux, "change", m.Change)
 	handle(mux, "transfer", m.Transfer)
 	handle(mux, "open", m.Open)
+	handle(mux, "finalize", m.Finalize)
 	handle(mux, "access", m.SetAccess)
 	handle(mux, "migrate", m.Migrate)
 
@@ -55,7 +57,7 @@ func NewHandler(m Node) http.Handler {
 		answer(w, http.StatusNotFound, &Error{
 			Reason: ReasonInvalid,
 			Message: fmt.Sprintf("unknown endpoint %s %s: use GET /v1/status, or POST /v1/form, /v1/change, "+
-				"/v1/transfer, /v1/open, /v1/access or /v1/migrate", r.Method, r.URL.Path),
+				"/v1/transfer, /v1/open, /v1/finalize, /v1/access or /v1/migrate", r.Method, r.URL.Path),
 		})
 	})
 

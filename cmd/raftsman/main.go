@@ -27,7 +27,13 @@ func newRootCommand() *cobra.Command {
 		SilenceErrors: true,
 	}
 
-	help.AddCommands(root, "Server", newNodeCommand(), newLocalCommand(), newOperatorCommand(), newCertsCommand())
+	help.AddCommands(root, "Server",
+		newNodeCommand(),
+		newLocalCommand(),
+		newOperatorCommand(),
+		newCertsCommand(),
+		newFinalizeCommand(),
+	)
 	help.AddCommands(root, "Diagnostic", newStatusCommand(), newUsageCommand(), newInspectCommand())
 	help.AddCommands(root, "Data",
 		newBackupCommand(),

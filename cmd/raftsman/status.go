@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"net/http"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -53,14 +52,8 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	scheme := "http://"
-	if tlsConfig != nil {
-		scheme = "https://"
-	}
 	for i, endpoint := range cfg.Endpoints {
-		if !strings.Contains(endpoint, "://") {
-			cfg.Endpoints[i] = scheme + endpoint
-		}
+		cfg.Endpoints[i] = withScheme(endpoint, tlsConfig)
 	}
 
 	ctx, cancel := context.WithTimeout(cmd.Context(), status.Timeout)

@@ -4,6 +4,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	clusterversion "raftsman.dev/node/version"
 )
 
 // TestVersionWithoutLinkerFlags: a plain build, as this test is, prints the version that the chart installs.
@@ -24,5 +26,12 @@ func TestVersionWithoutLinkerFlags(t *testing.T) {
 	}
 	if !strings.Contains(string(chart), "\nappVersion: \""+printed+"\"\n") {
 		t.Errorf("raftsman version prints %q: set the same appVersion in charts/raftsman/Chart.yaml", printed)
+	}
+}
+
+func TestReleaseHasItsClusterVersion(t *testing.T) {
+	if !strings.HasPrefix(version, clusterversion.Highest.String()+".") {
+		t.Errorf("release %s has the cluster version %v: change Highest in node/version",
+			version, clusterversion.Highest)
 	}
 }

@@ -35,6 +35,7 @@ var stacks = [][]string{
 		"node/logging",
 		"node/metrics",
 		"node/invariants",
+		"node/version",
 		"api",
 	},
 	{

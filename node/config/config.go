@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/compactor"
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/version"
 )
 
 // Config holds the settings of a member. Name and DataDir identify the member: they must be the same at every start.
@@ -120,7 +121,9 @@ type Config struct {
 	// Program is the name of this program in the commands that messages recommend. Default raftsman.
 	Program string
 	Version string
-	Log     logr.Logger
+	// ClusterVersions is kv.Options.Versions.
+	ClusterVersions version.Range
+	Log             logr.Logger
 }
 
 // Default sets the defaults of all fields that are zero.
@@ -138,6 +141,7 @@ func (c *Config) Default() {
 	c.Archive.Interval = cmp.Or(c.Archive.Interval, 5*time.Second)
 	c.Program = cmp.Or(c.Program, "raftsman")
 	c.Version = cmp.Or(c.Version, "dev")
+	c.ClusterVersions = cmp.Or(c.ClusterVersions, version.Supported())
 	if c.LookupHost == nil {
 		c.LookupHost = net.DefaultResolver.LookupHost
 	}

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -44,8 +45,8 @@ func (e DivergenceSuspected) String() string {
 }
 
 // maxStateHashes bounds the number of its own points that a member keeps, so that a member that lags a little can still
-// be compared.
-const maxStateHashes = 64
+// be compared. There is a point for every entry, and they take 1 MiB.
+const maxStateHashes = 1 << 16
 
 // stateCheck holds the checksums of this member's own state and, on a leader, the checksums of its peers.
 type stateCheck struct {
@@ -65,17 +66,16 @@ type stateCheck struct {
 // add adds points that the store has reached.
 func (sc *stateCheck) add(hashes []StateHash) {
 	sc.hashes = append(sc.hashes, hashes...)
-	sc.hashes = slices.Delete(sc.hashes, 0, max(0, len(sc.hashes)-maxStateHashes))
+	sc.hashes = sc.hashes[max(0, len(sc.hashes)-maxStateHashes):]
 }
 
 // at returns this member's own point at index i, or none if it does not have one.
 func (sc *stateCheck) at(i Index) StateHash {
-	for _, p := range sc.hashes {
-		if p.Index == i {
-			return p
-		}
+	n, found := slices.BinarySearchFunc(sc.hashes, i, func(p StateHash, i Index) int { return cmp.Compare(p.Index, i) })
+	if !found {
+		return StateHash{}
 	}
-	return StateHash{}
+	return sc.hashes[n]
 }
 
 // reset drops all points, because the store has switched to another state.
@@ -180,8 +180,10 @@ func (c *Core) findMajorityHash() {
 			return
 		}
 	}
-	if sc.suspected != sc.requested.Index {
-		sc.suspected = sc.requested.Index
+
+	reported := sc.suspected > sc.agreed.Index // every later point differs too
+	sc.suspected = sc.requested.Index
+	if !reported {
 		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: sc.suspected})
 	}
 }

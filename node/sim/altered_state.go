@@ -10,10 +10,6 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// stateHashInterval is the number of entries between two points at which members compare state checksums. It is small,
-// so that a run passes many points.
-const stateHashInterval = 16
-
 // alteration records that the simulator has altered a row of a host's store. The member does not know of it. The
 // record survives the process.
 type alteration struct {
@@ -85,14 +81,12 @@ func (w *World) probe(h *host) {
 	})
 }
 
-// exposeAlterations makes sure that an altered row is detected in the second phase. It proposes enough commands to
-// reach the next comparison of checksums. Commands cannot depend on a version that was overwritten, so it also flushes
+// exposeAlterations makes sure that an altered row is detected in the second phase. It proposes a command that
+// depends on the row. Commands cannot depend on a version that was overwritten, so it also flushes
 // the store and compacts the history, which removes such a version from the disk.
 func (w *World) exposeAlterations() {
 	for _, h := range w.members() {
-		for range stateHashInterval / 4 {
-			w.probe(h)
-		}
+		w.probe(h)
 		if h.up() && h.alteration.active {
 			h.later(0, h.flush)
 			// Repeated every second.

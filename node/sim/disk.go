@@ -175,6 +175,11 @@ func (h *host) startFailed(err error) {
 	if h.dir != nil {
 		h.closeDir()
 	}
+	if h.isTooOld(err) {
+		h.upgraded = true // for the next start
+		h.backends = h.crashBackends(w)
+		return
+	}
 	if !h.diskFault.explains(err) {
 		w.fail("member %d boot %d: %w", h.id, h.boot, err)
 		return

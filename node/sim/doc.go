@@ -18,6 +18,7 @@
 //	metrics                     log and store count, without a clock; nothing reads the counts
 //	metrics/metricstest         none: it is for other tests
 //	invariants                  not needed: the simulator calls the checks itself
+//	version                     runs: hosts are upgraded and rolled back, and the upgrade is finalized
 //
 //	disk                        the layer of files
 //	disk/wal                    runs, on a simulated disk

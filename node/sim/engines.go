@@ -8,6 +8,7 @@ import (
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // backend is the storage backend of one store: what survives the process. The store uses the simulated disk of the
@@ -38,7 +39,7 @@ func (b backend) options(pebble bool) kv.Options {
 		SegmentKeys:              2, // so that they are split and merged
 		PartialBatchBytes:        partialBatchBytes,
 		ExportChunkBytes:         exportChunkBytes,
-		StateHashInterval:        stateHashInterval,
+		Versions:                 version.Range{Lowest: version.First, Highest: nextVersion},
 	}
 	if pebble {
 		o.FS = b.pebble

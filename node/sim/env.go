@@ -235,6 +235,7 @@ func (h *host) stoppedBy(err error) bool {
 		return false
 	case errors.Is(err, errPower):
 		h.w.countFault("power lost in a write")
+	case h.isTooOld(err):
 	case h.damageDetected && errors.Is(err, kv.ErrCorrupt):
 	case h.diskFault.explains(err):
 		h.w.countFault("stopped by its disk: " + h.diskFault.kind)

@@ -73,6 +73,7 @@ func recurringFaults() []recurringFault {
 		// less severe, so most runs are without it.
 		{"altered state", 8, 1500, 15_000, onRunningHost((*host).alterStore)},
 		{"membership change", 50, 2000, 15_000, (*World).changeMembership},
+		{"upgrade", 25, 500, 5000, (*World).stepUpgrade},
 		{"transfer", 40, 1000, 15_000, func(w *World) { w.transfer("leadership transfer") }},
 		{"transfer storm", 5, 50, 350, func(w *World) { w.transfer("leadership transfer in a storm") }},
 		{"operator step", 100, 300, 3300, (*World).runOperator},

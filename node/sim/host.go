@@ -37,6 +37,8 @@ type host struct {
 	checked         memberState
 	// joined: the member certainly belongs to the cluster.
 	joined bool
+	// upgraded: it runs the next release.
+	upgraded bool
 
 	// The process; nil and zero while it is down.
 	runID   int // counts process runs: events of an earlier run are dropped
@@ -91,6 +93,7 @@ func (w *World) addNamed(name string) *host {
 		w:           w,
 		id:          raft.MemberID(len(w.hosts) + 1),
 		name:        name,
+		upgraded:    w.finalizing,
 		volume:      volume{disk: vfs.NewMem(), backends: map[string]backend{}},
 		peerHistory: map[raft.MemberID]transport.PeerRecord{},
 	}

@@ -250,6 +250,7 @@ func (w *World) heal() {
 		h.restart()
 	}
 
+	w.completeUpgrade()
 	w.after(0, w.runOperatorLoop)
 }
 

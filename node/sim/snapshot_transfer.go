@@ -170,6 +170,8 @@ func (s *snapshotTransfer) deliverChunk() {
 	case err != nil && s.corrupted && errors.Is(err, snapshot.ErrMalformed):
 		w.countFault("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
+	case s.to.isTooOld(err):
+		s.fail(err)
 	case err != nil || s.corrupted:
 		w.fail("member %d must reject a chunk of a snapshot if and only if it was corrupted (%v): %v",
 			s.to.id, s.corrupted, err)

@@ -11,7 +11,11 @@ import (
 // since it answers a request that this boot did not send. If it also announces a new boot of its sender (newBoot), it
 // may change the state.
 func (h *host) receive(m raft.Message, newBoot bool) {
-	if err := replica.CheckMessage(&m); err != nil {
+	err := replica.CheckMessage(&m, h.supported())
+	if h.isTooOld(err) {
+		return
+	}
+	if err != nil {
 		h.w.fail("member %d rejects a message of member %d: %w", h.id, m.From, err)
 		return
 	}

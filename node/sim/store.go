@@ -54,6 +54,7 @@ func (h *host) openStore(string, *storage.Space) (*kv.Store, error) {
 		}
 	}
 
+	opts.Versions = h.supported()
 	opts.OnChange = func(c kv.Changes) {
 		if h.runID == runID && h.leases != nil {
 			h.stopOnError(h.applyLeaseChanges(c))

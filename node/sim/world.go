@@ -26,14 +26,15 @@ type event struct {
 
 // World is one simulated group with its environment.
 type World struct {
-	seed      uint64
-	rng       *rand.Rand
-	plan      FaultPlan
-	now       int64
-	scheduled int64
-	queue     []event // the next one is the last
-	noFaults  bool    // the second phase: no more faults
-	healed    bool    // the second phase has begun
+	seed       uint64
+	rng        *rand.Rand
+	plan       FaultPlan
+	now        int64
+	scheduled  int64
+	queue      []event // the next one is the last
+	noFaults   bool    // the second phase: no more faults
+	healed     bool    // the second phase has begun
+	finalizing bool    // a command that raises the cluster version was proposed
 
 	hosts   []*host // all that were ever created; their members have the IDs 1, 2, 3 ...
 	net     network

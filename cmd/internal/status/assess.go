@@ -40,7 +40,7 @@ func (c *Cluster) Assess() {
 	c.checkMembers(leader)
 	c.checkDisks()
 	c.checkAlarms()
-	c.checkVersions()
+	c.checkVersions(leader)
 	c.checkArchive(leader)
 }
 
@@ -383,7 +383,7 @@ func (c *Cluster) checkDisks() {
 	}
 }
 
-func (c *Cluster) checkVersions() {
+func (c *Cluster) checkVersions(leader *admin.Status) {
 	var versions []string
 	for _, m := range c.Members {
 		if m.Version != "" && !slices.Contains(versions, m.Version) {
@@ -394,6 +394,9 @@ func (c *Cluster) checkVersions() {
 	switch {
 	case len(versions) > 1:
 		c.Add(TopicVersions, Note, "", "the members run different versions: %s", strings.Join(versions, ", "))
+	case leader != nil && leader.Open && leader.ClusterVersion != leader.Supports.Highest:
+		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized: the cluster version is %s, "+
+			"and the members can go back to that release", leader.Version, leader.ClusterVersion)
 	case len(versions) == 1:
 		c.Pass(TopicVersions, "the members run %s", versions[0])
 	}

@@ -1,10 +1,10 @@
 // Package datadir manages the data directory of one member: its lock, its identity, and the paths of its parts.
 //
-// The file "identity" holds the identity (version 2, frozen; integers are little-endian). It is replaced atomically: a
+// The file "identity" holds the identity (version 3, frozen; integers are little-endian). It is replaced atomically: a
 // new file is written and synced, then renamed, then the directory is synced.
 //
 //	offset size
-//	0      8    magic "RAFTIDN\x02": the last byte is the version
+//	0      8    magic "RAFTIDN\x03": the last byte is the version
 //	8      8    member ID
 //	16     8    cluster ID, 0 until the member joins a cluster
 //	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds
@@ -15,9 +15,8 @@
 //	35     n    name
 //	35+n   4    CRC-32C of all bytes before
 //
-// The version of the identity applies to the whole directory, including the commands in its log and the rows of its
-// store. It is checked before anything else is read, and a directory of another version is rejected unchanged
-// (ErrVersion).
+// The version of the identity is checked before anything else is read, and a directory of another version is rejected
+// unchanged (ErrVersion). The formats of commands and rows follow the cluster version instead, which the store checks.
 //
 // The other files and directories:
 //

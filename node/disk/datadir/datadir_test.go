@@ -148,9 +148,9 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 }
 
 func TestGolden(t *testing.T) {
-	const want = "5241465449444e02070000000000000009000000000000000300000000000000000100613a9b043f"
+	const want = "5241465449444e03070000000000000009000000000000000300000000000000000100611f50dfc8"
 	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"})); got != want {
-		t.Fatalf("the format has changed (version 2 is frozen): %s", got)
+		t.Fatalf("the format has changed (version 3 is frozen): %s", got)
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 // The format of the identity; see the package doc.
 const (
-	magic            = "RAFTIDN\x02"
+	magic            = "RAFTIDN\x03"
 	fixedSize        = 35 // bytes before the name, of which the last two are its length
 	checksumSize     = 4
 	maxIdentityBytes = 1 << 10

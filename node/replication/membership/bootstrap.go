@@ -16,6 +16,11 @@ import (
 
 // OpenToClients opens the cluster to clients, on every member. Errors as for runner.Runner.Propose.
 func (s *Service) OpenToClients(ctx context.Context) error {
+	if err := s.finalizeNew(ctx); err != nil {
+		return err
+	}
+	s.publishVersions(ctx, s.Members())
+
 	_, err := s.Runner.Propose(ctx, command.Command{Open: true})
 	return err
 }

@@ -162,6 +162,9 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 // newMemberAt returns the member at the address of a peer URL, or why it cannot be added.
 func (s *Service) newMemberAt(ctx context.Context, peerURL, address string) (raft.Member, error) {
 	peer, err := s.Transport.RequestIdentity(ctx, address)
+	if errors.Is(err, transport.ErrVersion) {
+		return raft.Member{}, err
+	}
 	if err != nil {
 		return raft.Member{}, fmt.Errorf("no member answers at %s: "+
 			"start the new member first, and then add it: %w", peerURL, err)

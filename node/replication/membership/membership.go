@@ -1,5 +1,5 @@
 // Package membership bootstraps clusters and changes their membership: it adds, promotes, moves, replaces and removes
-// members. Without an operator, a Bootstrapper creates the cluster.
+// members. Without an operator, a Bootstrapper creates the cluster. The package also finalizes upgrades.
 //
 // The leader makes every change through the log. A change may name the configuration index on which it was planned. The
 // leader rejects it if another configuration is in force (raft.Change.ExpectedConfig). A change with a joint
@@ -22,6 +22,7 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/kv"
 )
 
 // requestTimeout is how long a change waits for another one that is in progress. It is etcd's request timeout.
@@ -32,6 +33,7 @@ type Config struct {
 	Local     *Local
 	Runner    *runner.Runner
 	Transport *transport.Transport
+	Store     *kv.Store
 	// Self describes this member in the membership of a new cluster.
 	Self raft.Member
 	// Managed says that an operator manages the membership.

@@ -24,6 +24,9 @@ func (s *Service) Maintain(ctx context.Context, interval time.Duration) {
 		if now := s.Runner.Status(); now.Leads() {
 			s.publishClientURLs(ctx, now)
 			s.completeReplacements(ctx, now)
+			if s.Store.OpenToClients() {
+				s.publishVersions(ctx, now.Membership)
+			}
 		}
 	}
 }

@@ -125,6 +125,7 @@ func startService(t *testing.T, name string) *testService {
 	})
 
 	disk := s.newRunner(dir, path)
+	s.Store = disk.Store
 	s.Transport = transport.New(transport.Config{
 		Self:     s.identity,
 		Listener: listener,

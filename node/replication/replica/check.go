@@ -5,23 +5,26 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/version"
 )
 
 // CheckMessage returns an error if no member sends such a message: one that matches raft.ErrMalformed or
 // kv.ErrMalformed. Every message must pass it before Replica.Receive: a command in the log that does not decode would
 // stop every member at every start. It needs no state, so that it can run on the goroutine that reads the connection.
-func CheckMessage(m *raft.Message) error {
+//
+// It also rejects the commands of a cluster version that this member does not support, with a version.UnsupportedError.
+func CheckMessage(m *raft.Message, supported version.Range) error {
 	if err := m.Check(); err != nil {
 		return err
 	}
 
 	switch b := m.Body.(type) {
 	case raft.Append:
-		return checkCommands(b.Entries)
+		return checkCommands(b.Entries, supported)
 	case raft.RepairReply:
-		return checkCommands(b.Entries)
+		return checkCommands(b.Entries, supported)
 	case raft.Forward:
-		return checkForwarded(m, b.Proposals)
+		return checkForwarded(m, b.Proposals, supported)
 	case raft.ForwardRefused:
 		for _, ref := range b.Refs {
 			if ref >= firstReadRef {
@@ -33,10 +36,10 @@ func CheckMessage(m *raft.Message) error {
 }
 
 // checkForwarded verifies that the proposals of a message are commands of its sender.
-func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
+func checkForwarded(m *raft.Message, proposals []raft.Proposal, supported version.Range) error {
 	var commands command.Checker
 	for i := range proposals {
-		id, err := commands.Check(proposals[i].Payload)
+		id, err := commands.Check(proposals[i].Payload, supported)
 		if err != nil {
 			return fmt.Errorf("forwarded proposal: %w", err)
 		}
@@ -49,11 +52,11 @@ func checkForwarded(m *raft.Message, proposals []raft.Proposal) error {
 	return nil
 }
 
-func checkCommands(entries []raft.Entry) error {
+func checkCommands(entries []raft.Entry, supported version.Range) error {
 	var commands command.Checker
 	for i := range entries {
 		if e := &entries[i]; e.Kind == raft.EntryCommand {
-			if _, err := commands.Check(e.Payload); err != nil {
+			if _, err := commands.Check(e.Payload, supported); err != nil {
 				return fmt.Errorf("entry %v: %w", e.Position(), err)
 			}
 		}

@@ -233,6 +233,8 @@ func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	if !space.Accepts(kind) {
 		return nil, outcome.ErrNoSpace // the leader would refuse it
 	}
+
+	cmd.Version = max(cmd.Version, r.applier.store.Version())
 	return r.proposals.register(cmd, kind, space.Prefers(kind), now+r.tuning.RequestTicks)
 }
 

@@ -14,7 +14,7 @@ type Peers struct{ *Runner }
 // replica.CheckMessage.
 func (p Peers) Receive(msgs []raft.Message) error {
 	for i := range msgs {
-		if err := replica.CheckMessage(&msgs[i]); err != nil {
+		if err := replica.CheckMessage(&msgs[i], p.disk.Store.SupportedVersions()); err != nil {
 			return err
 		}
 	}

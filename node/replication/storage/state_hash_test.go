@@ -39,9 +39,9 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 	nodetest.NoError(t, s.Close())
 }
 
-// TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. The next comparison of state
-// hashes detects it. The leader reports the member, which stops serving clients. The others continue. After a restart
-// the member has their state.
+// TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. Without any further write
+// the state hashes show it. The leader reports the member, which stops serving clients. The others continue. After a
+// restart the member has their state.
 func TestDivergedStoreIsRebuilt(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
@@ -55,7 +55,6 @@ func TestDivergedStoreIsRebuilt(t *testing.T) {
 	nodetest.PutMany(t, client, 3) // the entries that the corrupted store replaces
 	corruptStore(t, cluster, victim)
 	cluster.Restart(victim)
-	nodetest.PutMany(t, client, kv.StateHashInterval+10)
 
 	nodetest.Eventually(t, "detection of the different state", func() error {
 		s := cluster.Status(victim)

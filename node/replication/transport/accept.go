@@ -111,7 +111,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		return hello{}, err
 	}
 
-	r, adopt := checkHello(t.cfg.Self(), t.cfg.supported, in)
+	r, adopt := checkHello(t.cfg.Self(), t.cfg.Versions(), in)
 	if r == refusedMember {
 		t.recordCaller(in)
 	}

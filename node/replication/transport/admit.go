@@ -1,14 +1,17 @@
 package transport
 
-import "raftsman.dev/node/raft"
+import (
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
+)
 
 // Admits returns the decision of the handshake without a connection, for simulated networks: whether self accepts
 // messages from a dialer that addresses the member intended. adopt reports that self has no cluster yet and joins the
-// dialer's cluster.
+// dialer's cluster. It does not compare versions, so a simulation tests the checks behind the handshake.
 func Admits(self, dialer Identity, intended raft.MemberID) (admitted, adopt bool) {
-	r, adopt := checkHello(self, supportedVersions(), hello{
+	r, adopt := checkHello(self, version.Supported(), hello{
 		kind:     kindMessages,
-		versions: supportedVersions(),
+		versions: version.Supported(),
 		Identity: dialer,
 		intended: intended,
 	})

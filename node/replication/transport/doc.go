@@ -44,26 +44,25 @@
 //
 // # Handshake (integers are little-endian)
 //
-// The dialer sends a hello, and the other side answers with one. This format is the same in all versions of the
-// protocol. The other formats belong to version 7, the only one that this program supports. After a refusal neither
-// side sends anything more.
+// The dialer sends a hello, and the other side answers with one. This format is the same in all releases. The other
+// formats belong to cluster version 0.2. After a refusal neither side sends anything more.
 //
 //	offset size
 //	0      8    magic "RAFTPEER"
 //	8      1    kind: 1 messages, 2 snapshot, 3 identity request, 4 requests, 5 question, 6 description;
 //	            in an answer 128 accepted, 129 refused
-//	9      1    lowest version of the protocol that the sender supports
-//	10     1    highest version that the sender supports. Both sides use the highest version that both support
-//	11     8    cluster ID, 0 if the sender has not joined a cluster
-//	19     8    member ID of the sender
-//	27     8    member ID of the intended receiver, 0 for any; in an answer the member ID of the dialer
-//	35     8    boot of the sender
-//	43     1    reason of a refusal: 0 none, 1 another member, 2 another cluster, 3 no common version, 4 busy,
+//	9      2    cluster version that the sender has applied (package version)
+//	11     2    highest version that the sender supports. A member refuses a peer whose range does not overlap its own
+//	13     8    cluster ID, 0 if the sender has not joined a cluster
+//	21     8    member ID of the sender
+//	29     8    member ID of the intended receiver, 0 for any; in an answer the member ID of the dialer
+//	37     8    boot of the sender
+//	45     1    reason of a refusal: 0 none, 1 another member, 2 another cluster, 3 no common version, 4 busy,
 //	            6 the dialer is a copy
-//	44     1    n, the length of the name of the sender
-//	45     1    a, the length of the address at which peers reach the sender
-//	46     1    u, the length of the client URLs
-//	47     n    name
+//	46     1    n, the length of the name of the sender
+//	47     1    a, the length of the address at which peers reach the sender
+//	48     1    u, the length of the client URLs
+//	49     n    name
 //	       a    address
 //	       u    client URLs, separated by commas
 //	       4    CRC-32C of all bytes before

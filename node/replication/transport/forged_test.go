@@ -29,7 +29,6 @@ import (
 	"raftsman.dev/node/replication/snapshot"
 	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/store/command"
-	"raftsman.dev/node/store/kv"
 )
 
 // forger writes the peer protocol, as the documentation of package transport specifies it, in the name of a member.
@@ -52,8 +51,8 @@ func appendIntegers(b []byte, all ...uint64) []byte {
 
 // handshake returns a hello, and a last-seen message that has seen this boot of the receiver.
 func (f forger) handshake(kind byte, seenBoot uint64) []byte {
-	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 7, 7), uint64(f.as.Cluster), uint64(f.as.Member),
-		uint64(f.to.Identity.Member), uint64(f.as.Boot))
+	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
+		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Boot))
 	return append(withChecksum(append(hello, 0, 0, 0, 0)),
 		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
 }
@@ -203,7 +202,7 @@ func TestForgedFrames(t *testing.T) {
 		cfg.Log = funcr.New(func(_, line string) { logged.Store(line, true) }, funcr.Options{})
 	}, names...)
 
-	nodetest.PutMany(t, cluster.KV("a"), kv.StateHashInterval)
+	nodetest.PutMany(t, cluster.KV("a"), 20)
 	cluster.AwaitEqual()
 
 	as := func(from, to string) forger {
@@ -227,7 +226,7 @@ func TestForgedFrames(t *testing.T) {
 	for want, x := range map[string]forgedFrame{
 		`"report"="removed"`:  {kind: 12, a: math.MaxUint64},
 		`"report"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
-		`"report"="diverged"`: {kind: 5, flags: 4, refs: []uint64{kv.StateHashInterval, 1}},
+		`"report"="diverged"`: {kind: 5, flags: 4, refs: []uint64{20, 1}},
 	} {
 		nodetest.Eventually(t, "the refutation of "+want, func() error {
 			for line := range logged.Range {

@@ -8,17 +8,13 @@ import (
 	"io"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
 )
 
 const (
 	handshakeMagic = "RAFTPEER"
-	handshakeFixed = 47
+	handshakeFixed = 49
 	maxString      = 255
-
-	// The versions of the protocol that this program supports. They also stand for the commands and snapshots that
-	// members exchange, so a new version of those needs a new version here.
-	lowestVersion  = 7
-	highestVersion = 7
 
 	kindMessages    = 1
 	kindSnapshot    = 2
@@ -50,6 +46,9 @@ const (
 // ErrHandshake: another member answers than the intended one, or one side refuses the connection.
 var ErrHandshake = errors.New("handshake failed")
 
+// ErrVersion: the handshake has failed because one of the two members is too old for the cluster version.
+var ErrVersion = errors.New("incompatible versions")
+
 // Identity describes a member in the handshake.
 type Identity struct {
 	Member  raft.MemberID
@@ -63,24 +62,10 @@ type Identity struct {
 	ClientURLs string
 }
 
-// versions is a range of supported protocol versions.
-type versions struct{ lowest, highest uint8 }
-
-// supportedVersions returns the versions that this program supports.
-func supportedVersions() versions { return versions{lowestVersion, highestVersion} }
-
-// common returns the highest version that both sides support, 0 if there is none.
-func (v versions) common(other versions) uint8 {
-	if c := min(v.highest, other.highest); c >= max(v.lowest, other.lowest) {
-		return c
-	}
-	return 0
-}
-
 // hello is the message that each side sends in the handshake.
 type hello struct {
-	kind uint8
-	versions
+	kind     uint8
+	versions version.Range // see Config.Versions
 	Identity
 	intended raft.MemberID
 	refusal  refusal
@@ -89,7 +74,9 @@ type hello struct {
 }
 
 func (h *hello) encode() []byte {
-	b := append([]byte(handshakeMagic), h.kind, h.lowest, h.highest)
+	b := append([]byte(handshakeMagic), h.kind)
+	b = binary.LittleEndian.AppendUint16(b, uint16(h.versions.Lowest))
+	b = binary.LittleEndian.AppendUint16(b, uint16(h.versions.Highest))
 	for _, v := range []uint64{uint64(h.Cluster), uint64(h.Member), uint64(h.intended), uint64(h.Boot)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
@@ -130,9 +117,9 @@ func readHello(r io.Reader) (hello, error) {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
 
-	name := handshakeFixed + int(b[44])
-	address := name + int(b[45])
-	urls := address + int(b[46])
+	name := handshakeFixed + int(b[46])
+	address := name + int(b[47])
+	urls := address + int(b[48])
 	if string(b[:8]) != handshakeMagic {
 		return hello{}, fmt.Errorf("%w: the other side does not use the peer protocol of Raftsman", ErrHandshake)
 	}
@@ -147,30 +134,33 @@ func readHello(r io.Reader) (hello, error) {
 
 	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
 	return hello{
-		kind:     b[8],
-		versions: versions{b[9], b[10]},
+		kind: b[8],
+		versions: version.Range{
+			Lowest:  version.Version(binary.LittleEndian.Uint16(b[9:])),
+			Highest: version.Version(binary.LittleEndian.Uint16(b[11:])),
+		},
 		Identity: Identity{
-			Cluster:    raft.ClusterID(u(11)),
-			Member:     raft.MemberID(u(19)),
-			Boot:       raft.Boot(u(35)),
+			Cluster:    raft.ClusterID(u(13)),
+			Member:     raft.MemberID(u(21)),
+			Boot:       raft.Boot(u(37)),
 			Name:       string(b[handshakeFixed:name]),
 			Address:    string(b[name:address]),
 			ClientURLs: string(b[address:urls]),
 		},
-		intended: raft.MemberID(u(27)),
-		refusal:  refusal(b[43]),
+		intended: raft.MemberID(u(29)),
+		refusal:  refusal(b[45]),
 	}, nil
 }
 
 // checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the
 // dialer addresses it by its member ID, so that it may join the cluster of the dialer.
-func checkHello(self Identity, supported versions, in hello) (r refusal, adopt bool) {
+func checkHello(self Identity, supported version.Range, in hello) (r refusal, adopt bool) {
 	validDialer := in.Member != 0 && in.Member != self.Member && in.Boot != 0
 	asksWhetherAdded := in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0
 	replicates := in.kind == kindMessages || in.kind == kindSnapshot
 
 	switch {
-	case supported.common(in.versions) == 0:
+	case !supported.Overlaps(in.versions):
 		return refusedVersion, false
 	case isInquiry(in.kind):
 		return notRefused, false
@@ -188,7 +178,7 @@ func checkHello(self Identity, supported versions, in hello) (r refusal, adopt b
 
 // checkAnswer returns an error that matches ErrHandshake if the other side refuses the connection or is not the
 // intended member.
-func checkAnswer(answer hello, self Identity, supported versions, intended raft.MemberID) error {
+func checkAnswer(answer hello, self Identity, supported version.Range, intended raft.MemberID) error {
 	isIntended := intended == 0 || answer.Member == intended
 	if answer.kind == kindAccepted && isIntended {
 		return nil
@@ -199,8 +189,8 @@ func checkAnswer(answer hello, self Identity, supported versions, intended raft.
 	case refusedCluster:
 		problem = fmt.Sprintf("at this address belongs to cluster %v, not %v", answer.Cluster, self.Cluster)
 	case refusedVersion:
-		problem = fmt.Sprintf("supports protocol versions %d to %d, but this member supports %d to %d: "+
-			"upgrade one minor version at a time", answer.lowest, answer.highest, supported.lowest, supported.highest)
+		return fmt.Errorf("%w: %w: member %v (%s) %s",
+			ErrHandshake, ErrVersion, answer.Member, answer.Name, describeVersions(supported, answer.versions))
 	case refusedRollback:
 		problem = fmt.Sprintf("has seen a newer start of this member than boot %d, "+
 			"or another process with the same boot", self.Boot)
@@ -212,4 +202,15 @@ func checkAnswer(answer hello, self Identity, supported versions, intended raft.
 		problem = fmt.Sprintf("answers at this address, not %v", intended)
 	}
 	return fmt.Errorf("%w: member %v (%s) %s", ErrHandshake, answer.Member, answer.Name, problem)
+}
+
+// describeVersions says of a peer why it has no version in common with this member, and what to do.
+func describeVersions(own, peer version.Range) string {
+	if peer.Highest < own.Lowest {
+		return fmt.Sprintf("runs Raftsman %v, but the cluster version is %v: run Raftsman %[2]v on that member",
+			peer.Highest, own.Lowest)
+	}
+	return fmt.Sprintf(
+		"has the cluster version %v, but this member runs Raftsman %v: run Raftsman %[1]v on this member",
+		peer.Lowest, own.Highest)
 }

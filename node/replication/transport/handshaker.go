@@ -29,7 +29,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	}
 
 	self := h.cfg.Self()
-	mine := hello{kind: kind, versions: h.cfg.supported, Identity: self, intended: intended}
+	mine := hello{kind: kind, versions: h.cfg.Versions(), Identity: self, intended: intended}
 	if _, err := c.Write(mine.encode()); err != nil {
 		return hello{}, err
 	}
@@ -38,7 +38,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 	if err != nil {
 		return answer, err
 	}
-	if err := checkAnswer(answer, self, h.cfg.supported, intended); err != nil {
+	if err := checkAnswer(answer, self, h.cfg.Versions(), intended); err != nil {
 		return answer, err
 	}
 	if !isInquiry(kind) {
@@ -56,7 +56,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error {
 	answer := hello{
 		kind:     kindAccepted,
-		versions: h.cfg.supported,
+		versions: h.cfg.Versions(),
 		Identity: h.cfg.Self(),
 		intended: in.Member,
 		refusal:  r,
@@ -116,7 +116,7 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 	}
 	if theirs.Refusal != notRefused {
 		answer.kind, answer.refusal = kindRefused, theirs.Refusal
-		return checkAnswer(*answer, self, h.cfg.supported, answer.Member)
+		return checkAnswer(*answer, self, h.cfg.Versions(), answer.Member)
 	}
 	if known.Supersedes(answer.Identity) {
 		return fmt.Errorf(

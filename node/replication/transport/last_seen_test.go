@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
 )
 
 func TestGoldenHello(t *testing.T) {
 	h := hello{
 		kind:     kindAccepted,
-		versions: versions{1, 1},
+		versions: version.Range{Lowest: 1, Highest: 1},
 		intended: 3,
 		refusal:  refusedBusy,
 		Identity: Identity{
@@ -30,8 +31,8 @@ func TestGoldenHello(t *testing.T) {
 		},
 	}
 
-	const want = "524146545045455280010109000000000000000200000000000000030000000000000005000000000000000401030862" +
-		"623a31687474703a2f2f62534a6a35"
+	const want = "524146545045455280010001000900000000000000020000000000000003000000000000000500000000000000040103" +
+		"0862623a31687474703a2f2f623e4e2baa"
 	b := h.encode()
 	if got := hex.EncodeToString(b); got != want {
 		t.Errorf("the hello has changed (its format is the same in all versions): %s", got)
@@ -84,24 +85,9 @@ func FuzzLastSeen(f *testing.F) {
 	})
 }
 
-func TestCommonVersion(t *testing.T) {
-	for _, c := range []struct {
-		a, b versions
-		want uint8
-	}{
-		{versions{1, 1}, versions{1, 1}, 1}, {versions{1, 1}, versions{1, 2}, 1}, {versions{1, 2}, versions{1, 2}, 2},
-		{versions{1, 2}, versions{2, 3}, 2}, {versions{1, 2}, versions{3, 4}, 0}, {versions{1, 2}, versions{}, 0},
-		{versions{1, 2}, versions{2, 1}, 0},
-	} {
-		if x, y := c.a.common(c.b), c.b.common(c.a); x != c.want || y != c.want {
-			t.Errorf("%v and %v: %d and %d, want %d", c.a, c.b, x, y, c.want)
-		}
-	}
-}
-
 // startTwo starts two members of one cluster that support the given versions. boot and held describe the second
 // one.
-func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y *testMember) {
+func startTwo(t *testing.T, a, b version.Range, boot raft.Boot, held DiskState) (x, y *testMember) {
 	t.Helper()
 	x = startWith(t, Identity{
 		Member:  1,
@@ -109,7 +95,7 @@ func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y
 		Boot:    1,
 		RunID:   10,
 		Name:    "a",
-	}, Config{supported: a})
+	}, Config{Versions: fixed(a)})
 
 	y = startWith(t, Identity{
 		Member:  2,
@@ -117,16 +103,16 @@ func startTwo(t *testing.T, a, b versions, boot raft.Boot, held DiskState) (x, y
 		Boot:    boot,
 		RunID:   20,
 		Name:    "b",
-	}, Config{supported: b, DiskState: held})
+	}, Config{Versions: fixed(b), DiskState: held})
 
 	return x, y
 }
 
 // versionPairs returns the combinations of versions that will meet in a rolling upgrade to the next one.
-func versionPairs() map[string][2]versions {
-	this := supportedVersions()
-	next := versions{this.highest, this.highest + 1}
-	return map[string][2]versions{
+func versionPairs() map[string][2]version.Range {
+	this := version.Supported()
+	next := version.Range{Lowest: this.Highest, Highest: this.Highest + 1}
+	return map[string][2]version.Range{
 		"this and this": {this, this},
 		"this and next": {this, next},
 		"next and this": {next, this},
@@ -225,9 +211,9 @@ func TestJoinWithMixedVersions(t *testing.T) {
 				Boot:    1,
 				RunID:   10,
 				Name:    "a",
-			}, Config{supported: protocol[0]})
+			}, Config{Versions: fixed(protocol[0])})
 
-			b := startWith(t, Identity{Member: 2, Boot: 1, RunID: 20, Name: "b"}, Config{supported: protocol[1]})
+			b := startWith(t, Identity{Member: 2, Boot: 1, RunID: 20, Name: "b"}, Config{Versions: fixed(protocol[1])})
 			adopted := make(chan raft.ClusterID, 10)
 
 			b.adopt = func(c raft.ClusterID) error {
@@ -252,13 +238,21 @@ func TestJoinWithMixedVersions(t *testing.T) {
 	}
 }
 
-// TestNoCommonVersion: the error contains the versions that both sides support.
+func fixed(r version.Range) func() version.Range { return func() version.Range { return r } }
+
+// TestNoCommonVersion: on both sides the error names the release to run, and the member that needs it.
 func TestNoCommonVersion(t *testing.T) {
-	a, b := startTwo(t, versions{1, 3}, supportedVersions(), 1, DiskState{})
+	old := version.Range{Lowest: 0x01_03, Highest: 0x01_04}
+	finalized := version.Range{Lowest: 0x01_05, Highest: 0x01_06}
+	a, b := startTwo(t, old, finalized, 1, DiskState{})
+
 	_, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
-	if !errors.Is(err, ErrHandshake) ||
-		!strings.Contains(err.Error(), "versions 7 to 7, but this member supports 1 to 3") {
-		t.Errorf("connected: %v", err)
+	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "run Raftsman 1.5 on this member") {
+		t.Errorf("the old member dials: %v", err)
+	}
+	_, _, err = b.connect(t.Context(), kindMessages, a.address, 1)
+	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "run Raftsman 1.5 on that member") {
+		t.Errorf("the old member answers: %v", err)
 	}
 }
 
@@ -313,7 +307,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 	t.Cleanup(func() { c.Close() })
 	h := hello{
 		kind:     kindMessages,
-		versions: supportedVersions(),
+		versions: version.Supported(),
 		Identity: Identity{Member: 2, Cluster: 9, Boot: 4, Name: "b"},
 		intended: 1,
 	}
@@ -326,7 +320,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 	}
 
 	answer, err := readHello(c)
-	if err != nil || answer.kind != kindAccepted || answer.versions != supportedVersions() {
+	if err != nil || answer.kind != kindAccepted || answer.versions != version.Supported() {
 		t.Fatalf("answer %+v, %v", answer, err)
 	}
 	return c

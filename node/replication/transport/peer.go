@@ -38,12 +38,12 @@ type peer struct {
 
 	mu struct {
 		sync.Mutex
-		connected  bool
-		changed    time.Time // when connected last did
-		failure    string    // why the last dial or connection has failed
-		clientURLs string    // from its last answer
-		queues     [lanes]queue
-		reported   bool // the handler was notified that messages are lost
+		connected bool
+		changed   time.Time // when connected last did
+		failure   string    // why the last dial or connection has failed
+		answer    hello     // to the last successful dial
+		queues    [lanes]queue
+		reported  bool // the handler was notified that messages are lost
 	}
 }
 
@@ -83,7 +83,8 @@ func (p *peer) status() PeerStatus {
 	s := PeerStatus{
 		ID:         p.id,
 		Connected:  p.mu.connected,
-		ClientURLs: p.mu.clientURLs,
+		ClientURLs: p.mu.answer.ClientURLs,
+		Versions:   p.mu.answer.versions,
 		Contact:    p.contact.get(),
 	}
 	if !s.Connected {
@@ -273,7 +274,7 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 		p.boot.Store(uint64(answer.Boot))
 	}
 	p.contact.forgetRoundTrips()
-	p.setConnected(true, answer.ClientURLs)
+	p.setConnected(true, answer)
 	p.t.cfg.Handler.Connected(p.id, answer.Boot)
 
 	group, ctx := errgroup.WithContext(p.ctx)
@@ -285,18 +286,18 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 	err := group.Wait()
 
 	p.boot.Store(0)
-	p.setConnected(false, answer.ClientURLs)
+	p.setConnected(false, answer)
 	p.t.cfg.Handler.Unreachable(p.id)
 	return err
 }
 
 // setConnected begins with empty queues after the connections were made or lost.
-func (p *peer) setConnected(up bool, clientURLs string) {
+func (p *peer) setConnected(up bool, answer hello) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.connected = up
 	p.mu.changed = time.Now()
-	p.mu.clientURLs = clientURLs
+	p.mu.answer = answer
 	p.mu.reported = !up
 	p.mu.queues = [lanes]queue{}
 }

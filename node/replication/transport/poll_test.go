@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
 )
 
 func votersOf(ids ...raft.MemberID) (m raft.Membership) {
@@ -79,7 +80,7 @@ func TestPoll(t *testing.T) {
 
 // TestTermJump: a far term closes the connection, unless a member at a known address has reached it.
 func TestTermJump(t *testing.T) {
-	a, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
+	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	b.know(1, a.address)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 
@@ -136,7 +137,7 @@ func TestBootJump(t *testing.T) {
 
 // TestReportFromAnUnknownAddress: a rollback is not believed of a dialer, nor at the address that the dialer has sent.
 func TestReportFromAnUnknownAddress(t *testing.T) {
-	liar, b := startTwo(t, versions{}, versions{}, 1, DiskState{})
+	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	liar.handshaker.records.update(Identity{Member: 2, Boot: 99}, ReportedState{})
 	b.know(1)
 	b.Transport.mu.peers[1].reported = liar.address

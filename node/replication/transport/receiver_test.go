@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
 )
 
 // dialMessages opens a connection for messages as member 2 with boot 4 and run ID 20.
@@ -101,7 +102,7 @@ func TestDisconnect(t *testing.T) {
 
 // TestIgnoredTermIsNotRecorded: a term that this member has not reached is no evidence of a later rollback.
 func TestIgnoredTermIsNotRecorded(t *testing.T) {
-	a, b := startTwo(t, versions{}, versions{}, 4, DiskState{})
+	a, b := startTwo(t, version.Supported(), version.Supported(), 4, DiskState{})
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "a connection", a.connected)
 	send(t, dialMessages(t, a), raft.Message{FromBoot: 4, Term: 50, Body: raft.VoteRequest{}})
@@ -129,7 +130,7 @@ func FuzzHandshake(f *testing.F) {
 	} {
 		h := (&hello{
 			kind:     kind,
-			versions: supportedVersions(),
+			versions: version.Supported(),
 			Identity: Identity{Member: 2, Cluster: 9, Boot: 4},
 			intended: 1,
 		}).encode()

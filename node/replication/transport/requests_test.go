@@ -6,6 +6,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"raftsman.dev/node/version"
 )
 
 // echoRequests sends back what arrives on the member's request connections. The channel receives the error that ends
@@ -42,7 +44,7 @@ func echo(c net.Conn) error {
 
 // TestRequestConnections: only a member in the membership gets a request connection. It ends with the transport.
 func TestRequestConnections(t *testing.T) {
-	a, b := startTwo(t, supportedVersions(), supportedVersions(), 1, DiskState{})
+	a, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	ended := echoRequests(b)
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 	await(t, "the way back", b.connected) // a is now a peer of b, but not in its membership

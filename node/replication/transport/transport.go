@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/version"
 )
 
 // Handler receives messages and events. Goroutines of the transport call its methods. Those without a context must
@@ -50,6 +51,9 @@ type Config struct {
 	Self     func() Identity
 	Listener net.Listener
 	Handler  Handler
+	// Versions returns the cluster versions with which this member can work now: from the one that it has applied to
+	// the highest that it supports. nil means version.Supported.
+	Versions func() version.Range
 	// DiskState is what the disk of this member held when its boot began.
 	DiskState DiskState
 	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later
@@ -69,8 +73,6 @@ type Config struct {
 	PingInterval time.Duration
 	// Log receives debug messages, and Warn those about rejected input.
 	Log, Warn func(message string, keysAndValues ...any)
-
-	supported versions // zero for all versions that this program supports
 
 	// Zero for the constants of these names.
 	idleTimeout  time.Duration
@@ -108,6 +110,8 @@ type PeerStatus struct {
 	Address   string // the known address at which it answered last
 	// ClientURLs are the client URLs that the member sent when this member last connected to it, separated by commas.
 	ClientURLs string
+	// Versions is what it sent then; see Config.Versions.
+	Versions version.Range
 	// Downtime is for how long the peer has not been connected, and Failure says why. Both are zero while it is.
 	Downtime time.Duration
 	Failure  string
@@ -169,6 +173,9 @@ func (c *Config) setDefaults() {
 			return dialer.DialContext(ctx, "tcp", address)
 		}
 	}
+	if c.Versions == nil {
+		c.Versions = version.Supported
+	}
 	if c.Log == nil {
 		c.Log = func(string, ...any) {}
 	}
@@ -177,7 +184,6 @@ func (c *Config) setDefaults() {
 	}
 
 	c.ReceiveBytes = cmp.Or(c.ReceiveBytes, 16<<20)
-	c.supported = cmp.Or(c.supported, supportedVersions())
 	c.idleTimeout = cmp.Or(c.idleTimeout, idleTimeout)
 	c.frameTimeout = cmp.Or(c.frameTimeout, frameTimeout)
 	c.PingInterval = cmp.Or(c.PingInterval, MinPingInterval)

@@ -21,13 +21,15 @@ import (
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/server/health"
+	"raftsman.dev/node/version"
 )
 
 // Identity is the part of the status that a member reports in every state.
 type Identity struct {
 	datadir.Identity
-	Version string
-	TLS     func() *admin.TLS
+	Version  string
+	Supports version.Range
+	TLS      func() *admin.TLS
 }
 
 func (i Identity) status(state admin.State) admin.Status {
@@ -35,6 +37,7 @@ func (i Identity) status(state admin.State) admin.Status {
 		MemberID: formatID(i.Member),
 		Name:     i.Name,
 		Version:  i.Version,
+		Supports: formatRange(i.Supports),
 		Boot:     uint64(i.Boot),
 		State:    state,
 		TLS:      i.TLS(),
@@ -77,6 +80,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 
 	fillRaftStatus(&st, raftStatus)
 	m.fillLocalStatus(&st)
+	m.fillVersions(&st, raftStatus.Membership)
 	for _, a := range m.Disk.Store.Alarms() {
 		if !slices.Contains(st.Alarms, a.Type.String()) {
 			st.Alarms = append(st.Alarms, a.Type.String())

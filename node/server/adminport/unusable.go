@@ -45,6 +45,9 @@ func (m UnusableMember) Transfer(context.Context, admin.TransferRequest) error {
 // Open implements admin.Node.
 func (m UnusableMember) Open(context.Context, admin.OpenRequest) error { return m.notJoined() }
 
+// Finalize implements admin.Node.
+func (m UnusableMember) Finalize(context.Context, admin.FinalizeRequest) error { return m.notJoined() }
+
 // SetAccess implements admin.Node.
 func (m UnusableMember) SetAccess(context.Context, admin.AccessRequest) error { return m.notJoined() }
 

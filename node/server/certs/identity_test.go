@@ -33,7 +33,7 @@ func peerChecksum(parts ...[]byte) []byte {
 
 // helloOf returns a hello in the name of a member (see package transport).
 func helloOf(m, to *nodetest.Member, kind byte) []byte {
-	b := append([]byte("RAFTPEER"), kind, 7, 7)
+	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
 	for _, v := range []uint64{
 		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
 		uint64(m.Identity.Boot),

@@ -21,7 +21,7 @@ var (
 // decode it. For a transaction it may also return the other errors of Txn.Check.
 func (c *Command) Check() error {
 	kinds := countTrue(c.Open, c.Compact != nil, c.Grant != nil, c.Revoke != nil, c.Checkpoint != nil, c.Auth != nil,
-		c.Alarm != nil)
+		c.Alarm != nil, c.Versions != nil)
 	if kinds > 1 {
 		return fmt.Errorf("command of %d kinds at once: %w", kinds, ErrMalformed)
 	}
@@ -40,6 +40,8 @@ func (c *Command) Check() error {
 		if _, ok := auth.DecodeChange(c.Auth.AppendTo(nil)); !ok {
 			return fmt.Errorf("%w: %w", auth.ErrInvalidChange, ErrMalformed)
 		}
+	case KindVersions:
+		return c.Versions.check()
 	case KindAlarm:
 		if !c.Alarm.Type.known() {
 			return fmt.Errorf("alarm of the unknown type %d: %w", c.Alarm.Type, ErrMalformed)

@@ -7,12 +7,11 @@ import (
 
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/version"
 )
 
 // Limits and constants of the encoded command (see the package doc). Frozen.
 const (
-	// Version is the version of the encoding, and of the rules by which commands are applied.
-	Version    = 7
 	maxNesting = 256
 	maxListed  = 1 << 16
 	// maxExpansion is how many times as large as in the log a value may be. The queues of the log are limited by the
@@ -30,6 +29,7 @@ const (
 	KindCheckpoint = 5
 	KindAuth       = 6
 	KindAlarm      = 7
+	KindVersions   = 8
 )
 
 // The kinds of operations in a transaction. Frozen.
@@ -65,7 +65,7 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = make([]byte, 0, 64+len(c.Caller.Name)+c.Txn.size())
 	}
 
-	dst = append(dst, Version)
+	dst = AppendVersion(dst, max(c.Version, version.First))
 	dst = binary.AppendUvarint(dst, c.ID.Origin)
 	dst = binary.AppendUvarint(dst, c.ID.Boot)
 	dst = binary.AppendUvarint(dst, c.ID.Seq)
@@ -92,6 +92,9 @@ func (c *Command) AppendTo(dst []byte) []byte {
 		dst = c.Auth.AppendTo(dst)
 	case KindAlarm:
 		dst = append(c.Alarm.append(dst), codec.Flags(c.Alarm.Active))
+	case KindVersions:
+		dst = AppendMemberVersions(dst, c.Versions.Members)
+		dst = append(dst, codec.Flags(c.Versions.Raise))
 	}
 	return dst
 }
@@ -155,6 +158,8 @@ func (c *Command) Kind() byte {
 		return KindAuth
 	case c.Alarm != nil:
 		return KindAlarm
+	case c.Versions != nil:
+		return KindVersions
 	}
 	return KindTxn
 }
@@ -231,7 +236,7 @@ func appendRange(b []byte, r *RangeRequest) []byte {
 // IDOf returns the ID of an encoded command, or the zero ID if b is not a command.
 func IDOf(b []byte) ID {
 	d := codec.NewDecoder(b)
-	d.Byte() // the version
+	DecodeVersion(&d)
 	id := decodeID(&d)
 	if d.Failed() {
 		return ID{}
@@ -243,7 +248,7 @@ func IDOf(b []byte) ID {
 // command.
 func LeasesRevokedBy(b []byte) []int64 {
 	d := codec.NewDecoder(b)
-	d.Byte() // the version
+	DecodeVersion(&d)
 	decodeID(&d)
 	d.Uvarint() // the floor
 	d.Bytes()   // the caller's name
@@ -277,8 +282,12 @@ func Decode(b []byte) (Command, error) {
 // for use.
 type Checker struct{ value []byte }
 
-// Check returns the ID of a command, or the error of Decode.
-func (k *Checker) Check(b []byte) (ID, error) {
+// Check returns the ID of a command, or the error of CheckVersion or Decode.
+func (k *Checker) Check(b []byte, supported version.Range) (ID, error) {
+	if err := CheckVersion(b, supported); err != nil {
+		return ID{}, err
+	}
+
 	c, err := decodeCommand(b, func(p *PutRequest) (ok bool) {
 		k.value, ok = DecompressValue(k.value, p.compressed, maxExpansion*len(p.compressed))
 		return ok
@@ -289,16 +298,12 @@ func (k *Checker) Check(b []byte) (ID, error) {
 // decodeCommand calls expand for each put with a compressed value. expand reports whether the value is valid.
 func decodeCommand(b []byte, expand func(*PutRequest) bool) (Command, error) {
 	d := codec.NewDecoder(b)
-	if version := d.Byte(); version != Version && !d.Failed() {
-		return Command{}, fmt.Errorf("command has version %d, this program supports %d: %w",
-			version, Version, ErrMalformed)
-	}
-
 	c := Command{
-		ID:     decodeID(&d),
-		Floor:  d.Uvarint(),
-		Caller: auth.Caller{Name: d.Text(), Number: d.Uvarint()},
-		Limits: decodeLimits(&d),
+		Version: DecodeVersion(&d),
+		ID:      decodeID(&d),
+		Floor:   d.Uvarint(),
+		Caller:  auth.Caller{Name: d.Text(), Number: d.Uvarint()},
+		Limits:  decodeLimits(&d),
 	}
 	c.decodeBody(&d)
 
@@ -330,6 +335,8 @@ func (c *Command) decodeBody(d *codec.Decoder) {
 		c.Auth = change
 	case KindAlarm:
 		c.Alarm = &AlarmChange{Alarm: decodeAlarm(d), Active: d.Flags(1) != 0}
+	case KindVersions:
+		c.Versions = &VersionChange{Members: DecodeMemberVersions(d), Raise: d.Flags(1) != 0}
 	default:
 		d.Fail()
 	}

@@ -4,19 +4,19 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 
 	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/version"
 )
 
 // sample returns a command in which every field of every kind of operation is set.
 func sample() Command {
 	return Command{
-		ID:    ID{Origin: 300, Boot: 2, Seq: 9},
-		Floor: 7,
+		Version: version.First,
+		ID:      ID{Origin: 300, Boot: 2, Seq: 9},
+		Floor:   7,
 		Txn: Txn{
 			Compares: []Compare{
 				{
@@ -98,19 +98,19 @@ func TestGoldenForms(t *testing.T) {
 	}{
 		"put command": {
 			put.AppendTo(nil),
-			"07808080808080808080010101010000000000000000010200036b65790576616c75650000",
+			"02808080808080808080010101010000000000000000010200036b65790576616c75650000",
 		},
-		"open command": {open.AppendTo(nil), "070102030400000501060701"},
+		"open command": {open.AppendTo(nil), "020102030400000501060701"},
 		"full command": {
 			all.AppendTo(nil),
-			"07ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
+			"02ac02020907000000000000000202010163016409000303016300000178030201016b017680010206026b320000030101610100" +
 				"020103020401720173020406080a0c04000101000000016e0000000000000000",
 		},
-		"compact command": {rest[0].AppendTo(nil), "070102030400000000000002d804"},
-		"grant command":   {rest[1].AppendTo(nil), "0701020304000000000000030378"},
-		"revoke command":  {rest[2].AppendTo(nil), "0701020304000000000000040708020a0b"},
-		"left command":    {rest[3].AppendTo(nil), "0701020304000000000000050708010a3c"},
-		"compressed put":  {compressed.AppendTo(nil), "07000000000000000000000000010208016b030100760000"},
+		"compact command": {rest[0].AppendTo(nil), "020102030400000000000002d804"},
+		"grant command":   {rest[1].AppendTo(nil), "0201020304000000000000030378"},
+		"revoke command":  {rest[2].AppendTo(nil), "0201020304000000000000040708020a0b"},
+		"left command":    {rest[3].AppendTo(nil), "0201020304000000000000050708010a3c"},
+		"compressed put":  {compressed.AppendTo(nil), "02000000000000000000000000010208016b030100760000"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)
@@ -134,19 +134,6 @@ func TestTruncatedCommandIsMalformed(t *testing.T) {
 	}
 	if IDOf(b) != c.ID || IDOf(b[:2]) != (ID{}) || IDOf(nil) != (ID{}) {
 		t.Fatal("an ID is read where there is none")
-	}
-}
-
-// TestOtherCommandVersionIsRejected: a command of an older or a newer version is never applied as one of this version.
-func TestOtherCommandVersionIsRejected(t *testing.T) {
-	c := sample()
-	for _, version := range []byte{0, 1, Version - 1, Version + 1} {
-		b := c.AppendTo(nil)
-		b[0] = version
-		_, err := Decode(b)
-		if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), fmt.Sprint("has version ", version)) {
-			t.Errorf("version %d: %v", version, err)
-		}
 	}
 }
 
@@ -236,11 +223,19 @@ func TestInvalidCompressedValues(t *testing.T) {
 		"empty":     {},
 	} {
 		c := commandOf(Op{Put: &PutRequest{Key: []byte("a"), compressed: block}})
-		if _, err := new(Checker).Check(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
+		if _, err := new(Checker).Check(c.AppendTo(nil), version.Supported()); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s passes the check: %v", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// TestLaterVersionIsNotMalformed: the rest of such a command may have any format.
+func TestLaterVersionIsNotMalformed(t *testing.T) {
+	_, err := new(Checker).Check(AppendVersion(nil, version.Highest+1), version.Supported())
+	if !version.IsUnsupported(err) || errors.Is(err, ErrMalformed) {
+		t.Error(err)
 	}
 }

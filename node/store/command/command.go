@@ -1,6 +1,9 @@
 package command
 
-import "raftsman.dev/node/store/auth"
+import (
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/version"
+)
 
 // Revision is the store's logical time, as in etcd: 1 for an empty store, and one more for each transaction that
 // writes.
@@ -17,8 +20,11 @@ type ID struct {
 // Command is one command in the replicated log. Floor is the lowest sequence of the origin's boot that is still
 // unanswered: commands below the highest floor seen are rejected as duplicates, all others are applied at most once.
 type Command struct {
-	ID    ID
-	Floor uint64
+	// Version selects the encoding. It is the cluster version that the proposing member had applied; 0 stands for
+	// version.First. The rules are those of the cluster version at the command's entry, which may be later.
+	Version version.Version
+	ID      ID
+	Floor   uint64
 	// Caller is the client that has sent the command. It is set only while authentication is enabled.
 	Caller auth.Caller
 	Limits Limits
@@ -30,6 +36,7 @@ type Command struct {
 	Checkpoint *Checkpoint
 	Auth       *auth.Change
 	Alarm      *AlarmChange
+	Versions   *VersionChange
 
 	Txn Txn
 }
@@ -94,7 +101,7 @@ type Lease struct {
 // IsInternal reports whether the cluster itself or its operator has issued the command, so that it needs no user.
 func (c *Command) IsInternal() bool {
 	switch c.Kind() {
-	case KindOpen, KindCheckpoint:
+	case KindOpen, KindCheckpoint, KindVersions:
 		return true
 	case KindRevoke:
 		return c.Revoke.Term != 0

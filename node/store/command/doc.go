@@ -2,6 +2,7 @@
 // that need no state, and the units in which their work is counted. Package kv applies them.
 //
 //	command.go, txn.go, alarm.go  the types
+//	version.go                    the command that raises the cluster version
 //	codec.go                      the encoding below
 //	check.go                      what makes a command invalid on every state
 //	duplicate_writes.go           etcd's rule against writing a key twice in one transaction
@@ -9,14 +10,15 @@
 //	work.go                       the units of Limits.Work
 //	disk_space.go                 estimates for the reservation of disk space
 //
-// All members must read a log in the same way. So any change here, except to the estimates, needs a new Version.
+// All members must read a log in the same way. So any change here, except to the estimates, needs a new cluster version
+// (package version).
 //
-// # Encoding (version 7, frozen)
+// # Encoding (cluster version 0.2)
 //
 // The form of a command in the log. Numbers are unsigned varints, (s) signed ones, (1) one byte. Byte strings are
 // length-prefixed. A list is its length, at most 65536, and its elements. Transactions are nested at most 256 deep.
 //
-//	command       version (1), origin, boot, sequence, floor, the caller's name and number, limits, kind (1), then
+//	command       version, origin, boot, sequence, floor, the caller's name and number, limits, kind (1), then
 //	0 txn         a transaction
 //	1 open        nothing
 //	2 compact     revision (s)
@@ -25,6 +27,7 @@
 //	5 checkpoint  term, seen index, list of: lease (s), remaining TTL in seconds (s); see Checkpoint
 //	6 auth        a change of users or roles, in the format of package auth
 //	7 alarm       member, type (1): 1 NOSPACE, 2 CORRUPT; flags (1): 1 activate
+//	8 versions    list of: member, lowest and highest version; flags (1): 1 raise; see VersionChange
 //
 //	limits     work, flags (1): 1 free pass; bytes of the response, leases; see Limits
 //	txn        list of compares, list of operations if all compares hold, list of operations otherwise
@@ -40,15 +43,12 @@
 //	3 delete   flags (1): 1 return the previous versions; key, end
 //	4 txn      a transaction
 //
-// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed. So does another
-// version: a member stops at such an entry instead of applying it differently from its peers. A release that adds a
-// version must read the previous one, and may write the new one only when all members can read it. The handshake
-// between members carries their versions (package transport).
+// Trailing bytes and unknown flags, kinds, targets or orders make a command malformed.
 //
 // A command without a caller has an empty name and the number 0. While authentication is enabled, a
 // command fails unless the caller's permissions at that position in the log allow it. The commands of the
-// cluster itself need no caller: open, checkpoint, revoke with a term, and the operator's change of users. Automatic
-// compaction names the user root. The caller of a grant becomes the owner of the lease.
+// cluster itself need no caller: open, versions, checkpoint, revoke with a term, and the operator's change of users.
+// Automatic compaction names the user root. The caller of a grant becomes the owner of the lease.
 //
 // A command is applied at most once. It is a duplicate if its boot is older than the newest one of its origin, or if
 // its sequence is below the floor, 65536 or more above it, or marked in the window. A newer boot starts an empty

@@ -41,10 +41,11 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 			if res, err = b.command(e); err != nil {
 				return nil, fmt.Errorf("apply entry %d: %w", e.Index, err)
 			}
+			b.meta.hashOutcome(&b.buf, &res)
 		}
 
 		results = append(results, res)
-		b.recordStateHash()
+		b.stateHashes = append(b.stateHashes, StateHash{b.meta.Index, b.meta.StateHash})
 		if e.Index >= config && b.full() { // the batch must include the membership change that it saves
 			break
 		}
@@ -62,12 +63,15 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	s.addedEvents = int(writes.Puts + writes.Deletions)
 	s.metrics.applied(began, committing, writes)
 
-	s.stateHashes = append(s.stateHashes, b.stateHashes...)
+	s.stateHashes = append(s.stateHashes[:0], b.stateHashes...)
 	return results, nil
 }
 
 // command applies one command, unless it is a duplicate.
 func (b *batch) command(e *Entry) (res Result, err error) {
+	if err := command.CheckVersion(e.Command, b.s.opts.Versions); err != nil {
+		return Result{}, err
+	}
 	c, err := command.Decode(e.Command)
 	if err != nil {
 		return Result{}, err
@@ -84,7 +88,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		res, err = b.execute(&c, e)
 	}
 
-	if err != nil && isCommandError(err) {
+	if rejectionOf(err) != 0 {
 		res.Err, err = err, nil
 	}
 
@@ -110,6 +114,8 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 		res.Err = b.changeAuth(c.Auth)
 	case command.KindAlarm:
 		res.Succeeded, err = b.changeAlarm(c.Alarm)
+	case command.KindVersions:
+		err = b.changeVersions(c)
 	}
 	return res, err
 }

@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/version"
 )
 
 // authStep is a command with its expected error.
@@ -137,23 +138,24 @@ func TestStateHashCoversUsers(t *testing.T) {
 	defer mustClose(t, s)
 	mustApply(t, s, authEntries()[:1])
 	before := s.Applied().StateHash
-	mustApply(t, s, authEntries()[1:2])
-	if s.Applied().StateHash == before {
+	res := mustApply(t, s, authEntries()[1:2])[0]
+	if !hasWritten(before, s.Applied().StateHash, res) {
 		t.Fatal("a change of users has not changed the state hash")
 	}
 }
 
-func TestCommandVersion7IsFrozen(t *testing.T) {
+func TestCommandsOfUsersAreFrozen(t *testing.T) {
 	for want, c := range map[string]Command{
-		"07 01 02 03 00 0175 07 00000000 03 0a 0c": {
+		"02 01 02 03 00 0175 07 00000000 03 0a 0c": {
 			Caller: auth.Caller{Name: "u", Number: 7},
 			Grant:  &Lease{ID: 5, TTL: 6},
 		},
-		"07 01 02 03 00 00 00 00000000 06 08 00 0172 00 00 000000 00 00 00 00": {
+		"02 01 02 03 00 00 00 00000000 06 08 00 0172 00 00 000000 00 00 00 00": {
 			Auth: &auth.Change{Op: auth.AddRole, Role: "r"},
 		},
 	} {
 		c.ID = CommandID{Origin: 1, Boot: 2, Seq: 3}
+		c.Version = version.First
 		got := c.AppendTo(nil)
 		again, err := command.Decode(got)
 		if hex.EncodeToString(got) != strings.ReplaceAll(want, " ", "") || err != nil || !reflect.DeepEqual(c, again) {

@@ -60,8 +60,8 @@ func (b *batch) fill(rows *engine.Writer) {
 	if b.auth != b.s.Auth() {
 		rows.Set(rowAuth(), b.auth.AppendTo(nil))
 	}
-	if b.s.meta.Index == 0 { // the first batch
-		rows.Set(rowVersion(), []byte{layoutVersion})
+	if b.s.meta.Index == 0 || b.meta.version != b.s.meta.version {
+		rows.Set(rowVersion(), b.meta.versionRow())
 	}
 	if b.origin != nil {
 		rows.Set(rowOrigin(), b.origin.append(nil))

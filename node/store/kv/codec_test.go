@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 // TestGoldenState pins the exported state of a small store, including its state hash.
@@ -49,11 +50,11 @@ func testGoldenState(t *testing.T, g testEngine) {
 		t.Fatal(err)
 	}
 
-	const want = "0d6800000000000000050000000024" +
+	const want = "01560102" + "0d6800000000000000050000000024" +
 		"020162000502020100760101630005030301007601016400050404010076010162020200" +
 		"0c6b620001fffffffffffffffa00" + "0c6b620001fffffffffffffffd050202010076" +
 		"0c6b630001fffffffffffffffc050303010076" + "0c6b640001fffffffffffffffb050404010076" +
-		"026d612005020505000000000000c602fb9a3bbf6608325c013b753d636d656d62657273" + "026d760107" + "017303020105" +
+		"026d6122020005020505000000000000c602fb9a3bbf6608325c0120487d356d656d62657273" + "017303020105" +
 		"097700000000000000010a01031800000000000000" +
 		"097700000000000000020a01000200000000000000"
 	if got := hex.EncodeToString(state); got != want {
@@ -100,7 +101,7 @@ func TestDecodersAllocateWithTheirInput(t *testing.T) {
 			b = append(b[:rng.IntN(len(b)+1)], binary.AppendUvarint(nil, rng.Uint64()>>rng.IntN(64))...)
 		}
 		if len(b) > 0 && i%2 == 0 {
-			b[0] = command.Version
+			b[0] = byte(version.First)
 		}
 		if n := allocated(func() { decodeAll(b) }); n > 64<<10 {
 			t.Fatalf("decoding %d bytes allocated %d: %x", len(b), n, b)
@@ -118,7 +119,7 @@ func allocated(f func()) uint64 {
 
 func decodeAll(b []byte) {
 	_, _ = command.Decode(b)
-	_, _ = decodeMeta(b)
+	_, _ = decodeMeta(b, version.Supported())
 	_ = mvcc.EachEvent(b, func(Event) bool { return true })
 	_, _ = decodeWindow(b)
 	_ = mvcc.CheckRow(mvcc.VersionRow(nil, []byte("a"), 2), b)
@@ -166,6 +167,7 @@ func FuzzDecodeCommand(f *testing.F) {
 // FuzzDecodeRows: rows that can be decoded keep their meaning when they are encoded again.
 func FuzzDecodeRows(f *testing.F) {
 	m := meta{
+		version: version.First,
 		Applied: Applied{
 			Index:       300,
 			Term:        2,
@@ -184,8 +186,9 @@ func FuzzDecodeRows(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		decodeAll(b)
-		if m, err := decodeMeta(b); err == nil {
-			if again, err := decodeMeta(m.append(nil)); err != nil || !reflect.DeepEqual(again, m) {
+		if m, err := decodeMeta(b, version.Supported()); err == nil {
+			again, err := decodeMeta(m.append(nil), version.Supported())
+			if err != nil || !reflect.DeepEqual(again, m) {
 				t.Fatalf("%+v became %+v: %v", m, again, err)
 			}
 		}
@@ -201,10 +204,12 @@ func FuzzDecodeRows(f *testing.F) {
 // FuzzImport: no chunk makes an import panic.
 func FuzzImport(f *testing.F) {
 	w := window{boot: 3, floor: 65, bits: []uint64{2}}
+	m := newMeta()
+	m.Index = 9
 	var chunk []byte
 	for _, row := range [][2][]byte{
-		{rowVersion(), {layoutVersion}},
-		{rowApplied(), (&meta{Applied: Applied{Index: 9}, State: mvcc.State{Revision: 2}}).append(nil)},
+		{rowVersion(), {byte(version.First)}},
+		{rowApplied(), m.append(nil)},
 		{
 			mvcc.VersionRow(nil, []byte("a"), 2),
 			mvcc.AppendVersion(nil, &KeyValue{CreateRevision: 2, ModRevision: 2, Version: 1, Value: []byte("v")}),
@@ -235,6 +240,7 @@ func FuzzImport(f *testing.F) {
 // TestGoldenForms pins the encoding of all rows, which is frozen.
 func TestGoldenForms(t *testing.T) {
 	m := meta{
+		version: version.First,
 		Applied: Applied{
 			Index:       300,
 			Term:        2,
@@ -251,13 +257,13 @@ func TestGoldenForms(t *testing.T) {
 		bytes []byte
 		want  string
 	}{
-		"applied row":      {m.append(nil), "ac0202054d0a01000000000000000000000000000104030201616263"},
+		"applied row":      {m.append(nil), "0200ac0202054d0a01000000000000000000000000000104030201616263"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {appendLease(nil, &Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}), "780eac02"},
 		"window row's key": {rowWindow(258), "770000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
 		"origin row":       {(&Origin{300, 9, []uint64{7, 8}}).append(rowOrigin()), "6d6fac02090708"},
-		"version row":      {append(rowVersion(), layoutVersion), "6d7607"},
+		"version row":      {append(rowVersion(), byte(version.First)), "5602"},
 	} {
 		if got := hex.EncodeToString(form.bytes); got != form.want {
 			t.Errorf("%s: the format has changed (it is frozen): %s, want %s", name, got, form.want)

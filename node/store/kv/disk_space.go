@@ -20,7 +20,7 @@ func (s *Store) Repairs(c *command.Command) bool {
 	case c.Grows():
 		return false
 	case c.IsInternal():
-		return c.Kind() == command.KindOpen || c.Kind() == command.KindAuth
+		return c.Kind() == command.KindOpen || c.Kind() == command.KindAuth || c.Kind() == command.KindVersions
 	}
 
 	state := s.Auth()

@@ -3,7 +3,7 @@
 // of every entry, and the store saves them in the same write as the data.
 //
 // All members apply the same commands in the same order and reach the same logical state. Nothing local (clock, random
-// numbers, map order) influences it. Any change to the outcome of a command needs a new command.Version.
+// numbers, map order) influences it. Any change to the outcome of a command needs a new cluster version.
 //
 //	store.go, view.go          opening and options; the state that readers see
 //	types.go, event.go         entries and their results; what watchers and the lessor receive
@@ -13,6 +13,7 @@
 //	txn.go, plan.go, work.go   compares; all reads of a write before its first change; the counting of their work
 //	removal.go                 deletion of ranges, and of the keys of a lease
 //	lease.go, lease_counts.go  grant, revocation and checkpoint; the limits on the number of leases
+//	version.go                 the cluster version, and the versions that the members support
 //	compact.go                 the compaction command, and how far GC may go
 //	read.go, range.go          reads outside the log; limit, filters and order of a range; in chunks: stream.go
 //	import.go, generation.go   the snapshot of another member, and the switch to it
@@ -21,13 +22,14 @@
 //	damage.go, salvage.go      finding damage; copying what is readable
 //	disk_space.go, metrics.go  sizes and metrics
 //
-// # Rows (layout version 7)
+// # Rows (cluster version 0.2)
 //
 // The state consists of rows in an engine. Package mvcc has the rows of keys, and explains the notation. The others are
 // (rows.go):
 //
-//	m v                  layout version (1)
-//	m a                  applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
+//	V                    cluster version. It is the first row, so the receiver of a snapshot checks it before all others
+//	m a                  cluster version, list of the members with their versions as in package command,
+//	                     applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
 //	                     2 a list of alarms follows, each a member and a type (1); state hash (4), membership.
 //	                     Written with every commit
 //	m o                  origin of a cluster that did not begin empty: its first revision, the revision of its data
@@ -39,7 +41,7 @@
 //	                     is set if sequence (floor/64+n)*64+i was applied. Bits below the floor are 0; those
 //	                     commands count as applied
 //
-// Any change of a row's format needs a new layout version. A store or snapshot of another version is rejected.
+// Any change of a row's format needs a new cluster version. The command that raises it converts the rows.
 //
 // A snapshot contains all rows in key order. A chunk of it is a sequence of rows, each as length-prefixed key and
 // value.
@@ -76,5 +78,7 @@
 // key and four zero bytes. A change of a lease adds the key and the value of row l, both length-prefixed, with an empty
 // value if the lease was revoked. A compaction adds "h" and the compacted revision (8, big-endian),
 // both length-prefixed. A change of users or roles adds the key and the value of row u in the same way.
-// A change of the alarms adds "ma" and their new list.
+// A change of the alarms adds "ma" and their new list, and a command.VersionChange "V", the cluster version and the
+// list of members. After that every command adds its outcome: flags (1): 1 succeeded, 2 duplicate; the number of its
+// error (1), see rejectionOf; and the revision (s).
 package kv

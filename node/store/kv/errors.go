@@ -2,9 +2,12 @@ package kv
 
 import (
 	"errors"
+	"slices"
 
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/store/mvcc"
 )
 
@@ -28,3 +31,50 @@ var (
 	// ErrClosed means that the store was closed.
 	ErrClosed = errors.New("store is closed")
 )
+
+// rejectionOf returns a number from 1 on for an error that concerns a command, which has changed nothing. It returns 0
+// for nil and for errors of the store. The numbers are part of the state hash, so a new error goes to the end.
+func rejectionOf(err error) int {
+	if err == nil {
+		return 0
+	}
+
+	all := []error{
+		ErrKeyNotFound,
+		ErrLeaseNotFound,
+		ErrLeaseExists,
+		ErrDuplicateKey,
+		ErrCompacted,
+		ErrFutureRevision,
+		ErrFenced,
+		ErrNoSpaceAlarm,
+		ErrCorruptAlarm,
+		ErrMemberTooOld,
+		limit.ErrKeyBytes,
+		limit.ErrOperations,
+		limit.ErrWork,
+		limit.ErrResponseBytes,
+		limit.ErrKeptBytes,
+		limit.ErrLeases,
+		limit.ErrLeaseShare,
+		limit.ErrAuthBytes,
+		limit.ErrNameBytes,
+		limit.ErrUserRoles,
+		limit.ErrAlarms,
+		auth.ErrNoUser,
+		auth.ErrInvalidToken,
+		auth.ErrDenied,
+		auth.ErrUserExists,
+		auth.ErrUserNotFound,
+		auth.ErrRoleExists,
+		auth.ErrRoleNotFound,
+		auth.ErrEmptyUser,
+		auth.ErrEmptyRole,
+		auth.ErrRoleNotGranted,
+		auth.ErrPermissionNotGranted,
+		auth.ErrNoRootUser,
+		auth.ErrNoRootRole,
+		auth.ErrInvalidChange,
+	}
+	return 1 + slices.IndexFunc(all, func(of error) bool { return errors.Is(err, of) })
+}

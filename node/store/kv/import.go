@@ -31,8 +31,8 @@ func (s *Store) BeginImport() (*Import, error) {
 }
 
 // Add imports one exported chunk. Chunks must be added in the order of the export. After an error the import can only
-// be discarded. It matches ErrMalformed or ErrCorrupt if the chunk is invalid, and neither if the state has another
-// layout version or the disk fails.
+// be discarded. It matches ErrMalformed or ErrCorrupt if the chunk is invalid, and neither if the state has an
+// unsupported cluster version or the disk fails.
 func (i *Import) Add(chunk []byte) error {
 	d := codec.NewDecoder(chunk)
 	for d.Len() > 0 {
@@ -40,7 +40,7 @@ func (i *Import) Add(chunk []byte) error {
 		if d.Failed() || len(key) == 0 {
 			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), ErrMalformed)
 		}
-		if err := checkRow(key, value); err != nil {
+		if err := checkRow(key, value, i.s.opts.Versions); err != nil {
 			return fmt.Errorf("snapshot chunk of %d bytes: %w", len(chunk), err)
 		}
 		if bytes.Compare(i.last, key) >= 0 {
@@ -63,7 +63,7 @@ func (i *Import) Finish() (Applied, error) {
 	if err := i.load.Finish(); err != nil {
 		return Applied{}, fmt.Errorf("load the received state: %w", err)
 	}
-	m, err := readMeta(i.gen.db.NewDurableIter)
+	m, err := readMeta(i.gen.db.NewDurableIter, i.s.opts.Versions)
 	if err == nil && m.Index == 0 {
 		err = fmt.Errorf("received state has no applied index: %w", ErrMalformed)
 	}

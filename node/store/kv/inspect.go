@@ -37,6 +37,6 @@ func Inspect(dir string) (durable uint64, revision Revision, err error) {
 		return 0, 0, err
 	}
 
-	m, err := readMeta(db.NewIter)
+	m, err := readMeta(db.NewIter, o.Versions)
 	return m.Index, m.Revision, errors.Join(err, db.Close())
 }

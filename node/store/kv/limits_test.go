@@ -144,7 +144,9 @@ func TestLimitsAtApply(t *testing.T) {
 		nested := commandOf(Op{Txn: &Txn{Success: []Op{putOf([]byte("x"))}}}, Op{Txn: &test.txn})
 		nested.Limits.ResponseBytes = 10 << 20
 		err := s.apply(nested)[0]
-		if changed := s.Applied().StateHash != before; !errors.Is(err, test.want) || changed != (err == nil) {
+		outcome := Result{Err: err, Succeeded: err == nil, Revision: s.Revision()}
+		changed := hasWritten(before, s.Applied().StateHash, outcome)
+		if !errors.Is(err, test.want) || changed != (err == nil) {
 			t.Errorf("%s: got %v, want %v; the state has changed: %v", test.name, err, test.want, changed)
 		}
 	}

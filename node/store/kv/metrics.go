@@ -72,6 +72,9 @@ func (s *Store) ApplyTime() time.Duration { return s.metrics.applies.Sum() }
 func (s *Store) RegisterMetrics(r *metrics.Registry) {
 	s.registerContentMetrics(r)
 	s.registerWriteMetrics(r)
+	r.Flag("raftsman_upgrade_unfinalized",
+		"1 while this member runs a later release than the cluster version, so that the upgrade can be taken back.",
+		func() bool { return s.OpenToClients() && s.Version() < s.opts.Versions.Highest })
 }
 
 func (s *Store) registerContentMetrics(r *metrics.Registry) {

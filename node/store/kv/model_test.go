@@ -7,6 +7,8 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+
+	"raftsman.dev/node/raft/codec"
 )
 
 // model is the reference model of the store: etcd's semantics on a plain map, without a database, a cache or batches.
@@ -41,12 +43,12 @@ func newModel() *model {
 }
 
 // apply applies the command of an entry.
-func (m *model) apply(c Command, at Entry) Result {
+func (m *model) apply(c Command, at Entry) (res Result) {
+	defer func() { m.hashOutcome(res) }()
 	if !m.admit(c) {
 		return Result{ID: c.ID, Duplicate: true, Revision: m.revision}
 	}
 
-	var res Result
 	switch {
 	case c.Open:
 		m.openToClients = true
@@ -137,6 +139,12 @@ func (m *model) checkpoint(c Checkpoint, term uint64) error {
 		}
 	}
 	return nil
+}
+
+// hashOutcome adds the outcome of a command to the effects checksum.
+func (m *model) hashOutcome(r Result) {
+	b := binary.AppendVarint([]byte{codec.Flags(r.Succeeded, r.Duplicate), byte(rejectionOf(r.Err))}, int64(r.Revision))
+	m.effects = crc32.Update(m.effects, crc32.MakeTable(crc32.Castagnoli), b)
 }
 
 // hashRow adds a change of a row other than a key's to the effects checksum.

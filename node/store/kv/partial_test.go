@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 // inPartialBatches returns options with which every deleted key is a partial batch.
@@ -100,7 +101,7 @@ func interruptUndo(t *testing.T, disk *memory.Disk) (interruptions int) {
 	for ; ; interruptions++ {
 		db, err := disk.Open(1, true, func(error) {})
 		must(t, err)
-		m, err := readMeta(db.NewIter)
+		m, err := readMeta(db.NewIter, version.Supported())
 		must(t, err)
 
 		disk.Set(memory.Rule{Ops: memory.OpCommit, After: 1, Err: errPowerLoss})

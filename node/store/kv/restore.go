@@ -59,6 +59,7 @@ func (s *Store) Load(c Contents, at Applied) (*Loader, error) {
 	l := &Loader{b: &s.batch}
 	l.b.begin()
 	l.b.meta.Applied = at
+	l.b.meta.version = s.opts.Versions.Highest // of a new cluster, which has nothing to go back to
 	if err := l.writeVersions(c); err != nil {
 		l.Close()
 		return nil, err

@@ -10,19 +10,17 @@ import (
 	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 const (
-	// layoutVersion is the version of the rows, the only one that this program reads and writes.
-	layoutVersion = 7
-
 	prefixMeta   = 'm'
 	prefixWindow = 'w'
 	prefixLease  = 'l'
 	prefixAuth   = 'u'
 )
 
-func rowVersion() []byte { return []byte("mv") }
+func rowVersion() []byte { return []byte("V") }
 func rowApplied() []byte { return []byte("ma") }
 func rowOrigin() []byte  { return []byte("mo") }
 func rowAuth() []byte    { return []byte{prefixAuth} }
@@ -62,13 +60,13 @@ func decodeWindowRow(key, value []byte) (uint64, window, error) {
 }
 
 // checkRow rejects a received row that this store would not have written.
-func checkRow(key, value []byte) error {
+func checkRow(key, value []byte, supported version.Range) error {
 	var err error
 	switch {
 	case string(key) == string(rowVersion()):
-		err = checkLayout(value)
+		_, err = decodeVersion(new(codec.NewDecoder(value)), supported)
 	case string(key) == string(rowApplied()):
-		_, err = decodeMeta(value)
+		_, err = decodeMeta(value, supported)
 	case string(key) == string(rowOrigin()):
 		_, err = decodeOrigin(value)
 	case key[0] == prefixWindow:
@@ -87,11 +85,13 @@ func checkRow(key, value []byte) error {
 type meta struct {
 	Applied
 	mvcc.State
+	version       version.Version
+	members       []command.MemberVersions // immutable
 	openToClients bool
 	alarms        []command.Alarm // immutable
 }
 
-func newMeta() meta { return meta{State: mvcc.NewState()} }
+func newMeta() meta { return meta{State: mvcc.NewState(), version: version.First} }
 
 // The flags of the applied row.
 const (
@@ -122,6 +122,8 @@ func (m *meta) hashRow(scratch *[]byte, key, value []byte) {
 }
 
 func (m *meta) append(b []byte) []byte {
+	b = command.AppendVersion(b, m.version)
+	b = command.AppendMemberVersions(b, m.members)
 	b = binary.AppendUvarint(b, m.Index)
 	b = binary.AppendUvarint(b, m.Term)
 	b = binary.AppendUvarint(b, m.ConfigIndex)
@@ -134,9 +136,15 @@ func (m *meta) append(b []byte) []byte {
 	return append(b, m.Membership...)
 }
 
-func decodeMeta(b []byte) (meta, error) {
+func decodeMeta(b []byte, supported version.Range) (meta, error) {
 	d := codec.NewDecoder(b)
-	var m meta
+	v, err := decodeVersion(&d, supported)
+	if err != nil {
+		return meta{}, err
+	}
+
+	m := meta{version: v}
+	m.members = command.DecodeMemberVersions(&d)
 	m.Index = d.Uvarint()
 	m.Term = d.Uvarint()
 	m.ConfigIndex = d.Uvarint()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/raft/codec"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
@@ -106,14 +107,14 @@ func (s *Salvager) copyState(from *lsm.Remains) error {
 	s.rows = engine.Writer{Batch: s.store.gen.db.NewBatch(0)}
 	defer func() { s.rows.Close() }()
 
-	steps := []func(*lsm.Remains) error{s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
+	steps := []func(*lsm.Remains) error{s.readVersion, s.readMeta, s.copyKeys, s.copyOtherRows, s.attachKeys}
 	for _, step := range steps {
 		if err := errors.Join(step(from), s.commit()); err != nil {
 			return err
 		}
 	}
 
-	s.rows.Set(rowVersion(), []byte{layoutVersion})
+	s.rows.Set(rowVersion(), s.meta.versionRow())
 	s.rows.Set(rowApplied(), s.meta.append(nil))
 	if err := s.commit(); err != nil {
 		return err
@@ -144,15 +145,20 @@ func (s *Salvager) lose(format string, args ...any) {
 	s.report(Loss{Kind: LostOther, Text: fmt.Sprintf(format, args...)})
 }
 
+// readVersion reads the cluster version from row V, in case the applied row is lost.
+func (s *Salvager) readVersion(from *lsm.Remains) error {
+	return from.Rows(rowVersion()[0], func(_, value []byte) (err error) {
+		s.meta.version, err = decodeVersion(new(codec.NewDecoder(value)), s.store.opts.Versions)
+		return err
+	}, func([]byte) {})
+}
+
 func (s *Salvager) readMeta(from *lsm.Remains) error {
 	s.knowsPosition = true
 	found := false
 	err := from.Rows(prefixMeta, func(key, value []byte) (err error) {
-		switch string(key) {
-		case string(rowVersion()):
-			err = checkLayout(value)
-		case string(rowApplied()):
-			s.meta, err = decodeMeta(value)
+		if bytes.Equal(key, rowApplied()) {
+			s.meta, err = decodeMeta(value, s.store.opts.Versions)
 			found = true
 		}
 		return err

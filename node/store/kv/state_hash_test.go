@@ -47,11 +47,10 @@ func applyInBatches(t *testing.T, s *Store, entries []Entry, rng *rand.Rand) []S
 
 // TestStateHashes: state hashes have the same indexes and checksums, regardless of the batches and of restarts.
 func TestStateHashes(t *testing.T) {
-	entries := stateHashEntries(4*StateHashInterval + 10)
+	entries := stateHashEntries(4000)
 	one := mustOpen(t, "one", small(vfs.NewMem()))
 	want := applyInBatches(t, one, entries, rand.New(rand.NewPCG(1, 1)))
-	if len(want) != 4 || want[0].Index != StateHashInterval || want[3].Index != 4*StateHashInterval ||
-		want[0].Sum == want[1].Sum {
+	if len(want) != len(entries) || want[9].Index != 10 || want[0].Sum == want[1].Sum {
 		t.Fatalf("points %v", want)
 	}
 
@@ -60,16 +59,12 @@ func TestStateHashes(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		fs := vfs.NewMem()
 		s := mustOpen(t, "s", small(fs))
-		at := StateHashInterval + rng.IntN(StateHashInterval)
-		if seed == 0 {
-			at = 2 * StateHashInterval // exactly at a state hash, which is reported again after the start
-		}
-
+		at := 1 + rng.IntN(len(entries))
 		got := applyInBatches(t, s, entries[:at], rng)
 		must(t, s.Flush())
 		must(t, s.Close())
 		s = mustOpen(t, "s", small(fs))
-		if again := s.TakeStateHashes(); seed == 0 != (len(again) == 1) || (len(again) == 1 && again[0] != want[1]) {
+		if again := s.TakeStateHashes(); !slices.Equal(again, want[at-1:at]) {
 			t.Errorf("seed %d: opened at %d with points %v", seed, at, again)
 		}
 
@@ -85,9 +80,9 @@ func TestStateHashes(t *testing.T) {
 // TestStateHashesAfterSnapshot: a store that has switched to another store's state reports the same state hashes from
 // then on.
 func TestStateHashesAfterSnapshot(t *testing.T) {
-	entries := stateHashEntries(3 * StateHashInterval)
+	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 3))
-	for _, at := range []int{2*StateHashInterval - 1, 2 * StateHashInterval} {
+	for _, at := range []int{10, 2000} {
 		one, two := mustOpen(t, "one", small(vfs.NewMem())), mustOpen(t, "two", small(vfs.NewMem()))
 		passed := applyInBatches(t, one, entries[:at], rng)
 		applyInBatches(t, two, entries[:10], rng)
@@ -100,8 +95,7 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 		must(t, err)
 		must(t, two.Switch(image))
 		got := two.TakeStateHashes()
-		if (at == 2*StateHashInterval && (len(got) != 1 || got[0] != passed[1])) ||
-			(at < 2*StateHashInterval && len(got) != 0) {
+		if !slices.Equal(got, passed[at-1:]) {
 			t.Errorf("a snapshot at %d gives points %v; passed were %v", at, got, passed)
 		}
 
@@ -118,10 +112,10 @@ func TestStateHashesAfterSnapshot(t *testing.T) {
 // TestStateHashesDetectDivergence deletes a key behind the store's back. The next hash after a command that depends on
 // the key must differ, and all later ones too.
 func TestStateHashesDetectDivergence(t *testing.T) {
-	entries := stateHashEntries(3 * StateHashInterval)
+	entries := stateHashEntries(3000)
 	rng := rand.New(rand.NewPCG(1, 4))
 	sound, wrong := mustOpen(t, "sound", small(vfs.NewMem())), mustOpen(t, "wrong", small(vfs.NewMem()))
-	at := StateHashInterval + 5
+	at := 1029
 	applyInBatches(t, sound, entries[:at], rng)
 	applyInBatches(t, wrong, entries[:at], rng)
 	rows := wrong.gen.db.NewBatch(100)
@@ -129,26 +123,12 @@ func TestStateHashesDetectDivergence(t *testing.T) {
 	must(t, errors.Join(rows.Set(deletion, nil), rows.Commit(), rows.Close()))
 	must(t, wrong.adopt(wrong.gen))
 	want, got := applyInBatches(t, sound, entries[at:], rng), applyInBatches(t, wrong, entries[at:], rng)
-	if len(want) != 2 || len(got) != 2 || got[0] == want[0] || got[1] == want[1] {
+	if got[0] != want[0] || got[500] == want[500] || got[len(got)-1] == want[len(want)-1] {
 		t.Errorf("points %v and %v", got, want)
 	}
 
 	must(t, sound.Close())
 	must(t, wrong.Close())
-}
-
-// TestStateHashInterval: a smaller interval adds hashes and keeps the checksums of the common ones.
-func TestStateHashInterval(t *testing.T) {
-	entries := stateHashEntries(StateHashInterval + 10)
-	rng := rand.New(rand.NewPCG(1, 7))
-	seldom, opts := mustOpen(t, "seldom", small(vfs.NewMem())), small(vfs.NewMem())
-	opts.StateHashInterval = 16
-	often := mustOpen(t, "often", opts)
-	want, got := applyInBatches(t, seldom, entries, rng), applyInBatches(t, often, entries, rng)
-	if len(want) != 1 || len(got) != StateHashInterval/16 || got[0].Index != 16 || !slices.Contains(got, want[0]) {
-		t.Fatalf("%d points %v, and %d in all without %v", len(got), got[:min(2, len(got))], len(got), want)
-	}
-	must(t, errors.Join(seldom.Close(), often.Close()))
 }
 
 // TestExportBytes: a smaller chunk size results in more chunks.
@@ -165,4 +145,11 @@ func TestExportBytes(t *testing.T) {
 		}
 		must(t, errors.Join(v.Close(), s.Close()))
 	}
+}
+
+// hasWritten reports whether a command has added more than its outcome to the state hash.
+func hasWritten(before, after uint32, r Result) bool {
+	m := meta{Applied: Applied{StateHash: before}}
+	m.hashOutcome(new([]byte), &r)
+	return m.StateHash != after
 }

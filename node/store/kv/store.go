@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/maphash"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -17,14 +16,17 @@ import (
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/engine/lsm"
-	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 // Options configure a store.
 type Options struct {
 	// Engine stores the rows. The Pebble options below are then unused. nil is Pebble in the store's directory.
 	Engine engine.Engine
+	// Versions are the cluster versions that the store opens, imports and applies. Only tests of mixed versions set
+	// it. Default version.Supported.
+	Versions version.Range
 	// FS is Pebble's file system; nil is the operating system's.
 	FS vfs.FS
 	// MemTableBytes is the size of a memtable, which is what one flush makes durable. Default 16 MiB.
@@ -40,9 +42,6 @@ type Options struct {
 	// ExportChunkBytes is the approximate size of a chunk of an exported state. The receiver's may differ. Default 256
 	// KiB.
 	ExportChunkBytes int
-	// StateHashInterval is the number of entries between two state checksums (see StateHash). It must be the same on
-	// all members. Default 1024.
-	StateHashInterval uint64
 	// SegmentKeys is the number of keys in a new segment, a part of the key space whose keys are counted together (see
 	// package mvcc). A segment takes about 200 bytes and one key of memory. Members may differ in it. Default 256.
 	SegmentKeys int
@@ -82,7 +81,7 @@ func (o *Options) setDefaults() {
 	o.BlockCacheBytes = cmp.Or(o.BlockCacheBytes, 64<<20)
 	o.CacheSlots = cmp.Or(o.CacheSlots, 1<<20)
 	o.ExportChunkBytes = cmp.Or(o.ExportChunkBytes, 256<<10)
-	o.StateHashInterval = cmp.Or(o.StateHashInterval, StateHashInterval)
+	o.Versions = cmp.Or(o.Versions, version.Supported())
 	o.SegmentKeys = cmp.Or(o.SegmentKeys, 256)
 	o.ValueSeparationThreshold = cmp.Or(o.ValueSeparationThreshold, command.LargeValueBytes)
 	o.PartialBatchBytes = cmp.Or(o.PartialBatchBytes, 4<<20)
@@ -130,7 +129,7 @@ type Store struct {
 }
 
 // Open opens the store in dir, or creates an empty one if there is none. An error that matches ErrCorrupt means that
-// the store is damaged. No error removes any data.
+// the store is damaged, and a version.UnsupportedError that it needs a later release. No error removes any data.
 func Open(dir string, opts Options) (*Store, error) {
 	opts.setDefaults()
 	work := new(atomic.Uint64)
@@ -190,7 +189,7 @@ func (s *Store) begin(gen *generation, named bool) error {
 
 // adopt reads the state of a generation and makes it the store's current one.
 func (s *Store) adopt(gen *generation) error {
-	m, err := readMeta(gen.db.NewIter)
+	m, err := readMeta(gen.db.NewIter, s.opts.Versions)
 	if err != nil {
 		return err
 	}
@@ -233,7 +232,7 @@ func (s *Store) adopt(gen *generation) error {
 	s.windows = windows
 	s.leases = leases
 	s.stateHashes = nil
-	if m.Index > 0 && m.Index%s.opts.StateHashInterval == 0 {
+	if m.Index > 0 {
 		s.stateHashes = []StateHash{{m.Index, m.StateHash}}
 	}
 
@@ -241,44 +240,14 @@ func (s *Store) adopt(gen *generation) error {
 	return nil
 }
 
-// readMeta checks the layout version and reads the applied row. A database without an applied row is new and empty, at
-// revision 1.
-func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error)) (meta, error) {
-	rows := map[string][]byte{}
-	err := engine.EachRow(newIter, "the applied row",
-		[]byte{prefixMeta}, []byte{prefixMeta + 1}, func(key, value []byte) error {
-			rows[string(key)] = append([]byte{}, value...)
-			return nil
-		})
-	if err != nil {
-		return meta{}, err
-	}
-
-	version, applied := rows[string(rowVersion())], rows[string(rowApplied())]
-	if version != nil { // checked first: rows of another version may have any format
-		if err := checkLayout(version); err != nil {
-			return meta{}, err
-		}
-	}
-
-	switch {
-	case applied == nil:
-		return newMeta(), nil
-	case version == nil:
-		return meta{}, fmt.Errorf("the store has an applied row but no layout version: %w", ErrCorrupt)
-	}
-
-	return decodeMeta(applied)
-}
-
-// checkLayout rejects a store or snapshot whose layout version this program does not support.
-func checkLayout(v []byte) error {
-	if len(v) != 1 || v[0] != layoutVersion {
-		return fmt.Errorf("store has layout version 0x%x, this program supports %d: "+
-			"run the version of raftsman that wrote the store, or move the data with that version's "+
-			"`etcdctl snapshot save` and this one's `raftsman snapshot import`", v, layoutVersion)
-	}
-	return nil
+// readMeta reads the applied row. A database without one is new and empty, at revision 1.
+func readMeta(newIter func(lo, hi []byte) (engine.Iterator, error), supported version.Range) (meta, error) {
+	m := newMeta()
+	err := engine.EachRow(newIter, "the applied row", rowApplied(), rowOrigin(), func(_, value []byte) (err error) {
+		m, err = decodeMeta(value, supported)
+		return err
+	})
+	return m, err
 }
 
 func readWindows(r engine.Reader) (map[uint64]window, error) {
@@ -315,7 +284,7 @@ func (s *Store) DurableIndex() (uint64, error) {
 		return 0, err
 	}
 	defer p.gen.release()
-	m, err := readMeta(p.gen.db.NewDurableIter)
+	m, err := readMeta(p.gen.db.NewDurableIter, s.opts.Versions)
 	return m.Index, err
 }
 
@@ -349,17 +318,6 @@ func (s *Store) Close() error {
 	s.gen = nil
 	s.publish(s.meta, nil)
 	return gen.release()
-}
-
-// isCommandError reports whether an error concerns a command, which has changed nothing, and not the store.
-func isCommandError(err error) bool {
-	all := []error{
-		ErrKeyNotFound, ErrLeaseNotFound, ErrLeaseExists, ErrDuplicateKey, ErrCompacted, ErrFutureRevision, ErrFenced,
-		ErrNoSpaceAlarm, ErrCorruptAlarm,
-	}
-	_, beyondLimit := errors.AsType[limit.Error](err)
-	return beyondLimit || auth.IsRefusal(err) ||
-		slices.ContainsFunc(all, func(of error) bool { return errors.Is(err, of) })
 }
 
 // discardLogger drops Pebble's log messages, except for fatal ones.

@@ -17,7 +17,6 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/raft/codec"
-	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/lsm"
 	"raftsman.dev/node/store/mvcc"
 )
@@ -105,8 +104,7 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 	for name, bad := range map[string][]Entry{
 		"a gap":            {entries[0], entries[2]},
 		"a repeated entry": {entries[0], entries[0]},
-		"a broken command": {entries[0], {Index: 4, Term: 1, Command: []byte{command.Version}}},
-		"a newer command":  {entries[0], {Index: 4, Term: 1, Command: []byte{command.Version + 1}}},
+		"a broken command": {entries[0], {Index: 4, Term: 1, Command: []byte{2}}},
 	} {
 		if _, err := s.Apply(bad, 9, []byte("m")); !errors.Is(err, ErrMalformed) {
 			t.Fatalf("%s: %v", name, err)
@@ -273,8 +271,8 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 	}
 	version := string(mvcc.VersionRow(nil, []byte("a"), 2))
 	for name, chunk := range map[string][]byte{
-		"an older layout":     row("mv", string(rune(layoutVersion-1))),
-		"a newer layout":      row("mv", string(rune(layoutVersion+1))),
+		"no version":          row("V", "\x00"),
+		"a later version":     row("V", "\xff\x7f"),
 		"an unknown row":      row("zz", ""),
 		"a row of the future": row("i\x00", ""),
 		"a broken block":      row(block(2), "\x02"),
@@ -302,13 +300,12 @@ func testImportRejectsInvalidRows(t *testing.T, g testEngine) {
 		}
 	}
 
-	applied := meta{Applied: Applied{Index: 5, Term: 1}, State: mvcc.State{Revision: 2}}
-	err = in.Add(append(row(version, "\x02\x02\x01\x00v"), row("ma", string(applied.append(nil)))...))
+	err = in.Add(row(version, "\x02\x02\x01\x00v"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := in.Finish(); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("a state without its layout version: %v", err)
+	if _, err := in.Finish(); !errors.Is(err, ErrMalformed) {
+		t.Errorf("a state without its applied row: %v", err)
 	}
 	if err := in.Discard(); err != nil {
 		t.Fatal(err)

@@ -84,13 +84,15 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 func applyToBoth(t *testing.T, eager, lazy *Store, e Entry, commitLazy bool) {
 	t.Helper()
 	before := eager.Applied().StateHash
-	if res := mustApply(t, eager, []Entry{e})[0]; res.Err != nil && eager.Applied().StateHash != before {
+	res := mustApply(t, eager, []Entry{e})[0]
+	if res.Err != nil && hasWritten(before, eager.Applied().StateHash, res) {
 		t.Fatalf("entry %d has changed the state, although it has failed: %v", e.Index, res.Err)
 	}
 	_, gcErr := eager.GC(1 << 20)
 
 	lazy.batch.meta.Index, lazy.batch.meta.Term = e.Index, e.Term
-	_, err := lazy.batch.command(&e)
+	res, err := lazy.batch.command(&e)
+	lazy.batch.meta.hashOutcome(&lazy.batch.buf, &res)
 	if commitLazy && err == nil {
 		err = lazy.commitBatch(&lazy.batch)
 		lazy.batch.begin()

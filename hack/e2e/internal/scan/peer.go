@@ -67,9 +67,9 @@ func (j Job) speak(ctx context.Context, config *tls.Config, data []byte) (Outcom
 	return Served, fmt.Sprintf("%q", answer[:n])
 }
 
-// hello returns a hello of version 6.
+// hello returns a hello that claims all versions.
 func (f Forgery) hello(kind byte) []byte {
-	b := append([]byte(magic), kind, 7, 7)
+	b := append([]byte(magic), kind, 0, 0, 0xff, 0xff)
 	for _, n := range []uint64{f.Cluster, f.From, f.To, f.Boot} {
 		b = binary.LittleEndian.AppendUint64(b, n)
 	}

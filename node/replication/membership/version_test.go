@@ -1,0 +1,102 @@
+package membership_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/version"
+)
+
+const nextVersion = version.Highest + 1
+
+// release makes a member claim the versions up to the given one.
+func release(v version.Version) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: v} }
+}
+
+func checkVersion(t *testing.T, cluster *nodetest.Cluster, want version.Version) {
+	t.Helper()
+	cluster.AwaitEqual()
+	for name := range cluster.Members() {
+		if got := cluster.Status(name).ClusterVersion; got != want.String() {
+			t.Fatalf("%s has the cluster version %s, want %v", name, got, want)
+		}
+	}
+}
+
+func TestFinalize(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	finalize := func() error { return cluster.Member("a").Membership.Finalize(t.Context(), nextVersion) }
+	awaitRefusal := func(text string) {
+		t.Helper()
+		nodetest.Eventually(t, "the refusal", func() error {
+			err := finalize()
+			if !errors.Is(err, membership.ErrCannotFinalize) || !strings.Contains(err.Error(), text) {
+				return fmt.Errorf("want %q: %w", text, err)
+			}
+			return nil
+		})
+		checkVersion(t, cluster, version.Highest)
+	}
+
+	cluster.RestartWith("a", release(nextVersion))
+	cluster.RestartWith("b", release(nextVersion))
+	awaitRefusal("upgrade it first")
+
+	cluster.RestartWith("c", release(nextVersion))
+	nodetest.Eventually(t, "the record of all versions", func() error {
+		for _, x := range cluster.Status("a").Membership.Members {
+			if x.Supports.Highest != nextVersion.String() {
+				return fmt.Errorf("%s supports %v", x.Name, x.Supports)
+			}
+		}
+		return nil
+	})
+
+	// The record says that c is upgraded, but c is on its way back.
+	cluster.Stop("c")
+	cluster.Restart("a") // so that it has no connection whose end it has yet to notice
+	awaitRefusal("is not connected")
+	cluster.RestartWith("c", release(version.Highest))
+	awaitRefusal("upgrade it first")
+
+	cluster.RestartWith("c", release(nextVersion))
+	nodetest.Eventually(t, "the finalization", finalize)
+	checkVersion(t, cluster, nextVersion)
+	cluster.AwaitReady("a", "b", "c")
+	cluster.CheckWrites("finalized")
+}
+
+// TestPreviousReleaseStaysOut: a new cluster has the version of its release. The previous release can neither join it
+// nor start on its data, and damages nothing by trying.
+func TestPreviousReleaseStaysOut(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, release(nextVersion), "a")
+	checkVersion(t, cluster, nextVersion)
+	checkRefused := func(err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), "run Raftsman "+nextVersion.String()) {
+			t.Fatal(err)
+		}
+	}
+
+	old := cluster.Start(cluster.NewConfig("b"))
+	_, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + old.PeerAddress()})
+	checkRefused(err)
+	cluster.Stop("a", "b")
+
+	cfg := cluster.Config("a")
+	release(version.Highest)(&cfg)
+	_, err = cluster.TryStart(cfg)
+	checkRefused(err)
+
+	cluster.RestartWith("a", release(nextVersion))
+	cluster.AwaitReady("a")
+	cluster.CheckWrites("again")
+}

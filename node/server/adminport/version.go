@@ -1,0 +1,45 @@
+package adminport
+
+import (
+	"context"
+	"errors"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/version"
+)
+
+// Finalize implements admin.Node: it returns once this member has applied the new cluster version.
+func (m Member) Finalize(ctx context.Context, request admin.FinalizeRequest) error {
+	if err := m.checkJoined(request.ClusterID); err != nil {
+		return err
+	}
+	to, err := version.Parse(request.Version)
+	if err != nil {
+		return &admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()}
+	}
+
+	err = m.Membership.Finalize(ctx, to)
+	if errors.Is(err, membership.ErrCannotFinalize) {
+		return &admin.Error{Reason: admin.ReasonUnsupported, Message: err.Error()}
+	}
+	return err
+}
+
+// fillVersions adds the cluster version, and the recorded versions to the members of st.Membership.
+func (m Member) fillVersions(st *admin.Status, members raft.Membership) {
+	if store := m.Disk.Store; store.Applied().Index > 0 {
+		st.ClusterVersion = store.Version().String()
+	}
+	for i, x := range members.Members {
+		st.Membership.Members[i].Supports = formatRange(m.Membership.RecordedVersions(x.ID))
+	}
+}
+
+func formatRange(r version.Range) admin.VersionRange {
+	if r == (version.Range{}) {
+		return admin.VersionRange{}
+	}
+	return admin.VersionRange{Lowest: r.Lowest.String(), Highest: r.Highest.String()}
+}

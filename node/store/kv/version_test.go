@@ -1,0 +1,117 @@
+package kv
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/version"
+)
+
+const nextVersion = version.Highest + 1
+
+// ofNextRelease returns the options of a store that supports nextVersion.
+func ofNextRelease(fs vfs.FS) Options {
+	opts := small(fs)
+	opts.Versions = version.Range{Lowest: version.First, Highest: nextVersion}
+	return opts
+}
+
+// entryOf returns the entry of a command at an index.
+func entryOf(index uint64, c Command) []Entry {
+	c.ID = CommandID{Origin: 9, Boot: 1, Seq: index}
+	return []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}
+}
+
+// raiseTo returns the command that raises the cluster version, with one member of the given release.
+func raiseTo(v, release version.Version) Command {
+	member := command.MemberVersions{Member: 1, Supported: version.Range{Lowest: version.First, Highest: release}}
+	return Command{Version: v, Versions: &command.VersionChange{Members: []command.MemberVersions{member}, Raise: true}}
+}
+
+func TestRaiseVersion(t *testing.T) {
+	s := mustOpen(t, "s", ofNextRelease(vfs.NewMem()))
+	defer mustClose(t, s)
+
+	for i, step := range []struct {
+		command Command
+		err     error
+		want    version.Version
+	}{
+		{raiseTo(nextVersion, version.Highest), ErrMemberTooOld, version.First},
+		{raiseTo(nextVersion, nextVersion), nil, nextVersion},
+		{raiseTo(version.First, nextVersion), nil, nextVersion}, // delayed: the version never falls
+	} {
+		results, err := s.Apply(entryOf(uint64(i+1), step.command), 0, nil)
+		must(t, err)
+		if !errors.Is(results[0].Err, step.err) || s.Version() != step.want {
+			t.Errorf("step %d: version %v, error %v", i, s.Version(), results[0].Err)
+		}
+	}
+}
+
+// TestPreviousRelease: it opens and imports the state of the next release until the version is raised. After that it
+// refuses the store, the snapshot and the command, and takes none of them for damage.
+func TestPreviousRelease(t *testing.T) {
+	for _, finalized := range []bool{false, true} {
+		check := func(what string, err error) {
+			t.Helper()
+			damaged := errors.Is(err, ErrCorrupt) || errors.Is(err, ErrMalformed)
+			if (err != nil) != finalized || version.IsUnsupported(err) != finalized || damaged {
+				t.Errorf("finalized %v: %s: %v", finalized, what, err)
+			}
+		}
+
+		entries := puts(1, 2, letter, "v")
+		if finalized {
+			entries = append(entries, entryOf(3, raiseTo(nextVersion, nextVersion))...)
+		}
+		fs := vfs.NewMem()
+		next := mustOpen(t, "s", ofNextRelease(fs))
+		mustApply(t, next, entries[:1])
+		mustApply(t, next, entries[1:])
+
+		previous := mustOpen(t, "previous", small(fs))
+		_, err := previous.Apply(entries, 0, nil)
+		check("apply", err)
+
+		image, err := previous.BeginImport()
+		must(t, err)
+		v := next.View()
+		check("import", v.Export(image.Add))
+		if finalized && image.last != nil {
+			t.Errorf("row %q was imported before the version was checked", image.last)
+		}
+		must(t, errors.Join(image.Discard(), v.Close(), previous.Close(), next.Flush(), next.Close()))
+
+		reopened, err := Open("s", small(fs))
+		check("open", err)
+		if err == nil {
+			mustClose(t, reopened)
+		}
+		mustClose(t, mustOpen(t, "s", ofNextRelease(fs)))
+	}
+}
+
+// TestStateHashCoversOutcomes: none of these commands writes, but each ends differently.
+func TestStateHashCoversOutcomes(t *testing.T) {
+	seen := map[uint32]string{}
+	for name, c := range map[string]Command{
+		"succeeded":       {},
+		"compare failed":  {Txn: Txn{Compares: []command.Compare{{Key: []byte("a"), Number: 1}}}},
+		"future revision": {Compact: &command.Compaction{Revision: 9}},
+		"missing lease":   {Revoke: &command.Revocation{Leases: []int64{1}}},
+	} {
+		s := mustOpen(t, "s", small(vfs.NewMem()))
+		_, err := s.Apply(entryOf(1, c), 0, nil)
+		must(t, errors.Join(err, s.Close()))
+
+		sum := s.Applied().StateHash
+		if other, ok := seen[sum]; ok {
+			t.Errorf("%q and %q have the same hash", name, other)
+		}
+		seen[sum] = name
+	}
+}

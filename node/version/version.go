@@ -1,0 +1,84 @@
+package version
+
+import (
+	"errors"
+	"fmt"
+)
+
+// Version is a cluster version: the major number of a release in the high byte, and its minor number in the low byte.
+// So a program can name the release to run also for a version that it does not know. 0 means none.
+type Version uint16
+
+const (
+	// First is the version of the first release.
+	First Version = 0x00_02
+	// Highest is the version of this release.
+	Highest Version = 0x00_02
+)
+
+// String returns a text such as "0.2".
+func (v Version) String() string { return fmt.Sprintf("%d.%d", v>>8, v&0xff) }
+
+// Parse returns the version for a result of String, and an error for any other text.
+func Parse(text string) (Version, error) {
+	var major, minor uint8
+	_, err := fmt.Sscanf(text, "%d.%d", &major, &minor)
+
+	v := Version(major)<<8 | Version(minor)
+	if err != nil || v < First || v.String() != text {
+		return 0, fmt.Errorf("%q is not a cluster version: write the first two numbers of a release, such as %v",
+			text, Highest)
+	}
+	return v, nil
+}
+
+// Range is the versions from Lowest to Highest. The zero Range means unknown.
+type Range struct {
+	Lowest  Version
+	Highest Version
+}
+
+// Supported returns the versions that this program supports.
+func Supported() Range { return Range{Lowest: First, Highest: Highest} }
+
+// Contains reports whether v is in the range.
+func (r Range) Contains(v Version) bool { return r.Lowest <= v && v <= r.Highest }
+
+// Overlaps reports whether two ranges have a version in common.
+func (r Range) Overlaps(other Range) bool {
+	return max(r.Lowest, other.Lowest) <= min(r.Highest, other.Highest)
+}
+
+// Check returns an UnsupportedError unless v is in the range.
+func (r Range) Check(v Version) error {
+	if r.Contains(v) {
+		return nil
+	}
+	return UnsupportedError{Found: v, Supported: r}
+}
+
+// String returns a text such as "0.2" or "0.2 to 0.3".
+func (r Range) String() string {
+	if r.Lowest == r.Highest {
+		return r.Lowest.String()
+	}
+	return fmt.Sprintf("%v to %v", r.Lowest, r.Highest)
+}
+
+// UnsupportedError says that this program has met data or a cluster of a version that it does not support.
+type UnsupportedError struct {
+	Found     Version
+	Supported Range
+}
+
+// Error names the release to run.
+func (e UnsupportedError) Error() string {
+	return fmt.Sprintf("the cluster version is %v, but this program supports only %v: run Raftsman %[1]v",
+		e.Found, e.Supported)
+}
+
+// IsUnsupported reports whether err is or wraps an UnsupportedError.
+func IsUnsupported(err error) bool {
+	_, is := errors.AsType[UnsupportedError](err)
+	return is
+}

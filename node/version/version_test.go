@@ -1,0 +1,36 @@
+package version
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestParse(t *testing.T) {
+	for text, want := range map[string]Version{
+		"0.2":   First,
+		"1.10":  0x01_0a,
+		"":      0,
+		"0.1":   0,
+		"0.3.0": 0,
+		"v0.3":  0,
+		"0.256": 0,
+		"0.03":  0,
+	} {
+		if got, err := Parse(text); got != want || (err == nil) != (want != 0) {
+			t.Errorf("%q: %v, %v", text, got, err)
+		}
+	}
+}
+
+func TestCheckNamesTheRelease(t *testing.T) {
+	r := Range{Lowest: First, Highest: 0x00_09}
+	if err := r.Check(0x00_09); err != nil {
+		t.Error(err)
+	}
+
+	err := fmt.Errorf("open: %w", r.Check(0x01_00))
+	if !IsUnsupported(err) || !strings.HasSuffix(err.Error(), "only 0.2 to 0.9: run Raftsman 1.0") {
+		t.Error(err)
+	}
+}
