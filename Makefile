@@ -146,6 +146,7 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 	$(MAKE) test test-integration
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
 	$(MAKE) docs clients-extra page-test monitoring devcluster-test signer-test
+	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes
@@ -216,6 +217,11 @@ e2e:
 sim: ## simulate whole clusters with random faults for two minutes
 	$(GO_TEST_MAIN) ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
+
+.PHONY: upgrade-test
+upgrade-test:
+	hack/upgrade/test.sh
+	$(MAKE) e2e RUN=upgrade:
 
 .PHONY: backup-model
 backup-model:

@@ -6,9 +6,12 @@ cd "$(dirname "$0")/../.."
 step() { echo "== verify: $*"; }
 
 step scripts
-for script in hack/scripts/*.sh .ci/run; do
+for script in hack/scripts/*.sh hack/upgrade/*.sh .ci/run; do
   bash -n "$script" || { echo "$script is not valid bash"; exit 1; }
 done
+
+step "patches of the upgrade test"
+git apply --check hack/upgrade/*.patch
 
 step linters
 hack/scripts/lint.sh
