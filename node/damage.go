@@ -36,7 +36,7 @@ func (m *Member) lastCopyAdvice() string {
 }
 
 // finalizedAdvice follows a version.UnsupportedError.
-const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be taken back (docs/guides/upgrade.md)"
+const finalizedAdvice = "the data is intact, but a finalized upgrade cannot be taken back"
 
 // withAdvice adds to an error of the start how the data can be reached without other members.
 func (m *Member) withAdvice(err error) error {

@@ -433,6 +433,8 @@ func (m *Member) run() error {
 		"member", m.identity.Member.String(),
 		"cluster", m.membership.Local.Cluster().String(),
 		"boot", uint64(m.identity.Boot),
+		"version", m.cfg.Version,
+		"clusterVersion", m.disk.Store.Version().String(),
 		"client", m.ports.Client.Addr().String(),
 		"peer", m.ports.Peer.Addr().String(),
 		"metrics", m.ports.Metrics.Addr().String(),

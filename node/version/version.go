@@ -73,7 +73,7 @@ type UnsupportedError struct {
 
 // Error names the release to run.
 func (e UnsupportedError) Error() string {
-	return fmt.Sprintf("the cluster version is %v, but this program supports only %v: run Raftsman %[1]v",
+	return fmt.Sprintf("cluster version %v is needed, but this program supports only %v: run Raftsman %[1]v",
 		e.Found, e.Supported)
 }
 

@@ -396,7 +396,8 @@ func (c *Cluster) checkVersions(leader *admin.Status) {
 		c.Add(TopicVersions, Note, "", "the members run different versions: %s", strings.Join(versions, ", "))
 	case leader != nil && leader.Open && leader.ClusterVersion != leader.Supports.Highest:
 		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized: the cluster version is %s, "+
-			"and the members can go back to that release", leader.Version, leader.ClusterVersion)
+			"and the members can go back to that release until finalize-upgrade has run",
+			leader.Version, leader.ClusterVersion)
 	case len(versions) == 1:
 		c.Pass(TopicVersions, "the members run %s", versions[0])
 	}

@@ -16,7 +16,9 @@ import (
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // Survivor describes the stopped member from which FromSurvivor makes a cluster.
@@ -167,6 +169,9 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 		return err
 	}
 
+	if err := checkVersions(restored.Entries); err != nil {
+		return err
+	}
 	if _, err := s.Bump.Raise(int64(store.Revision()), time.Now()); err != nil {
 		return err
 	}
@@ -212,6 +217,17 @@ func checkNoDamage(dir *datadir.Dir) error {
 		return err
 	}
 	return fmt.Errorf("the member has marked its store: %s: %w", reason, kv.ErrCorrupt)
+}
+
+// checkVersions returns an error if this program could not apply an entry. The store may be from before an upgrade was
+// finalized. Only the newest entries have their payload, but versions rise along the log.
+func checkVersions(entries []raft.Entry) error {
+	for _, e := range entries {
+		if err := command.CheckVersion(storeEntry(e).Command, version.Supported()); err != nil {
+			return fmt.Errorf("entry %v of the log: %w", e.Position(), err)
+		}
+	}
+	return nil
 }
 
 // checkNoGap returns an error if entries are neither in the store nor in the log.

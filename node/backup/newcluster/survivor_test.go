@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.
@@ -284,4 +285,22 @@ func TestNewClusterOfANewMember(t *testing.T) {
 	if got := nodetest.Get(t, other.KV("a"), "k"); got != "v" {
 		t.Errorf("the copy has %q", got)
 	}
+}
+
+// TestSurvivorOfLaterRelease: only the log shows that the upgrade is finalized. The member must stay what it was.
+func TestSurvivorOfLaterRelease(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: version.Highest + 1}
+	}, "a")
+	cluster.Crash("a")
+
+	cfg := cluster.Config("a")
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
+	if !version.IsUnsupported(err) || !strings.Contains(err.Error(), "of the log") {
+		t.Fatal(err)
+	}
+
+	cluster.Restart("a")
+	cluster.AwaitReady("a")
 }

@@ -162,8 +162,8 @@ func (s *Service) findNewMember(ctx context.Context, peerURLs []string) (raft.Me
 // newMemberAt returns the member at the address of a peer URL, or why it cannot be added.
 func (s *Service) newMemberAt(ctx context.Context, peerURL, address string) (raft.Member, error) {
 	peer, err := s.Transport.RequestIdentity(ctx, address)
-	if errors.Is(err, transport.ErrVersion) {
-		return raft.Member{}, err
+	if cause, ok := errors.AsType[transport.VersionError](err); ok {
+		return raft.Member{}, cause
 	}
 	if err != nil {
 		return raft.Member{}, fmt.Errorf("no member answers at %s: "+

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/raft/quorum"
+	"raftsman.dev/node/replication/transport"
 )
 
 // obstacle says why a Bootstrapper waits, and what a person can do about it. One without a message passes by itself.
@@ -142,8 +144,11 @@ func (b *Bootstrapper) problemOf(listed InitialMember, seen survey) string {
 	s := b.service
 	a, answered := seen.answers[listed.Address]
 	at := listed.Name + " at " + listed.Address
+	cause, incompatible := errors.AsType[transport.VersionError](seen.errors[listed.Address])
 
 	switch {
+	case incompatible:
+		return cause.Error()
 	case !answered:
 		return at + " does not answer: start it, or check its --listen-peer-urls and certificates"
 	case a.Name != listed.Name:

@@ -20,16 +20,19 @@ var ErrCannotFinalize = errors.New("cannot finalize the upgrade")
 // previous release, and could not return. Errors: ErrCannotFinalize, and the errors of runner.Runner.Propose.
 func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 	now, err := s.SettledMembers(ctx)
-	if err != nil || s.Store.Version() >= to {
-		return err
+	if err != nil {
+		return fmt.Errorf("no leader confirms the membership: check that all members run, and try again: %w", err)
+	}
+	if s.Store.Version() >= to {
+		return nil
 	}
 
 	connected := s.connectedVersions()
 	for _, x := range now.Members {
 		supported, ok := connected[x.ID]
 		switch {
-		case !ok:
-			return fmt.Errorf("%w to %v: member %s (%v) is not connected: start it, or remove it from the cluster",
+		case !ok || !s.answers(ctx, x.ID):
+			return fmt.Errorf("%w to %v: member %s (%v) is not connected: start it, update its URL or remove it",
 				ErrCannotFinalize, to, x.Name, x.ID)
 		case !supported.Contains(to):
 			return fmt.Errorf("%w to %v: member %s (%v) runs Raftsman %v: upgrade it first",
@@ -42,11 +45,26 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 		Versions: &command.VersionChange{Members: s.versionsOf(now, connected), Raise: true},
 	})
 	if err := cmp.Or(err, result.Err); err != nil {
-		return fmt.Errorf("raise the cluster version to %v: %w", to, err)
+		return fmt.Errorf("raise the cluster version to %v: %w; try again, and keep the new release on all members",
+			to, err)
 	}
 
 	s.Logger.Info("raised the cluster version", "version", to.String())
 	return nil
+}
+
+// answers reports whether a member answers now. Its connection outlasts a frozen or lost machine by some seconds.
+func (s *Service) answers(ctx context.Context, id raft.MemberID) bool {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout/2)
+	defer cancel()
+
+	for _, p := range s.Transport.Peers() {
+		if p.ID == id {
+			peer, err := s.Transport.RequestIdentity(ctx, p.Address)
+			return err == nil && peer.Member == id
+		}
+	}
+	return id == s.Self.ID
 }
 
 // finalizeNew gives a new cluster the version of this release. If a member is in the way, the cluster keeps its

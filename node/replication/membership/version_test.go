@@ -9,6 +9,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/version"
 )
 
@@ -61,7 +62,6 @@ func TestFinalize(t *testing.T) {
 
 	// The record says that c is upgraded, but c is on its way back.
 	cluster.Stop("c")
-	cluster.Restart("a") // so that it has no connection whose end it has yet to notice
 	awaitRefusal("is not connected")
 	cluster.RestartWith("c", release(version.Highest))
 	awaitRefusal("upgrade it first")
@@ -99,4 +99,31 @@ func TestPreviousReleaseStaysOut(t *testing.T) {
 	cluster.RestartWith("a", release(nextVersion))
 	cluster.AwaitReady("a")
 	cluster.CheckWrites("again")
+}
+
+// TestOldMemberSaysWhatToRun: it has missed the finalization, so only its peers can tell that it is too old.
+func TestOldMemberSaysWhatToRun(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	cluster.Stop("c")
+	cluster.RestartWith("a", release(nextVersion))
+	cluster.RestartWith("b", release(nextVersion))
+	nodetest.Eventually(t, "the finalization without c", func() error {
+		raise := command.Command{Version: nextVersion, Versions: &command.VersionChange{Raise: true}}
+		_, err := cluster.Member("a").Runner.Propose(t.Context(), raise)
+		return err
+	})
+	checkVersion(t, cluster, nextVersion)
+
+	cluster.Restart("c")
+	nodetest.Eventually(t, "the advice", func() error {
+		u := cluster.Status("c").Unhealthy
+		if u == nil || !strings.Contains(u.Message, "run Raftsman "+nextVersion.String()+" on this member") {
+			return fmt.Errorf("unhealthy: %+v", u)
+		}
+		return nil
+	})
+
+	cluster.RestartWith("c", release(nextVersion))
+	checkVersion(t, cluster, nextVersion)
 }

@@ -11,6 +11,7 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/version"
 )
 
 // accept accepts connections until the listener is closed.
@@ -47,6 +48,12 @@ func (t *Transport) serveAndClose(c net.Conn) {
 	}
 
 	from := c.RemoteAddr().String()
+	if tooNew, ok := errors.AsType[version.UnsupportedError](err); ok {
+		t.cfg.Warn("this member is too old for an entry that finalizes an upgrade",
+			"from", from, "error", tooNew.Error())
+		_ = wait.Sleep(t.ctx, maxBackoff) // the peer sends it again as soon as the connection is closed
+		return
+	}
 	if errors.Is(err, ErrFrame) {
 		t.cfg.Warn("peer connection closed after invalid input", "from", from, "error", err.Error())
 		return

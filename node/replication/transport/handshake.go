@@ -46,8 +46,11 @@ const (
 // ErrHandshake: another member answers than the intended one, or one side refuses the connection.
 var ErrHandshake = errors.New("handshake failed")
 
-// ErrVersion: the handshake has failed because one of the two members is too old for the cluster version.
-var ErrVersion = errors.New("incompatible versions")
+// VersionError says that a handshake has failed because one of the two members is too old for the cluster version. It
+// names that member and the release to run.
+type VersionError string
+
+func (e VersionError) Error() string { return string(e) }
 
 // Identity describes a member in the handshake.
 type Identity struct {
@@ -189,8 +192,8 @@ func checkAnswer(answer hello, self Identity, supported version.Range, intended 
 	case refusedCluster:
 		problem = fmt.Sprintf("at this address belongs to cluster %v, not %v", answer.Cluster, self.Cluster)
 	case refusedVersion:
-		return fmt.Errorf("%w: %w: member %v (%s) %s",
-			ErrHandshake, ErrVersion, answer.Member, answer.Name, describeVersions(supported, answer.versions))
+		problem = fmt.Sprintf("member %v (%s) ", answer.Member, answer.Name)
+		return fmt.Errorf("%w: %w", ErrHandshake, VersionError(problem+describeVersions(supported, answer.versions)))
 	case refusedRollback:
 		problem = fmt.Sprintf("has seen a newer start of this member than boot %d, "+
 			"or another process with the same boot", self.Boot)

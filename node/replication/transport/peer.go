@@ -38,12 +38,13 @@ type peer struct {
 
 	mu struct {
 		sync.Mutex
-		connected bool
-		changed   time.Time // when connected last did
-		failure   string    // why the last dial or connection has failed
-		answer    hello     // to the last successful dial
-		queues    [lanes]queue
-		reported  bool // the handler was notified that messages are lost
+		connected    bool
+		changed      time.Time // when connected last did
+		failure      string    // why the last dial or connection has failed
+		incompatible bool      // with a VersionError
+		answer       hello     // to the last successful dial
+		queues       [lanes]queue
+		reported     bool // the handler was notified that messages are lost
 	}
 }
 
@@ -90,6 +91,7 @@ func (p *peer) status() PeerStatus {
 	if !s.Connected {
 		s.Downtime = time.Since(p.mu.changed)
 		s.Failure = p.mu.failure
+		s.Incompatible = p.mu.incompatible
 	}
 	return s
 }
@@ -98,7 +100,13 @@ func (p *peer) status() PeerStatus {
 func (p *peer) recordFailure(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	cause, incompatible := errors.AsType[VersionError](err)
+	if incompatible {
+		err = cause // without the addresses that were tried
+	}
 	p.mu.failure = outcome.OneLine(err).Error()
+	p.mu.incompatible = incompatible
 }
 
 // verifiedBoot returns the boot of the peer while this member is connected to it at a known address, else 0.

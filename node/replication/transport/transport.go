@@ -115,7 +115,9 @@ type PeerStatus struct {
 	// Downtime is for how long the peer has not been connected, and Failure says why. Both are zero while it is.
 	Downtime time.Duration
 	Failure  string
-	Contact  Contact
+	// Incompatible is set if the versions are the cause of Failure.
+	Incompatible bool
+	Contact      Contact
 }
 
 // Transport carries messages between this member and its peers.

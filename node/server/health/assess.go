@@ -62,6 +62,16 @@ func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 	return v
 }
 
+// incompatibility returns the transport.VersionError of a peer, or "".
+func (o observation) incompatibility() string {
+	for _, x := range o.status.Membership.Members {
+		if p := o.peers[x.ID]; p.Incompatible {
+			return p.Failure
+		}
+	}
+	return ""
+}
+
 // window holds the values of the checks in the last recentPeriods.
 type window []time.Duration
 
@@ -244,6 +254,8 @@ func diagnose(o observation) admin.Unhealthy {
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
 	case o.logWrite > o.read/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
+	case s.Leader == 0 && o.incompatibility() != "":
+		return because(admin.CauseNoLeader, o.incompatibility())
 	case s.Leader == 0:
 		return because(admin.CauseNoLeader, "no leader is known")
 	case o.confirmation > o.read/2 && s.Leads():

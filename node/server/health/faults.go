@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -93,7 +94,7 @@ func (l *faultLog) updatePeers(o observation, v *Verdict) {
 
 	if quorum.Vote(o.voters(), connected) == quorum.Lost {
 		l.quorum.Report(l.log, "this member cannot reach a quorum", "peers", unreachable,
-			"next", "start these members, or repair the network")
+			"next", cmp.Or(o.incompatibility(), "start these members, or repair the network"))
 	} else {
 		l.quorum.Clear(l.log, "this member reaches a quorum again")
 	}
