@@ -72,7 +72,7 @@ func (o *finalizeOptions) run(cmd *cobra.Command) error {
 	}
 
 	if member.ClusterVersion == to {
-		fmt.Fprintf(cmd.OutOrStdout(), "Nothing to finalize: the members run %s, and that is the cluster version.\n", to)
+		fmt.Fprintf(cmd.OutOrStdout(), "Nothing to finalize: the members and the cluster have version %s.\n", to)
 		return nil
 	}
 	fmt.Fprintf(cmd.OutOrStdout(), "Raised the cluster version from %s to %s.\n", member.ClusterVersion, to)
