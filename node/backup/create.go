@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/version"
 )
 
 // Request describes a new backup.
@@ -42,7 +43,8 @@ const cleanupTimeout = 10 * time.Second
 // If an earlier attempt with the same RequestID has succeeded, it returns that manifest.
 //
 // It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
-// complete snapshot, if the verification fails, or if the store fails or refuses to return the snapshot.
+// complete snapshot, if the verification fails, or if the store fails or refuses to return the snapshot. It returns
+// a version.UnsupportedError if the cluster has the version of a later release.
 func Create(ctx context.Context, in catalog.Repository, req Request) (Created, error) {
 	r := creator{in}
 	if !format.IsBackupName(req.Name) {
@@ -86,7 +88,6 @@ type creator struct{ catalog.Repository }
 // newManifest returns the fields of a manifest that are known before the upload.
 func (r creator) newManifest(req Request, cluster, member string) format.Manifest {
 	return format.Manifest{
-		Version:    format.LayoutVersion,
 		ClusterID:  cluster,
 		Name:       req.Name,
 		RequestID:  cmp.Or(req.RequestID, rand.Text()),
@@ -110,7 +111,7 @@ func (r creator) discard(ctx context.Context, m format.Manifest) {
 func (r creator) earlierAttempt(ctx context.Context, m format.Manifest) (format.Manifest, error) {
 	earlier, err := r.ReadManifest(ctx, m.ClusterID, m.Name)
 	switch {
-	case errors.Is(err, format.ErrDamaged), errors.Is(err, format.ErrUntrusted):
+	case errors.Is(err, format.ErrDamaged), errors.Is(err, format.ErrUntrusted), version.IsUnsupported(err):
 		return format.Manifest{}, fmt.Errorf("the name %s is in use: %w; choose another name", m.Name, err)
 	case err != nil:
 		return format.Manifest{}, err
@@ -143,6 +144,10 @@ func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) 
 		return false, fmt.Errorf("%s has sent a snapshot of cluster %s instead of %s: "+
 			"use the endpoints of one cluster, and try again", m.Member, snapshot.Cluster, m.ClusterID)
 	}
+	if err := version.Supported().Check(snapshot.Version); err != nil {
+		return false, fmt.Errorf("back up %s: %w", m.Member, err)
+	}
+
 	snapshot.describeIn(m)
 	if diverged, err = r.PlaceBackup(ctx, c, snapshot.Head, snapshot.StoppedAt, m); err != nil {
 		return false, err
@@ -153,6 +158,7 @@ func (r creator) upload(ctx context.Context, source Source, m *format.Manifest) 
 
 // describeIn sets the fields that a snapshot determines.
 func (s *Snapshot) describeIn(m *format.Manifest) {
+	m.Version = s.Version
 	m.Position = s.Position
 	m.AuthVersion = s.AuthVersion
 	m.Ancestors = s.Ancestors

@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/backup/etcdfile"
 	"raftsman.dev/node/disk/extsort"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // Source is a member that can be backed up.
@@ -44,10 +45,11 @@ type Snapshot struct {
 // Description is what a manifest records about a snapshot. A member sends it in the header of the gRPC stream.
 type Description struct {
 	catalog.Head
-	Cluster   string   `json:"cluster"`
-	Ancestors []string `json:"ancestors,omitempty"`
-	Inherited int64    `json:"inherited,omitempty"`
-	KeysSum   string   `json:"keysSum"`
+	Version   version.Version `json:"clusterVersion"`
+	Cluster   string          `json:"cluster"`
+	Ancestors []string        `json:"ancestors,omitempty"`
+	Inherited int64           `json:"inherited,omitempty"`
+	KeysSum   string          `json:"keysSum"`
 }
 
 // Metadata of the gRPC method Maintenance.Snapshot, which only Raftsman knows. MetadataBytesPerSecond in a request
@@ -72,7 +74,7 @@ func Describe(
 		return Description{}, err
 	}
 
-	d := Description{Head: head, Cluster: cluster, KeysSum: export.KeysSum().String()}
+	d := Description{Head: head, Version: view.Version(), Cluster: cluster, KeysSum: export.KeysSum().String()}
 	d.Inherited = int64(origin.Inherited)
 	for _, number := range origin.Ancestors {
 		if id := fmt.Sprintf("%016x", number); id != cluster { // an interrupted recovery may have added it
@@ -145,7 +147,7 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 	if len(texts) != 1 || json.Unmarshal([]byte(texts[0]), &snapshot.Description) != nil {
 		client.Close()
 		return nil, fmt.Errorf("%s does not describe its snapshot: "+
-			"use the endpoints of a Raftsman cluster of this version; for etcd use etcdctl snapshot save", s.endpoint)
+			"use the endpoints of a Raftsman cluster; for etcd use etcdctl snapshot save", s.endpoint)
 	}
 	return snapshot, nil
 }

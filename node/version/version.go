@@ -32,6 +32,15 @@ func Parse(text string) (Version, error) {
 	return v, nil
 }
 
+// MarshalText returns the result of String.
+func (v Version) MarshalText() ([]byte, error) { return []byte(v.String()), nil }
+
+// UnmarshalText is Parse.
+func (v *Version) UnmarshalText(text []byte) (err error) {
+	*v, err = Parse(string(text))
+	return err
+}
+
 // Range is the versions from Lowest to Highest. The zero Range means unknown.
 type Range struct {
 	Lowest  Version

@@ -60,7 +60,7 @@ func (u *uploader) cut() (*segment, error) {
 
 // collect returns a segment with the next events, up to a revision at most. It also returns the segment with an error.
 func (u *uploader) collect(view *kv.View, until kv.Revision) (*segment, error) {
-	s := &segment{Draft: format.NewDraft(u.revision, u.historySum, u.member.Clock())}
+	s := &segment{Draft: format.NewDraft(view.Version(), u.revision, u.historySum, u.member.Clock())}
 	return s, s.addEvents(view, until)
 }
 

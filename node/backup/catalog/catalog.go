@@ -3,6 +3,7 @@ package catalog
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"path"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/version"
 )
 
 // Catalog is what a repository has of one cluster.
@@ -33,8 +35,10 @@ type Catalog struct {
 	unlisted error
 	// unreadable are the backups whose manifests cannot be read or decoded.
 	unreadable []unreadableBackup
-	// unknownSegment is the newest object that is named like a segment, but not by this version of Raftsman.
+	// unknownSegment is the newest object that is named like a segment, but whose name cannot be decoded.
 	unknownSegment objectstore.Object
+	// laterSegments is the error for the segments of a later release, if the archive has any. It names that release.
+	laterSegments error
 	// untrusted are the manifests, and untrustedSegments the number of segments, that no trusted key has signed.
 	untrusted         []format.Manifest
 	untrustedSegments int
@@ -241,10 +245,15 @@ func (r Repository) listSegments(
 	return all, nil
 }
 
-// eachSegment lists the segments of a cluster in any order, without verifying them. It sets c.unknownSegment.
+// eachSegment lists the segments of a cluster in any order, without verifying them. It notes in the catalog those whose
+// names it cannot decode.
 func (r Repository) eachSegment(ctx context.Context, c *Catalog, visit func(format.Segment)) error {
 	return r.Store.Each(ctx, path.Join(c.Cluster, format.ArchiveDir), func(o objectstore.Object) {
 		s, err := format.ParseSegmentName(c.Cluster, o.Name)
+		if version.IsUnsupported(err) {
+			c.laterSegments = fmt.Errorf("the archive of cluster %s has segments of a later release: %w",
+				c.Cluster, err)
+		}
 		if err != nil {
 			if format.HasSegmentSuffix(o.Name) && o.Modified.After(c.unknownSegment.Modified) {
 				c.unknownSegment = o

@@ -15,6 +15,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 const (
@@ -38,6 +39,7 @@ type fixture struct {
 	t   testing.TB
 	now time.Time
 
+	version   version.Version
 	cluster   string
 	branch    int
 	ancestors []string
@@ -54,6 +56,7 @@ func newFixture(t testing.TB) fixture {
 		Repository: Repository{Store: store},
 		t:          t,
 		now:        time.Now(),
+		version:    version.First,
 		cluster:    testCluster,
 		branch:     1,
 	}
@@ -123,7 +126,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 
 // draft returns a segment with the revisions first to last.
 func (f fixture) draft(first, last int64, marks ...format.Mark) *format.Draft {
-	d := format.NewDraft(kv.Revision(first-1), f.historySum(first-1), f.now)
+	d := format.NewDraft(f.version, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
 		must(f.t, d.AddEvent(f.event(revision)))
 	}
@@ -156,7 +159,7 @@ func (f fixture) put(object string, content []byte, age time.Duration) {
 func (f fixture) add(name, schedule string, revision int64, age time.Duration) format.Manifest {
 	const data = "snapshot"
 	m := format.Manifest{
-		Version:     format.LayoutVersion,
+		Version:     f.version,
 		ClusterID:   f.cluster,
 		Name:        name,
 		Schedule:    schedule,

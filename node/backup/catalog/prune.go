@@ -69,13 +69,18 @@ func (p Pruned) Describe(err error) string {
 // that by then, and is not replaced.
 //
 // A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
-// manifest cannot be read, because it may be of another schedule, or of none.
+// manifest cannot be read, because it may be of another schedule, or of none. Nothing at all is deleted of a cluster
+// that has objects of a later release, because they may need any other object. For newest's own cluster that is a
+// version.UnsupportedError.
 //
-// Errors come from the store. The result then says what was deleted. An object that the store refuses to delete does
-// not prevent the deletion of the others.
+// Other errors come from the store. The result then says what was deleted. An object that the store refuses to delete
+// does not prevent the deletion of the others.
 func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep) (Pruned, error) {
 	catalogs, series, err := r.series(ctx, newest)
 	if err != nil || len(series) == 0 || newest.Schedule == "" {
+		return Pruned{}, err
+	}
+	if err := catalogs[0].laterRelease(); err != nil {
 		return Pruned{}, err
 	}
 	for _, c := range catalogs {
@@ -163,7 +168,7 @@ func (r Repository) series(ctx context.Context, newest format.Manifest) ([]*Cata
 			if err != nil {
 				return nil, nil, err
 			}
-			if c.hasMissed(newest.Schedule, current.lastStored()) && !c.mayHaveGrown() {
+			if c.hasMissed(newest.Schedule, current.lastStored()) && !c.mayHaveGrown() && c.laterRelease() == nil {
 				catalogs = append(catalogs, c)
 			}
 		}

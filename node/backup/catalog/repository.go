@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/version"
 )
 
 // parallelReads is how many objects are read at the same time. Most are small, so their time is the store's latency.
@@ -23,7 +24,7 @@ var ErrMissing = errors.New("the object is missing")
 // IsLost reports whether an object cannot be used now. Another request would not help, but another object may.
 func IsLost(err error) bool {
 	cannotBeDecoded := errors.Is(err, format.ErrDamaged) || errors.Is(err, etcdfile.ErrTooNew)
-	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded
+	return errors.Is(err, ErrMissing) || isInaccessible(err) || cannotBeDecoded || version.IsUnsupported(err)
 }
 
 func isInaccessible(err error) bool { return errors.Is(err, objectstore.ErrInaccessible) }
@@ -78,7 +79,7 @@ func (r Repository) Clusters(ctx context.Context) ([]string, error) {
 
 func isClusterDir(o objectstore.Object) bool { return o.IsDir && format.IsClusterID(o.Name) }
 
-// Read passes an object to use. If it is inaccessible, or use rejects it with ErrDamaged or ErrUntrusted, and the
+// Read passes an object to use. If it is inaccessible, or use rejects it as damaged, untrusted or too new, and the
 // bucket has kept an earlier version, use gets that one: Object Lock protects versions, but does not prevent new ones.
 //
 // The error names the object. It matches ErrMissing if there is none.
@@ -93,7 +94,8 @@ type Getter func(ctx context.Context, object string) (io.ReadCloser, error)
 // ReadVersion is Read, and returns the function that opens the version which use has accepted.
 func (r Repository) ReadVersion(ctx context.Context, object string, use func(io.Reader) error) (Getter, error) {
 	err := UseObject(ctx, r.Store.Get, object, use)
-	if errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || isInaccessible(err) {
+	rejected := errors.Is(err, format.ErrDamaged) || errors.Is(err, format.ErrUntrusted) || version.IsUnsupported(err)
+	if rejected || isInaccessible(err) {
 		originalErr := UseObject(ctx, r.Store.GetOriginal, object, use)
 		switch {
 		case originalErr == nil:

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -12,9 +11,10 @@ import (
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/version"
 )
 
-// unreadableBackup is a backup whose manifest is inaccessible, damaged, or of another version. Only its name and its
+// unreadableBackup is a backup whose manifest is inaccessible, damaged, or of a later release. Only its name and its
 // time are known, so each reader assumes the worst that these allow:
 //
 //	a restore of the newest state  refuses if the backup may be newer, and otherwise does without it
@@ -38,30 +38,53 @@ func (u *unreadableBackup) addData(o objectstore.Object) {
 	u.hasData = true
 }
 
-// isJunk reports whether there is only a manifest. Another version may keep its snapshot elsewhere.
+// isJunk reports whether there is only a manifest. A later release may keep its snapshot elsewhere.
 func (u unreadableBackup) isJunk() bool {
-	return !u.hasData && !errors.Is(u.err, format.ErrOtherVersion)
+	return !u.hasData && !version.IsUnsupported(u.err)
 }
 
 // returningBackups returns the names of the unreadable backups that can be restored once a person has acted.
 func (c *Catalog) returningBackups() (names []string) {
 	for _, u := range c.unreadable {
-		if !u.isJunk() && (isInaccessible(u.err) || errors.Is(u.err, format.ErrOtherVersion)) {
+		if !u.isJunk() && isInaccessible(u.err) {
 			names = append(names, u.name)
 		}
 	}
 	return names
 }
 
-// unreadableSince returns the error of an unreadable backup that may have a state of a time or later; nil if there is
-// none. The time is by the clock of the store.
+// unreadableSince returns the error of an unreadable backup, or of a later release's segment, that may have a state of
+// a time or later; nil if there is none. The time is by the clock of the store.
 func (c *Catalog) unreadableSince(since time.Time) error {
 	for _, u := range c.unreadable {
 		if !u.isJunk() && !u.stored.Before(since) {
 			return u.err
 		}
 	}
+	if c.laterSegments != nil && !c.unknownSegment.Modified.Before(since) {
+		return c.laterSegments
+	}
 	return c.unlisted
+}
+
+// laterRelease returns the error of a backup or a segment that only a later release can read; nil if there is none.
+func (c *Catalog) laterRelease() error {
+	for _, u := range c.unreadable {
+		if version.IsUnsupported(u.err) {
+			return u.err
+		}
+	}
+	return c.laterSegments
+}
+
+// withLaterRelease adds to the error for a point that was not found that a later release may find it, if that is so.
+func withLaterRelease(err error, all []*Catalog) error {
+	for _, c := range all {
+		if later := c.laterRelease(); later != nil && !version.IsUnsupported(err) {
+			return fmt.Errorf("%w; not searched: %w", err, later)
+		}
+	}
+	return err
 }
 
 // probeSnapshot reads the first byte of a backup's snapshot. Errors come from Read.
@@ -134,6 +157,9 @@ func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error 
 }
 
 func (c *Catalog) describeUnknownSegment() string {
-	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest of %s: %v",
-		c.Cluster, format.Time(c.unknownSegment.Modified), format.ErrOtherVersion)
+	if c.laterSegments != nil {
+		return c.laterSegments.Error()
+	}
+	return fmt.Sprintf("the archive of cluster %s has objects of an unknown format, the newest of %s",
+		c.Cluster, format.Time(c.unknownSegment.Modified))
 }

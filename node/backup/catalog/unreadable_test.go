@@ -76,8 +76,10 @@ func TestUnreadableManifest(t *testing.T) {
 			f.put(manifest, []byte("written just now"), 0)
 			return f
 		},
-		"layout version 9": func(f fixture, manifest string) fixture {
-			f.put(manifest, []byte(`{"version": 9}`), 0)
+		runLater: func(f fixture, manifest string) fixture {
+			text, err := f.Keys.EncodeManifest(format.Manifest{Version: laterVersion})
+			must(t, err)
+			f.put(manifest, text, 0)
 			return f
 		},
 	} {

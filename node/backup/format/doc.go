@@ -2,13 +2,13 @@
 // and decodes one object at a time, and sends no request to an object store. Package catalog explains how the objects
 // form histories and branches.
 //
-// # Layout (version 3)
+// # Layout
 //
 // A repository is a location of package objectstore. Several clusters can share one:
 //
 //	CLUSTER/backups/NAME.json        Manifest
 //	CLUSTER/data/NAME-RANDOM.db.zst  the snapshot that the manifest names, in etcd's format (package etcdfile)
-//	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.seg
+//	CLUSTER/archive/BRANCH-FIRST-LAST-FROM-UNTIL-FIELDS.vVERSION.seg
 //	                                 a segment of the archive
 //
 // CLUSTER is the cluster ID. Snapshots and segments are compressed with zstd. If they are then encrypted with age,
@@ -41,6 +41,15 @@
 //
 // Segments overlap after a change of leader, and a replay skips what it already has. After a gap only a later backup
 // can be continued. A Mark says which revision was current at a second, and turns a time into a revision.
+//
+// # Versions
+//
+// Each manifest and each segment has the cluster version of its data (package version), and the layout of that version.
+// The release of the writer does not matter: until an upgrade is finalized, the previous release can read every object.
+// A reader accepts all versions from the first one up to its own, also mixed in one archive.
+//
+// To tell the object of a later release from damage, a reader relies on the following, which no version may change:
+// the path of a manifest, its seal, its field clusterVersion, and the directory and the end of a segment's name.
 //
 // # Signatures
 //

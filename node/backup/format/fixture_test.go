@@ -8,6 +8,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 const (
@@ -61,7 +62,7 @@ func (f fixture) historySum(revision int64) (sum uint64) {
 
 // draft returns a segment with the revisions first to last.
 func (f fixture) draft(first, last int64, marks ...Mark) *Draft {
-	d := NewDraft(kv.Revision(first-1), f.historySum(first-1), f.now)
+	d := NewDraft(version.First, kv.Revision(first-1), f.historySum(first-1), f.now)
 	for revision := first; revision <= last; revision++ {
 		must(f.t, d.AddEvent(f.event(revision)))
 	}

@@ -12,10 +12,9 @@ import (
 	"regexp"
 	"slices"
 	"time"
-)
 
-// LayoutVersion is the version of manifests and of what they refer to.
-const LayoutVersion = 3
+	"raftsman.dev/node/version"
+)
 
 // MaxManifestBytes bounds the size of a manifest, and MaxReplaced the number of branches in Replaces.
 const (
@@ -30,7 +29,9 @@ func IsBackupName(name string) bool { return namePattern.MatchString(name) }
 
 // Manifest describes a backup.
 type Manifest struct {
-	Version   int    `json:"version"`
+	// Version is the cluster version of the snapshot. It selects the layout of the manifest and of the data.
+	Version version.Version `json:"clusterVersion"`
+
 	ClusterID string `json:"clusterID"`
 	Name      string `json:"name"`
 	// RequestID tells a repeated attempt from another backup of the same name.
@@ -152,19 +153,24 @@ func (k Keys) EncodeManifest(m Manifest) ([]byte, error) {
 var ErrUntrusted = errors.New("it is not signed by a trusted key")
 
 // DecodeManifest decodes the manifest that is stored for a cluster under a name. The error matches ErrDamaged or
-// ErrUntrusted.
+// ErrUntrusted, or is a version.UnsupportedError.
 func (k Keys) DecodeManifest(text []byte, cluster, name string) (Manifest, error) {
 	fields, sealText, _ := bytes.Cut(text, []byte(sealPrefix))
 	var s seal
 	err := json.Unmarshal(bytes.TrimSuffix(sealText, []byte(sealSuffix)), &s)
 	if err != nil || s.SHA256 != hexSum(fields) {
-		return Manifest{}, otherVersionOrDamaged(text)
+		return Manifest{}, ErrDamaged
 	}
 
-	// Only the sealed fields count.
+	// Only the sealed fields count. So a flipped bit in the version is damage, and not a later release.
+	sealed := slices.Concat(fields, []byte("}"))
+	if err := checkManifestVersion(sealed); err != nil {
+		return Manifest{}, err
+	}
+
 	var m Manifest
-	if err := json.Unmarshal(slices.Concat(fields, []byte("}")), &m); err != nil || m.Version != LayoutVersion {
-		return Manifest{}, otherVersionOrDamaged(text)
+	if err := json.Unmarshal(sealed, &m); err != nil {
+		return Manifest{}, ErrDamaged
 	}
 	if m.ClusterID != cluster || m.Name != name {
 		return Manifest{}, fmt.Errorf("%w: it describes backup %.128q of cluster %.16q",
@@ -196,15 +202,14 @@ func (m Manifest) valid() bool {
 	return complete && dataIsOwn && !slices.ContainsFunc(m.Ancestors, isNoClusterID)
 }
 
-// ErrOtherVersion matches the error for a manifest that another version of Raftsman may be able to read.
-var ErrOtherVersion = errors.New("use the version of Raftsman that wrote it")
-
-// otherVersionOrDamaged returns the error for a manifest that cannot be decoded.
-func otherVersionOrDamaged(text []byte) error {
-	var other struct{ Version int }
-	if err := json.Unmarshal(text, &other); err != nil || other.Version == LayoutVersion || other.Version == 0 {
+// checkManifestVersion decodes only the version, because a later release may have changed any other field.
+func checkManifestVersion(text []byte) error {
+	var m struct{ ClusterVersion version.Version }
+	if err := json.Unmarshal(text, &m); err != nil || m.ClusterVersion == 0 {
 		return ErrDamaged
 	}
-	return fmt.Errorf("%w, or has layout version %d: %w, or restore its snapshot in the directory data as a file",
-		ErrDamaged, other.Version, ErrOtherVersion)
+	if err := version.Supported().Check(m.ClusterVersion); err != nil {
+		return fmt.Errorf("%w, or restore its snapshot in the directory data as a file", err)
+	}
+	return nil
 }

@@ -5,15 +5,16 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
-	"strings"
 	"testing"
+
+	"raftsman.dev/node/version"
 )
 
 // signedManifestText returns a stored manifest of the backup "b", and the keys that verify it.
 func signedManifestText(t testing.TB) (Manifest, []byte, Keys) {
 	public, private := newSigningKey(t)
 	m := Manifest{
-		Version:     LayoutVersion,
+		Version:     version.First,
 		ClusterID:   testCluster,
 		Name:        "b",
 		Position:    PositionAt(7, 1),
@@ -45,6 +46,9 @@ func TestEveryBitOfAManifest(t *testing.T) {
 
 		for _, keys := range []Keys{{}, verifying} {
 			m, err := keys.DecodeManifest(flipped, testCluster, "b")
+			if version.IsUnsupported(err) {
+				t.Fatalf("damage passes for a later release: %s", flipped)
+			}
 			if got, _ := json.Marshal(m); err == nil && !bytes.Equal(got, wantText) {
 				t.Fatalf("accepted %s", flipped)
 			}
@@ -76,9 +80,13 @@ func TestForgedManifest(t *testing.T) {
 	}
 }
 
-func TestManifestOfAnotherVersion(t *testing.T) {
-	_, err := Keys{}.DecodeManifest([]byte(`{"version": 1}`), testCluster, "b")
-	if !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "restore its snapshot") {
+// TestManifestOfALaterRelease: it is not damaged, whatever has become of its other fields.
+func TestManifestOfALaterRelease(t *testing.T) {
+	const fields = `{"revision": ["of another type"], "clusterVersion": "9.1"`
+	text := fields + sealPrefix + `{"sha256": "` + hexSum([]byte(fields)) + `"}` + sealSuffix
+
+	_, err := Keys{}.DecodeManifest([]byte(text), testCluster, "b")
+	if errors.Is(err, ErrDamaged) || !version.IsUnsupported(err) {
 		t.Error(err)
 	}
 }

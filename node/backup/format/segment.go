@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/mvcc"
+	"raftsman.dev/node/version"
 )
 
 const (
@@ -80,8 +81,7 @@ func encodeAuth(s *auth.State) ([]byte, error) {
 func DecodeAuth(encoded []byte) (*auth.State, error) {
 	s, ok := auth.DecodeState(encoded)
 	if !ok {
-		return nil, errors.New("the users and roles in the archive cannot be decoded: " +
-			"use the version of Raftsman that wrote it")
+		return nil, errors.New("the users and roles in the archive cannot be decoded")
 	}
 	return s, nil
 }
@@ -132,9 +132,10 @@ func (c *chainer) digests() []byte {
 
 // Draft is a segment that is not stored yet.
 type Draft struct {
-	start  Position
-	header SegmentHeader
-	chain  chainer
+	version version.Version
+	start   Position
+	header  SegmentHeader
+	chain   chainer
 	// frames are the first events, compressed. events are the others.
 	frames     [][]byte
 	events     bytes.Buffer
@@ -144,12 +145,14 @@ type Draft struct {
 	authBytes   int
 }
 
-// NewDraft returns an empty segment that begins after a revision, at which the store had a history sum.
-func NewDraft(after kv.Revision, historySum uint64, now time.Time) *Draft {
+// NewDraft returns an empty segment that begins after a revision, at which the store had a history sum. v is the
+// cluster version.
+func NewDraft(v version.Version, after kv.Revision, historySum uint64, now time.Time) *Draft {
 	return &Draft{
-		start:  PositionAt(after, historySum),
-		header: SegmentHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
-		chain:  chainer{revision: after, sum: historySum},
+		version: v,
+		start:   PositionAt(after, historySum),
+		header:  SegmentHeader{Cut: now.UTC(), HistorySum: historySum, LeaseTTLs: map[int64]int64{}},
+		chain:   chainer{revision: after, sum: historySum},
 	}
 }
 
@@ -244,6 +247,7 @@ func (k Keys) EncodeSegment(cluster string, branch int, previous *Segment, d *Dr
 	}
 
 	s := Segment{
+		Version:       d.version,
 		Branch:        branch,
 		Start:         d.start,
 		End:           d.chain.position(),
@@ -385,7 +389,7 @@ func readSegmentHeader(in *bufio.Reader) (SegmentHeader, error) {
 
 	var h SegmentHeader
 	if err := json.Unmarshal(line, &h); err != nil || !h.valid() {
-		return SegmentHeader{}, errors.New("its format is unknown: use the version of Raftsman that wrote it")
+		return SegmentHeader{}, errors.New("its header cannot be decoded")
 	}
 	return h, nil
 }

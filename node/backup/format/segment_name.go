@@ -9,9 +9,12 @@ import (
 	"path"
 	"strings"
 	"time"
+
+	"raftsman.dev/node/version"
 )
 
 const (
+	versionPrefix = ".v"
 	segmentSuffix = ".seg"
 	// segmentPrefix is the readable part of a segment's name: branch, first and last revision, and the two times.
 	segmentPrefix = "%d-%016d-%016d-%d-%d-"
@@ -19,6 +22,8 @@ const (
 
 // Segment is an object of the archive, as its name describes it. See the package documentation.
 type Segment struct {
+	// Version is the cluster version when the segment was cut. It selects the layout of the name and of the content.
+	Version version.Version
 	// Branch is the number of the segment's branch.
 	Branch int
 	// Start is the position before its first event, and End the one after its last event.
@@ -103,7 +108,7 @@ func (k Keys) segmentPath(cluster string, s Segment) (string, error) {
 		return "", err
 	}
 
-	suffix := segmentSuffix
+	suffix := versionPrefix + s.Version.String() + segmentSuffix
 	if len(k.Recipients) > 0 {
 		suffix += encryptedSuffix
 	}
@@ -118,23 +123,32 @@ func signedName(cluster, prefix string, fields []byte, suffix string) []byte {
 
 // nameParts are the parts of a segment's name.
 type nameParts struct {
+	version           version.Version
 	prefix, suffix    string
 	fields, signature []byte
 }
 
-// splitName returns the parts of a name. The error is ErrDamaged if it does not name a segment.
+// splitName returns the parts of a name. It returns the errors of ParseSegmentName.
 func splitName(name string) (nameParts, error) {
+	stem, rest, _ := strings.Cut(name, versionPrefix)
+	number, hasSuffix := strings.CutSuffix(strings.TrimSuffix(rest, encryptedSuffix), segmentSuffix)
+	v, err := version.Parse(number)
+	if err != nil || !hasSuffix {
+		return nameParts{}, ErrDamaged
+	}
+	if err := version.Supported().Check(v); err != nil {
+		return nameParts{}, err
+	}
+
 	const numbers = 5
-	stem, extension, _ := strings.Cut(name, ".")
 	words := strings.SplitN(stem, "-", numbers+1)
 	encoded := words[len(words)-1]
-	parts := nameParts{prefix: strings.TrimSuffix(stem, encoded), suffix: "." + extension}
+	parts := nameParts{version: v, prefix: strings.TrimSuffix(stem, encoded), suffix: versionPrefix + rest}
 
 	decoded, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
 	size := binary.Size(packedFields{})
 	hasSize := len(decoded) == size || len(decoded) == size+ed25519.SignatureSize
-	hasSuffix := parts.suffix == segmentSuffix || parts.suffix == segmentSuffix+encryptedSuffix
-	if err != nil || !hasSize || !hasSuffix {
+	if err != nil || !hasSize {
 		return nameParts{}, ErrDamaged
 	}
 
@@ -151,8 +165,8 @@ func (k Keys) TrustsSegment(s Segment) bool {
 	return err == nil && k.trusts(signedSegment, signed, parts.signature)
 }
 
-// ParseSegmentName returns the segment of a cluster that has a name. The error is ErrDamaged for any other object, such
-// as the temporary file of an upload.
+// ParseSegmentName returns the segment of a cluster that has a name. The error is a version.UnsupportedError for a
+// segment of a later release, and ErrDamaged for any other object, such as the temporary file of an upload.
 func ParseSegmentName(cluster, name string) (Segment, error) {
 	parts, err := splitName(name)
 	if err != nil {
@@ -164,6 +178,7 @@ func ParseSegmentName(cluster, name string) (Segment, error) {
 	}
 
 	s := Segment{
+		Version:       parts.version,
 		Start:         Position{Digest: packed.Start},
 		End:           Position{Digest: packed.End},
 		AuthVersion:   packed.AuthVersion,

@@ -53,11 +53,12 @@ func TestLongestSegmentName(t *testing.T) {
 	keys := Keys{Recipients: []string{"any"}, SigningKey: key}
 	last := Position{Revision: 1 << 53}
 	s := Segment{
-		Branch: 1 << 30,
-		Start:  last,
-		End:    last,
-		From:   1 << 36,
-		Until:  1 << 36,
+		Version: 0xff_ff,
+		Branch:  1 << 30,
+		Start:   last,
+		End:     last,
+		From:    1 << 36,
+		Until:   1 << 36,
 	}
 
 	stored, err := keys.segmentPath(testCluster, s)

@@ -15,6 +15,9 @@ var ErrMemberTooOld = errors.New("a member does not support the cluster version"
 // Version returns the cluster version at the store's position in the log.
 func (s *Store) Version() version.Version { return s.published.Load().meta.version }
 
+// Version returns the cluster version of the view's state.
+func (v *View) Version() version.Version { return v.meta.version }
+
 // SupportedVersions returns Options.Versions.
 func (s *Store) SupportedVersions() version.Range { return s.opts.Versions }
 
