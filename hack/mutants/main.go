@@ -108,9 +108,10 @@ var importers = map[string][]string{
 	"node/raft/quorum":      {"node/raft", "node/replication/replica"},
 	"node/raft":             {"node/replication/replica", "node/disk/wal"},
 	"node/disk/wal":         {"node/replication/replica"},
-	"node/store/kv":         {"node/replication/replica"},
+	"node/store/kv":         {"node/compatibility", "node/replication/replica"},
 	"node/store/mvcc":       {"node/store/kv"},
-	"node/store/command":    {"node/store/kv"},
+	"node/store/command":    {"node/compatibility", "node/store/kv"},
+	"node/store/limit":      {"node/compatibility"},
 	"node/store/engine/lsm": {"node/store/kv", "node/replication/replica"},
 
 	"node/server/admission/grpclimit": {"node/server/admission"},

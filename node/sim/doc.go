@@ -17,6 +17,7 @@
 //	logging                     warnings are discarded
 //	metrics                     log and store count, without a clock; nothing reads the counts
 //	metrics/metricstest         none: it is for other tests
+//	compatibility               none: it has only tests
 //	invariants                  not needed: the simulator calls the checks itself
 //	version                     runs: hosts are upgraded and rolled back, and the upgrade is finalized
 //

@@ -1,0 +1,128 @@
+package compatibility
+
+import (
+	"bytes"
+	"crypto/ed25519"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// Each directory of backups.zip has a location, the points to restore, and perhaps keys.
+const (
+	locationDir   = "location"
+	pointsFile    = "points"
+	pointsFormat  = "backup %s revision %d second %d\n"
+	identityFile  = "identity"
+	publicKeyFile = "public-key"
+)
+
+func reportRestores(t *testing.T, r release) string {
+	dir := r.unpack(t, "backups.zip")
+	keys := format.Keys{IdentityFile: filepath.Join(dir, "encrypted", identityFile)}
+	nodetest.NoError(t, keys.ReadPublicKeys(filepath.Join(dir, "encrypted", publicKeyFile)))
+
+	return restorePoints(t, filepath.Join(dir, "plain"), format.Keys{}) +
+		restorePoints(t, filepath.Join(dir, "encrypted"), keys)
+}
+
+func restorePoints(t *testing.T, dir string, keys format.Keys) string {
+	store, err := objectstore.Open(filepath.Join(dir, locationDir))
+	nodetest.NoError(t, err)
+	repository := catalog.Repository{Store: store, Keys: keys}
+
+	var name string
+	var revision, second int64
+	_, err = fmt.Sscanf(string(readFile(t, filepath.Join(dir, pointsFile))), pointsFormat, &name, &revision, &second)
+	nodetest.NoError(t, err)
+
+	describe := func(title string, p catalog.Point) string {
+		into := nodetest.NewMemoryLoader(t)
+		defer into.Store.Close()
+
+		_, err := restore.Into(nodetest.Context(t), repository, into, restore.Request{Point: p, KeepRevision: true})
+		nodetest.NoError(t, err)
+		return fmt.Sprintf("%s, %s:\n%s", filepath.Base(dir), title, describeState(t, into.Store))
+	}
+	return describe("the backup", catalog.Point{Backup: name}) +
+		describe("a revision", catalog.Point{Revision: revision}) +
+		describe("a second", catalog.Point{Time: time.Unix(second, 0)}) +
+		describe("the newest state", catalog.Point{})
+}
+
+// The cluster and the time of what reportWritten writes.
+const (
+	writtenCluster = "00000000000000c1"
+	writtenSecond  = 1_000_000_000
+)
+
+// reportWritten writes a backup and a segment of the recorded store. The release must be able to read them.
+func reportWritten(t *testing.T, r release) string {
+	store, err := kv.Open(filepath.Join(r.unpack(t, "member.zip"), "store"), kv.Options{CacheSlots: 16})
+	nodetest.NoError(t, err)
+	defer store.Close()
+
+	return describeNewBackup(t, store) + describeNewSegment(t, store)
+}
+
+// varyingFields matches the fields of a manifest that are random, or depend on the compressor.
+var varyingFields = regexp.MustCompile(`("(?:data|bytes|sha256|signature)": ?)[^,}]+`)
+
+func describeNewBackup(t *testing.T, store *kv.Store) string {
+	repository := nodetest.NewRepository(t)
+	repository.Keys.SigningKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	repository.Clock = func() time.Time { return time.Unix(writtenSecond, 0) }
+	repository.MustCreate(backup.Request{
+		Source:    backup.StoreSource{Store: store, Cluster: writtenCluster, Member: memberName, SortBytes: 1 << 20},
+		Name:      "b",
+		RequestID: "request",
+		Schedule:  "daily",
+		Program:   "any",
+	})
+
+	manifest := readFile(t, glob(t, repository.Dir, "*/backups/b.json")[0])
+	snapshot, err := zstd.DecodeTo(nil, readFile(t, glob(t, repository.Dir, "*/data/b-*.db.zst")[0]))
+	nodetest.NoError(t, err)
+	return fmt.Sprintf("manifest %ssnapshot %s\n", varyingFields.ReplaceAll(manifest, []byte("$1...")), quote(snapshot))
+}
+
+func describeNewSegment(t *testing.T, store *kv.Store) string {
+	view := store.View()
+	defer view.Close()
+
+	draft := format.NewDraft(view.Version(), view.Compacted(), 1, time.Unix(writtenSecond, 0))
+	nodetest.NoError(t, view.RetainedEvents(view.Compacted(), func(e kv.Event) bool {
+		nodetest.NoError(t, draft.AddEvent(e.KV))
+		return true
+	}))
+	draft.AddLease(kv.Lease{ID: 1, TTL: 60})
+	mark := format.Mark{Time: writtenSecond, Revision: int64(view.Revision()), Repeated: true}
+	nodetest.NoError(t, draft.AddMark(mark, store.Auth()))
+
+	s, object, err := format.Keys{}.EncodeSegment(writtenCluster, 1, nil, draft)
+	nodetest.NoError(t, err)
+
+	const zstdMagic = "\x28\xb5\x2f\xfd"
+	start, _, _ := bytes.Cut(object, []byte(zstdMagic))
+	content, err := zstd.DecodeTo(nil, object[len(start):])
+	nodetest.NoError(t, err)
+	header, events, _ := bytes.Cut(content, []byte("\n"))
+
+	const varying = 33 // characters with the size and the checksum
+	stem, suffix, _ := strings.Cut(s.Path, ".")
+	return fmt.Sprintf("segment %s...%s\n\tstart %x\n\theader %s\n\tevents %s\n",
+		stem[:len(stem)-varying], suffix, start, header, quote(events))
+}

@@ -1,0 +1,218 @@
+package compatibility
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine/memory"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/limit"
+	"raftsman.dev/node/version"
+)
+
+// A log of commands begins with an empty store. Its lines are:
+//
+//	# TEXT        a comment
+//	command DATA  an entry of the term logTerm: hexadecimal, or "zstd:" and base64 if it is long
+//	rows          asks for the rows of the store
+//	(a tab)       the result of the line before
+const (
+	commandPrefix = "command "
+	packedPrefix  = "zstd:"
+	rowsLine      = "rows\n"
+	logTerm       = 5
+)
+
+// replay returns a log with the results of this build in place of those that it has.
+func replay(t *testing.T, v version.Version, log string) string {
+	store := newStore(t)
+	defer store.Close()
+
+	var text strings.Builder
+	for line := range strings.Lines(log) {
+		if strings.HasPrefix(line, "\t") {
+			continue
+		}
+
+		text.WriteString(line)
+		if encoded, ok := parseCommand(t, line); ok {
+			text.WriteString(replayCommand(t, store, encoded))
+		} else if line == rowsLine {
+			text.WriteString(describeRows(t, store))
+		}
+	}
+
+	if store.Version() != v {
+		t.Errorf("the log of version %v ends at version %v", v, store.Version())
+	}
+	return text.String()
+}
+
+// newStore returns an empty store. It sets those options in which members may differ, and on which the rows depend.
+func newStore(t *testing.T) *kv.Store {
+	store, err := kv.Open("store", kv.Options{
+		Engine:                   memory.New(),
+		CacheSlots:               16,
+		SegmentKeys:              4,
+		ValueSeparationThreshold: 512,
+	})
+	nodetest.NoError(t, err)
+	return store
+}
+
+func parseCommand(t *testing.T, line string) (encoded []byte, ok bool) {
+	data, ok := strings.CutPrefix(strings.TrimSpace(line), commandPrefix)
+	if !ok {
+		return nil, false
+	}
+
+	data, isPacked := strings.CutPrefix(data, packedPrefix)
+	if !isPacked {
+		encoded, err := hex.DecodeString(data)
+		nodetest.NoError(t, err)
+		return encoded, true
+	}
+
+	packed, err := base64.StdEncoding.DecodeString(data)
+	nodetest.NoError(t, err)
+	encoded, err = zstd.DecodeTo(nil, packed)
+	nodetest.NoError(t, err)
+	return encoded, true
+}
+
+func replayCommand(t *testing.T, store *kv.Store, encoded []byte) string {
+	c, err := command.Decode(encoded)
+	if err != nil {
+		return "\tmalformed\n" // no member accepts it into its log
+	}
+	if again := c.AppendTo(nil); !bytes.Equal(again, encoded) {
+		return fmt.Sprintf("\tencoded as %.200x\n", again)
+	}
+
+	outcome := shorten(describeResult(t, apply(t, store, encoded)))
+	return fmt.Sprintf("\t%s\n\thash %08x, %d variants decode\n",
+		outcome, store.Applied().StateHash, countVariants(c.Version, encoded))
+}
+
+func apply(t *testing.T, store *kv.Store, encoded []byte) kv.Result {
+	entry := kv.Entry{Index: store.Applied().Index + 1, Term: logTerm, Command: encoded}
+	results, err := store.Apply([]kv.Entry{entry}, 0, nil)
+	nodetest.NoError(t, err)
+	return results[0]
+}
+
+// countVariants changes one byte of a short command at a time, and counts the results that decode. No recorded command
+// has a flag or an operation that is added later. But some variant has it, and the release has rejected that variant.
+func countVariants(v version.Version, encoded []byte) (count int) {
+	if len(encoded) > 48 {
+		return 0
+	}
+
+	for i := len(command.AppendVersion(nil, v)); i < len(encoded); i++ {
+		variant := bytes.Clone(encoded)
+		for bit := range 8 {
+			variant[i] = encoded[i] + 1<<bit
+			if decodes(variant) {
+				count++
+			}
+		}
+	}
+	return count
+}
+
+func decodes(encoded []byte) bool {
+	_, err := command.Decode(encoded)
+	return err == nil
+}
+
+// existingKinds returns the kinds of commands that decode at a version, with a body of only zeros or only ones.
+func existingKinds(v version.Version) (kinds []byte) {
+	open := command.Command{Version: v, Open: true}
+	header := bytes.TrimSuffix(open.AppendTo(nil), []byte{command.KindOpen})
+
+	for kind := range 256 {
+		for size := range 32 {
+			zeros := slices.Concat(header, []byte{byte(kind)}, make([]byte, size))
+			ones := slices.Concat(header, []byte{byte(kind)}, bytes.Repeat([]byte{1}, size))
+			if decodes(zeros) || decodes(ones) {
+				kinds = append(kinds, byte(kind))
+				break
+			}
+		}
+	}
+	return kinds
+}
+
+// reportConstants has the limits that only a very large log would reach. The logs have commands on both sides of all
+// other limits. Once a constant depends on the version, report its value for the release.
+func reportConstants(_ *testing.T, r release) string {
+	constants := map[string]any{
+		"default work":      limit.DefaultWork,
+		"default leases":    limit.DefaultLeases,
+		"most leases":       limit.MaxLeases,
+		"roles of a user":   limit.UserRoles,
+		"kinds of commands": existingKinds(r.version),
+	}
+
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(constants)) {
+		fmt.Fprintf(&text, "%s: %v\n", name, constants[name])
+	}
+	return text.String()
+}
+
+// TestLogsAreComplete: the logs of this release have every kind of command and of operation, and every error.
+func TestLogsAreComplete(t *testing.T) {
+	t.Parallel()
+	r := releaseOf(version.Highest)
+	if !slices.Contains(recordedReleases(t), r) {
+		t.Skip("TestHighestVersionIsRecorded reports that the logs are missing")
+	}
+
+	var logs string
+	for _, name := range r.logs(t) {
+		logs += r.read(t, name)
+	}
+	for name := range rejections {
+		// Nothing is raised to the first version. Too many roles take a thousand commands, see reportConstants.
+		exempt := (name == "member too old" && r.version == version.First) || name == "user roles"
+		if !exempt && !strings.Contains(logs, "rejected: "+name+"\n") {
+			t.Errorf("no command of release %v has the error %q; %s", r.version, name, needsVersion)
+		}
+	}
+
+	var commands []command.Command
+	var operations []command.Op
+	for line := range strings.Lines(logs) {
+		encoded, _ := parseCommand(t, line)
+		if c, err := command.Decode(encoded); err == nil {
+			commands = append(commands, c)
+			operations = append(operations, c.Txn.Success...)
+		}
+	}
+	for _, field := range slices.Concat(unusedFields(commands), unusedFields(operations)) {
+		t.Errorf("no command of release %v has the field %s; %s", r.version, field, needsVersion)
+	}
+}
+
+// unusedFields returns the names of the exported fields that are zero in all structs.
+func unusedFields[T any](structs []T) (names []string) {
+	for field := range reflect.TypeFor[T]().Fields() {
+		uses := func(s T) bool { return !reflect.ValueOf(s).FieldByIndex(field.Index).IsZero() }
+		if field.IsExported() && !slices.ContainsFunc(structs, uses) {
+			names = append(names, field.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,119 @@
+package compatibility
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// The name of the recorded member, and the password of its user root.
+const (
+	memberName   = "a"
+	rootPassword = "recorded"
+)
+
+// reportMember starts a member on the recorded directory, as after an upgrade that is not finalized.
+func reportMember(t *testing.T, r release) string {
+	repository := nodetest.NewRepository(t)
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig(memberName)
+	cfg.DataDir = r.unpack(t, "member.zip")
+	cfg.Moved = true
+	cfg.Archive = archive.Config{Location: repository.Dir, Interval: time.Second}
+
+	var text strings.Builder
+	index, revision, err := kv.Inspect(filepath.Join(cfg.DataDir, "store"))
+	nodetest.NoError(t, err)
+	fmt.Fprintf(&text, "flushed: entry %d, revision %d\n", index, revision)
+
+	m := cluster.Start(cfg)
+	cluster.AwaitReady(memberName)
+	nodetest.NoError(t, m.Runner.Barrier(nodetest.Context(t)))
+	fmt.Fprintf(&text, "member %016x of cluster %016x\n", uint64(m.Identity.Member), uint64(m.Identity.Cluster))
+	text.WriteString(describeState(t, m.Disk.Store))
+	text.WriteString(describeHistory(t, m.Disk.Store))
+
+	login := &pb.AuthenticateRequest{Name: "root", Password: rootPassword}
+	nodetest.Expect(t, nil)(pb.NewAuthClient(cluster.Dial(memberName)).Authenticate(nodetest.Context(t), login))
+
+	// The value is larger than the recorded segment of the log, so this build begins a new one.
+	propose(t, m, txn(put("new", noise(2*recordedSegmentBytes))))
+	awaitArchived(t, cluster)
+	source := cluster.BackupSource()
+	source.User = login.Name
+	source.Password = login.Password
+	manifest := repository.MustCreate(backup.Request{Name: "new", Source: source})
+	cluster.Stop(memberName)
+
+	segment, err := format.ParseSegmentName("", filepath.Base(glob(t, repository.Dir, "*/archive/*.seg")[0]))
+	nodetest.NoError(t, err)
+	fmt.Fprintf(&text, "written:\n\tbackup %v\n\tarchive %v\n", manifest.Version, segment.Version)
+	text.WriteString(describeFormats(t, cfg.DataDir))
+	return text.String()
+}
+
+// propose applies commands as root. They must succeed.
+func propose(t *testing.T, m *nodetest.Member, commands ...command.Command) {
+	t.Helper()
+	for _, c := range commands {
+		c.Caller.Name = "root"
+		result, err := m.Runner.Propose(nodetest.Context(t), c)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, result.Err)
+	}
+}
+
+// awaitArchived waits until the present state can be restored. It returns a second at which the cluster had it.
+func awaitArchived(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
+	now := time.Now()
+	nodetest.Eventually(t, "the archive", func() error {
+		status := cluster.Status(memberName).Archive
+		if status == nil || status.NeedsBackup || !status.Until.After(now) {
+			return fmt.Errorf("its status is %+v", status)
+		}
+		second = status.Until
+		return nil
+	})
+	return second
+}
+
+func describeHistory(t *testing.T, store *kv.Store) string {
+	view := store.View()
+	defer view.Close()
+
+	var text strings.Builder
+	fmt.Fprintf(&text, "history from revision %d, sum %016x\n", view.Compacted(), view.HistorySum())
+	nodetest.NoError(t, view.Events(view.Compacted(), func(e kv.Event) bool {
+		fmt.Fprintf(&text, "\t%s\n", describeKeys(e.KV))
+		return true
+	}))
+	return text.String()
+}
+
+// describeFormats returns the version numbers in the files of a data directory.
+func describeFormats(t *testing.T, dir string) string {
+	const magicBytes = 8
+	segments := glob(t, dir, "log/*.log")
+	marker := glob(t, dir, "store/*/marker.format-version.*")[0]
+
+	store, err := kv.Open(filepath.Join(dir, "store"), kv.Options{CacheSlots: 16})
+	nodetest.NoError(t, err)
+	defer store.Close()
+
+	return fmt.Sprintf("\tidentity %q\n\tlog %q\n\tstore %v\n\tPebble %s\n",
+		readFile(t, filepath.Join(dir, "identity"))[:magicBytes],
+		readFile(t, segments[len(segments)-1])[:magicBytes],
+		store.Version(),
+		strings.TrimPrefix(filepath.Ext(marker), "."))
+}

@@ -1,0 +1,116 @@
+package compatibility
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/klauspost/compress/s2"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/limit"
+)
+
+func (s *script) work() {
+	fill := txn(put("a", "1"), put("b", filler(100_000)), put("c", "3"), put(filler(1000), ""))
+	s.add("keys with a history", fill, txn(put("d", ""), put("e", "")), txn(remove("d", "")), compact(4),
+		txn(remove("e", "")), fill)
+
+	work := &s.limits.Work
+	all := getWith("a", "z", command.RangeRequest{CountOnly: true})
+	past := command.RangeRequest{Revision: 4, KeysOnly: true}
+	byValue := command.RangeRequest{Target: command.SortByValue, Order: command.SortAscend, Limit: 1}
+	for _, s.limits.FreePass = range []bool{false, true} {
+		s.addAtLimit("work of a scan", work, txn(all))
+		s.addAtLimit("work of four passes", work, txn(all, all, all, all))
+		s.addAtLimit("work of a scan of the past", work, txn(getWith("a", "z", past)))
+		s.addAtLimit("work of single keys of the past", work, txn(all, all, getWith("d", "", past)))
+		s.addAtLimit("work of sorting by value", work, txn(getWith("a", "z", byValue)))
+		s.addAtLimit("work of a compare", work, when(command.Compare{Key: []byte("b"), Target: command.CompareValue}))
+		s.addAtLimit("work of a kept value", work, txn(keep("b")))
+		s.addAtLimit("work of deletions", work, txn(remove("b", "c"), remove("a", "z")))
+		s.add("fill again", fill)
+	}
+	s.limits = command.Limits{}
+
+	size := &s.limits.ResponseBytes
+	last := command.RangeRequest{Order: command.SortDescend, Limit: 1}
+	s.addAtLimit("size of a range", size, txn(get("a", "z")))
+	s.addAtLimit("size of keys only", size, txn(getWith("a", "z", past)))
+	s.addAtLimit("size with a large value that is dropped again", size, txn(getWith("a", "d", last)))
+	s.addAtLimit("size while sorting by value", size, txn(getWith("b", "d", byValue)))
+	s.addAtLimit("size of previous versions", size, txn(putWith("a", command.PutRequest{PrevKV: true}), take("b", "z")))
+}
+
+func (s *script) sizes() {
+	// Package command does not export these limits.
+	const (
+		maxNesting   = 256
+		maxListed    = 1 << 16
+		maxExpansion = 16
+	)
+
+	s.add("values to keep", txn(put("a", "1"), put("b0", ""), put("b1", "1"), put("c", filler(limit.KeptBytes))))
+	for beyond, where := range []string{" at the limit", " beyond the limit"} {
+		bound := filler(limit.BoundBytes + beyond)
+		s.add("a key"+where, txn(put(filler(limit.KeyBytes+beyond), "")))
+		s.add("a bound"+where, txn(get("x", bound)), txn(remove(bound, "")), when(command.Compare{Key: []byte(bound)}))
+		s.add("kept values"+where, txn(keep("a"), keep(fmt.Sprint("b", beyond)), keep("c")))
+		s.add("a list"+where, revoke(make([]int64, maxListed+beyond)...))
+
+		many := txn(get("a", ""))
+		many.Txn.Failure = slices.Repeat([]command.Op{get("a", "")}, limit.Operations-1+beyond)
+		s.add("operations"+where, many)
+
+		deep := txn()
+		for range maxNesting + beyond {
+			deep = txn(nested(deep))
+		}
+		s.add("nesting"+where, deep)
+
+		fmt.Fprintf(&s.text, "# the expansion of a compressed value%s\n", where)
+		s.addEncoded(s.encodeExpanding(maxExpansion, beyond))
+	}
+}
+
+// encodeExpanding returns a put whose value is a multiple of its compressed size, and some bytes more.
+func (s *script) encodeExpanding(factor, more int) []byte {
+	const key, flagCompressed = "expanding", 8
+	for size := range 10_000 {
+		value := noise(64) + filler(size)
+		block := s2.Encode(nil, []byte(value))
+		if len(value) == factor*len(block)+more {
+			encoded := s.encode(txn(put(key, string(block))))
+			encoded[bytes.Index(encoded, []byte(key))-2] = flagCompressed // before the length of the key
+			return encoded
+		}
+	}
+	s.t.Fatal("no value has that expansion")
+	return nil
+}
+
+func (s *script) userLimits() {
+	s.add("a role", change(auth.AddRole, "", "r"))
+	for beyond, where := range []string{" at the limit", " beyond the limit"} {
+		name := filler(limit.NameBytes + beyond)
+		s.add("names and a hash"+where, change(auth.AddUser, name, ""), change(auth.AddRole, "", name),
+			password(auth.AddUser, fmt.Sprint("u", beyond), name))
+		s.add("a permission"+where, permit("r", auth.Read, "a", filler(limit.BoundBytes+beyond)))
+	}
+
+	tooLarge := sort.Search(limit.AuthBytes, func(size int) bool { return !s.accepts(manageBytes(size)) })
+	s.add("all users and roles beyond the limit, and at it", manageBytes(tooLarge), manageBytes(tooLarge-1))
+}
+
+// manageBytes returns a change that adds permissions whose keys have that many bytes more than the shortest ones.
+func manageBytes(size int) command.Command {
+	const each = 8000
+	role := auth.Role{Name: "m:a"}
+	for i := 0; i*each < size; i++ {
+		key := fmt.Sprintf("%03d", i) + filler(min(each, size-i*each))
+		role.Permissions = append(role.Permissions, auth.Permission{Access: auth.Read, Key: key})
+	}
+	return manage(auth.Managed{Roles: []auth.Role{role}})
+}

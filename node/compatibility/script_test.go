@@ -1,0 +1,225 @@
+package compatibility
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"sort"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/version"
+)
+
+// scripts has the function that writes each log of a new release.
+var scripts = map[string]func(*script){
+	"keys":        (*script).keys,
+	"reads":       (*script).reads,
+	"leases":      (*script).leases,
+	"alarms":      (*script).alarms,
+	"duplicates":  (*script).duplicates,
+	"users":       (*script).users,
+	"permissions": (*script).permissions,
+	"work":        (*script).work,
+	"sizes":       (*script).sizes,
+	"user-limits": (*script).userLimits,
+}
+
+// script writes a log of commands without their results.
+type script struct {
+	t       *testing.T
+	text    strings.Builder
+	encoded [][]byte
+	// caller and limits apply to the next commands.
+	caller auth.Caller
+	limits command.Limits
+}
+
+// newScript begins a log in which the cluster has the version of this release.
+func newScript(t *testing.T) *script {
+	s := &script{t: t}
+	s.add("raise the version beyond a member, unless it is the first one", versions(version.First, true))
+	s.add("raise the version", versions(version.Highest, true))
+	s.add("open the cluster", command.Command{Open: true})
+	return s
+}
+
+func (s *script) add(title string, commands ...command.Command) {
+	fmt.Fprintf(&s.text, "# %s\n", title)
+	for _, c := range commands {
+		c.Caller = s.caller
+		c.Limits = s.limits
+		fmt.Fprintf(&s.text, "# %.300s\n", describeValue(reflect.ValueOf(c)))
+		s.addEncoded(s.encode(c))
+	}
+	s.text.WriteString("\n")
+}
+
+// encode gives a command the version of this release and the next ID, unless it has its own.
+func (s *script) encode(c command.Command) []byte {
+	c.Version = cmp.Or(c.Version, version.Highest)
+	c.ID = cmp.Or(c.ID, command.ID{Origin: 1, Boot: 2, Seq: s.nextIndex()})
+	return c.AppendTo(nil)
+}
+
+func (s *script) nextIndex() uint64 { return uint64(len(s.encoded) + 1) }
+
+func (s *script) addEncoded(encoded []byte) {
+	data := hex.EncodeToString(encoded)
+	if len(encoded) > 200 {
+		data = packedPrefix + base64.StdEncoding.EncodeToString(zstd.EncodeTo(nil, encoded))
+	}
+	fmt.Fprintln(&s.text, commandPrefix+data)
+	s.encoded = append(s.encoded, encoded)
+}
+
+// addAtLimit adds a command twice: with a limit that is too low by one, and with the lowest one that is enough. So a
+// build that counts more or less has another result. limit points into s.limits.
+func (s *script) addAtLimit(title string, limit *int, c command.Command) {
+	const most = 1 << 20
+	tooLow := sort.Search(most, func(n int) bool {
+		*limit = n + 1
+		return s.accepts(c)
+	})
+	if tooLow == 0 || tooLow == most {
+		s.t.Fatalf("%s: the limit makes no difference", title)
+	}
+
+	*limit = tooLow
+	s.add(title+": a limit that is too low by one", c)
+	*limit = tooLow + 1
+	s.add(title+": the lowest limit that is enough", c)
+	*limit = 0
+}
+
+// accepts reports whether a command would succeed as the next one.
+func (s *script) accepts(c command.Command) bool {
+	store := newStore(s.t)
+	defer store.Close()
+	for _, encoded := range s.encoded {
+		apply(s.t, store, encoded)
+	}
+
+	c.Caller = s.caller
+	c.Limits = s.limits
+	return apply(s.t, store, s.encode(c)).Err == nil
+}
+
+// rows asks for the rows. Large values must be noise or compressed in their commands, so that the store compresses
+// none.
+func (s *script) rows() { s.text.WriteString(rowsLine) }
+
+// describeValue prints a command for the reader of a log, without the fields that are zero.
+func describeValue(v reflect.Value) string {
+	var parts []string
+	switch v.Kind() {
+	case reflect.Pointer:
+		return describeValue(v.Elem())
+	case reflect.String:
+		return quote([]byte(v.String()))
+	case reflect.Struct:
+		for field, value := range v.Fields() {
+			if !value.IsZero() {
+				parts = append(parts, field.Name+":"+describeValue(value))
+			}
+		}
+		return "{" + strings.Join(parts, " ") + "}"
+	case reflect.Slice:
+		if v.Type() == reflect.TypeFor[[]byte]() {
+			return quote(v.Bytes())
+		}
+		if v.Len() > 8 {
+			return fmt.Sprintf("[%s and %d more]", describeValue(v.Index(0)), v.Len()-1)
+		}
+		for _, element := range v.Seq2() {
+			parts = append(parts, describeValue(element))
+		}
+		return fmt.Sprint(parts)
+	}
+	return fmt.Sprint(v)
+}
+
+// noise returns a value that cannot be compressed.
+func noise(size int) string {
+	value := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it never fails
+	return string(value)
+}
+
+func filler(size int) string { return strings.Repeat("x", size) }
+
+func versions(highest version.Version, raise bool) command.Command {
+	member := command.MemberVersions{Member: 1, Supported: version.Range{Lowest: version.First, Highest: highest}}
+	return command.Command{Versions: &command.VersionChange{Members: []command.MemberVersions{member}, Raise: raise}}
+}
+
+func txn(ops ...command.Op) command.Command { return command.Command{Txn: command.Txn{Success: ops}} }
+
+func when(compare command.Compare, ops ...command.Op) command.Command {
+	return command.Command{Txn: command.Txn{Compares: []command.Compare{compare}, Success: ops}}
+}
+
+func nested(c command.Command) command.Op { return command.Op{Txn: &c.Txn} }
+
+func put(key, value string) command.Op { return putWith(key, command.PutRequest{Value: []byte(value)}) }
+
+func attach(key string, lease int64) command.Op {
+	return putWith(key, command.PutRequest{Lease: lease})
+}
+
+func keep(key string) command.Op { return putWith(key, command.PutRequest{IgnoreValue: true}) }
+
+func putWith(key string, p command.PutRequest) command.Op {
+	p.Key = []byte(key)
+	return command.Op{Put: &p}
+}
+
+func get(key, end string) command.Op { return getWith(key, end, command.RangeRequest{}) }
+
+func getWith(key, end string, r command.RangeRequest) command.Op {
+	r.Key = []byte(key)
+	r.End = []byte(end)
+	return command.Op{Range: &r}
+}
+
+func remove(key, end string) command.Op {
+	return command.Op{Delete: &command.DeleteRequest{Key: []byte(key), End: []byte(end)}}
+}
+
+// take is remove, and returns the deleted keys.
+func take(key, end string) command.Op {
+	op := remove(key, end)
+	op.Delete.PrevKV = true
+	return op
+}
+
+func compact(revision command.Revision) command.Command {
+	return command.Command{Compact: &command.Compaction{Revision: revision}}
+}
+
+func grant(lease, ttl int64) command.Command {
+	return command.Command{Grant: &command.Lease{ID: lease, TTL: ttl}}
+}
+
+func revoke(leases ...int64) command.Command { return expire(0, 0, leases...) }
+
+func expire(term, applied uint64, leases ...int64) command.Command {
+	return command.Command{Revoke: &command.Revocation{Term: term, AppliedIndex: applied, Leases: leases}}
+}
+
+func checkpoint(term, applied uint64, lease int64) command.Command {
+	leases := []command.Lease{{ID: lease, RemainingTTL: 7}}
+	return command.Command{Checkpoint: &command.Checkpoint{Term: term, AppliedIndex: applied, Leases: leases}}
+}
+
+func alarm(member uint64, kind command.AlarmType, active bool) command.Command {
+	change := command.AlarmChange{Alarm: command.Alarm{Member: member, Type: kind}, Active: active}
+	return command.Command{Alarm: &change}
+}
