@@ -80,5 +80,6 @@ func (w *World) completeUpgrade() {
 		if w.finalizing && !h.upgraded {
 			h.restartAs(true)
 		}
+		h.restart() // its last start may have been refused
 	}
 }
