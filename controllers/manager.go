@@ -106,7 +106,9 @@ type Options struct {
 	Memory int64
 	// budget is shared by all caches. NewManager sets it.
 	budget *tenancy.Budget
-	Log    logr.Logger
+	// rollouts is shared by all namespaces. newNamespaces sets it.
+	rollouts *cluster.RolloutQueue
+	Log      logr.Logger
 }
 
 // Validate returns an error for invalid settings. It names the flag to change.
@@ -268,9 +270,10 @@ func setUp(
 			Defaults:     defaults,
 			NewClusterID: newClusterID,
 		},
-		Events: m.GetEventRecorder("raftsman-operator"),
-		Steps:  steps,
-		Poll:   o.Poll,
+		Events:   m.GetEventRecorder("raftsman-operator"),
+		Rollouts: o.rollouts,
+		Steps:    steps,
+		Poll:     o.Poll,
 	}
 
 	if err := watchClusters(m, cached, r, o.Concurrency); err != nil {

@@ -20,6 +20,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/backup"
+	"raftsman.dev/controllers/cluster"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/watchcache"
 )
@@ -60,7 +61,30 @@ func newNamespaces(config *rest.Config, m manager.Manager, o Options) *namespace
 	for _, ns := range o.WatchNamespaces {
 		n.state[ns] = namespaceState{err: errNotTried}
 	}
+
+	n.options.rollouts = &cluster.RolloutQueue{
+		Image: o.MemberImage,
+		Live:  m.GetAPIReader(),
+		Visit: func(ctx context.Context, visit func(*api.RaftCluster)) error {
+			return n.visitLive(ctx, o.WatchNamespaces, visit)
+		},
+	}
 	return n
+}
+
+// visitLive reads the outlines of the RaftClusters of some namespaces from the API server. It skips the namespaces that
+// the operator may not read.
+func (n *namespaces) visitLive(ctx context.Context, names []string, visit func(*api.RaftCluster)) error {
+	for _, ns := range names {
+		live, err := n.newCache(ns, &api.RaftCluster{})
+		if err == nil {
+			err = watchcache.VisitOutlines(ctx, live, &api.RaftCluster{}, visit)
+		}
+		if err != nil && !apierrors.IsForbidden(err) {
+			return err
+		}
+	}
+	return nil
 }
 
 // add registers every namespace with the outer manager, which runs them once this operator is elected.
@@ -175,13 +199,8 @@ func (n *namespaces) check(ctx context.Context, ns string, cached *watchcache.Ca
 // markUnwatched writes into the status of a namespace's RaftClusters that it is out of date, and why. If the operator
 // may not access RaftClusters either, only its log and metrics report the namespace.
 func (n *namespaces) markUnwatched(ctx context.Context, ns string, cause error) {
-	live, err := n.newCache(ns, &api.RaftCluster{})
-	if err != nil {
-		return // run reports it
-	}
-
 	// After an error the log and the metrics remain.
-	_ = watchcache.VisitOutlines(ctx, live, &api.RaftCluster{}, func(c *api.RaftCluster) {
+	_ = n.visitLive(ctx, []string{ns}, func(c *api.RaftCluster) {
 		if !plan.DescribeUnwatched(&c.Status, cause, time.Now()) {
 			return
 		}

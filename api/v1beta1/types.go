@@ -23,6 +23,7 @@ import (
 // +kubebuilder:printcolumn:name=Available,type=string,JSONPath=`.status.conditions[?(@.type=="Available")].status`
 // +kubebuilder:printcolumn:name=Reason,type=string,JSONPath=`.status.reason`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
+// +kubebuilder:printcolumn:name=ClusterVersion,type=string,JSONPath=`.status.clusterVersion`,priority=1
 // +kubebuilder:printcolumn:name=ClusterID,type=string,JSONPath=`.status.clusterID`,priority=1
 // +kubebuilder:printcolumn:name=Learners,type=integer,JSONPath=`.status.learners`,priority=1
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
@@ -81,12 +82,17 @@ type RaftClusterSpec struct {
 	AllowEvenReplicas bool `json:"allowEvenReplicas,omitempty"`
 
 	// Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
-	// members. If an image is set, the members keep it until it is changed here. If the image tag is a version, an
-	// upgrade that skips a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is
-	// replaced.
+	// members, one cluster after the other. If an image is set, the members keep it until it is changed here. If the
+	// image tag is a version, it must have the cluster version or the next minor version. Any other is rejected
+	// (UnsupportedUpgradePath) before any Pod is replaced.
 	// +optional
 	// +kubebuilder:validation:MaxLength=512
 	Image string `json:"image,omitempty"`
+
+	// AutoFinalize says when an upgrade to a new minor version is finalized, by default after a day. Until then the
+	// members behave like the previous version, and can go back to it.
+	// +optional
+	AutoFinalize AutoFinalizeSpec `json:"autoFinalize,omitzero"`
 
 	// Storage configures the volume of each member.
 	// +optional
@@ -352,8 +358,8 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-// operation, restore, requestedRestore, recovery, abandonedClusterIDs and the condition Initialized as persisted state.
-// It computes all other fields from scratch.
+// operation, restore, requestedRestore, recovery, abandonedClusterIDs, version, clusterVersion, upgrade, image, rollout
+// and the condition Initialized as persisted state. It computes all other fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to.
 	// +optional
@@ -394,6 +400,19 @@ type RaftClusterStatus struct {
 	// Version that all members run. It keeps its value while they run different versions, or none answers.
 	// +optional
 	Version string `json:"version,omitempty"`
+	// ClusterVersion is the minor version whose rules and formats the members use, such as 0.2. No earlier release can
+	// run the cluster. It is behind version until an upgrade is finalized.
+	// +optional
+	ClusterVersion string `json:"clusterVersion,omitempty"`
+	// Upgrade is set from when all members run a new minor version until the upgrade is finalized.
+	// +optional
+	Upgrade *UpgradeStatus `json:"upgrade,omitempty"`
+	// Image is the last image with which all members were healthy. Backups run it.
+	// +optional
+	Image string `json:"image,omitempty"`
+	// Rollout is set while a cluster without spec.image changes to a new image of the operator.
+	// +optional
+	Rollout *RolloutStatus `json:"rollout,omitempty"`
 	// TLS is the state of encryption and certificates.
 	// +optional
 	TLS TLSStatus `json:"tls,omitzero"`

@@ -54,6 +54,10 @@ const (
 	ReasonInvalidSpec = "InvalidSpec"
 	// ReasonUnsupportedUpgradePath means that the members cannot change directly to the version of the image.
 	ReasonUnsupportedUpgradePath = "UnsupportedUpgradePath"
+	// ReasonUpgradeQueued means that a healthy cluster gets the operator's new image after another cluster.
+	ReasonUpgradeQueued = "UpgradeQueued"
+	// ReasonFinalizingUpgrade means that the cluster version is being raised.
+	ReasonFinalizingUpgrade = "FinalizingUpgrade"
 	// ReasonApplyingObjects means that the operator updates Services, the PodDisruptionBudget or the StatefulSet.
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
@@ -160,6 +164,7 @@ const (
 	EventScaleDown              = "ScaleDown"
 	EventRollingUpdateStarted   = "RollingUpdateStarted"
 	EventRollingUpdateCompleted = "RollingUpdateCompleted"
+	EventUpgradeFinalized       = "UpgradeFinalized"
 	EventQuorumLost             = "QuorumLost"
 	EventQuorumRestored         = "QuorumRestored"
 	EventVolumeExpanded         = "VolumeExpanded"
@@ -215,6 +220,9 @@ const (
 	// AnnotationReplaceMember on a RaftCluster is the ID of a member to replace. The replacement gets a new ID and a
 	// new volume, which may be on another node. Once the member is replaced, the annotation is ignored.
 	AnnotationReplaceMember = "raftsman.dev/replace-member"
+	// AnnotationFinalizeUpgrade on a RaftCluster is a cluster version, such as 0.3. The upgrade to it is finalized as
+	// soon as all members run it and are healthy. Upgrades to other versions are not affected.
+	AnnotationFinalizeUpgrade = "raftsman.dev/finalize-upgrade"
 	// AnnotationCreationRetriedAt on a StatefulSet is the time at which the operator last triggered another attempt
 	// to create a Pod.
 	AnnotationCreationRetriedAt = "raftsman.dev/creation-retried-at"

@@ -30,6 +30,7 @@ type Reconciler struct {
 	Observer observe.Observer
 	Actor    act.Actor
 	Events   events.EventRecorder
+	Rollouts *RolloutQueue
 	// Steps is called with every planned step.
 	Steps func(plan.Step)
 	// Poll is the interval between status requests to the members while no operation is in progress.
@@ -53,6 +54,10 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	}
 	if err != nil {
 		return ctrl.Result{}, err
+	}
+
+	if observed.Seen.IsQueued(observed.Want) {
+		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
 
 	nextSync := r.syncSecrets(ctx, observed)
@@ -102,7 +107,14 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
-	if err := actor.Perform(ctx, observed.Cluster, step); err != nil {
+
+	var err error
+	if patch, _ := step.Action.(plan.PatchStatus); patch.Rollout != nil {
+		err = r.Rollouts.start(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
+	} else {
+		err = actor.Perform(ctx, observed.Cluster, step)
+	}
+	if err != nil {
 		return err
 	}
 

@@ -164,8 +164,8 @@ func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 
 	head := strings.Fields(lines[0])
 	if !slices.Equal(head, []string{
-		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERID", "LEARNERS",
-		"UPDATED",
+		"NAME", "DESIRED", "READY", "LEADER", "VERSION", "AVAILABLE", "REASON", "AGE", "CLUSTERVERSION", "CLUSTERID",
+		"LEARNERS", "UPDATED",
 	}) {
 		t.Errorf("columns: %v", head)
 	}
@@ -173,7 +173,8 @@ func (c *cluster) checkColumns(t *testing.T, got *api.RaftCluster) {
 	row := strings.Fields(lines[1])
 	row[7] = ""
 	if !slices.Equal(row, []string{
-		"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", got.Status.ClusterID, "0", "3",
+		"demo", "3", "3", got.Status.Leader, "0.2.0", "True", "QuorumHealthy", "", "0.2", got.Status.ClusterID,
+		"0", "3",
 	}) {
 		t.Errorf("row: %v", row)
 	}

@@ -3,10 +3,12 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"raftsman.dev/api/admin"
 )
@@ -33,6 +35,8 @@ type group struct {
 	term      uint64
 	commit    uint64
 	open      bool
+	// version is the cluster version.
+	version string
 	// access are the users. With refusesAccess they cannot be changed.
 	access        admin.Access
 	refusesAccess bool
@@ -168,6 +172,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 		MemberID: m.disk.member,
 		Name:     m.name,
 		Version:  m.version,
+		Supports: admin.VersionRange{Highest: m.minorVersion()},
 		Boot:     m.boot,
 		State:    admin.StateUnjoined,
 		Disk:     m.disk.space,
@@ -210,6 +215,7 @@ func (m *member) Status(_ context.Context, options admin.StatusOptions) (admin.S
 	s.Term = g.term
 	s.Commit = g.commit
 	s.Open = g.open
+	s.ClusterVersion = g.version
 	s.Alarms = g.alarms
 	s.Ready = m.servesClients()
 	s.Leader = g.leader
@@ -437,6 +443,25 @@ func (m *member) Open(_ context.Context, r admin.OpenRequest) error {
 	if err != nil {
 		return err
 	}
+	g.version = cmp.Or(g.version, m.minorVersion())
 	g.open = true
 	return nil
+}
+
+// Finalize raises the cluster version.
+func (m *member) Finalize(_ context.Context, r admin.FinalizeRequest) error {
+	m.w.mu.Lock()
+	defer m.w.mu.Unlock()
+
+	g, err := m.ledGroup(r.ClusterID)
+	if err != nil {
+		return err
+	}
+	g.version = r.Version
+	return nil
+}
+
+// minorVersion returns 0.2 for the image tag 0.2.0.
+func (m *member) minorVersion() string {
+	return m.version[:max(strings.LastIndex(m.version, "."), 0)]
 }

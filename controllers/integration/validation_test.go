@@ -30,6 +30,7 @@ func refusals() []refusal {
 		{"too many", "", "{replicas: 17}", "should be less than or equal to 15"},
 		{"small maxSize", "", "{storage: {size: 2Gi, maxSize: 1Gi}}", "storage.maxSize must be at least storage.size"},
 		{"hasty replacement", "", "{replaceAfterNodeLoss: 5s}", "replaceAfterNodeLoss must be a duration between"},
+		{"hasty finalization", "", "{autoFinalize: {after: 0s}}", "autoFinalize.after must be a duration between"},
 		{"days", "", "{replaceAfterNodeLoss: 1d}", "write 24h for a day"},
 		{"a size without a unit", "", "{storage: {size: 8}}", "write for example 8Gi"},
 		{"a size in GB", "", "{storage: {size: 8GB}}", "write for example 8Gi"},

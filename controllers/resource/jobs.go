@@ -229,6 +229,9 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	j.OwnerReferences = []metav1.OwnerReference{Controller(b, api.KindBackup)}
 	j.Annotations[api.AnnotationPublicKey] = string(c.Status.Signing.PublicKey)
 	pod := &j.Spec.Template.Spec
+
+	// The image of the spec may be refused, queued or broken. This one is known to support the cluster version.
+	pod.Containers[0].Image = cmp.Or(c.Status.Image, Image(c, d))
 	if own := b.Spec.Resources; len(own.Requests)+len(own.Limits)+len(own.Claims) > 0 {
 		pod.Containers[0].Resources = own
 	}

@@ -55,6 +55,17 @@ func TestResourcesOfBackupWin(t *testing.T) {
 	}
 }
 
+func TestBackupIgnoresRefusedImage(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Spec.Image, c.Status.Image = "raftsman:0.2.0", "raftsman:0.3.0"
+	b := &api.RaftBackup{Spec: api.RaftBackupSpec{Target: &c.Spec.Backup.Target}}
+
+	got := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec.Containers[0].Image
+	if got != c.Status.Image {
+		t.Errorf("the backup runs %s, and the members %s", got, c.Status.Image)
+	}
+}
+
 // TestRestoreAvoidsWhatMembersAvoid checks that a restore does not bind a new volume where its member cannot run.
 func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")

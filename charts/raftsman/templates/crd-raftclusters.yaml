@@ -54,6 +54,10 @@ spec:
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
+    - jsonPath: .status.clusterVersion
+      name: ClusterVersion
+      priority: 1
+      type: string
     - jsonPath: .status.clusterID
       name: ClusterID
       priority: 1
@@ -280,6 +284,31 @@ spec:
                 - message: 'autoCompaction is not enabled: remove its retention and
                     revisions, or enable it'
                   rule: self.enabled || !(has(self.retention) || has(self.revisions))
+              autoFinalize:
+                description: |-
+                  AutoFinalize says when an upgrade to a new minor version is finalized, by default after a day. Until then the
+                  members behave like the previous version, and can go back to it.
+                properties:
+                  after:
+                    description: |-
+                      After is how long all members must have been healthy with the new release. Empty means 24h. The time begins again
+                      after a member has crashed, and after an interruption of more than 10 minutes.
+                    maxLength: 32
+                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                    type: string
+                    x-kubernetes-validations:
+                    - message: autoFinalize.after must be a duration between 30s and
+                        2160h
+                      rule: duration(self) >= duration('30s') && duration(self) <=
+                        duration('2160h')
+                    - message: 'a duration has the units ms, s, m and h: write 24h
+                        for a day'
+                      rule: '!self.contains(''d'')'
+                  enabled:
+                    description: Enabled is true by default. With false, only kubectl
+                      raft finalize-upgrade finalizes an upgrade.
+                    type: boolean
+                type: object
               backup:
                 description: |-
                   Backup says where and how the cluster's data is backed up. The members archive their changes there, and
@@ -818,9 +847,9 @@ spec:
               image:
                 description: |-
                   Image of the members. Empty means the operator's own image: an upgrade of the operator then also upgrades the
-                  members. If an image is set, the members keep it until it is changed here. If the image tag is a version, an
-                  upgrade that skips a minor version and a downgrade are rejected (UnsupportedUpgradePath) before any Pod is
-                  replaced.
+                  members, one cluster after the other. If an image is set, the members keep it until it is changed here. If the
+                  image tag is a version, it must have the cluster version or the next minor version. Any other is rejected
+                  (UnsupportedUpgradePath) before any Pod is replaced.
                 maxLength: 512
                 type: string
               jobPodTemplate:
@@ -8470,6 +8499,11 @@ spec:
                   ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
                   changes it.
                 type: string
+              clusterVersion:
+                description: |-
+                  ClusterVersion is the minor version whose rules and formats the members use, such as 0.2. No earlier release can
+                  run the cluster. It is behind version until an upgrade is finalized.
+                type: string
               conditions:
                 description: Conditions of the cluster. Package v1beta1 defines all
                   types and reasons.
@@ -8548,6 +8582,10 @@ spec:
                   hibernated.
                 format: int32
                 type: integer
+              image:
+                description: Image is the last image with which all members were healthy.
+                  Backups run it.
+                type: string
               leader:
                 description: Leader is the name of the member that is the Raft leader.
                 type: string
@@ -8863,6 +8901,21 @@ spec:
                 required:
                 - phase
                 type: object
+              rollout:
+                description: Rollout is set while a cluster without spec.image changes
+                  to a new image of the operator.
+                properties:
+                  blocking:
+                    description: |-
+                      Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
+                      that was unhealthy before.
+                    type: boolean
+                  image:
+                    description: Image is the operator's image.
+                    type: string
+                required:
+                - image
+                type: object
               selector:
                 description: Selector is the label selector of the members' Pods,
                   for the scale subresource.
@@ -8931,6 +8984,36 @@ spec:
                   revision of the StatefulSet's template.
                 format: int32
                 type: integer
+              upgrade:
+                description: Upgrade is set from when all members run a new minor
+                  version until the upgrade is finalized.
+                properties:
+                  finalizeAt:
+                    description: FinalizeAt is when the operator will finalize the
+                      upgrade if the members stay healthy.
+                    format: date-time
+                    type: string
+                  finalizing:
+                    description: Finalizing is set before the operator sends the request
+                      to the members. From then on it refuses a downgrade.
+                    type: boolean
+                  healthySince:
+                    description: HealthySince is the time from which spec.autoFinalize.after
+                      counts.
+                    format: date-time
+                    type: string
+                  interruptedAt:
+                    description: InterruptedAt is set while a member is unhealthy
+                      or not up to date, or the cluster is paused.
+                    format: date-time
+                    type: string
+                  to:
+                    description: To is the cluster version after the finalization,
+                      such as 0.3.
+                    type: string
+                required:
+                - to
+                type: object
               version:
                 description: Version that all members run. It keeps its value while
                   they run different versions, or none answers.

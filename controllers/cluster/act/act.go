@@ -4,6 +4,7 @@
 package act
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -148,6 +149,8 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	}
 
 	a.patchJobs(s, p)
+	s.Upgrade = cmp.Or(p.Upgrade, s.Upgrade)
+	s.Rollout = cmp.Or(p.Rollout, s.Rollout)
 	if p.Hibernated != nil {
 		s.HibernatedReplicas = *p.Hibernated
 	}
@@ -212,6 +215,9 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 	case plan.OpenToClients:
 		to = s.Leader
 		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{ClusterID: id})
+	case plan.FinalizeUpgrade:
+		to = s.Leader
+		err = members.Finalize(ctx, observe.AdminURL(to), admin.FinalizeRequest{ClusterID: id, Version: s.Version})
 	case plan.SetAccess:
 		to = s.Pod
 		err = members.SetAccess(ctx, observe.AdminURL(to), admin.AccessRequest{ClusterID: id, Access: s.Access})

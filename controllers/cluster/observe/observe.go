@@ -141,6 +141,9 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 		ReplaceMember:        c.Annotations[api.AnnotationReplaceMember],
 		Image:                image,
 		Version:              resource.Tag(image),
+		FollowsOperator:      c.Spec.Image == "",
+		FinalizeAfter:        c.Spec.AutoFinalize.Delay(),
+		FinalizeUpgrade:      c.Annotations[api.AnnotationFinalizeUpgrade],
 	}
 }
 
@@ -149,6 +152,10 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		ClusterID:          c.Status.ClusterID,
 		Initialized:        meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionInitialized),
 		Version:            c.Status.Version,
+		ClusterVersion:     c.Status.ClusterVersion,
+		Upgrade:            c.Status.Upgrade,
+		Image:              c.Status.Image,
+		Rollout:            c.Status.Rollout,
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,
 		Restore:            c.Status.Restore,
@@ -263,9 +270,22 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		seen.NotReadyReason = notReadyReason(p)
 	}
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
+	seen.CrashedAt = crashedAt(p)
 
 	seen.Report, seen.UnreachableReason = s.requestStatus(ctx, p, AdminURL(seen))
 	return seen
+}
+
+// crashedAt returns plan.Pod.CrashedAt. The exit code does not matter: a member that fails its liveness probe may still
+// stop cleanly. After the reboot of a node, the container runtime gives the reason Unknown.
+func crashedAt(p *corev1.Pod) time.Time {
+	for _, c := range p.Status.ContainerStatuses {
+		last := c.LastTerminationState.Terminated
+		if c.Name == api.MemberContainer && last != nil && last.Reason != "Unknown" {
+			return last.FinishedAt.Time
+		}
+	}
+	return time.Time{}
 }
 
 // requestStatus returns the report of the member in a Pod, or why there is none.

@@ -58,9 +58,12 @@ var checks = []func(*situation) finding{
 	checkBlockedPod,
 	checkPlacement,
 	checkUpgradePath,
+	checkUnsupportedMember,
 	checkDeadline,
 	checkWithheldTemplate,
 	checkTLS,
+	checkQueue,
+	checkUnfinalizedUpgrade,
 }
 
 // add makes the step report a finding.

@@ -24,6 +24,9 @@ func addLearners(want Spec, seen Observation, leader Pod, m *Membership) (Step, 
 		if !empty || p.Terminating || !want.isDesired(p.Name) || m.has(p.Report.MemberID) {
 			continue
 		}
+		if lacksClusterVersion(p, leader) {
+			continue // checkUnsupportedMember reports it
+		}
 		if len(m.ids(func(e admin.Member) bool { return e.Name == p.Name })) > 0 {
 			s.Operation, s.Reason = bootstrapOr(seen, api.OperationReplaceMember), api.ReasonReplacingMember
 		}

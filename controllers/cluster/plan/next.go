@@ -35,7 +35,7 @@ var rules = []rule{
 var quorumRules = []quorumRule{
 	awaitMembershipChange, initialize, annotateClaims, openToClients,
 	removeLostMembers, replaceCorruptMember, replaceAfterNodeLoss, changeLearnerClass, deleteReplacedMember,
-	restartRemovedMember, addLearners, replaceLostMembers,
+	restartRemovedMember, deleteUnsupportedPods, addLearners, replaceLostMembers,
 	evictBeforeDataLoss, removeMembers, scaleOut, promoteLearners, scaleIn, deleteVolumes,
 	relaxDisruptionBudget, replaceMember, recreateStatefulSet, rollingUpdate,
 	awaitMembers, pendingReplacement, changeMemberClass, awaitHealth, awaitExpansion,
@@ -46,6 +46,11 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	withheld := withholding{refused: seen.Refused}
 	step := firstStep(want, seen.withoutRollout(), now, &withheld)
 	step = withheld.explain(step)
+	if step.healthy() {
+		if s, ok := finalize(want, seen, now); ok {
+			step = s
+		}
+	}
 	if step.Waiting() && step.Operation == "" {
 		step.Operation = seen.Persisted.Operation.Name()
 	}
@@ -54,7 +59,7 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	for _, check := range checks {
 		s.step.add(check(s))
 	}
-	return s.step
+	return orStartOfRollout(want, seen, s.step)
 }
 
 // firstStep returns the step of the first rule that returns one which is not withheld.

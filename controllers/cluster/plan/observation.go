@@ -39,6 +39,12 @@ type Spec struct {
 	Class string
 	// Image is the members' image. Version is its tag; empty if it has none.
 	Image, Version string
+	// FollowsOperator reports that Image is the operator's, because the spec names none.
+	FollowsOperator bool
+	// FinalizeAfter is how long the members must be healthy before an upgrade is finalized; 0 means for ever.
+	FinalizeAfter time.Duration
+	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.
+	FinalizeUpgrade string
 	// ProgressDeadline is how long an operation may go without progress; 0 means DefaultDeadline.
 	ProgressDeadline time.Duration
 	// Users come from spec.access. NoSigner says why they get Secrets instead of Pod certificates; empty if they do
@@ -116,6 +122,8 @@ type Observation struct {
 	MissingArchiveSecret string
 	// Job runs a restore or a recovery in progress; nil if there is none.
 	Job *Job
+	// Blocking is set only if IsQueued holds.
+	Blocking BlockingCluster
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
 	LastReports map[string]LastReport
 }
@@ -138,6 +146,11 @@ type PersistedState struct {
 	Initialized     bool
 	// Version is the last one that all members ran; empty if it is not known.
 	Version string
+	// ClusterVersion, Upgrade, Image and Rollout are these fields of the status.
+	ClusterVersion string
+	Upgrade        *api.UpgradeStatus
+	Image          string
+	Rollout        *api.RolloutStatus
 	// HibernatedReplicas is the number of Pods before hibernation; 0 if the cluster is not hibernated.
 	HibernatedReplicas int32
 	Operation          *api.Operation
@@ -208,6 +221,8 @@ type Pod struct {
 	NotReadyReason string
 	// Running reports that the kubelet runs the member's container, whether or not the member answers.
 	Running bool
+	// CrashedAt is when the member's container last ended in this Pod, unless its node did; zero if it never has.
+	CrashedAt time.Time
 	// Terminating is true while it is being deleted.
 	Terminating bool
 	// ForceDeleted reports that its deletion does not wait for the kubelet, but only for finalizers.

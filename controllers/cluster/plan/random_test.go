@@ -42,7 +42,7 @@ func (w *world) runUntilDone() error {
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
 			w.slowRevision = "" // scaling in goes before the rollout, and rightly waits for healthy members
 		}
-		if s.Refusal != "" {
+		if s.Refusal != "" || (w.serving != nil && w.minor < w.serving.minor) {
 			w.revertVersion()
 		}
 		if s.Stalled != "" && strings.Contains(s.Message, "set replicas to 3") {
@@ -83,6 +83,10 @@ func (w *world) checkDone() error {
 
 	voters := g.membership.Voters()
 	switch {
+	case w.want.FinalizeUpgrade == clusterVersionOf(w.minor) && g.minor != w.minor:
+		return fmt.Errorf("the upgrade to %s was not finalized", w.want.FinalizeUpgrade)
+	case w.persisted.Rollout != nil || w.persisted.Image != w.want.Image:
+		return fmt.Errorf("the status has the image %s and the rollout %v", w.persisted.Image, w.persisted.Rollout)
 	case len(voters) != size || len(g.membership.Members) != len(voters):
 		return fmt.Errorf("%d voters of %d members, want %d", len(voters), len(g.membership.Members), size)
 	case count(w.pods) != size:
@@ -244,7 +248,7 @@ func TestRandomWorlds(t *testing.T) {
 		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{},
 		ChangeMembership{}, TransferLeadership{},
 		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
-		RecreateStatefulSet{}, DeleteEmptyClaim{},
+		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))
@@ -291,7 +295,7 @@ func TestEarlierFailures(t *testing.T) {
 	}
 }
 
-// TestEarlierFailuresWithAllFaults is TestEarlierFailures for worlds that need the whole list of faults.
+// TestEarlierFailuresWithAllFaults is TestEarlierFailures for worlds that also need healthFaults.
 func TestEarlierFailuresWithAllFaults(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"a learner is promoted after its node has lost power": 510653996,
@@ -301,7 +305,7 @@ func TestEarlierFailuresWithAllFaults(t *testing.T) {
 		"the status is lost while members do not answer":      896386195,
 		"the same before their claims are annotated":          895773046,
 	} {
-		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
+		if w, err := runWorld(seed, append(basicFaults(), healthFaults()...), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
 		}
 	}

@@ -25,7 +25,11 @@ import (
 //	want replicas=N [paused]         change the spec
 //	template NAME [bad]              change the Pod template
 //	break-sidecars                   the Pods of the current template are no longer ready, but their members serve
-//	version 1.N.0 NAME [bad]         change the image to another version
+//	version 1.N.0 NAME [bad]         change the image to another version; with untagged, by its digest
+//	finalize 1.N | finalize-after D  request the finalization, or set autoFinalize.after
+//	pass D                           time passes without a reconcile
+//	crash pod=N                      a member crashes and is back at once
+//	queue [NAME [stalled]]           the cluster follows the operator's image, behind another cluster or none
 //	scale-set replicas=N             another client scales the StatefulSet
 //	min-available N                  another client changes the PodDisruptionBudget
 //	delete-claim disk=N              another client deletes the claim, which stays until its Pod stops
@@ -120,6 +124,23 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 	case "version":
 		w.setVersion(minorIn(d.CmdArgs[0].Key))
 		w.template(d.CmdArgs[1].Key, d.HasArg("bad"))
+		if d.HasArg("untagged") {
+			w.removeTag()
+		}
+	case "finalize":
+		w.want.FinalizeUpgrade = d.CmdArgs[0].Key
+	case "finalize-after":
+		w.want.FinalizeAfter = api.Duration(d.CmdArgs[0].Key).Or(0)
+	case "pass":
+		w.now = w.now.Add(api.Duration(d.CmdArgs[0].Key).Or(0))
+	case "crash":
+		w.crash(at)
+	case "queue":
+		w.want.FollowsOperator = true
+		w.blocking = BlockingCluster{Stalled: d.HasArg("stalled")}
+		if len(d.CmdArgs) > 0 {
+			w.blocking.Name = d.CmdArgs[0].Key
+		}
 	case "min-available":
 		budget, err := strconv.Atoi(d.CmdArgs[0].Key)
 		if err != nil {

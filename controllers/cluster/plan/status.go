@@ -29,6 +29,10 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	}
 
 	status.Version = commonVersion(seen)
+	status.ClusterVersion = seen.clusterVersion()
+	status.Upgrade = upgradeStatus(want, seen, now)
+	status.Image, status.Rollout = rolloutStatus(want, seen)
+
 	status.TLS = seen.TLS.Status
 	status.Signing = seen.Signing
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
@@ -101,6 +105,7 @@ func DescribeRefused(status *api.RaftClusterStatus, generation int64, cause erro
 
 func describeUnobserved(status *api.RaftClusterStatus, reason, message string, now time.Time) (changed bool) {
 	status.Reason = reason
+	status.Rollout = nil // it cannot end, and would block the other clusters
 	kinds := []string{
 		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
 		api.ConditionAccessControlled,

@@ -82,6 +82,9 @@ type PatchStatus struct {
 	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs that a lost status had.
 	AbandonedClusters []string
+	// Upgrade and Rollout replace these parts of the status. Rollout is written only while no other cluster blocks.
+	Upgrade *api.UpgradeStatus
+	Rollout *api.RolloutStatus
 }
 
 // RunJob creates a Job on the volume of a stopped member: for a restore, or without Restore for the recovery in
@@ -118,6 +121,12 @@ type TransferLeadership struct{ Leader, To Pod }
 
 // OpenToClients requests the leader to open the cluster to clients.
 type OpenToClients struct{ Leader Pod }
+
+// FinalizeUpgrade requests the leader to raise the cluster version.
+type FinalizeUpgrade struct {
+	Leader  Pod
+	Version string
+}
 
 // SetAccess requests the member in Pod to set the users of spec.access, and to enable or disable authentication.
 type SetAccess struct {
@@ -310,6 +319,12 @@ func (p PatchStatus) describe() string {
 	}
 	if p.Recovery != nil {
 		fmt.Fprintf(&b, " recovery=%s", p.Recovery.Phase)
+	}
+	if p.Upgrade != nil {
+		fmt.Fprintf(&b, " finalizing=%s", p.Upgrade.To)
+	}
+	if p.Rollout != nil {
+		fmt.Fprintf(&b, " rollout blocking=%v", p.Rollout.Blocking)
 	}
 
 	return b.String()

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/util/version"
+
+	api "raftsman.dev/api/v1beta1"
 )
 
 // minorOf returns the minor version of a version with three numbers, 1.2 of v1.2.3-rc_1, and nil for anything else.
@@ -28,14 +30,45 @@ func follows(to, from *version.Version) bool {
 	return to.EqualTo(from.AddMinor(1)) || to.EqualTo(version.MajorMinor(from.Major()+1, 0))
 }
 
-// UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. An upgrade must not
-// skip a minor version, because members are compatible only with the next one. A downgrade is not allowed, because an
-// older version may not be able to read data that a newer one wrote. A version that some member already runs is always
-// allowed, so that an incomplete upgrade can be completed or reverted: no new feature is in use before the upgrade is
-// complete. If the version of the image or of a member cannot be parsed, it is not checked.
+// isLater reports whether version a is later than b. It is false if one of them is not a version.
+func isLater(a, b string) bool {
+	if a == b || a == "" || b == "" {
+		return false // the usual case, without parsing
+	}
+	first, errFirst := version.ParseGeneric(a)
+	second, errSecond := version.ParseGeneric(b)
+	return errFirst == nil && errSecond == nil && first.GreaterThan(second)
+}
+
+// clusterVersion returns the highest cluster version that a member has reported; empty if none has. A new cluster gets
+// its version when it is opened.
+func (o Observation) clusterVersion() string {
+	reported := ""
+	for _, p := range o.Pods {
+		isOurs := o.isMember(p) || (p.joined() && o.Persisted.ClusterID == "")
+		if isOurs && p.Report.Open && (reported == "" || isLater(p.Report.ClusterVersion, reported)) {
+			reported = p.Report.ClusterVersion
+		}
+	}
+
+	// The members that answer may lag behind. If all of them contradict the status, their volumes were rolled back.
+	known := o.Persisted.ClusterVersion
+	if reported == "" || (isLater(known, reported) && !o.allMembersHealthy()) {
+		return known
+	}
+	return reported
+}
+
+// UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. They may run the
+// cluster version and the minor version after it, see finalize.go. A later version that a member already runs is
+// allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked.
 func UnsupportedUpgrade(wanted string, seen Observation) string {
-	running := seen.runningVersions()
-	if slices.ContainsFunc(running, func(r release) bool { return r.version == wanted }) {
+	current := seen.clusterVersion()
+	least := current
+	if u := seen.Persisted.Upgrade; u != nil && u.Finalizing {
+		least = u.To
+	}
+	if strings.HasPrefix(wanted, least+".") {
 		return "" // the usual case, without parsing
 	}
 
@@ -43,66 +76,126 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	if to == nil {
 		return ""
 	}
-
-	skipped, newer := "", ""
-	for _, r := range running {
-		from := minorOf(r.version)
-		switch {
-		case from == nil:
-		case from.EqualTo(to):
-			return "" // completes or reverts an upgrade in progress
-		case to.LessThan(from):
-			newer = fmt.Sprintf("version %s is refused: %s runs %s, no member runs %s any more, "+
-				"and downgrades are not supported; use an image of version %s or later",
-				wanted, r.member, r.version, to, from)
-		case !follows(to, from):
-			skipped = fmt.Sprintf("version %s is refused: %s runs %s, and an upgrade must not skip a minor version; "+
-				"upgrade to the one after %s first",
-				wanted, r.member, r.version, from)
-		}
+	if isLater(least, to.String()) {
+		return fmt.Sprintf("version %s is refused: cluster version %s is final, and no earlier release can read its "+
+			"data; use an image of version %[2]s, or restore an earlier backup into a new cluster", wanted, least)
 	}
 
-	return cmp.Or(skipped, newer)
+	running := seen.runningVersions()
+	from := minorOf(current + ".0")
+	if from == nil && len(running) > 0 {
+		from = running[0] // the status was lost, and no member answers
+	}
+	if from == nil || slices.ContainsFunc(running, to.EqualTo) {
+		return ""
+	}
+
+	unfinalized, found := find(running, from.LessThan)
+	switch {
+	case to.LessThan(from):
+		return fmt.Sprintf("version %s is refused: the members run %s, and none reports whether it can go back",
+			wanted, from)
+	case found && unfinalized.LessThan(to):
+		return fmt.Sprintf("version %s is refused: the upgrade from %s to %s is not finalized; "+
+			"once all members run %[3]s, finalize it with kubectl raft finalize-upgrade", wanted, from, unfinalized)
+	case !to.EqualTo(from) && !follows(to, from):
+		return fmt.Sprintf("version %s is refused: an upgrade must not skip a minor version; "+
+			"upgrade to the one after %s first", wanted, from)
+	}
+	return ""
 }
 
-// Image returns the image that the members should have: the image in the spec or, while its version is refused, in the
-// StatefulSet. So everything else in the spec takes effect.
+// Image returns the image that the members should have: the image in the spec or, while that is refused or queued, the
+// current one. So everything else in the spec takes effect.
 func (o Observation) Image(want Spec) string {
-	if o.StatefulSet != nil && o.StatefulSet.Image != "" && UnsupportedUpgrade(want.Version, o) != "" {
-		return o.StatefulSet.Image
+	if UnsupportedUpgrade(want.Version, o) != "" || o.IsQueued(want) {
+		return cmp.Or(o.currentImage(), want.Image)
 	}
 	return want.Image
 }
 
-// release is a version and the name of the member that runs it.
-type release struct{ member, version string }
+// currentImage returns the image in the StatefulSet or, if that was deleted, in the status.
+func (o Observation) currentImage() string {
+	if o.StatefulSet == nil {
+		return o.Persisted.Image
+	}
+	return o.StatefulSet.Image
+}
 
-// runningVersions returns the versions that have written the cluster's data: those that the members report, and the
-// image tags of ready Pods whose members do not answer. A Pod that has never served clients does not count, so that a
-// bad image can be reverted. Neither does a cluster that was never opened to clients.
-//
-// While no member runs, the version in the status counts. Otherwise an outage would let a refused version into the
-// template, and deleteDeadPods would start all members with it.
-func (o Observation) runningVersions() []release {
-	var all []release
+// lacksClusterVersion reports whether the member of a Pod runs a release that cannot work with the leader. Only an
+// image whose tag is not its version gets that far.
+func lacksClusterVersion(p, leader Pod) bool {
+	if p.Report == nil {
+		return false
+	}
+	supports, needed := p.Report.Supports, leader.Report.ClusterVersion
+	return isLater(needed, supports.Highest) || isLater(supports.Lowest, needed)
+}
+
+// deleteUnsupportedPods gives a corrected image to the members that cannot join with theirs. rollingUpdate would come
+// too late, because the rules before it wait for these members.
+func deleteUnsupportedPods(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
+	for _, p := range seen.Pods {
+		if seen.outdated(p) && !p.Terminating && lacksClusterVersion(p, leader) {
+			return Step{
+				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+				Reason:    api.ReasonRollingUpdate,
+				Operation: bootstrapOr(seen, api.OperationRollingUpdate),
+				Event:     api.EventPodRolled,
+				Message:   fmt.Sprintf("Pod %s has an outdated revision that lacks the cluster version", p.Name),
+				Renews:    newPod(p.Name),
+			}, true
+		}
+	}
+	return Step{}, false
+}
+
+// checkUnsupportedMember finds a member that cannot join with the image of the template.
+func checkUnsupportedMember(s *situation) finding {
+	leader, ok := s.seen.Leader()
+	if !ok {
+		return finding{}
+	}
+	p, found := find(s.seen.Pods, func(p Pod) bool { return !s.seen.outdated(p) && lacksClusterVersion(p, leader) })
+	if !found {
+		return finding{}
+	}
+
+	return s.refusedSpec(api.ReasonUnsupportedUpgradePath, fmt.Sprintf(
+		"%s cannot join: it runs %s, which does not support cluster version %s; use an image of version %[3]s",
+		p.Name, p.Report.Version, leader.Report.ClusterVersion))
+}
+
+// runningVersions returns the minor versions that have written the cluster's data, the lowest first: those that the
+// members report, and the image tags of ready Pods whose members do not answer. A Pod that has never served clients
+// does not count, so that a bad image can be reverted. Neither does a cluster that was never opened to clients. While
+// no member runs, the version in the status counts.
+func (o Observation) runningVersions() []*version.Version {
+	var texts []string
 	for _, p := range o.Pods {
 		switch {
 		case p.joined() && (o.Persisted.Initialized || p.Report.Open):
-			all = append(all, release{p.Name, p.Report.Version})
+			texts = append(texts, p.Report.Version)
 		case p.Report == nil && p.Ready:
-			all = append(all, release{p.Name, p.Version})
+			texts = append(texts, p.Version)
 		}
 	}
-
-	if len(all) == 0 && o.Persisted.Initialized && o.Persisted.Version != "" {
-		all = append(all, release{"the cluster", o.Persisted.Version})
+	if len(texts) == 0 && o.Persisted.Initialized {
+		texts = append(texts, o.Persisted.Version)
 	}
+
+	var all []*version.Version
+	for _, text := range slices.Compact(texts) {
+		if v := minorOf(text); v != nil {
+			all = append(all, v)
+		}
+	}
+	slices.SortFunc(all, func(a, b *version.Version) int { return slices.Compare(a.Components(), b.Components()) })
 	return all
 }
 
 // commonVersion returns the version that all answering members run. While none answers, or their versions differ, the
-// previous one stays. During an upgrade from 1.5 to 1.6 that is 1.5, from which UnsupportedUpgrade allows just these
-// two.
+// previous one stays.
 func commonVersion(seen Observation) string {
 	common := ""
 	for _, p := range seen.Pods {

@@ -8,39 +8,45 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// TestUnsupportedUpgrade checks which version the members may be updated to, given the versions that they run.
+// TestUnsupportedUpgrade checks which version the members may be updated to.
 func TestUnsupportedUpgrade(t *testing.T) {
 	for _, c := range []struct {
 		to      string
+		cluster string
 		running string
 		says    string // a part of the refusal; empty if the version is allowed
 	}{
-		{"1.2.0", "1.2.0 1.2.0", ""},
-		{"1.2.9", "1.2.0", ""},
-		{"1.2.0", "1.2.9", ""},
-		{"1.3.0", "1.2.0 1.2.4", ""},
-		{"v1.3.0-rc.1+build", "1.2.0", ""},
-		{"1.4.0", "1.2.0", "upgrade to the one after 1.2"},
-		{"1.1.0", "1.2.0", "downgrades are not supported"},
-		{"2.0.0", "1.9.3", ""},
-		{"2.1.0", "1.9.3", "upgrade to the one after 1.9"},
-		{"3.0.0", "1.9.3", "upgrade to the one after 1.9"},
-		{"1.9.0", "2.0.0", "downgrades are not supported"},
-		// An incomplete upgrade can be completed or reverted, and nothing else.
-		{"1.3.0", "1.2.0 1.3.0 1.2.0", ""},
-		{"1.2.0", "1.2.0 1.3.0 1.3.0", ""},
-		{"1.4.0", "1.2.0 1.3.0 1.3.0", "upgrade to the one after 1.2"},
-		{"1.1.0", "1.2.0 1.3.0 1.3.0", "downgrades are not supported"},
-		{"1.4.0", "1.2.0 1.4.0", ""},
+		{"1.2.9", "1.2", "1.2.0", ""},
+		{"v1.2.0", "1.2", "1.2.9", ""},
+		{"1.3.0", "1.2", "1.2.0 1.2.4", ""},
+		{"v1.3.0-rc.1+build", "1.2", "1.2.0", ""},
+		{"1.10.0", "1.9", "1.9.0", ""},
+		{"1.4.0", "1.2", "1.2.0", "upgrade to the one after 1.2"},
+		{"1.20.0", "1.2", "dev", "upgrade to the one after 1.2"},
+		{"1.1.0", "1.2", "1.2.0", "1.2 is final"},
+		{"1.1.0", "1.2", "1.1.0 1.2.0", "1.2 is final"},
+		{"1.1.0", "1.2", "", "1.2 is final"},
+		{"2.0.0", "1.9", "1.9.3", ""},
+		{"2.1.0", "1.9", "1.9.3", "upgrade to the one after 1.9"},
+		{"3.0.0", "1.9", "1.9.3", "upgrade to the one after 1.9"},
+		{"1.9.0", "2.0", "2.0.0", "2.0 is final"},
+		// An upgrade that is not finalized can be completed or reverted, and nothing else.
+		{"1.3.0", "1.2", "1.2.0 1.3.0", ""},
+		{"1.2.0", "1.2", "1.3.0 1.3.0", ""},
+		{"v1.2.0", "1.2", "1.3.0 1.3.0", ""},
+		{"1.4.0", "1.2", "1.3.0 1.3.0", "finalize-upgrade"},
+		{"2.0.0", "1.2", "1.2.0 1.3.0", "finalize-upgrade"},
+		{"1.4.0", "1.2", "1.2.0 1.4.0", ""},
+		// The cluster version is unknown.
+		{"1.2.0", "", "1.3.0 1.2.0", ""},
+		{"1.2.0", "", "1.3.0", "whether it can go back"},
+		{"1.9.0", "", "", ""},
 		// A version that cannot be parsed is not checked.
-		{"", "1.2.0", ""},
-		{"latest", "1.2.0", ""},
-		{"1.2", "1.9.0", ""},
-		{"1.9.0", "dev dev", ""},
-		{"1.9.0", "dev 1.2.0", "upgrade to the one after 1.2"},
-		{"1.9.0", "", ""},
+		{"", "1.2", "1.2.0", ""},
+		{"latest", "1.2", "1.2.0", ""},
+		{"1.2", "1.9", "1.9.0", ""},
 	} {
-		var seen Observation
+		seen := Observation{Persisted: PersistedState{ClusterVersion: c.cluster}}
 		for n, v := range strings.Fields(c.running) {
 			seen.Pods = append(seen.Pods, Pod{
 				Name:   Spec{Name: "db"}.Pod(int32(n)),

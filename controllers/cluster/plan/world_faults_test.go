@@ -16,7 +16,7 @@ type fault struct {
 }
 
 // faults are drawn with equal probability. Those that are listed twice are more frequent.
-func faults() []fault { return append(basicFaults(), healthFaults()...) }
+func faults() []fault { return slices.Concat(basicFaults(), healthFaults(), upgradeFaults()) }
 
 // basicFaults are the faults for which the seeds of TestEarlierFailures hold.
 func basicFaults() []fault {
@@ -225,8 +225,11 @@ func (w *world) canLoseDisk() bool {
 // revertVersion reverts a version in the spec that was refused, as a person would.
 func (w *world) revertVersion() {
 	at := 0
-	for _, r := range w.observe().seen.runningVersions() {
-		at = max(at, minorIn(r.version))
+	if w.serving != nil {
+		at = w.serving.minor
+	}
+	for _, v := range w.observe().seen.runningVersions() {
+		at = max(at, int(v.Minor()))
 	}
 	w.setVersion(at)
 	w.template(w.id("r"), false)
@@ -234,6 +237,7 @@ func (w *world) revertVersion() {
 
 // heal ends all faults.
 func (w *world) heal() {
+	w.blocking = BlockingCluster{}
 	w.rejected = nil
 	w.refusedKind = ""
 	w.unreachable, w.expansionRejected = [slots]bool{}, false

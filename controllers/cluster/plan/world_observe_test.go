@@ -13,14 +13,14 @@ type snapshot struct {
 	want    Spec
 	seen    Observation
 	version int
-	// revision and release describe the template that this operator applies: the current one while the version in
+	// revision and image describe the template that this operator applies: the current one while the version in
 	// the spec is refused.
-	revision, release string
-	statefulSet       StatefulSet
-	minAvailable      int32
-	pods              [slots]Pod
-	reports           [slots]admin.Status
-	claims            [slots]Claim
+	revision, image string
+	statefulSet     StatefulSet
+	minAvailable    int32
+	pods            [slots]Pod
+	reports         [slots]admin.Status
+	claims          [slots]Claim
 	// specifiedStorage is storage.size, before NeededStorage has raised want.Storage.
 	specifiedStorage resource.Quantity
 	// The remaining fields are copied from the world, for the checks.
@@ -57,18 +57,23 @@ func (w *world) observe() *snapshot {
 		s.seen.StatefulSet = &s.statefulSet
 	}
 
-	s.revision, s.release = w.revision, w.want.Version
+	s.seen.Blocking = w.blocking
+	s.revision = w.revision
 	for n, p := range w.pods {
 		if p != nil {
 			s.seen.Pods = append(s.seen.Pods, w.pod(s, n))
 		}
 	}
 
-	if w.statefulSet != nil && UnsupportedUpgrade(w.want.Version, s.seen) != "" {
-		s.revision, s.release = w.statefulSet.Revision, w.statefulSet.Version
+	s.image = s.seen.Image(w.want)
+	if s.image != w.want.Image {
+		s.revision = "with " + s.image
+		if w.statefulSet != nil && !w.repairsQueuedTemplate(s) {
+			s.revision = w.statefulSet.Revision
+		}
 	}
 	if w.stale || w.statefulSet == nil || w.minAvailable == nil ||
-		(w.statefulSet.Revision != s.revision || w.statefulSet.Version != s.release) {
+		(w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image) {
 		s.seen.Outdated = []string{"everything"}
 	}
 
@@ -99,6 +104,10 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		Terminating: p.terminating,
 		Running:     p.running,
 		Ready:       w.ready(n),
+		CrashedAt:   p.crashedAt,
+	}
+	if p.untagged {
+		seen.Version = ""
 	}
 
 	if c.isLost() {
@@ -116,7 +125,8 @@ func (w *world) pod(s *snapshot, n int) Pod {
 	*r = admin.Status{
 		MemberID: c.member,
 		State:    admin.StateUnjoined,
-		Version:  seen.Version,
+		Version:  tagOf(p.minor),
+		Supports: admin.VersionRange{Highest: clusterVersionOf(p.minor)},
 		Boot:     c.boot,
 		Progress: r.Progress[:0],
 	}
@@ -136,6 +146,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 	case g != nil:
 		r.State = admin.StateJoined
 		r.ClusterID = g.id
+		r.ClusterVersion = clusterVersionOf(g.minor)
 		r.Term = g.term
 		r.Open = g.openToClients
 		r.Ready = w.serves(n)

@@ -26,10 +26,7 @@ func (w *world) operate(half bool) Step {
 
 	w.persistOperation(operation(s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
-	if version := commonVersion(s.seen); version != w.persisted.Version {
-		w.persisted.Version = version
-		w.resourceVersion++
-	}
+	w.persistVersions(s)
 	if w.rng.IntN(16) == 0 {
 		w.checkStatus(s, step)
 	}
@@ -110,9 +107,6 @@ func (w *world) perform(at *snapshot, s Step) {
 
 	switch a := s.Action.(type) {
 	case ApplyObjects:
-		if a.Image != image(at.release) {
-			w.violation("%s applies the image %s, not the image of version %s", s, a.Image, at.release)
-		}
 		if w.resize(at, s, a.StatefulSet, a.Replicas) {
 			w.apply(at, s, a.MinAvailable)
 		}
@@ -121,7 +115,10 @@ func (w *world) perform(at *snapshot, s Step) {
 	case SetMinAvailable:
 		w.setMinAvailable(a.MinAvailable)
 	case PatchStatus:
+		w.patchVersions(s, a)
 		w.patch(a)
+	case FinalizeUpgrade:
+		w.finalize(s, a)
 	case AnnotateClaim:
 		if c := w.claim(a.Claim); c != nil {
 			c.annotated = a.MemberID
@@ -217,14 +214,11 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 		}
 	}
 
-	if at.release != w.statefulSet.Version && w.statefulSet.Version != "" && w.upgradeForbidden(minorIn(at.release)) {
-		w.violation("%s applies version %s", s, at.release)
-	}
-
+	w.checkImage(at, s)
 	w.statefulSet.Replicas = replicas
 	w.statefulSet.Revision = at.revision
-	w.statefulSet.Version = at.release
-	w.statefulSet.Image = image(at.release)
+	w.statefulSet.Version = tagIn(at.image)
+	w.statefulSet.Image = at.image
 	w.statefulSet.Edited = false
 	return true
 }
@@ -316,7 +310,7 @@ func (w *world) terminatePod(s Step, pod Pod, set *StatefulSet, evict bool) {
 		return
 	}
 
-	if s.Operation == api.OperationRollingUpdate && w.upgradeForbidden(minorIn(w.statefulSet.Version)) {
+	if s.Operation == api.OperationRollingUpdate && w.upgradeForbidden(w.statefulSet.Version) {
 		w.violation("%s takes a member to version %s", s, w.statefulSet.Version)
 	}
 	if s.Operation == api.OperationRollingUpdate && w.statefulSet.Edited && p.running {
@@ -399,6 +393,9 @@ func (w *world) open(g *group) {
 	if w.serving != nil && w.serving != g {
 		w.violation("a second group is opened to clients")
 	}
+	if !g.openToClients {
+		g.minor, _ = w.supportedMinor(g)
+	}
 	g.openToClients, w.serving = true, g
 }
 
@@ -448,6 +445,9 @@ func (w *world) applyChange(at *snapshot, g *group, change ChangeMembership) {
 	for _, m := range change.Add {
 		if _, known := g.membership.Find(m.ID); known {
 			return
+		}
+		if p, _ := at.seen.pod(m.Name); minorIn(p.Report.Version) < g.minor {
+			w.violation("change%s adds a member that lacks the cluster version", change.describe())
 		}
 		members = append(members, m)
 	}

@@ -48,6 +48,10 @@ type world struct {
 	revision string
 	// minor is the minor version of the image in the spec, 1.minor.0.
 	minor int
+	// blocking is the cluster that is ahead in the queue for the operator's image.
+	blocking BlockingCluster
+	// lastCrash is the newest crash of a member that the operator could see.
+	lastCrash time.Time
 	// stale is true if the objects do not match the spec.
 	stale bool
 	// rejected has the type of the housekeeping steps that the API server rejects; tries are the latest attempts at
@@ -119,6 +123,8 @@ type podState struct {
 	running       bool
 	terminating   bool
 	forceDeleted  bool
+	untagged      bool
+	crashedAt     time.Time
 }
 
 // claimState is a claim and the disk behind it.
@@ -156,6 +162,8 @@ type group struct {
 	openToClients      bool
 	leader             string
 	term               uint64
+	// minor is the cluster version 1.minor; 0 until the group is opened.
+	minor int
 }
 
 // ids is a small set of member IDs.
@@ -342,7 +350,8 @@ func (w *world) runStatefulSet() {
 			w.pods[n] = &podState{
 				uid:      w.id("pod"),
 				revision: w.statefulSet.Revision,
-				minor:    minorIn(w.statefulSet.Version),
+				minor:    minorIn(w.statefulSet.Image),
+				untagged: w.statefulSet.Version == "",
 			}
 		}
 	}
@@ -358,7 +367,7 @@ func (w *world) runStatefulSet() {
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
 	noVolume := c.isLost() || c.isEmpty() || c.class == unmountableClass
-	if p.terminating || slices.Contains(w.badRevisions, p.revision) || noVolume {
+	if p.terminating || slices.Contains(w.badRevisions, p.revision) || noVolume || w.isTooOld(p, c.cluster) {
 		p.running = false
 		return
 	}
@@ -490,7 +499,7 @@ func (w *world) runGroup(g *group) {
 		if c == nil || p == nil || !p.running || c.member == "" {
 			continue
 		}
-		if _, member := g.membership.Find(c.member); member && c.cluster == "" {
+		if _, member := g.membership.Find(c.member); member && c.cluster == "" && !w.isTooOld(p, g.id) {
 			c.cluster = g.id
 		}
 		if c.cluster == g.id && !c.corrupt && !p.terminating && w.rng.IntN(2) == 0 {
@@ -570,6 +579,9 @@ func (w *world) startCluster() {
 	w.groups, w.serving = []*group{g}, g
 	w.persisted = PersistedState{ClusterID: g.id, BootstrapMember: w.claims[0].member, Initialized: true}
 	w.persisted.Version = w.want.Version
+	w.persisted.Image = w.want.Image
+	w.persisted.ClusterVersion = clusterVersionOf(w.minor)
+	g.minor = w.minor
 }
 
 // persistOperation persists the operation in the status.
@@ -612,28 +624,4 @@ func (w *world) newestVersion() (minor int, ok bool) {
 		}
 	}
 	return minor, ok
-}
-
-// upgradeForbidden reports whether no member may be updated to a minor version. It does not use the planner's
-// functions.
-func (w *world) upgradeForbidden(to int) bool {
-	older := false
-	far := false
-	same := false
-	for n, p := range w.pods {
-		if !w.hasData(n) {
-			continue
-		}
-		d := to - p.minor
-		switch {
-		case d > 1:
-			far = true
-		case d < 0:
-			older = true
-		case d == 0:
-			same = true
-		}
-	}
-
-	return (older || far) && !same
 }

@@ -1,0 +1,55 @@
+package v1beta1
+
+import (
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// AutoFinalizeSpec says when the operator finalizes an upgrade without a request.
+type AutoFinalizeSpec struct {
+	// Enabled is true by default. With false, only kubectl raft finalize-upgrade finalizes an upgrade.
+	// +optional
+	Enabled *bool `json:"enabled,omitempty"`
+	// After is how long all members must have been healthy with the new release. Empty means 24h. The time begins again
+	// after a member has crashed, and after an interruption of more than 10 minutes.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('2160h')",message="autoFinalize.after must be a duration between 30s and 2160h"
+	After Duration `json:"after,omitempty"`
+}
+
+// Delay returns After or its default, and 0 if upgrades are finalized only on request.
+func (s AutoFinalizeSpec) Delay() time.Duration {
+	if !IsEnabled(s.Enabled) {
+		return 0
+	}
+	return s.After.Or(24 * time.Hour)
+}
+
+// UpgradeStatus describes an upgrade that has reached all members and is not finalized.
+type UpgradeStatus struct {
+	// To is the cluster version after the finalization, such as 0.3.
+	To string `json:"to"`
+	// HealthySince is the time from which spec.autoFinalize.after counts.
+	// +optional
+	HealthySince metav1.Time `json:"healthySince,omitzero"`
+	// InterruptedAt is set while a member is unhealthy or not up to date, or the cluster is paused.
+	// +optional
+	InterruptedAt metav1.Time `json:"interruptedAt,omitzero"`
+	// FinalizeAt is when the operator will finalize the upgrade if the members stay healthy.
+	// +optional
+	FinalizeAt metav1.Time `json:"finalizeAt,omitzero"`
+	// Finalizing is set before the operator sends the request to the members. From then on it refuses a downgrade.
+	// +optional
+	Finalizing bool `json:"finalizing,omitempty"`
+}
+
+// RolloutStatus describes the change of a cluster without spec.image to a new image of the operator.
+type RolloutStatus struct {
+	// Image is the operator's image.
+	Image string `json:"image"`
+	// Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
+	// that was unhealthy before.
+	// +optional
+	Blocking bool `json:"blocking,omitempty"`
+}

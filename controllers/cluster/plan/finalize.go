@@ -1,0 +1,160 @@
+package plan
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// Members of a new release behave like the previous one until the cluster version is raised. That cannot be taken back,
+// and the answer to the request may be lost. So the status records the decision first:
+//
+//	step               status.version   clusterVersion   status.upgrade        allowed images
+//	before             0.2.0            0.2                                    0.2, 0.3
+//	all Pods updated   0.3.0            0.2              to 0.3                0.2, 0.3
+//	PatchStatus        0.3.0            0.2              to 0.3, finalizing    0.3
+//	FinalizeUpgrade    0.3.0            0.3                                    0.3, 0.4
+//
+// Invariants:
+//
+//  1. FinalizeUpgrade is sent only while the stored status says finalizing.
+//  2. That is written only while all members are healthy and the spec asks for no earlier image. The write fails if the
+//     spec has changed since, so a rollback either comes first and prevents it, or comes second and is refused.
+
+// maxInterruption is how long members may be unhealthy before the time until the finalization begins again. It covers
+// the drain of a node, which may happen every day.
+const maxInterruption = 10 * time.Minute
+
+// finalize returns the next step of a finalization that is due. No rule may have anything else to do.
+func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
+	upgrade := upgradeStatus(want, seen, now)
+	if upgrade == nil || !seen.isRolledOut(want) {
+		return Step{}, false
+	}
+
+	s := Step{
+		Reason:  api.ReasonFinalizingUpgrade,
+		Message: fmt.Sprintf("raising the cluster version from %s to %s", seen.clusterVersion(), upgrade.To),
+	}
+	if upgrade.Finalizing {
+		leader, _ := seen.Leader()
+		s.Action = FinalizeUpgrade{Leader: leader, Version: upgrade.To}
+		s.Event = api.EventUpgradeFinalized
+		return s, true
+	}
+
+	// The request is the remedy for a second upgrade that is refused, so a later version in the spec permits it.
+	wanted := minorOf(want.Version)
+	staysUpgraded := seen.Image(want) == want.Image || (wanted != nil && !isLater(upgrade.To, wanted.String()))
+	requested := want.FinalizeUpgrade == upgrade.To && staysUpgraded
+	due := upgrade.InterruptedAt.IsZero() && !upgrade.FinalizeAt.IsZero() && !now.Before(upgrade.FinalizeAt.Time)
+
+	upgrade.Finalizing = true
+	s.Action = PatchStatus{Upgrade: upgrade}
+	return s, requested || due
+}
+
+// upgradeStatus returns a new status.upgrade; nil if there is nothing to finalize.
+func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatus {
+	var upgrade api.UpgradeStatus
+	if last := seen.Persisted.Upgrade; last != nil {
+		upgrade = *last
+	}
+
+	if seen.allMembersHealthy() {
+		to := seen.supportedByAll()
+		otherRelease := to != upgrade.To || commonVersion(seen) != seen.Persisted.Version
+		staysDecided := upgrade.Finalizing && !isLater(upgrade.To, to)
+		if otherRelease && !staysDecided {
+			upgrade = api.UpgradeStatus{To: to}
+		}
+	}
+	if !isLater(upgrade.To, seen.clusterVersion()) {
+		return nil
+	}
+
+	if !upgrade.Finalizing {
+		measureHealth(&upgrade, want, seen, now)
+	}
+	return &upgrade
+}
+
+// measureHealth updates the times of an upgrade. A crash counts even if the operator never saw the member down.
+func measureHealth(u *api.UpgradeStatus, want Spec, seen Observation, now time.Time) {
+	failed := func(p Pod) bool { return p.CrashedAt.After(u.HealthySince.Time) || isCorrupt(p) }
+	tooLong := !u.InterruptedAt.IsZero() && now.Sub(u.InterruptedAt.Time) > maxInterruption
+	if tooLong || slices.ContainsFunc(seen.Pods, failed) {
+		u.HealthySince = metav1.Time{}
+	}
+
+	if seen.isRolledOut(want) && seen.Image(want) == want.Image && !want.Paused {
+		u.InterruptedAt = metav1.Time{}
+		if u.HealthySince.IsZero() {
+			u.HealthySince = statusTime(now)
+		}
+	} else if u.InterruptedAt.IsZero() {
+		u.InterruptedAt = statusTime(now)
+	}
+
+	u.FinalizeAt = metav1.Time{}
+	if want.FinalizeAfter > 0 && !u.HealthySince.IsZero() {
+		u.FinalizeAt = statusTime(u.HealthySince.Add(want.FinalizeAfter))
+	}
+}
+
+// allMembersHealthy reports whether every member serves clients and is healthy, and every Pod has a member.
+func (o Observation) allMembersHealthy() bool {
+	leader, ok := o.Leader()
+	if !ok || len(leader.membership().Members) != len(o.Pods) {
+		return false
+	}
+
+	return !slices.ContainsFunc(o.Pods, func(p Pod) bool {
+		serves := o.isMember(p) && p.Ready && p.Report.Ready && !p.Terminating
+		return !serves || !o.isHealthy(leader, p.Report.MemberID)
+	})
+}
+
+// isRolledOut reports whether all desired members are healthy with the result of Image. It compares revisions, because
+// admission may rewrite the name of an image.
+func (o Observation) isRolledOut(want Spec) bool {
+	applies := func(d DeferredStep) bool {
+		_, is := d.Step.Action.(ApplyObjects)
+		return is
+	}
+	applied := len(o.Outdated) == 0 && !slices.ContainsFunc(o.Deferred, applies)
+	updated := len(o.Pods) == int(want.Replicas) && o.updatedPods() == want.Replicas
+	return applied && updated && o.allMembersHealthy()
+}
+
+// supportedByAll returns the highest cluster version that all members support. Every Pod must have a report.
+func (o Observation) supportedByAll() string {
+	lowest := o.Pods[0].Report.Supports.Highest
+	for _, p := range o.Pods {
+		if highest := p.Report.Supports.Highest; isLater(lowest, highest) {
+			lowest = highest
+		}
+	}
+	return lowest
+}
+
+// checkUnfinalizedUpgrade finds until when an upgrade can be taken back.
+func checkUnfinalizedUpgrade(s *situation) finding {
+	if !s.ready() {
+		return finding{}
+	}
+	upgrade := upgradeStatus(s.want, s.seen, s.now)
+	if upgrade == nil || upgrade.Finalizing {
+		return finding{}
+	}
+
+	when := "by kubectl raft finalize-upgrade " + s.want.Name
+	if !upgrade.FinalizeAt.IsZero() {
+		when = "at " + upgrade.FinalizeAt.UTC().Format(time.RFC3339)
+	}
+	return finding{detail: "the upgrade to " + upgrade.To + " can be taken back until it is finalized " + when}
+}

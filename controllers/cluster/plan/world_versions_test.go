@@ -1,0 +1,171 @@
+package plan
+
+import (
+	"cmp"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// upgradeFaults are the events around the finalization of an upgrade and the queue of clusters.
+func upgradeFaults() []fault {
+	return []fault{
+		{"an upgrade that is finalized soon", func(w *world, n int) bool {
+			w.want.FinalizeAfter = time.Duration(1+n) * time.Second
+			w.setVersion(w.minor + 1)
+			w.template(w.id("r"), false)
+			return true
+		}},
+		{"the finalization is requested", func(w *world, _ int) bool {
+			w.want.FinalizeUpgrade = clusterVersionOf(w.minor)
+			w.resourceVersion++
+			return true
+		}},
+		{"another version, by its digest", func(w *world, n int) bool {
+			w.upgrade(n)
+			w.removeTag()
+			return true
+		}},
+		{"a member crashes", (*world).crash},
+		{"the operator has another version", func(w *world, n int) bool {
+			w.want.FollowsOperator = true
+			w.blocking.Name = []string{"", "other"}[w.rng.IntN(2)]
+			return w.upgrade(n)
+		}},
+	}
+}
+
+func clusterVersionOf(minor int) string { return "1." + strconv.Itoa(minor) }
+
+// tagIn returns the tag of an image; empty after removeTag.
+func tagIn(image string) string {
+	_, tag, _ := strings.Cut(image, ":")
+	return tag
+}
+
+// removeTag gives the image in the spec a name from which the operator cannot read the version.
+func (w *world) removeTag() {
+	w.want.Image = "raftsman@" + w.want.Version
+	w.want.Version = ""
+}
+
+// repairsQueuedTemplate reports whether the spec of a queued cluster ends a fault of the template other than its image.
+func (w *world) repairsQueuedTemplate(at *snapshot) bool {
+	faulty := func(revision string) bool {
+		return slices.Contains(w.badRevisions, revision) || revision == w.slowRevision
+	}
+	goodImage := w.statefulSet.Image == w.persisted.Image
+	return goodImage && faulty(w.statefulSet.Revision) && !faulty(w.revision) && at.seen.IsQueued(at.want)
+}
+
+// crash restarts a member between two observations.
+func (w *world) crash(n int) bool {
+	if w.pods[n] == nil {
+		return false
+	}
+	w.pods[n].crashedAt = w.now
+	return true
+}
+
+// isTooOld reports whether the release in a Pod lacks the version of a cluster.
+func (w *world) isTooOld(p *podState, cluster string) bool {
+	g := w.group(cluster)
+	return g != nil && p.minor < g.minor
+}
+
+// supportedMinor returns the lowest release of a group's members, and whether all of them run.
+func (w *world) supportedMinor(g *group) (minor int, complete bool) {
+	var all []int
+	for n, p := range w.pods {
+		if p != nil && p.running && g.membership.has(w.claims[n].member) {
+			all = append(all, p.minor)
+		}
+	}
+	return slices.Min(all), len(all) == len(g.membership.Members)
+}
+
+// persistVersions writes what the status says about versions and images.
+func (w *world) persistVersions(at *snapshot) {
+	before := w.persisted
+	w.persisted.Version = commonVersion(at.seen)
+	w.persisted.ClusterVersion = at.seen.clusterVersion()
+	w.persisted.Upgrade = upgradeStatus(at.want, at.seen, w.now)
+	w.persisted.Image, w.persisted.Rollout = rolloutStatus(at.want, at.seen)
+	if !reflect.DeepEqual(before, w.persisted) {
+		w.resourceVersion++
+	}
+
+	for _, p := range at.seen.Pods {
+		if p.CrashedAt.After(w.lastCrash) {
+			w.lastCrash = p.CrashedAt
+		}
+	}
+}
+
+// patchVersions checks and writes the decision to finalize, and the start of a rollout.
+func (w *world) patchVersions(s Step, p PatchStatus) {
+	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
+	w.persisted.Rollout = cmp.Or(p.Rollout, w.persisted.Rollout)
+	if p.Rollout != nil && w.blocking.Name != "" {
+		w.violation("%s does not wait for the other cluster", s)
+	}
+	if p.Upgrade == nil {
+		return
+	}
+
+	if w.minor < minorIn(p.Upgrade.To) {
+		w.violation("%s, although the spec has gone back to %s", s, w.want.Image)
+	}
+	proven := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
+	if !proven && w.want.FinalizeUpgrade != p.Upgrade.To {
+		w.violation("%s is neither due nor requested", s)
+	}
+}
+
+// finalize raises the cluster version, unless the members would reject that.
+func (w *world) finalize(s Step, a FinalizeUpgrade) {
+	if u := w.persisted.Upgrade; u == nil || !u.Finalizing || u.To != a.Version {
+		w.violation("%s was not announced", s)
+	}
+
+	g := w.groupLedBy(a.Leader)
+	if g == nil {
+		return
+	}
+	if supported, complete := w.supportedMinor(g); complete && supported >= minorIn(a.Version) {
+		g.minor = max(g.minor, minorIn(a.Version))
+	}
+}
+
+// checkImage checks a step that may change the image of the StatefulSet.
+func (w *world) checkImage(at *snapshot, s Step) {
+	if a, applies := s.Action.(ApplyObjects); applies && a.Image != at.image {
+		w.violation("%s applies the image %s, not %s", s, a.Image, at.image)
+	}
+
+	changes := w.statefulSet.Image != "" && at.image != w.statefulSet.Image
+	if changes && w.upgradeForbidden(tagIn(at.image)) {
+		w.violation("%s applies the image %s", s, at.image)
+	}
+}
+
+// upgradeForbidden reports whether the operator can know that no member may be updated to a tag. It does not use the
+// planner's functions.
+func (w *world) upgradeForbidden(tag string) bool {
+	if tag == "" || w.serving == nil || w.persisted.ClusterVersion == "" {
+		return false
+	}
+
+	to := minorIn(tag)
+	if u := w.persisted.Upgrade; u != nil && u.Finalizing && to < minorIn(u.To) {
+		return true
+	}
+
+	hasRun := tag == w.persisted.Version
+	for n, p := range w.pods {
+		hasRun = hasRun || (w.hasData(n) && p.minor == to)
+	}
+	return to < w.serving.minor || (to > w.serving.minor+1 && !hasRun)
+}

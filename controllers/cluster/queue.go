@@ -1,0 +1,74 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/act"
+	"raftsman.dev/controllers/cluster/plan"
+)
+
+// RolloutQueue lets one cluster at a time change to the operator's image; plan/queue.go has the rules. The reconcilers
+// of all namespaces share it. Its state is status.rollout of the RaftClusters, which it never reads from a cache.
+type RolloutQueue struct {
+	// Image is the operator's image.
+	Image string
+	// Live reads from the API server.
+	Live client.Reader
+	// Visit reads the name and status of every managed RaftCluster from the API server.
+	Visit func(context.Context, func(*api.RaftCluster)) error
+
+	// starting is held from the search for a blocking cluster to the write of status.rollout.
+	starting sync.Mutex
+	// found is the result of the last search. It saves the waiting clusters a search in every reconcile.
+	found atomic.Pointer[client.ObjectKey]
+}
+
+func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
+	rollout := c.Status.Rollout
+	return rollout != nil && rollout.Blocking && rollout.Image == q.Image
+}
+
+// blocking returns the cluster of the last search if it still blocks. If it misses a cluster, start finds it.
+func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
+	key, c := q.found.Load(), &api.RaftCluster{}
+	if key == nil || q.Live.Get(ctx, *key, c) != nil || !q.isBlocking(c) {
+		q.found.CompareAndSwap(key, nil)
+		return plan.BlockingCluster{}
+	}
+
+	return plan.BlockingCluster{
+		Name:    key.String(),
+		Stalled: meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
+	}
+}
+
+// start calls write, which sets status.rollout, unless a cluster blocks. The error then matches act.ErrChanged.
+func (q *RolloutQueue) start(ctx context.Context, write func() error) error {
+	if !q.starting.TryLock() { // a worker that waited here could not serve other clusters
+		return fmt.Errorf("%w: another cluster is starting its rollout", act.ErrChanged)
+	}
+	defer q.starting.Unlock()
+
+	var found *client.ObjectKey
+	err := q.Visit(ctx, func(c *api.RaftCluster) {
+		if q.isBlocking(c) {
+			found = new(client.ObjectKeyFromObject(c))
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("look for rollouts of other clusters: %w", err)
+	}
+
+	q.found.Store(found)
+	if found != nil {
+		return fmt.Errorf("%w: RaftCluster %s has started its rollout", act.ErrChanged, found)
+	}
+	return write()
+}

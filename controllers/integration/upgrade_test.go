@@ -1,0 +1,134 @@
+//go:build integration
+
+package integration
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers"
+)
+
+// TestRolloutQueue gives the operator of three namespaces an image that does not start. It reaches one cluster, also
+// after a restart of the operator. A rollback repairs that cluster, and a good image reaches all that are not paused.
+func TestRolloutQueue(t *testing.T) {
+	const bad, good = "localhost/raftsman:bad", "localhost/raftsman:0.3.0"
+	paused := newCluster(t, "replicas: 1")
+	first, second := paused.inOtherNamespace(t, "-a"), paused.inOtherNamespace(t, "-b")
+
+	var op *operator
+	restartWith := func(image string) {
+		if op != nil {
+			if err := op.crash(); err != nil {
+				t.Fatal(err)
+			}
+			op.done <- nil // the cleanup stops it again
+		}
+		op = paused.runOperator(t, func(o *controllers.Options) {
+			o.MemberImage = image
+			o.WatchNamespaces = []string{paused.namespace, first.namespace, second.namespace}
+		})
+	}
+
+	restartWith(image)
+	for _, c := range []*cluster{paused, first, second} {
+		c.waitImage(t, image)
+	}
+	paused.setSpec(t, "{replicas: 1, paused: true}")
+
+	restartWith(bad)
+	r := first.waitFor(t, "started or queued", func(r *api.RaftCluster) bool {
+		return r.Status.Rollout != nil || r.Status.Reason == api.ReasonUpgradeQueued
+	})
+	if r.Status.Rollout == nil {
+		first, second = second, first
+	}
+	first.exceedDeadline(t)
+
+	restartWith(bad)
+	second.setSpec(t, "replicas: 5")
+	second.waitFor(t, "scaled, and stopped by the failure", func(r *api.RaftCluster) bool {
+		says := strings.Contains(condition(r, api.ConditionReady).Message, first.namespace+"/demo, where it has failed")
+		return says && r.Status.Reason == api.ReasonUpgradeQueued && r.Status.ReadyReplicas == 5
+	})
+	started := func(r api.RaftCluster) bool { return r.Status.Rollout != nil }
+	if slices.ContainsFunc(second.suite.seen.statusesOf(second), started) {
+		t.Error("both clusters have started their rollouts")
+	}
+
+	restartWith(image)
+	first.waitImage(t, image)
+
+	restartWith(good)
+	first.waitImage(t, good)
+	second.waitImage(t, good)
+	if r := paused.get(t); r.Status.Image != image || r.Status.Rollout != nil {
+		t.Errorf("the paused cluster: %s", describe(r))
+	}
+}
+
+// inOtherNamespace creates a cluster of three members in a new namespace.
+func (c *cluster) inOtherNamespace(t *testing.T, suffix string) *cluster {
+	t.Helper()
+	other := *c
+	other.namespace += suffix
+	if err := c.suite.makeNamespace(t.Context(), other.namespace); err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() { other.delete(t) })
+	other.setSpec(t, "replicas: 3")
+	return &other
+}
+
+func (c *cluster) waitImage(t *testing.T, image string) {
+	t.Helper()
+	c.waitFor(t, "healthy with "+image, func(r *api.RaftCluster) bool {
+		return r.Status.Image == image && condition(r, api.ConditionReady).Status == metav1.ConditionTrue
+	})
+}
+
+// exceedDeadline moves the last progress of the operation into the past, once a Pod is blocked.
+func (c *cluster) exceedDeadline(t *testing.T) {
+	t.Helper()
+	c.waitFor(t, "a blocked Pod", func(r *api.RaftCluster) bool {
+		if condition(r, api.ConditionProgressing).Reason != api.ReasonPodBlocked {
+			return false
+		}
+		r.Status.Operation.ProgressedAt = metav1.NewTime(time.Now().Add(-time.Hour))
+		return c.suite.api.Status().Update(t.Context(), r) == nil
+	})
+}
+
+// TestAutoFinalize checks that the time of a finalization follows from the status and the spec.
+func TestAutoFinalize(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")
+	r := c.waitReady(t)
+	if u := r.Status.Upgrade; u == nil || u.FinalizeAt.Sub(u.HealthySince.Time) != 24*time.Hour {
+		t.Fatalf("the upgrade is %+v, want it finalized after a day", u)
+	}
+
+	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0', autoFinalize: {enabled: false}}")
+	c.waitFor(t, "a day has passed", func(r *api.RaftCluster) bool {
+		r.Status.Upgrade.HealthySince = metav1.NewTime(time.Now().Add(-25 * time.Hour))
+		return c.suite.api.Status().Update(t.Context(), r) == nil
+	})
+	c.checkUnchanged(t, 2*time.Second, c.waitUnchanged(t).ResourceVersion)
+	if got := c.get(t).Status.ClusterVersion; got != "0.2" {
+		t.Fatalf("the cluster version is %s although autoFinalize is disabled", got)
+	}
+
+	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")
+	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool {
+		return r.Status.ClusterVersion == "0.3" && r.Status.Upgrade == nil
+	})
+}
