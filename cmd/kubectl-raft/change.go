@@ -118,6 +118,39 @@ sets the annotation raftsman.dev/replace-member to the member's ID, and does not
 	return cmd
 }
 
+func (p plugin) newFinalizeCommand() *cobra.Command {
+	var confirmed bool
+	cmd := &cobra.Command{
+		Use:   "finalize-upgrade NAME",
+		Short: "Finalize an upgrade now; it cannot be taken back afterwards",
+		Long: `Make the operator raise the cluster version to the release that all members run, as soon as they are
+healthy. Afterwards no earlier release can run the cluster. The command sets the annotation
+raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
+		Args: takes(1, 1),
+	}
+	cmd.Flags().BoolVarP(&confirmed, "yes", "y", false, "do not ask for a confirmation")
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		upgrade := c.Status.Upgrade
+		if upgrade == nil {
+			return fmt.Errorf("%s has no upgrade to finalize: all members must first be healthy with a release after "+
+				"its cluster version %s", c.Name, c.Status.ClusterVersion)
+		}
+
+		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s, with no way back to %s?",
+			c.Name, c.Namespace, upgrade.To, c.Status.ClusterVersion)
+		if !confirmed && !confirm(cmd, question) {
+			return errors.New("nothing was changed: answer yes, or set --yes")
+		}
+
+		if err := c.FinalizeUpgrade(cmd.Context(), upgrade.To); err != nil {
+			return err
+		}
+		announce(cmd, c, "finalizes the upgrade of "+c.Name)
+		return nil
+	})
+}
+
 // confirm asks a question. The end of the input and a signal mean no.
 func confirm(cmd *cobra.Command, question string) bool {
 	fmt.Fprint(cmd.ErrOrStderr(), question, " [y/N] ")

@@ -106,6 +106,7 @@ Commands that only read need no NAME if the namespace has one RaftCluster.`
 		p.newPauseCommand(),
 		p.newResumeCommand(),
 		p.newReplaceCommand(),
+		p.newFinalizeCommand(),
 	)
 	reportUnknownCommands(root)
 	help.Install(root)

@@ -41,6 +41,9 @@ func run(t *testing.T, line, input string) (text string, code int) {
 		c.Status.Conditions = []metav1.Condition{
 			{Type: api.ConditionAvailable, Status: metav1.ConditionFalse, Reason: api.ReasonQuorumLost},
 		}
+		if name == "shop" {
+			c.Status.Upgrade = &api.UpgradeStatus{To: "0.3"}
+		}
 		objects.WithObjects(c)
 	}
 
@@ -77,6 +80,9 @@ func TestCommandLines(t *testing.T) {
 		{"kubectl-raft restart", "", 1, "use kubectl raft restart NAME"},
 		{"kubectl-raft etcdctl demo get key", "", 1, "put -- before"},
 		{"kubectl-raft usage demo --depth 9", "", 1, "use 1 to 8"},
+		{"kubectl-raft finalize-upgrade demo -y", "", 1, "demo has no upgrade to finalize"},
+		{"kubectl-raft finalize-upgrade shop", "", 1, "nothing was changed"},
+		{"kubectl-raft finalize-upgrade shop", "yes\n", 0, "The operator finalizes the upgrade of shop."},
 		{"kubectl-raft replace demo demo-0", "", 1, "nothing was changed"},
 		{"kubectl-raft replace demo demo-0", "yes\n", 0, "The operator replaces demo-0."},
 		{"kubectl-raft replace demo shop-0 -y", "", 1, "name one of [demo-0]"},

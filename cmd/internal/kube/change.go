@@ -65,6 +65,11 @@ func (c Cluster) Replace(ctx context.Context, m api.MemberStatus) error {
 	return c.annotate(ctx, api.AnnotationReplaceMember, m.ID)
 }
 
+// FinalizeUpgrade requests that the operator raise the cluster version. It returns the error of the API server.
+func (c Cluster) FinalizeUpgrade(ctx context.Context, to string) error {
+	return c.annotate(ctx, api.AnnotationFinalizeUpgrade, to)
+}
+
 func (c Cluster) annotate(ctx context.Context, key, value string) error {
 	return c.patch(ctx, map[string]any{"metadata": map[string]any{"annotations": map[string]string{key: value}}})
 }
