@@ -151,17 +151,18 @@ func (s *suite) columns(t *testing.T) {
 
 	head, row := strings.Fields(rows[0]), strings.Fields(rows[1])
 	want := map[string]string{
-		"NAME":      name,
-		"DESIRED":   "3",
-		"READY":     "3",
-		"LEADER":    live.Status.Leader,
-		"VERSION":   s.version,
-		"AVAILABLE": "True",
-		"REASON":    api.ReasonQuorumHealthy,
-		"AGE":       "",
-		"CLUSTERID": live.Status.ClusterID,
-		"LEARNERS":  "0",
-		"UPDATED":   "3",
+		"NAME":           name,
+		"DESIRED":        "3",
+		"READY":          "3",
+		"LEADER":         live.Status.Leader,
+		"VERSION":        s.version,
+		"AVAILABLE":      "True",
+		"REASON":         api.ReasonQuorumHealthy,
+		"AGE":            "",
+		"CLUSTERVERSION": clusterVersionOf(s.version),
+		"CLUSTERID":      live.Status.ClusterID,
+		"LEARNERS":       "0",
+		"UPDATED":        "3",
 	}
 	if len(head) != len(want) || len(row) != len(want) {
 		t.Fatalf("columns %v, row %v", head, row)

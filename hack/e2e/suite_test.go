@@ -275,7 +275,13 @@ func (s *suite) loadProduct(ctx context.Context, source, binary, image string) e
 // kubectl runs kubectl and returns its output. The test fails if kubectl does.
 func (s *suite) kubectl(t *testing.T, args ...string) string {
 	t.Helper()
-	text, err := s.k.Run(t.Context(), s.k.Kubectl, args...)
+	return s.run(t, s.k.Kubectl, args...)
+}
+
+// run runs a program and returns its output. The test fails if the program does.
+func (s *suite) run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	text, err := s.k.Run(t.Context(), program, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
