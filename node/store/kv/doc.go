@@ -27,7 +27,7 @@
 // The state consists of rows in an engine. Package mvcc has the rows of keys, and explains the notation. The others are
 // (rows.go):
 //
-//	V                    cluster version. It is the first row, so the receiver of a snapshot checks it before all others
+//	V                    cluster version. It is the first row, so the receiver of a snapshot checks it first
 //	m a                  cluster version, list of the members with their versions as in package command,
 //	                     applied index and its term, configuration index, mvcc.State, flags (1): 1 open to clients,
 //	                     2 a list of alarms follows, each a member and a type (1); state hash (4), membership.
