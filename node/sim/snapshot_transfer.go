@@ -171,7 +171,10 @@ func (s *snapshotTransfer) deliverChunk() {
 		w.countFault("snapshot rejected: a chunk was corrupted")
 		s.fail(err)
 	case s.to.isTooOld(err):
+		// A real member is refused in the next handshake. Here each attempt would book a whole snapshot with the
+		// sender's throttle, and delay the snapshots to other members by minutes.
 		s.fail(err)
+		s.to.restartAs(true)
 	case err != nil || s.corrupted:
 		w.fail("member %d must reject a chunk of a snapshot if and only if it was corrupted (%v): %v",
 			s.to.id, s.corrupted, err)
