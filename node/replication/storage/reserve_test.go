@@ -57,6 +57,13 @@ func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.User), nodetest.Timeout)
 			defer cancel()
 
+			// A compaction of the store may take the last space for a moment. m0 then hands over to a member with a
+			// larger disk, which would accept writes until m0 falls behind.
+			if m0 := c.Member("m0"); !m0.Runner.Status().Leads() {
+				err := c.Member(c.Leader()).Membership.MoveLeader(ctx, m0.Identity.Member)
+				return errors.Join(errors.New("m0 does not lead"), err)
+			}
+
 			err := send(ctx, i)
 			if err == nil {
 				return nil
