@@ -28,6 +28,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	defer b.end()
 
 	results := make([]Result, 0, len(entries))
+	hashes := make([]StateHash, 0, len(entries))
 	for i := range entries {
 		e := &entries[i]
 		if e.Index != b.meta.Index+1 {
@@ -45,7 +46,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 		}
 
 		results = append(results, res)
-		b.stateHashes = append(b.stateHashes, StateHash{b.meta.Index, b.meta.StateHash})
+		hashes = append(hashes, StateHash{b.meta.Index, b.meta.StateHash})
 		if e.Index >= config && b.full() { // the batch must include the membership change that it saves
 			break
 		}
@@ -63,7 +64,7 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 	s.addedEvents = int(writes.Puts + writes.Deletions)
 	s.metrics.applied(began, committing, writes)
 
-	s.stateHashes = append(s.stateHashes[:0], b.stateHashes...)
+	s.stateHashes = hashes
 	return results, nil
 }
 

@@ -20,7 +20,6 @@ type batch struct {
 	leaseCounts leaseCounts // its changes to the store's
 	auth        *auth.State
 	origin      *Origin // set if the batch begins a new cluster
-	stateHashes []StateHash
 	answerBytes int     // bytes of the responses to its entries
 	planner     planner // of the current transaction
 	row, buf    []byte  // scratch
@@ -40,7 +39,6 @@ func (b *batch) end() {
 	b.keys.End()
 	b.leases.clear()
 	clear(b.windows)
-	b.stateHashes = b.stateHashes[:0]
 	b.answerBytes = 0
 	b.origin = nil
 }

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"raftsman.dev/node/store/auth"
@@ -32,11 +33,14 @@ var (
 	ErrClosed = errors.New("store is closed")
 )
 
-// rejectionOf returns a number from 1 on for an error that concerns a command, which has changed nothing. It returns 0
+// rejectionOf returns a number up to 255 for an error that concerns a command, which has changed nothing. It returns 0
 // for nil and for errors of the store. The numbers are part of the state hash, so a new error goes to the end.
 func rejectionOf(err error) int {
 	if err == nil {
 		return 0
+	}
+	if _, isLimit := errors.AsType[limit.Error](err); isLimit {
+		return math.MaxUint8
 	}
 
 	all := []error{
@@ -50,17 +54,6 @@ func rejectionOf(err error) int {
 		ErrNoSpaceAlarm,
 		ErrCorruptAlarm,
 		ErrMemberTooOld,
-		limit.ErrKeyBytes,
-		limit.ErrOperations,
-		limit.ErrWork,
-		limit.ErrResponseBytes,
-		limit.ErrKeptBytes,
-		limit.ErrLeases,
-		limit.ErrLeaseShare,
-		limit.ErrAuthBytes,
-		limit.ErrNameBytes,
-		limit.ErrUserRoles,
-		limit.ErrAlarms,
 		auth.ErrNoUser,
 		auth.ErrInvalidToken,
 		auth.ErrDenied,
