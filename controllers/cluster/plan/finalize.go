@@ -68,7 +68,8 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 	if seen.allMembersHealthy() {
 		to := seen.supportedByAll()
 		otherRelease := to != upgrade.To || commonVersion(seen) != seen.Persisted.Version
-		staysDecided := upgrade.Finalizing && !isLater(upgrade.To, to)
+		unfinished := isLater(upgrade.To, seen.clusterVersion())
+		staysDecided := upgrade.Finalizing && unfinished && !isLater(upgrade.To, to)
 		if otherRelease && !staysDecided {
 			upgrade = api.UpgradeStatus{To: to}
 		}

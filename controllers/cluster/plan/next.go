@@ -288,17 +288,22 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	for _, p := range seen.Pods {
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
 		if dead && seen.outdated(p) && !p.Terminating {
-			return Step{
-				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
-				Reason:    api.ReasonRollingUpdate,
-				Operation: bootstrapOr(seen, api.OperationRollingUpdate),
-				Event:     api.EventPodRolled,
-				Message:   fmt.Sprintf("Pod %s has an outdated revision and no running member", p.Name),
-				Renews:    newPod(p.Name), // its member may only be restarting
-			}, true
+			return deleteOutdatedPod(seen, p, "and no running member"), true
 		}
 	}
 	return Step{}, false
+}
+
+// deleteOutdatedPod returns the step that updates a Pod at once, because its member serves nobody.
+func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
+	return Step{
+		Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
+		Reason:    api.ReasonRollingUpdate,
+		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
+		Event:     api.EventPodRolled,
+		Message:   fmt.Sprintf("Pod %s has an outdated revision %s", p.Name, detail),
+		Renews:    newPod(p.Name), // its member may only be restarting
+	}
 }
 
 // outdated reports whether a Pod was created from an older template than the current one.

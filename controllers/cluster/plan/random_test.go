@@ -295,8 +295,8 @@ func TestEarlierFailures(t *testing.T) {
 	}
 }
 
-// TestEarlierFailuresWithAllFaults is TestEarlierFailures for worlds that also need healthFaults.
-func TestEarlierFailuresWithAllFaults(t *testing.T) {
+// TestEarlierFailuresOfHealth is TestEarlierFailures for worlds that also need healthFaults.
+func TestEarlierFailuresOfHealth(t *testing.T) {
 	for name, seed := range map[string]uint64{
 		"a learner is promoted after its node has lost power": 510653996,
 		"the budget is lowered and raised, over and over":     73576854,
@@ -306,6 +306,19 @@ func TestEarlierFailuresWithAllFaults(t *testing.T) {
 		"the same before their claims are annotated":          895773046,
 	} {
 		if w, err := runWorld(seed, append(basicFaults(), healthFaults()...), newTally(), true); err != nil {
+			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
+		}
+	}
+}
+
+// TestEarlierFailuresOfUpgrades is TestEarlierFailures for worlds that also need upgradeFaults.
+func TestEarlierFailuresOfUpgrades(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"new members cannot join, and the corrected image is queued": 166413732,
+		"the same after a hibernation":                               166582537,
+		"a finalization ends while the next one is requested":        166812199,
+	} {
+		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
 		}
 	}

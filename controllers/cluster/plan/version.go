@@ -137,14 +137,7 @@ func lacksClusterVersion(p, leader Pod) bool {
 func deleteUnsupportedPods(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
 		if seen.outdated(p) && !p.Terminating && lacksClusterVersion(p, leader) {
-			return Step{
-				Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},
-				Reason:    api.ReasonRollingUpdate,
-				Operation: bootstrapOr(seen, api.OperationRollingUpdate),
-				Event:     api.EventPodRolled,
-				Message:   fmt.Sprintf("Pod %s has an outdated revision that lacks the cluster version", p.Name),
-				Renews:    newPod(p.Name),
-			}, true
+			return deleteOutdatedPod(seen, p, "that lacks the cluster version"), true
 		}
 	}
 	return Step{}, false

@@ -231,6 +231,10 @@ func (w *world) revertVersion() {
 	for _, v := range w.observe().seen.runningVersions() {
 		at = max(at, int(v.Minor()))
 	}
+	if w.want.Version == tagOf(at) {
+		return // already done; the image may still be queued
+	}
+
 	w.setVersion(at)
 	w.template(w.id("r"), false)
 }
