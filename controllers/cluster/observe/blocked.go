@@ -169,9 +169,9 @@ func eventTime(e *corev1.Event) time.Time {
 }
 
 // isWarning returns 1 for an event that reports a problem, else 0. That no volume matches a claim is reported as a
-// normal event.
+// normal event. A failed probe (Unhealthy) shows that the Pod runs, and is usual right after its start.
 func isWarning(e *corev1.Event) int {
-	if e.Type == corev1.EventTypeWarning || e.Reason == "FailedBinding" {
+	if (e.Type == corev1.EventTypeWarning && e.Reason != "Unhealthy") || e.Reason == "FailedBinding" {
 		return 1
 	}
 	return 0

@@ -145,6 +145,12 @@ func TestBlocked(t *testing.T) {
 				},
 			},
 		},
+		"first probe": {
+			bound:  true,
+			pods:   []corev1.Pod{podWith("demo-0", waitingFor("ContainerCreating", ""))},
+			want:   "",
+			events: map[string][]corev1.Event{"uid-demo-0": {event(1, "Warning", "Unhealthy", "Startup probe failed")}},
+		},
 		"ending": {bound: true, pods: []corev1.Pod{terminatingPod(-time.Minute, "example.org/hold")}, want: ""},
 		"held": {
 			bound: true,
