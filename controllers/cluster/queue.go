@@ -35,7 +35,7 @@ func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 	return rollout != nil && rollout.Blocking && rollout.Image == q.Image
 }
 
-// blocking returns the cluster of the last search if it still blocks. If it misses a cluster, start finds it.
+// blocking returns the cluster of the last search if it still blocks. unlessBlocked finds those that it misses.
 func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 	key, c := q.found.Load(), &api.RaftCluster{}
 	if key == nil || q.Live.Get(ctx, *key, c) != nil || !q.isBlocking(c) {
@@ -43,14 +43,16 @@ func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 		return plan.BlockingCluster{}
 	}
 
+	stopped := c.Spec.Paused || c.DesiredReplicas() == 0
 	return plan.BlockingCluster{
 		Name:    key.String(),
-		Stalled: meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
+		Stalled: stopped || meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
 	}
 }
 
-// start calls write, which sets status.rollout, unless a cluster blocks. The error then matches act.ErrChanged.
-func (q *RolloutQueue) start(ctx context.Context, write func() error) error {
+// unlessBlocked calls write, which starts a rollout or a finalization. If a cluster blocks, it returns an error that
+// matches act.ErrChanged instead.
+func (q *RolloutQueue) unlessBlocked(ctx context.Context, write func() error) error {
 	if !q.starting.TryLock() { // a worker that waited here could not serve other clusters
 		return fmt.Errorf("%w: another cluster is starting its rollout", act.ErrChanged)
 	}

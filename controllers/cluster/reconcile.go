@@ -56,7 +56,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		return ctrl.Result{}, err
 	}
 
-	if observed.Seen.IsQueued(observed.Want) {
+	if observed.Seen.DependsOnOthers(observed.Want) {
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
 
@@ -109,8 +109,8 @@ func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation,
 	actor.HTTP = observed.Secrets.HTTP
 
 	var err error
-	if patch, _ := step.Action.(plan.PatchStatus); patch.Rollout != nil {
-		err = r.Rollouts.start(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
+	if patch, _ := step.Action.(plan.PatchStatus); patch.UnlessBlocked {
+		err = r.Rollouts.unlessBlocked(ctx, func() error { return actor.Perform(ctx, observed.Cluster, step) })
 	} else {
 		err = actor.Perform(ctx, observed.Cluster, step)
 	}

@@ -53,7 +53,8 @@ func TestRolloutQueue(t *testing.T) {
 	restartWith(bad)
 	second.setSpec(t, "replicas: 5")
 	second.waitFor(t, "scaled, and stopped by the failure", func(r *api.RaftCluster) bool {
-		says := strings.Contains(condition(r, api.ConditionReady).Message, first.namespace+"/demo, where it has failed")
+		message := condition(r, api.ConditionReady).Message
+		says := strings.Contains(message, first.namespace+"/demo, where it has stopped")
 		return says && r.Status.Reason == api.ReasonUpgradeQueued && r.Status.ReadyReplicas == 5
 	})
 	started := func(r api.RaftCluster) bool { return r.Status.Rollout != nil }
@@ -131,4 +132,35 @@ func TestAutoFinalize(t *testing.T) {
 	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool {
 		return r.Status.ClusterVersion == "0.3" && r.Status.Upgrade == nil
 	})
+}
+
+// TestStoppedRolloutDelaysFinalization: the operator may still be rolled back, although no cluster is queued.
+func TestStoppedRolloutDelaysFinalization(t *testing.T) {
+	const next = "localhost/raftsman:0.3.0"
+	c := newCluster(t, "{replicas: 1, image: '"+image+"'}")
+	other := c.inOtherNamespace(t, "-a")
+	other.setSpec(t, "{replicas: 3, paused: true}")
+	c.runOperator(t, func(o *controllers.Options) {
+		o.MemberImage = next
+		o.WatchNamespaces = []string{c.namespace, other.namespace}
+	})
+	c.waitImage(t, image)
+	c.setSpec(t, "replicas: 1")
+	c.waitImage(t, next)
+
+	other.waitFor(t, "paused within its rollout", func(r *api.RaftCluster) bool {
+		r.Status.Rollout = &api.RolloutStatus{Image: next, Blocking: true}
+		return c.suite.api.Status().Update(t.Context(), r) == nil
+	})
+	c.waitFor(t, "a day has passed", func(r *api.RaftCluster) bool {
+		r.Status.Upgrade.HealthySince = metav1.NewTime(time.Now().Add(-25 * time.Hour))
+		return c.suite.api.Status().Update(t.Context(), r) == nil
+	})
+	c.waitFor(t, "waiting for the other cluster", func(r *api.RaftCluster) bool {
+		says := strings.Contains(condition(r, api.ConditionReady).Message, other.namespace+"/demo")
+		return says && r.Status.ClusterVersion == "0.2"
+	})
+
+	other.setSpec(t, "replicas: 3")
+	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool { return r.Status.ClusterVersion == "0.3" })
 }

@@ -24,6 +24,7 @@ import (
 //  1. FinalizeUpgrade is sent only while the stored status says finalizing.
 //  2. That is written only while all members are healthy and the spec asks for no earlier image. The write fails if the
 //     spec has changed since, so a rollback either comes first and prevents it, or comes second and is refused.
+//  3. The same write sets status.image, so the image that replaces a refused one supports the cluster version.
 
 // maxInterruption is how long members may be unhealthy before the time until the finalization begins again. It covers
 // the drain of a node, which may happen every day.
@@ -54,8 +55,12 @@ func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	due := upgrade.InterruptedAt.IsZero() && !upgrade.FinalizeAt.IsZero() && !now.Before(upgrade.FinalizeAt.Time)
 
 	upgrade.Finalizing = true
-	s.Action = PatchStatus{Upgrade: upgrade}
-	return s, requested || due
+	s.Action = PatchStatus{
+		Image:         seen.Image(want),
+		Upgrade:       upgrade,
+		UnlessBlocked: want.FollowsOperator && !requested,
+	}
+	return s, requested || (due && seen.Blocking.Name == "")
 }
 
 // upgradeStatus returns a new status.upgrade; nil if there is nothing to finalize.
@@ -156,6 +161,9 @@ func checkUnfinalizedUpgrade(s *situation) finding {
 	when := "by kubectl raft finalize-upgrade " + s.want.Name
 	if !upgrade.FinalizeAt.IsZero() {
 		when = "at " + upgrade.FinalizeAt.UTC().Format(time.RFC3339)
+		if other := s.seen.Blocking.Name; other != "" {
+			when = "after the rollout of RaftCluster " + other
+		}
 	}
 	return finding{detail: "the upgrade to " + upgrade.To + " can be taken back until it is finalized " + when}
 }

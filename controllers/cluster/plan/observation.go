@@ -122,7 +122,7 @@ type Observation struct {
 	MissingArchiveSecret string
 	// Job runs a restore or a recovery in progress; nil if there is none.
 	Job *Job
-	// Blocking is set only if IsQueued holds.
+	// Blocking is set only if DependsOnOthers holds.
 	Blocking BlockingCluster
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
 	LastReports map[string]LastReport

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"slices"
 
 	api "raftsman.dev/api/v1beta1"
 )
@@ -16,12 +15,14 @@ import (
 //	c         healthy        old            new, blocking      rolls, or has failed
 //	d         any            old                               waits for c, and is managed as usual
 //
-// A rollout blocks only the rollouts of the same image. So c delays neither a rollback nor a corrected release.
+// A rollout blocks only the rollouts of the same image. So c delays neither a rollback nor a corrected release. It
+// does delay the automatic finalization of a, because the remedy for c may be a rollback of the operator.
 
 // BlockingCluster is another cluster whose rollout of the operator's image must end first. The zero value is none.
 type BlockingCluster struct {
 	// Name includes the namespace.
-	Name    string
+	Name string
+	// Stalled reports that the rollout will not end by itself.
 	Stalled bool
 }
 
@@ -33,9 +34,14 @@ func (o Observation) IsQueued(want Spec) bool {
 	}
 
 	rollout := o.Persisted.Rollout
-	begun := o.currentImage() == want.Image || (rollout != nil && rollout.Image == want.Image)
+	begun := o.templateImage() == want.Image || (rollout != nil && rollout.Image == want.Image)
 	goesBack := minorOf(want.Version) != nil && isLater(o.Persisted.Version, want.Version)
 	return !begun && !goesBack && UnsupportedUpgrade(want.Version, o) == ""
+}
+
+// DependsOnOthers reports whether the planner needs Observation.Blocking.
+func (o Observation) DependsOnOthers(want Spec) bool {
+	return o.IsQueued(want) || (want.FollowsOperator && o.Persisted.Upgrade != nil)
 }
 
 // orStartOfRollout replaces a step that changes nothing by the start of the cluster's rollout, if that is possible.
@@ -45,17 +51,18 @@ func orStartOfRollout(want Spec, seen Observation, s Step) Step {
 		return s
 	}
 
-	// Neither of these clusters is known to be unhealthy, so neither may start without blocking the others. But a
-	// change to another image may have failed, and is not awaited.
-	changesImage := seen.currentImage() != seen.Persisted.Image
-	busy := seen.Available() && s.Operation != "" && s.Stalled == "" && !changesImage
-	unreachable := !seen.Available() && slices.ContainsFunc(seen.Pods, func(p Pod) bool { return p.Ready })
-	if busy || unreachable {
+	// A busy cluster may be healthy, so it must not start without blocking the others. In one that is down, for
+	// instance while its nodes start, deleteDeadPods would give all members an untried image at once.
+	busy := s.Operation != "" && s.Stalled == ""
+	if busy || !seen.Available() {
 		return s
 	}
 
 	healthy := seen.allMembersHealthy() && s.Stalled == ""
-	s.Action = PatchStatus{Rollout: &api.RolloutStatus{Image: want.Image, Blocking: healthy}}
+	s.Action = PatchStatus{
+		Rollout:       &api.RolloutStatus{Image: want.Image, Blocking: healthy},
+		UnlessBlocked: true,
+	}
 	s.Reason = api.ReasonRollingUpdate
 	s.Event = ""
 	s.Message = "changing to the operator's image " + want.Image
@@ -73,16 +80,24 @@ func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 	return seen.Persisted.Image, seen.Persisted.Rollout
 }
 
-// checkQueue finds the cluster that this one waits for. A healthy cluster stays ready meanwhile.
+// checkQueue finds what the change of the image waits for. A healthy cluster stays ready meanwhile.
 func checkQueue(s *situation) finding {
+	if s.step.Acts() || !s.seen.IsQueued(s.want) {
+		return finding{}
+	}
+	if s.step.Reason == api.ReasonQuorumLost {
+		return finding{detail: "the change to image " + s.want.Image + " waits for a quorum, or for spec.image"}
+	}
+
 	other := s.seen.Blocking
-	if other.Name == "" || s.step.Acts() || !s.seen.IsQueued(s.want) {
+	if other.Name == "" {
 		return finding{}
 	}
 
 	why := fmt.Sprintf("the change to image %s waits for RaftCluster %s", s.want.Image, other.Name)
 	if other.Stalled {
-		why += ", where it has failed: roll the operator back, repair that cluster, or set spec.image in one of the two"
+		why += ", where it has stopped: " +
+			"roll the operator back, repair that cluster, or set spec.image in one of the two"
 	}
 	if !s.ready() {
 		return finding{detail: why}

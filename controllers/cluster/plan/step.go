@@ -82,9 +82,12 @@ type PatchStatus struct {
 	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs that a lost status had.
 	AbandonedClusters []string
-	// Upgrade and Rollout replace these parts of the status. Rollout is written only while no other cluster blocks.
+	// Image, Upgrade and Rollout replace these parts of the status.
+	Image   string
 	Upgrade *api.UpgradeStatus
 	Rollout *api.RolloutStatus
+	// UnlessBlocked permits the write only while no rollout of another cluster blocks, see queue.go.
+	UnlessBlocked bool
 }
 
 // RunJob creates a Job on the volume of a stopped member: for a restore, or without Restore for the recovery in

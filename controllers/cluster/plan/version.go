@@ -61,7 +61,8 @@ func (o Observation) clusterVersion() string {
 
 // UnsupportedUpgrade returns why the members must not be updated to a version; empty if they may. They may run the
 // cluster version and the minor version after it, see finalize.go. A later version that a member already runs is
-// allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked.
+// allowed too, so that its rollout can be completed. A version that cannot be parsed is not checked, and
+// custom tags may skip numbers.
 func UnsupportedUpgrade(wanted string, seen Observation) string {
 	current := seen.clusterVersion()
 	least := current
@@ -86,7 +87,7 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	if from == nil && len(running) > 0 {
 		from = running[0] // the status was lost, and no member answers
 	}
-	if from == nil || slices.ContainsFunc(running, to.EqualTo) {
+	if from == nil || slices.ContainsFunc(running, to.EqualTo) || seen.hasCustomTags() {
 		return ""
 	}
 
@@ -105,19 +106,31 @@ func UnsupportedUpgrade(wanted string, seen Observation) string {
 	return ""
 }
 
+// hasCustomTags reports whether a member contradicts the tag of its image, such as 2026.12.1.
+func (o Observation) hasCustomTags() bool {
+	return slices.ContainsFunc(o.Pods, func(p Pod) bool {
+		if p.Report == nil {
+			return false
+		}
+		tag, reported := minorOf(p.Version), minorOf(p.Report.Version)
+		return tag != nil && reported != nil && !tag.EqualTo(reported)
+	})
+}
+
 // Image returns the image that the members should have: the image in the spec or, while that is refused or queued, the
-// current one. So everything else in the spec takes effect.
+// last one with which all were healthy. So everything else in the spec takes effect. The StatefulSet's image comes
+// second, because it may be an edit or a failed release.
 func (o Observation) Image(want Spec) string {
 	if UnsupportedUpgrade(want.Version, o) != "" || o.IsQueued(want) {
-		return cmp.Or(o.currentImage(), want.Image)
+		return cmp.Or(o.Persisted.Image, o.templateImage(), want.Image)
 	}
 	return want.Image
 }
 
-// currentImage returns the image in the StatefulSet or, if that was deleted, in the status.
-func (o Observation) currentImage() string {
+// templateImage returns the image in the StatefulSet; empty if there is none.
+func (o Observation) templateImage() string {
 	if o.StatefulSet == nil {
-		return o.Persisted.Image
+		return ""
 	}
 	return o.StatefulSet.Image
 }

@@ -140,3 +140,33 @@ func TestVersionThatNeverRanIsReverted(t *testing.T) {
 		}
 	}
 }
+
+func TestCustomTags(t *testing.T) {
+	seen := Observation{
+		Persisted: PersistedState{ClusterVersion: "1.2"},
+		Pods: []Pod{{
+			Version: "2026.12.1",
+			Report:  &admin.Status{State: admin.StateJoined, Open: true, Version: "1.2.0"},
+		}},
+	}
+
+	for tag, refused := range map[string]bool{"2026.12.1": false, "2027.3.0": false, "1.1.0": true} {
+		if got := UnsupportedUpgrade(tag, seen); (got != "") != refused {
+			t.Errorf("%s: the refusal is %q", tag, got)
+		}
+	}
+}
+
+func TestEditedImageIsNotAdopted(t *testing.T) {
+	seen := Observation{
+		Persisted:   PersistedState{ClusterVersion: "1.2", Image: image("1.2.0")},
+		StatefulSet: &StatefulSet{Image: image("edited")},
+	}
+
+	for name, tag := range map[string]string{"queued": "1.3.0", "refused": "1.1.0"} {
+		want := Spec{Image: image(tag), Version: tag, FollowsOperator: true}
+		if got := seen.Image(want); got != seen.Persisted.Image {
+			t.Errorf("%s: the members get %s", name, got)
+		}
+	}
+}

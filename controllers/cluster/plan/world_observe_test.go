@@ -68,7 +68,7 @@ func (w *world) observe() *snapshot {
 	s.image = s.seen.Image(w.want)
 	if s.image != w.want.Image {
 		s.revision = "with " + s.image
-		if w.statefulSet != nil && !w.repairsQueuedTemplate(s) {
+		if w.statefulSet != nil && w.statefulSet.Image == s.image && !w.repairsQueuedTemplate(s) {
 			s.revision = w.statefulSet.Revision
 		}
 	}

@@ -106,9 +106,11 @@ func (w *world) persistVersions(at *snapshot) {
 
 // patchVersions checks and writes the decision to finalize, and the start of a rollout.
 func (w *world) patchVersions(s Step, p PatchStatus) {
+	w.persisted.Image = cmp.Or(p.Image, w.persisted.Image)
 	w.persisted.Upgrade = cmp.Or(p.Upgrade, w.persisted.Upgrade)
 	w.persisted.Rollout = cmp.Or(p.Rollout, w.persisted.Rollout)
-	if p.Rollout != nil && w.blocking.Name != "" {
+	automatic := p.Upgrade != nil && w.want.FinalizeUpgrade != p.Upgrade.To
+	if (p.Rollout != nil || automatic) && w.blocking.Name != "" {
 		w.violation("%s does not wait for the other cluster", s)
 	}
 	if p.Upgrade == nil {
