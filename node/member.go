@@ -356,6 +356,7 @@ func (m *Member) newMembershipService(local *membership.Local) *membership.Servi
 		Local:           local,
 		Runner:          m.runner,
 		Store:           m.disk.Store,
+		PeerTLS:         m.cfg.TLS().Files(certs.Peer).Enabled(),
 		Managed:         m.cfg.Managed,
 		ElectionTimeout: m.cfg.ElectionTimeout,
 		Logger:          m.cfg.Log,

@@ -12,7 +12,6 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/nodetest"
-	"raftsman.dev/node/replication/membership"
 )
 
 // TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run.
@@ -147,7 +146,7 @@ func TestMemberMovesWithItsData(t *testing.T) {
 	newAddress := nodetest.FreeAddress(t)
 	_, err := pb.NewClusterClient(cluster.Dial(moved)).MemberUpdate(t.Context(), &pb.MemberUpdateRequest{
 		ID:       uint64(cluster.Member(moved).Identity.Member),
-		PeerURLs: []string{membership.PeerURL(newAddress)},
+		PeerURLs: []string{"http://" + newAddress},
 	})
 	nodetest.NoError(t, err)
 

@@ -190,7 +190,12 @@ func newMember(peer transport.Identity, address string) raft.Member {
 }
 
 // PeerURL returns a peer address in the format of etcd's client API.
-func PeerURL(address string) string { return "http://" + address }
+func (s *Service) PeerURL(address string) string {
+	if s.PeerTLS {
+		return "https://" + address
+	}
+	return "http://" + address
+}
 
 // peerAddress returns the host and port of a peer URL.
 func peerAddress(raw string) (string, error) {

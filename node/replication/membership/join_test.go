@@ -12,7 +12,6 @@ import (
 
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
-	"raftsman.dev/node/replication/membership"
 )
 
 // TestAddBeforeStart: with etcd a member is added before it starts. Here that fails with an error that says what to do
@@ -29,7 +28,7 @@ func TestAddBeforeStart(t *testing.T) {
 		cluster.Config("b").ListenPeer: "belongs to another cluster",
 	} {
 		_, err := members.MemberAdd(nodetest.Context(t), &pb.MemberAddRequest{
-			PeerURLs:  []string{membership.PeerURL(address)},
+			PeerURLs:  []string{"http://" + address},
 			IsLearner: true,
 		})
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {

@@ -36,6 +36,8 @@ type Config struct {
 	Store     *kv.Store
 	// Self describes this member in the membership of a new cluster.
 	Self raft.Member
+	// PeerTLS says that the members connect to each other with TLS.
+	PeerTLS bool
 	// Managed says that an operator manages the membership.
 	Managed         bool
 	ElectionTimeout time.Duration

@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/node/nodetest"
-	"raftsman.dev/node/replication/membership"
 )
 
 // TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address,
@@ -43,17 +42,17 @@ func TestMemberMoves(t *testing.T) {
 		err  error
 		want error
 	}{
-		{"unknown member", move(12345, membership.PeerURL(newAddress)), rpctypes.ErrGRPCMemberNotFound},
+		{"unknown member", move(12345, "http://"+newAddress), rpctypes.ErrGRPCMemberNotFound},
 		{"no URL", move(id), rpctypes.ErrGRPCMemberBadURLs},
-		{"two URLs", move(id, membership.PeerURL(newAddress), membership.PeerURL(old)), rpctypes.ErrGRPCMemberBadURLs},
+		{"two URLs", move(id, "http://"+newAddress, "http://"+old), rpctypes.ErrGRPCMemberBadURLs},
 		{"no port", move(id, "http://127.0.0.1"), rpctypes.ErrGRPCMemberBadURLs},
 		{
 			"address of another member",
-			move(id, membership.PeerURL(cluster.Config(contacted).ListenPeer)),
+			move(id, "http://"+cluster.Config(contacted).ListenPeer),
 			rpctypes.ErrGRPCPeerURLExist,
 		},
-		{"current address", move(id, membership.PeerURL(old)), nil},
-		{"new address", move(id, membership.PeerURL(newAddress)), nil},
+		{"current address", move(id, "http://"+old), nil},
+		{"new address", move(id, "http://"+newAddress), nil},
 	} {
 		if (x.err == nil) != (x.want == nil) || (x.err != nil && x.err.Error() != x.want.Error()) {
 			t.Errorf("%s: %v, want %v", x.what, x.err, x.want)

@@ -84,7 +84,7 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 	if b.joinOnly() {
 		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster; "+
 			"to join an existing one, run the command with its endpoints, and then the second one",
-			"command", "etcdctl "+addArguments(self, self.PeerAddress)+" --learner",
+			"command", "etcdctl "+b.addArguments(self, self.PeerAddress)+" --learner",
 			"then", "etcdctl member promote "+self.ID.String())
 	}
 
@@ -245,7 +245,7 @@ func (b *Bootstrapper) explainNoLeader(newest answer, seen survey) *obstacle {
 	}
 
 	command := fmt.Sprintf("%s new-cluster --data-dir=%s --initial-advertise-peer-urls=%s",
-		shellWord(newest.Program), shellWord(newest.DataDir), shellWord(PeerURL(newest.Address)))
+		shellWord(newest.Program), shellWord(newest.DataDir), shellWord(b.service.PeerURL(newest.Address)))
 	return newObstacle("the cluster has lost its quorum: too many members have lost their data. "+
 		"Attach their disks again if they still exist. Otherwise recover from one survivor, which may lack "+
 		"the last writes: start the members that do not answer, because they may have newer data; then stop all "+
@@ -280,16 +280,17 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 			"to add it, run the command, and the second one once it has caught up",
 			"cluster", newest.Cluster.String(),
 			"member", self.ID.String(),
-			"command", etcdctl+addArguments(self, self.PeerAddress)+" --learner",
+			"command", etcdctl+b.addArguments(self, self.PeerAddress)+" --learner",
 			"then", etcdctl+"member promote "+self.ID.String())
 	}
 
 	// A member is replaced at its address. The membership may have another name for this one, or an earlier address.
 	old := newest.membership.Members[i]
-	command := etcdctl + addArguments(self, old.PeerAddress)
+	command := etcdctl + b.addArguments(self, old.PeerAddress)
 	if old.PeerAddress != self.PeerAddress && seen.answers[old.PeerAddress].Member != self.ID {
 		command = fmt.Sprintf("%smember update %v --peer-urls=%s && %s",
-			etcdctl, old.ID, shellWord(PeerURL(self.PeerAddress)), etcdctl+addArguments(self, self.PeerAddress))
+			etcdctl, old.ID, shellWord(b.service.PeerURL(self.PeerAddress)),
+			etcdctl+b.addArguments(self, self.PeerAddress))
 	}
 	return newObstacle("this member is empty, and the cluster has a member of its name: "+
 		"if the data of that predecessor is lost, run the command, with your certificates or --user, to replace it",
@@ -300,8 +301,8 @@ func (b *Bootstrapper) explainJoining(newest answer, seen survey) *obstacle {
 }
 
 // addArguments returns the arguments with which etcdctl adds a member at an address.
-func addArguments(x raft.Member, address string) string {
-	return fmt.Sprintf("member add %s --peer-urls=%s", shellWord(x.Name), shellWord(PeerURL(address)))
+func (b *Bootstrapper) addArguments(x raft.Member, address string) string {
+	return fmt.Sprintf("member add %s --peer-urls=%s", shellWord(x.Name), shellWord(b.service.PeerURL(address)))
 }
 
 // shellWord quotes a text for a shell, if it needs that. Parts of the commands come from peers.

@@ -189,7 +189,7 @@ func (s *testService) identity() transport.Identity {
 	}
 }
 
-func (s *testService) peerURLs() []string { return []string{PeerURL(s.Self.PeerAddress)} }
+func (s *testService) peerURLs() []string { return []string{s.PeerURL(s.Self.PeerAddress)} }
 
 // await waits until the member's status meets a condition.
 func (s *testService) await(what string, condition func(*runner.Status) bool) *runner.Status {

@@ -233,6 +233,18 @@ func TestPeersNeedNoDNSNames(t *testing.T) {
 	nodetest.Put(t, cluster.KV("b"), "k", "v")
 }
 
+func TestPeerURLsShowTLS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+
+	list, err := pb.NewClusterClient(cluster.Dial("a")).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
+	nodetest.NoError(t, err)
+	if got := list.GetMembers()[0].GetPeerURLs()[0]; !strings.HasPrefix(got, "https://") {
+		t.Errorf("the peer URL is %s", got)
+	}
+}
+
 // TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for
 // servers (etcd-io/etcd#9785).
 func TestServerCertificateNeedsNoClientUsage(t *testing.T) {

@@ -39,7 +39,7 @@ func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (
 	}
 
 	respond := func(added raft.Member, all raft.Membership) *pb.MemberAddResponse {
-		return &pb.MemberAddResponse{Header: s.header(), Member: toMember(added), Members: toMembers(all)}
+		return &pb.MemberAddResponse{Header: s.header(), Member: s.toMember(added), Members: s.toMembers(all)}
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberAddResponse]{
 		local: func() (*pb.MemberAddResponse, error) {
@@ -61,7 +61,7 @@ func (s *clusterServer) MemberPromote(
 ) (*pb.MemberPromoteResponse, error) {
 	id := raft.MemberID(r.GetID())
 	respond := func(all raft.Membership) *pb.MemberPromoteResponse {
-		return &pb.MemberPromoteResponse{Header: s.header(), Members: toMembers(all)}
+		return &pb.MemberPromoteResponse{Header: s.header(), Members: s.toMembers(all)}
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberPromoteResponse]{
 		local: func() (*pb.MemberPromoteResponse, error) {
@@ -80,7 +80,7 @@ func (s *clusterServer) MemberPromote(
 func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	id := raft.MemberID(r.GetID())
 	respond := func(all raft.Membership) *pb.MemberUpdateResponse {
-		return &pb.MemberUpdateResponse{Header: s.header(), Members: toMembers(all)}
+		return &pb.MemberUpdateResponse{Header: s.header(), Members: s.toMembers(all)}
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberUpdateResponse]{
 		local: func() (*pb.MemberUpdateResponse, error) {
@@ -100,7 +100,7 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	id := raft.MemberID(r.GetID())
 	respond := func(all raft.Membership) *pb.MemberRemoveResponse {
-		return &pb.MemberRemoveResponse{Header: s.header(), Members: toMembers(all)}
+		return &pb.MemberRemoveResponse{Header: s.header(), Members: s.toMembers(all)}
 	}
 	return changeMembers(ctx, s, memberChange[*pb.MemberRemoveResponse]{
 		local: func() (*pb.MemberRemoveResponse, error) {
@@ -172,7 +172,7 @@ func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest)
 		}
 	}
 
-	members := toMembers(s.services.Members())
+	members := s.toMembers(s.services.Members())
 	if caller, ok := peer.FromContext(ctx); ok && s.services.ClientScheme != nil {
 		_, secure := caller.AuthInfo.(credentials.TLSInfo)
 		for _, m := range members {
@@ -197,20 +197,20 @@ func withScheme(urls []string, scheme string) (all []string) {
 // header returns a header without a revision, as in etcd: the store's revision is unrelated to the membership.
 func (s *clusterServer) header() *pb.ResponseHeader { return header(s.services, 0) }
 
-func toMember(m raft.Member) *pb.Member {
+func (s *clusterServer) toMember(m raft.Member) *pb.Member {
 	return &pb.Member{
 		ID:         uint64(m.ID),
 		Name:       m.Name,
-		PeerURLs:   []string{"http://" + m.PeerAddress},
+		PeerURLs:   []string{s.services.PeerURL(m.PeerAddress)},
 		ClientURLs: m.ClientURLs,
 		IsLearner:  m.Suffrage == raft.SuffrageLearner || m.Suffrage == raft.SuffrageIncoming,
 	}
 }
 
-func toMembers(all raft.Membership) []*pb.Member {
+func (s *clusterServer) toMembers(all raft.Membership) []*pb.Member {
 	var out []*pb.Member
 	for _, m := range all.Members {
-		out = append(out, toMember(m))
+		out = append(out, s.toMember(m))
 	}
 	return out
 }

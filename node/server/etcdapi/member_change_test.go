@@ -20,6 +20,8 @@ type interruptedCluster struct {
 	settleErr error
 }
 
+func (interruptedCluster) PeerURL(address string) string { return "http://" + address }
+
 func (c interruptedCluster) Members() raft.Membership { return c.before }
 
 func (c interruptedCluster) SettledMembers(context.Context) (raft.Membership, error) {

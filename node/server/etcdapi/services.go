@@ -136,6 +136,8 @@ type Leases interface {
 
 // Cluster serves the membership. Every change returns once it is committed.
 type Cluster interface {
+	// PeerURL returns the URL of a peer address.
+	PeerURL(address string) string
 	// Replace replaces a member by the empty one that runs under its name at its peer URL.
 	Replace(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error)
 	Members() raft.Membership
