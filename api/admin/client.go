@@ -107,7 +107,7 @@ func (c Client) do(ctx context.Context, method, base, path string, request, into
 	if response.StatusCode/100 != 2 {
 		refusal := &Error{}
 		if err := json.Unmarshal(text, refusal); err != nil || refusal.Reason == "" {
-			return fmt.Errorf("%s %s%s: the response %s has no reason", method, base, path, response.Status)
+			return fmt.Errorf("%s %s%s: %s: %.200q", method, base, path, response.Status, bytes.TrimSpace(text))
 		}
 		return refusal
 	}
