@@ -175,6 +175,7 @@ spec:
       serviceAccountName: coredns
       priorityClassName: system-cluster-critical
       nodeSelector: {kubernetes.io/hostname: %s}
+      tolerations: [{key: node.kubernetes.io/unschedulable, operator: Exists}] # it returns at once after a drain
       dnsPolicy: Default
       securityContext: {runAsNonRoot: true, runAsUser: 65532, seccompProfile: {type: RuntimeDefault}}
       containers:
