@@ -130,8 +130,9 @@ func (s *suite) isolatedLeader(t *testing.T) {
 		return nil
 	})
 
+	// The member sends its clients away, and a port forwarding ends once one of its connections is reset.
 	for range 3 {
-		l.refused(t)
+		c.directClient(t, leader).refused(t)
 	}
 
 	if other := c.leader(t); other == leader.Name {
@@ -140,8 +141,8 @@ func (s *suite) isolatedLeader(t *testing.T) {
 
 	r.more(300) // the other members continue
 	rejoin()
-	c.serves(t, l) // shows that this connection worked all the time
 	c.ready(t, 3)
+	c.serves(t, c.directClient(t, leader))
 	r.steady(r.stop())
 	c.oneCluster(t, 3, id)
 }
