@@ -17,6 +17,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -172,7 +173,13 @@ func tryBug(b bug, o options) (caught []string, err error) {
 		return nil, nil
 	}
 
-	for _, s := range suites(o, b) {
+	all := suites(o, b)
+	if known := b.caughtBy; known.name != "" && !o.simOnly {
+		args := []string{"./" + known.dir, "-failfast", "-timeout", "5m", "-run", "^" + known.name + "$"}
+		all = slices.Insert(all, 0, suite{known.dir, args})
+	}
+
+	for _, s := range all {
 		began := time.Now()
 		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off", "-tags", testTags()}, s.args...)
 		test := exec.Command("go", args...)

@@ -15,6 +15,13 @@ var bugFiles embed.FS
 type bug struct {
 	name     string
 	snippets []snippet
+	caughtBy test // zero if unknown
+}
+
+// test names a test and the directory of its package.
+type test struct {
+	dir  string
+	name string
 }
 
 // snippet is a snippet of source and its replacement.
@@ -58,11 +65,13 @@ func planted() ([]bug, error) {
 // parseBugs reads a list of bugs. Empty lines and lines that begin with # are ignored.
 //
 //	bug: NAME
+//	test: DIRECTORY TEST
 //	in: FILE
 //	-a snippet of source, which may begin and end within a line
 //	+its replacement, if it is not just deleted
 //
 // A snippet and its replacement may have several lines. A bug may have several snippets, each with its line "in:".
+// The line "test:" is optional. It names a test that catches the bug, which then runs before the whole suites.
 func parseBugs(text string) ([]bug, error) {
 	sections := strings.Split("\n"+text, "\nbug: ")
 	if _, _, err := parseLines(sections[0]); err != nil {
@@ -72,12 +81,19 @@ func parseBugs(text string) ([]bug, error) {
 	var bugs []bug
 	for _, section := range sections[1:] {
 		name, rest, _ := strings.Cut(section, "\n")
-		parts := strings.Split("\n"+rest, "\nin: ")
-		if parts[0] != "" || len(parts) == 1 {
-			return nil, fmt.Errorf("bug %q: its second line must be \"in: FILE\"", name)
+		b := bug{name: name}
+		if line, after, _ := strings.Cut(rest, "\n"); strings.HasPrefix(line, "test:") {
+			if _, err := fmt.Sscanf(line, "test: %s %s", &b.caughtBy.dir, &b.caughtBy.name); err != nil {
+				return nil, fmt.Errorf("bug %q: write \"test: DIRECTORY TEST\": %w", name, err)
+			}
+			rest = after
 		}
 
-		b := bug{name: name}
+		parts := strings.Split("\n"+rest, "\nin: ")
+		if parts[0] != "" || len(parts) == 1 {
+			return nil, fmt.Errorf("bug %q: its first snippet must begin with \"in: FILE\"", name)
+		}
+
 		for _, part := range parts[1:] {
 			file, lines, _ := strings.Cut(part, "\n")
 			from, to, err := parseLines(lines)

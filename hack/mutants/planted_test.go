@@ -46,13 +46,19 @@ func TestSnippetsFitTheSource(t *testing.T) {
 }
 
 func TestParseBugs(t *testing.T) {
-	got, err := parseBugs("# comment\n\nbug: one\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
-	want := []bug{{"one", []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}}}
+	got, err := parseBugs("# comment\n\nbug: one\ntest: a TestA\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
+	want := []bug{{"one", []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}, test{"a", "TestA"}}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 
-	for _, text := range []string{"in: a.go\n-x", "bug: one", "bug: one\nin: a.go\n+y", "bug: one\nin: a.go\n-x\ny"} {
+	for _, text := range []string{
+		"in: a.go\n-x",
+		"bug: one",
+		"bug: one\nin: a.go\n+y",
+		"bug: one\nin: a.go\n-x\ny",
+		"bug: one\ntest: TestA\nin: a.go\n-x",
+	} {
 		if got, err := parseBugs(text); err == nil {
 			t.Errorf("%q is accepted as %q", text, got)
 		}
