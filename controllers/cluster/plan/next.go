@@ -294,7 +294,7 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	return Step{}, false
 }
 
-// deleteOutdatedPod returns the step that updates a Pod at once, because its member serves nobody.
+// deleteOutdatedPod returns the step that deletes a Pod without an eviction, because its member cannot serve clients.
 func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 	return Step{
 		Action:    DeletePod{Pod: p, StatefulSet: seen.StatefulSet},

@@ -282,46 +282,44 @@ func TestElevenMembersShrinkByOrdinalNotByListPosition(t *testing.T) {
 	}
 }
 
-// TestEarlierFailures repeats the worlds that once failed.
-func TestEarlierFailures(t *testing.T) {
-	for name, seed := range map[string]uint64{
-		"a learner is evicted while the budget is used up":      167779554,
-		"the StatefulSet is recreated too small, over and over": 652799613,
-		"the same with larger claims that have no volumes":      114623013,
-	} {
-		if w, err := runWorld(seed, basicFaults(), newTally(), true); err != nil {
+// checkSeeds runs named worlds. A seed gives the same world only with the list of faults with which it was found.
+func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
+	t.Helper()
+	for name, seed := range named {
+		if w, err := runWorld(seed, all, newTally(), true); err != nil {
 			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
 		}
 	}
 }
 
+// TestEarlierFailures repeats the worlds that once failed.
+func TestEarlierFailures(t *testing.T) {
+	checkSeeds(t, basicFaults(), map[string]uint64{
+		"a learner is evicted while the budget is used up":      167779554,
+		"the StatefulSet is recreated too small, over and over": 652799613,
+		"the same with larger claims that have no volumes":      114623013,
+	})
+}
+
 // TestEarlierFailuresOfHealth is TestEarlierFailures for worlds that also need healthFaults.
 func TestEarlierFailuresOfHealth(t *testing.T) {
-	for name, seed := range map[string]uint64{
+	checkSeeds(t, append(basicFaults(), healthFaults()...), map[string]uint64{
 		"a learner is promoted after its node has lost power": 510653996,
 		"the budget is lowered and raised, over and over":     73576854,
 		"a scale-in waits for a member that needs the update": 696855879,
 		"the budget of a larger cluster refuses that update":  895985710,
 		"the status is lost while members do not answer":      896386195,
 		"the same before their claims are annotated":          895773046,
-	} {
-		if w, err := runWorld(seed, append(basicFaults(), healthFaults()...), newTally(), true); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
-		}
-	}
+	})
 }
 
 // TestEarlierFailuresOfUpgrades is TestEarlierFailures for worlds that also need upgradeFaults.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
-	for name, seed := range map[string]uint64{
+	checkSeeds(t, faults(), map[string]uint64{
 		"new members cannot join, and the corrected image is queued": 166413732,
 		"the same after a hibernation":                               166582537,
 		"a finalization ends while the next one is requested":        166812199,
-	} {
-		if w, err := runWorld(seed, faults(), newTally(), true); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
-		}
-	}
+	})
 }
 
 func TestStalledAfterDeadline(t *testing.T) {

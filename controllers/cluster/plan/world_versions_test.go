@@ -56,8 +56,7 @@ func (w *world) repairsQueuedTemplate(at *snapshot) bool {
 	faulty := func(revision string) bool {
 		return slices.Contains(w.badRevisions, revision) || revision == w.slowRevision
 	}
-	goodImage := w.statefulSet.Image == w.persisted.Image
-	return goodImage && faulty(w.statefulSet.Revision) && !faulty(w.revision) && at.seen.IsQueued(at.want)
+	return faulty(w.statefulSet.Revision) && !faulty(w.revision) && at.seen.IsQueued(at.want)
 }
 
 // crash restarts a member between two observations.
