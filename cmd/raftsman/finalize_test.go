@@ -5,16 +5,13 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	clusterversion "raftsman.dev/node/version"
 )
 
 func TestFinalizeUpgrade(t *testing.T) {
 	const next = clusterversion.Highest + 1
-	upgrade := func(cfg *node.Config) {
-		cfg.ClusterVersions = clusterversion.Range{Lowest: clusterversion.First, Highest: next}
-	}
+	upgrade := nodetest.Release(next)
 
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	await := func(member, want string) {

@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/version"
 )
 
 // Cluster is a set of members, which its methods address by name. It is not safe for concurrent use.
@@ -311,4 +312,9 @@ func (c *Cluster) DialTLS(name string, config *tls.Config) *grpc.ClientConn {
 func (c *Cluster) KV(name string) pb.KVClient {
 	c.t.Helper()
 	return pb.NewKVClient(c.Dial(name))
+}
+
+// Release returns a change of the configuration that makes a member claim the cluster versions up to the given one.
+func Release(v version.Version) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: v} }
 }

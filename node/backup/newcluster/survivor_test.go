@@ -290,9 +290,7 @@ func TestNewClusterOfANewMember(t *testing.T) {
 // TestSurvivorOfLaterRelease: only the log shows that the upgrade is finalized. The member must stay what it was.
 func TestSurvivorOfLaterRelease(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
-		cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: version.Highest + 1}
-	}, "a")
+	cluster := nodetest.StartCluster(t, nodetest.Release(version.Highest+1), "a")
 	cluster.Crash("a")
 
 	cfg := cluster.Config("a")

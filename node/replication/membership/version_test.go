@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/store/command"
@@ -14,11 +13,6 @@ import (
 )
 
 const nextVersion = version.Highest + 1
-
-// release makes a member claim the versions up to the given one.
-func release(v version.Version) func(*node.Config) {
-	return func(cfg *node.Config) { cfg.ClusterVersions = version.Range{Lowest: version.First, Highest: v} }
-}
 
 func checkVersion(t *testing.T, cluster *nodetest.Cluster, want version.Version) {
 	t.Helper()
@@ -46,11 +40,11 @@ func TestFinalize(t *testing.T) {
 		checkVersion(t, cluster, version.Highest)
 	}
 
-	cluster.RestartWith("a", release(nextVersion))
-	cluster.RestartWith("b", release(nextVersion))
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
+	cluster.RestartWith("b", nodetest.Release(nextVersion))
 	awaitRefusal("upgrade it first")
 
-	cluster.RestartWith("c", release(nextVersion))
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
 	nodetest.Eventually(t, "the record of all versions", func() error {
 		for _, x := range cluster.Status("a").Membership.Members {
 			if x.Supports.Highest != nextVersion.String() {
@@ -63,10 +57,10 @@ func TestFinalize(t *testing.T) {
 	// The record says that c is upgraded, but c is on its way back.
 	cluster.Stop("c")
 	awaitRefusal("is not connected")
-	cluster.RestartWith("c", release(version.Highest))
+	cluster.RestartWith("c", nodetest.Release(version.Highest))
 	awaitRefusal("upgrade it first")
 
-	cluster.RestartWith("c", release(nextVersion))
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
 	nodetest.Eventually(t, "the finalization", finalize)
 	checkVersion(t, cluster, nextVersion)
 	cluster.AwaitReady("a", "b", "c")
@@ -77,7 +71,7 @@ func TestFinalize(t *testing.T) {
 // nor start on its data, and damages nothing by trying.
 func TestPreviousReleaseStaysOut(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, release(nextVersion), "a")
+	cluster := nodetest.StartCluster(t, nodetest.Release(nextVersion), "a")
 	checkVersion(t, cluster, nextVersion)
 	checkRefused := func(err error) {
 		t.Helper()
@@ -92,11 +86,11 @@ func TestPreviousReleaseStaysOut(t *testing.T) {
 	cluster.Stop("a", "b")
 
 	cfg := cluster.Config("a")
-	release(version.Highest)(&cfg)
+	nodetest.Release(version.Highest)(&cfg)
 	_, err = cluster.TryStart(cfg)
 	checkRefused(err)
 
-	cluster.RestartWith("a", release(nextVersion))
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
 	cluster.AwaitReady("a")
 	cluster.CheckWrites("again")
 }
@@ -106,8 +100,8 @@ func TestOldMemberSaysWhatToRun(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.Stop("c")
-	cluster.RestartWith("a", release(nextVersion))
-	cluster.RestartWith("b", release(nextVersion))
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
+	cluster.RestartWith("b", nodetest.Release(nextVersion))
 	nodetest.Eventually(t, "the finalization without c", func() error {
 		raise := command.Command{Version: nextVersion, Versions: &command.VersionChange{Raise: true}}
 		_, err := cluster.Member("a").Runner.Propose(t.Context(), raise)
@@ -124,6 +118,6 @@ func TestOldMemberSaysWhatToRun(t *testing.T) {
 		return nil
 	})
 
-	cluster.RestartWith("c", release(nextVersion))
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
 	checkVersion(t, cluster, nextVersion)
 }
