@@ -53,6 +53,11 @@ type suite struct {
 	args []string // of go test
 }
 
+// unit returns a suite that ends at its first failure.
+func unit(name string, args ...string) suite {
+	return suite{name, append([]string{"-failfast", "-timeout", "5m"}, args...)}
+}
+
 // suites returns the suites in the order in which they run: the tests of the changed package, the tests of its
 // importers, and the simulator. For bugs of the operator, its tests on a real API server follow instead. The simulator
 // runs neither node/server nor node/backup. Bugs in the latter get the tests of backups and the archive.
@@ -68,9 +73,6 @@ func suites(o options, b bug) []suite {
 		return []suite{sim}
 	}
 
-	unit := func(name string, pkgs ...string) suite {
-		return suite{name, append([]string{"-failfast", "-timeout", "5m"}, pkgs...)}
-	}
 	home := filepath.Dir(b.snippets[0].file)
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
@@ -175,8 +177,7 @@ func tryBug(b bug, o options) (caught []string, err error) {
 
 	all := suites(o, b)
 	if known := b.caughtBy; known.name != "" && !o.simOnly {
-		args := []string{"./" + known.dir, "-failfast", "-timeout", "5m", "-run", "^" + known.name + "$"}
-		all = slices.Insert(all, 0, suite{known.dir, args})
+		all = slices.Insert(all, 0, unit(known.dir, "./"+known.dir, "-run", "^"+known.name+"$"))
 	}
 
 	for _, s := range all {
