@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 	"strings"
 
@@ -58,7 +57,8 @@ type authState struct {
 	permissions map[string][]*authpb.Permission
 	// tokens holds the token of each user's last login, also if it is no longer valid.
 	tokens map[string]string
-	// owners holds the user that last granted each lease, or "" if authentication was disabled.
+	// owners holds the user that last granted each lease, or "" if authentication was disabled. A lease belongs to a
+	// name, so a user that is deleted and added again still owns it.
 	owners map[int64]string
 }
 
@@ -117,7 +117,6 @@ func (a *authState) learn(request, response proto.Message) {
 		}
 	case *pb.AuthUserDeleteRequest:
 		delete(a.users, q.GetName())
-		maps.DeleteFunc(a.owners, func(_ int64, owner string) bool { return owner == q.GetName() })
 	case *pb.AuthUserChangePasswordRequest:
 		u := a.user(q.GetName())
 		u.password, u.loggedIn = q.GetPassword(), false
@@ -195,7 +194,7 @@ func (a *authState) learnOwner(o op) {
 // needsOwner reports whether only Raftsman may deny a request to its user: it revokes another user's lease, or attaches
 // a key to the lease of another user who has not the role root.
 func (a *authState) needsOwner(o op) bool {
-	foreign := func(id int64) bool { return id != 0 && a.owners[id] != "" && a.owners[id] != o.User }
+	foreign := func(id int64) bool { return id != 0 && a.users[a.owners[id]] != nil && a.owners[id] != o.User }
 	if q, ok := o.Req.(*pb.LeaseRevokeRequest); ok {
 		return foreign(q.GetID())
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
@@ -36,6 +37,34 @@ func TestCheckedInAnotherOrder(t *testing.T) {
 		}
 		if got := auth.checkedInAnotherOrder(o, failure(c.etcd), failure(c.raftsman)); got != c.want {
 			t.Errorf("%s, etcd %v, Raftsman %v: %v", c.line, c.etcd, c.raftsman, got)
+		}
+	}
+}
+
+// TestNeedsOwner: a lease is protected whenever a user with its owner's name exists.
+func TestNeedsOwner(t *testing.T) {
+	auth := newAuthState()
+	auth.enabled = true
+	revoke := op{User: "alice", Req: &pb.LeaseRevokeRequest{ID: 4}}
+
+	for _, step := range []struct {
+		line string
+		want bool
+	}{
+		{`m0@root UserAdd name:"bob"`, false},
+		{`m0@bob LeaseGrant ID:4`, true},
+		{`m0@root UserDelete name:"bob"`, false},
+		{`m0@root UserAdd name:"bob"`, true},
+	} {
+		o, err := parseOp(step.line)
+		if err != nil {
+			t.Fatal(err)
+		}
+		auth.learn(o.Req, nil)
+		auth.learnOwner(o)
+
+		if got := auth.needsOwner(revoke); got != step.want {
+			t.Errorf("after %s: needsOwner = %v, want %v", step.line, got, step.want)
 		}
 	}
 }
