@@ -156,7 +156,8 @@ func (c cluster) certificates(t *testing.T) map[string]string {
 	files := map[string]string{}
 	for _, suffix := range []string{"member", "client", "metrics"} {
 		for file, text := range c.secret(t, suffix) {
-			if !strings.HasSuffix(file, ".crt") {
+			noFallback := file == pki.FileFallbackCert && len(text) == 0
+			if !strings.HasSuffix(file, ".crt") || noFallback {
 				continue
 			}
 			all, err := pki.ParseCertificates(text)
