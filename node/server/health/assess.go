@@ -189,15 +189,18 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 		bound = min(wait/2, a.limit()) // so that the result does not change back and forth at the bound
 	}
 
-	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is.
+	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is. A closed
+	// link shows nothing: each end would compare its own loss with the other's last report from before it.
 	distance := a.quorumRoundTrip(o)
-	muchCloser := func(c transport.Contact) bool { return distance >= a.period && c.QuorumRoundTrip < a.period/10 }
+	muchCloser := func(p transport.PeerStatus) bool {
+		return p.Connected && distance >= a.period && p.Contact.QuorumRoundTrip < a.period/10
+	}
 
 	better, others := 0, 0
 	for id, p := range o.peers {
 		switch {
 		case !o.voters().Has(id) || !p.Contact.Recent:
-		case p.Contact.Wait < bound || muchCloser(p.Contact):
+		case p.Contact.Wait < bound || muchCloser(p):
 			better++
 		default:
 			others++

@@ -90,6 +90,20 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	}
 }
 
+// TestClosedLinkShowsNoBetterMember: the last reports of stuck peers are still recent, and have short round trips.
+func TestClosedLinkShowsNoBetterMember(t *testing.T) {
+	stuck := waits(4 * time.Second)
+	o := follower(4*time.Second, stuck, stuck)
+	for id := range o.peers {
+		o.peers[id] = transport.PeerStatus{Contact: stuck}
+	}
+
+	a := assessor{period: time.Second}
+	if a.settle(o).OthersServe {
+		t.Error("others serve, although they wait as long")
+	}
+}
+
 func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
 	a := assessor{period: time.Second}
 	o := follower(0, waits(0), waits(0))
