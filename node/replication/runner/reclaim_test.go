@@ -14,7 +14,7 @@ import (
 func TestUnusedSpaceIsFreed(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
-	ctx, kv := nodetest.Context(t), cluster.KV("a")
+	kv := cluster.KV("a")
 	store := cluster.Member("a").Disk.Store
 
 	value := string(nodetest.Incompressible(1 << 20))
@@ -25,6 +25,7 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 		t.Fatalf("%d bytes are in use", used)
 	}
 
+	ctx := nodetest.Context(t)
 	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	nodetest.NoError(t, err)
 	nodetest.Expect(t, nil)(kv.Compact(ctx, &pb.CompactionRequest{Revision: deleted.Header.Revision}))

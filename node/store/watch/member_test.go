@@ -221,7 +221,11 @@ func TestWatchManyDeletions(t *testing.T) {
 func TestCompactionAfterLargeDeletion(t *testing.T) {
 	t.Parallel()
 	const keys, perTxn = 600, 100
-	const watchers = 40
+	watchers := 40
+	if nodetest.RaceDetector {
+		watchers = 8 // more may not be served in the 10 s for which the history is kept
+	}
+
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
 	ok := nodetest.Expect(t, nil)
