@@ -223,6 +223,11 @@ func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 
 // loadKeys loads the keys as they were at the file's compacted revision.
 func (m *migration) loadKeys(file *etcdfile.File) error {
+	// A source that was never compacted has all its keys in the history, and "0 keys" would look like a loss.
+	if file.Keys == 0 {
+		return m.in.Load(file.Contents)
+	}
+
 	meter := m.Progress.Count("loading", "keys", int64(file.Keys))
 	defer meter.Done()
 

@@ -253,6 +253,20 @@ func TestProgress(t *testing.T) {
 	}
 }
 
+func TestProgressWithoutCompaction(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.putMany(300)
+
+	var out strings.Builder
+	steps := &script{progress: progress.New(&out)}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, newTarget(t)))
+
+	if text := out.String(); strings.Contains(text, "loading: 0 keys") || !strings.Contains(text, "comparing: 300 keys") {
+		t.Errorf("the output does not show that 300 keys were copied:\n%s", text)
+	}
+}
+
 // TestSourceRestarts: the migration waits for the source, and misses none of its writes.
 func TestSourceRestarts(t *testing.T) {
 	t.Parallel()
