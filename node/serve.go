@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
 
 	"raftsman.dev/api/admin"
@@ -32,10 +33,21 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client:  clientport.Handshake(s.certs, s.admission),
+		Client:  s.clientHandshake(),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),
+	}
+}
+
+// clientHandshake returns the handshake of the client port. The redirector exists once that port is served.
+func (s *servers) clientHandshake() listen.Handshake {
+	handshake := clientport.Handshake(s.certs, s.admission)
+	return func(raw net.Conn) (net.Conn, bool, error) {
+		if err := s.redirector.CheckNewConnection(); err != nil {
+			return nil, false, err
+		}
+		return handshake(raw)
 	}
 }
 

@@ -25,12 +25,17 @@ const (
 	leaderlessPeriods = 5
 )
 
+// starvedChecks is how many checks in a row a process must miss before it counts as starved of CPU time.
+const starvedChecks = 2
+
 // Verdict is the result of one check of a member's health. It is immutable.
 type Verdict struct {
 	// Unhealthy is nil if the member is healthy.
 	Unhealthy *admin.Unhealthy
 	// OthersServe says that the member is unhealthy, and that other voters report much shorter waits.
 	OthersServe bool
+	// Starved says that others serve, and that this member gets too little CPU time to accept connections or to lead.
+	Starved bool
 	// ReachesLeader says that a leader answers this member in time. That is all that renewals of leases need.
 	ReachesLeader bool
 
@@ -54,12 +59,21 @@ type observation struct {
 	read         time.Duration
 	logWrite     time.Duration
 
-	lastRead time.Duration // how long the last completed read took
+	lastRead     time.Duration // how long the last completed read took
+	missedChecks int           // since the last one, because the process has not run
 }
 
 func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 	v.Incoming, v.Outgoing = o.status.Membership.Voters()
 	return v
+}
+
+// isLate reports whether the process was not running for most of the time since the last check.
+func (o observation) isLate() bool { return o.missedChecks >= starvedChecks }
+
+// inContact reports whether the last report of a peer counts. After a pause of this process, newer ones may be unread.
+func (o observation) inContact(p transport.PeerStatus) bool {
+	return p.Contact.Recent || (o.isLate() && p.Connected)
 }
 
 // incompatibility returns the transport.VersionError of a peer, or "".
@@ -91,7 +105,8 @@ type assessor struct {
 	caughtUp     bool          // in the last observation
 	commit       raft.Index    // in the last observation
 	uncommitted  time.Duration // for how long the entry after commit has been waiting
-	behindChecks int           // how many in a row have found others better off
+	starved      time.Duration // for how long every check has been late
+	behindChecks int           // how many in a row have found others better off, with the missed ones
 	last         Verdict
 }
 
@@ -101,7 +116,23 @@ func (a *assessor) limit() time.Duration { return unhealthyPeriods * a.period }
 // timeout returns the wait at which the request of a client fails.
 func (a *assessor) timeout() time.Duration { return requestTimeout + 2*a.period }
 
-// recordWait returns the member's present wait, and adds it to the recent ones.
+// recordStarvation measures for how long the process has run only in short bursts, as under a very low CPU limit.
+//
+// The member's own reads do not show this in time. With one burst a second they take one or two seconds. The puts of
+// clients need more bursts, and their work piles up until the member is too slow to send them away.
+func (a *assessor) recordStarvation(o observation) {
+	switch {
+	case !o.isLate():
+		a.starved = 0
+	case a.starved == 0:
+		a.starved = a.period // however long the pause was: a process that was suspended once can serve again
+	default:
+		a.starved += time.Duration(1+o.missedChecks) * a.period / checksPerPeriod
+	}
+}
+
+// recordWait returns the present wait of the member's reads and writes, and adds it to the recent ones. Among those,
+// starvation counts as a wait.
 func (a *assessor) recordWait(o observation) time.Duration {
 	s := o.status
 	a.uncommitted += a.period / checksPerPeriod
@@ -117,20 +148,21 @@ func (a *assessor) recordWait(o observation) time.Duration {
 		wait = max(wait, a.uncommitted)
 	}
 
-	a.waits.add(wait)
+	a.waits.add(max(wait, a.starved))
 	a.logWrites.add(o.logWrite)
 	return wait
 }
 
 // assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
 func (a *assessor) assess(o observation) Verdict {
+	a.recordStarvation(o)
 	wait := a.recordWait(o)
 	leaderless := o.status.Leader == 0
 	v := Verdict{
 		ReachesLeader: !leaderless && o.confirmation < a.period*recentPeriods,
 		readsFail:     o.read >= a.timeout() || (leaderless && o.read >= leaderlessPeriods*a.period),
 		wait:          slices.Max(a.waits),
-		expected:      max(wait, o.lastRead, slices.Max(a.logWrites)),
+		expected:      max(wait, a.starved, o.lastRead, slices.Max(a.logWrites)),
 	}
 
 	if !o.caughtUp {
@@ -140,15 +172,15 @@ func (a *assessor) assess(o observation) Verdict {
 	// The wait for the first read says nothing about the next ones, so a member that has started need not recover.
 	recovering := a.caughtUp && a.last.Unhealthy != nil && v.wait >= a.period
 	switch {
-	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
-		v.Unhealthy = new(diagnose(o))
+	case max(wait, a.starved) >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
+		v.Unhealthy = new(a.diagnose(o))
 	case !o.caughtUp:
 		v.Unhealthy = new(starting())
 	case recovering:
 		v.Unhealthy = new(*a.last.Unhealthy)
 	}
 
-	a.behindChecks++
+	a.behindChecks += min(1+o.missedChecks, checksPerPeriod)
 	if !a.othersAreBetter(o, v.wait) {
 		a.behindChecks = 0
 	}
@@ -173,6 +205,7 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 	// off for a while, and this member must still be slow.
 	stillSlow := v.expected >= a.period || a.last.OthersServe
 	v.OthersServe = stillSlow && a.behindChecks > checksPerPeriod
+	v.Starved = v.OthersServe && a.starved >= a.limit()
 
 	// Over a bad link the reports of peers come and go, and are outdated. They do not call the clients back to a member
 	// that is still stuck.
@@ -199,7 +232,7 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 	better, others := 0, 0
 	for id, p := range o.peers {
 		switch {
-		case !o.voters().Has(id) || !p.Contact.Recent:
+		case !o.voters().Has(id) || !o.inContact(p):
 		case p.Contact.Wait < bound || muchCloser(p):
 			better++
 		default:
@@ -213,7 +246,7 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 func silentPeersAreQuorum(o observation) bool {
 	silent := map[raft.MemberID]bool{}
 	for id, p := range o.peers {
-		silent[id] = !p.Contact.Recent && !p.Contact.Stopped
+		silent[id] = !o.inContact(p) && !p.Contact.Stopped
 	}
 	return quorum.Vote(o.voters(), silent) == quorum.Won
 }
@@ -229,18 +262,20 @@ func (a *assessor) delay(o observation) time.Duration {
 }
 
 // quorumRoundTrip returns the round trip from a voter to the nearest quorum, or the limit if it is connected to none.
+// It is at least the time for which the member has been starved, so that peers can tell which of them is slow.
 func (a *assessor) quorumRoundTrip(o observation) time.Duration {
 	if !o.voters().Has(o.status.Self) {
 		return 0
 	}
 
 	// Reached returns the greatest value that a quorum has, so the times are negated.
-	return -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
+	roundTrip := -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
 		if id != o.status.Self && !o.peers[id].Connected {
 			return -a.limit()
 		}
 		return -o.peers[id].Contact.RoundTrip
 	})
+	return max(roundTrip, min(a.starved, a.limit()))
 }
 
 func starting() admin.Unhealthy {
@@ -248,13 +283,15 @@ func starting() admin.Unhealthy {
 }
 
 // diagnose names the first step at which the requests of an unhealthy member wait.
-func diagnose(o observation) admin.Unhealthy {
+func (a *assessor) diagnose(o observation) admin.Unhealthy {
 	s := o.status
 	switch {
 	case s.IsDiverged():
 		return because(admin.CauseStore, "its state differs from the majority's")
 	case s.Rebuilding:
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
+	case a.starved >= a.limit():
+		return because(admin.CauseLagging, "its process gets too little CPU time")
 	case o.logWrite > o.read/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -101,6 +102,69 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	a := assessor{period: time.Second}
 	if a.settle(o).OthersServe {
 		t.Error("others serve, although they wait as long")
+	}
+}
+
+// inBursts returns the observation of a leader whose process runs once a second. Its reads still complete.
+func inBursts(contacts ...transport.Contact) observation {
+	o := follower(time.Second, contacts...)
+	o.status.Leader = 1
+	o.missedChecks = checksPerPeriod - 1
+	for id, p := range o.peers {
+		p.Connected = true
+		o.peers[id] = p
+	}
+	return o
+}
+
+// TestStarvedMember: it sends its clients away at the third late check, unless the others are starved too.
+func TestStarvedMember(t *testing.T) {
+	waitsForLeader := waits(2 * time.Second)
+	starved := transport.Contact{Recent: true, Wait: 3 * time.Second, QuorumRoundTrip: 3 * time.Second}
+	unread := func(c transport.Contact) transport.Contact {
+		c.Recent = false
+		return c
+	}
+
+	for name, c := range map[string]struct {
+		peer transport.Contact
+		away bool
+	}{
+		"others serve":                   {waits(0), true},
+		"others wait for this member":    {waitsForLeader, true},
+		"their new reports are unread":   {unread(waits(0)), true},
+		"all are starved":                {starved, false},
+		"all are starved, and read late": {unread(starved), false},
+	} {
+		a := assessor{period: time.Second}
+		o := inBursts(c.peer, c.peer)
+		for range unhealthyPeriods - 1 {
+			if v := a.assess(o); v.Unhealthy != nil {
+				t.Errorf("%s: too early: %+v", name, v.Unhealthy)
+			}
+		}
+
+		v := a.assess(o)
+		if v.Unhealthy == nil || v.SendsClientsAway() != c.away || v.Starved != c.away {
+			t.Errorf("%s: %+v, starved: %v; want clients sent away: %v", name, v.Unhealthy, v.Starved, c.away)
+		}
+	}
+}
+
+// TestPausesAreNoStarvation: a member that runs between long pauses, or that has many short ones, keeps its clients.
+func TestPausesAreNoStarvation(t *testing.T) {
+	for name, missed := range map[string][]int{
+		"long pauses":  {240, 0, 240, 0, 240, 0},
+		"short pauses": slices.Repeat([]int{1}, 20),
+	} {
+		a := assessor{period: time.Second}
+		o := follower(0, waits(0), waits(0))
+		for i := range missed {
+			o.missedChecks = missed[i]
+			if v := a.assess(o); v.Unhealthy != nil {
+				t.Errorf("%s: check %d: %+v", name, i, v.Unhealthy)
+			}
+		}
 	}
 }
 

@@ -5,8 +5,9 @@
 // # Health
 //
 // Health is what a member achieves. Twice a second it begins a linearizable read. Its wait is the age of that read
-// while it is unfinished, or the age of the oldest unfinished write to its log if that is greater. Every fault of a
-// link, a disk or a processor that clients would notice shows in this one figure, so none has a rule of its own.
+// while it is unfinished, the age of the oldest unfinished write to its log, or the time for which all its checks have
+// been late for lack of CPU time, whichever is greatest. Every fault of a link, a disk or a processor that clients
+// would notice shows in this one figure.
 //
 // A member becomes unhealthy when its wait reaches 3 s, which is longer than an election. It is healthy again once the
 // wait has stayed below 1 s for 2 s. All these times grow with an election timeout above 1 s.
@@ -22,6 +23,7 @@
 //	3 s       2.5 s, 2.8 s      all are slow               while its reads complete    stay
 //	3 s       stopped, stopped  there is no quorum         until its read waits 5 s    stay
 //
-// The comparison keeps a fault of all members from emptying the Service. Package etcdapi sends the clients away
-// (Redirector), and package raft moves leadership (placement.go).
+// The comparison keeps a fault of all members from emptying the Service. Package intercept sends the clients away
+// (Redirector), and package raft moves leadership (placement.go). A member that is starved of CPU time also accepts
+// no new clients, and starts the transfer of its leadership itself.
 package health

@@ -31,16 +31,19 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 
 	a := assessor{period: r.period}
 	faults := newFaultLog(log, a.limit())
-	tick := time.Tick(r.period / checksPerPeriod)
+	interval := r.period / checksPerPeriod
+	lastCheck := time.Now()
 	firstRead := reads.succeeded
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick:
+		case <-time.After(interval):
 		case <-firstRead:
 			firstRead = nil
 		}
+		missedChecks := max(0, int(time.Since(lastCheck)/interval)-1)
+		lastCheck = time.Now()
 
 		status := r.runner.Status()
 		if firstRead != nil && status.Suffrage(status.Self) == 0 {
@@ -57,11 +60,18 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			read:         reads.measure(),
 			lastRead:     time.Duration(reads.last.Load()),
 			logWrite:     r.runner.LogWriteWait(),
+			missedChecks: missedChecks,
 		}
 		v := a.assess(o)
 
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
+		if v.Starved && !r.Verdict().Starved && status.Leads() {
+			// Package raft would decide the same, but counts ticks, and a starved process misses most of them. It
+			// still does so if this transfer is refused or fails.
+			probes.Go(func() { _ = r.runner.TransferLeadership(ctx, 0) })
+		}
+
 		checked(&v)
 		r.verdict.Store(&v)
 		if o.caughtUp && !r.hasCaughtUp() {

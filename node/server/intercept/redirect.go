@@ -45,7 +45,8 @@ const (
 //	8 s, 16 s …  rounds, if others are known to serve: for slower load balancers
 //
 // A member without contact cannot tell a partition from a lost quorum, and has only the round at 4 s. Status,
-// serializable reads and snapshots are always served, and a connection that has nothing else stays open.
+// serializable reads and snapshots are always served, and a connection that has nothing else stays open. But see
+// CheckNewConnection.
 type Redirector struct {
 	name  string
 	guard *Guard
@@ -210,6 +211,15 @@ func (s rangeStream) RecvMsg(request any) error {
 		return err
 	}
 	return s.redirector.admit(call{s.Context(), needsOf(pb.KV_Range_FullMethodName, request)})
+}
+
+// CheckNewConnection returns outcome.ErrUseOtherMember if the member is starved of CPU time while others serve. The
+// connection must then be closed before its TLS handshake, which would hold the client for many seconds.
+func (r *Redirector) CheckNewConnection() error {
+	if v := r.away.Load(); v != nil && v.Starved {
+		return outcome.ErrUseOtherMember
+	}
+	return nil
 }
 
 // Listener returns a listener that closes the new connections of clients which were just disconnected. Otherwise a

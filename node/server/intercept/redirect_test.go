@@ -42,6 +42,22 @@ func TestRoundsOfDisconnections(t *testing.T) {
 	}
 }
 
+// TestOnlyStarvedMemberRefusesConnections: any other one still serves its status and serializable reads to new clients.
+func TestOnlyStarvedMemberRefusesConnections(t *testing.T) {
+	away := &admin.Unhealthy{SendsClientsAway: true}
+	r := NewRedirector("a", nil)
+	for _, v := range []*health.Verdict{
+		{Unhealthy: away, OthersServe: true},
+		{Unhealthy: away, OthersServe: true, Starved: true},
+		{},
+	} {
+		r.Update(v)
+		if err := r.CheckNewConnection(); (err != nil) != v.Starved {
+			t.Errorf("starved: %v, but a new connection gets %v", v.Starved, err)
+		}
+	}
+}
+
 // TestRenewalsNeedOnlyLeader: a lock must not be lost because the disk or the store of its member is slow.
 func TestRenewalsNeedOnlyLeader(t *testing.T) {
 	renewals := needsOf(pb.Lease_LeaseKeepAlive_FullMethodName, nil)
