@@ -23,6 +23,8 @@ type fault struct {
 	begin func(ctx context.Context, x *trial, i int) error
 	// needsDisks puts the data of all members on disks that can fail. These are slower than plain directories.
 	needsDisks bool
+	// handshake is for how long the fault may delay a new TLS connection, beyond the timeout of its first request.
+	handshake time.Duration
 }
 
 func noFault() fault { return fault{} }
@@ -131,7 +133,8 @@ func cpuLimit(quota, period time.Duration) fault {
 
 // contendedCPU is cpuLimit with a busy process that shares the quota. The light load alone would not use it up.
 func contendedCPU(quota, period time.Duration) fault {
-	return fault{begin: func(_ context.Context, x *trial, i int) error {
+	// The member runs once in a period, and each step of a handshake waits behind the work that has piled up.
+	return fault{handshake: 10 * period, begin: func(_ context.Context, x *trial, i int) error {
 		limit, err := x.limitCPU(i, quota, period)
 		if err != nil {
 			return err

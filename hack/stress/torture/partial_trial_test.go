@@ -280,8 +280,9 @@ func (x *trial) runFault(ctx context.Context, load func()) error {
 
 	duration := cmp.Or(x.row.duration, faultDuration)
 	if x.row.expect.lacksMajority() {
-		pause(ctx, duration-requestTimeout)
-		x.checkLocalReads(ctx)
+		timeout := requestTimeout + x.row.fault.handshake
+		pause(ctx, duration-timeout)
+		x.checkLocalReads(ctx, timeout)
 	}
 	pause(ctx, time.Until(x.began.Add(duration)))
 	if x.row.warns && !x.hasWarned(logsBefore) {
@@ -295,8 +296,8 @@ func (x *trial) runFault(ctx context.Context, load func()) error {
 
 // checkLocalReads checks that L still serves its status and its data at its own address. Through the Service it may
 // not: a member without contact must assume that the others serve, and disconnects its clients once.
-func (x *trial) checkLocalReads(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+func (x *trial) checkLocalReads(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	var reads sync.WaitGroup
