@@ -66,9 +66,9 @@ type user struct {
 func New(cfg Config) *Controller {
 	c := &Controller{
 		cfg:        cfg,
-		memory:     fair.New("memory", cfg.MemoryBytes),
-		processors: fair.New("processors", int64(max(runtime.GOMAXPROCS(0), 2))),
-		writes:     fair.New("writes", cfg.WriteBytes),
+		memory:     fair.New("memory", cfg.MemoryBytes, "bytes"),
+		processors: fair.New("processors", int64(max(runtime.GOMAXPROCS(0), 2)), "slots"),
+		writes:     fair.New("writes", cfg.WriteBytes, "bytes"),
 		logLimits: map[string]*logging.Limit{
 			refusedMessage: logging.NewLimit(),
 			endedMessage:   logging.NewLimit(),

@@ -131,8 +131,12 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 
 // finishCall is Finish for the error of a handler. It logs an exceeded limit.
 func (g *Guard) finishCall(ctx context.Context, err error) error {
-	if account := grpclimit.Account(ctx); err != nil && account != nil && exceedsLimit(err) {
-		err = account.Refuse(err)
+	if err == nil {
+		return nil
+	}
+
+	if account, exceeded := grpclimit.Account(ctx), exceededLimit(err); account != nil && exceeded != nil {
+		_ = account.Refuse(exceeded) // it returns its argument
 	}
 	return g.Finish(err)
 }

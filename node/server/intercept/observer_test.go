@@ -18,6 +18,7 @@ import (
 	"raftsman.dev/node/metrics/metricstest"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
+	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -44,6 +45,28 @@ func TestSlowRequestsAreLoggedAtBoundedRate(t *testing.T) {
 
 		if len(lines) != logging.BurstLines {
 			t.Errorf("%d lines, want %d", len(lines), logging.BurstLines)
+		}
+	})
+}
+
+// TestWaitInQueueIsLoggedAsAdmission: a read that waits for memory must not look like a slow store.
+func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := fair.New("memory", 1, "bytes")
+		holder := memory.Ticket(fair.User{Name: "other"})
+		holder.Add(1)
+		time.AfterFunc(3*time.Second, holder.Done)
+
+		var lines []string
+		o, info := newPutObserver(logTo(&lines))
+		_, err := o.Unary(t.Context(), nil, info, func(ctx context.Context, _ any) (any, error) {
+			defer EndStage(ctx, StageRead)
+			<-time.After(time.Second)
+			return nil, memory.Ticket(fair.User{}).Admit(ctx, fair.Request{Cost: 1, Timeout: time.Minute})
+		})
+
+		if err != nil || len(lines) != 1 || !strings.Contains(lines[0], `"admission"="2s" "read"="1s"`) {
+			t.Errorf("%v; the log has %q", err, lines)
 		}
 	})
 }

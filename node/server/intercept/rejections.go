@@ -50,10 +50,18 @@ func rejectionReasons() []reason {
 	}
 }
 
-// exceedsLimit reports whether an error comes from a limit outside package admission, which logs its own.
-func exceedsLimit(err error) bool {
-	return errors.As(err, new(limit.Error)) ||
-		anyOf(outcome.ErrBusy, watch.ErrUnread, rpctypes.ErrGRPCRequestTooLarge, rpctypes.ErrGRPCTooManyOps)(err)
+// exceededLimit returns the limit from which an error comes, for the log. It returns nil for other errors, and for the
+// limits of package admission, which logs its own.
+func exceededLimit(err error) error {
+	switch {
+	case errors.Is(err, rpctypes.ErrGRPCRequestTooLarge): // clients must get etcd's texts, which name no setting
+		return errors.New("the request is larger than --max-request-bytes")
+	case errors.Is(err, rpctypes.ErrGRPCTooManyOps):
+		return errors.New("the transaction has more operations than --max-txn-ops")
+	case errors.As(err, new(limit.Error)), errors.Is(err, outcome.ErrBusy), errors.Is(err, watch.ErrUnread):
+		return err
+	}
+	return nil
 }
 
 func lacksMemory(err error) bool {

@@ -2,12 +2,14 @@ package intercept
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node/logging"
+	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/etcderr"
 )
 
@@ -25,7 +27,7 @@ type Stage int
 
 // The stages of a call.
 const (
-	StageAdmission   Stage = iota // waiting for the member to catch up and for memory; identifying the caller
+	StageAdmission   Stage = iota // waiting for the member to catch up, or in any queue; identifying the caller
 	StageReadIndex                // waiting until the store is up to date
 	StageRead                     // reading the store
 	StageReplication              // from the proposal until it is applied
@@ -36,28 +38,41 @@ const (
 // stageKeys are the keys of the stages in the log.
 var stageKeys = [stages]string{"admission", "readIndex", "read", "replication", "queue"}
 
-// timeline is the context of a unary call. It records the duration of each stage. Only the call's goroutine uses it.
+// timeline is the context of a unary call. It records the duration of each stage. Only the call's goroutine ends one.
 type timeline struct {
 	context.Context
 	began      time.Time
 	workBefore Work
 	recorded   time.Duration // the sum of spent
 	spent      [stages]time.Duration
+	waited     atomic.Int64 // see fair.WaitedKey; since the end of the previous stage
 }
 
 type timelineKey struct{}
 
 // Value implements context.Context.
 func (t *timeline) Value(key any) any {
-	if key == (timelineKey{}) {
+	switch key.(type) {
+	case timelineKey:
 		return t
+	case fair.WaitedKey:
+		return &t.waited
 	}
 	return t.Context.Value(key)
+}
+
+// recordWaits counts the waits in queues as admission. They happen within the other stages: a read waits for the memory
+// of its response, and a write for room before it is proposed.
+func (t *timeline) recordWaits() {
+	waited := time.Duration(t.waited.Swap(0))
+	t.spent[StageAdmission] += waited
+	t.recorded += waited
 }
 
 // EndStage adds the time since the end of the previous stage to a stage. It does nothing for a stream.
 func EndStage(ctx context.Context, s Stage) {
 	if t, ok := ctx.Value(timelineKey{}).(*timeline); ok {
+		t.recordWaits()
 		elapsed := time.Since(t.began)
 		t.spent[s] += elapsed - t.recorded
 		t.recorded = elapsed
@@ -72,6 +87,7 @@ func (o *Observer) logSlow(t *timeline, method string, took time.Duration, err e
 		return
 	}
 
+	t.recordWaits()
 	line := []any{
 		"call", method,
 		"remote", remoteOf(t),

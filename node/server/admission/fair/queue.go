@@ -67,6 +67,7 @@ type Request struct {
 type Queue struct {
 	name     string
 	capacity int64
+	unit     string
 	used     atomic.Int64 // written under the lock
 
 	waiting  atomic.Int64
@@ -108,9 +109,17 @@ func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
 
 func (l *line) due() int64 { return l.clock + l.user.Class.Weigh(l.first().Cost) }
 
-// New returns a queue. Its name appears in errors and metrics.
-func New(name string, capacity int64) *Queue {
-	q := &Queue{name: name, capacity: capacity, waits: metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16))}
+// WaitedKey is the context's key for an *atomic.Int64, to which every queue adds the nanoseconds that a request waits.
+type WaitedKey struct{}
+
+// New returns a queue. Its name appears in errors and metrics, and the unit of its capacity in errors.
+func New(name string, capacity int64, unit string) *Queue {
+	q := &Queue{
+		name:     name,
+		capacity: capacity,
+		unit:     unit,
+		waits:    metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16)),
+	}
 	q.mu.held = map[User]int64{}
 	return q
 }
@@ -124,8 +133,8 @@ func (q *Queue) Used() int64 { return q.used.Load() }
 // Reject counts a request as rejected, and returns its error, which matches ErrFull.
 func (q *Queue) Reject(cost int64) error {
 	q.rejected.Add(1)
-	return fmt.Errorf("%w in the queue for %s: %d of %d are in use, and the request needs %d and a margin",
-		ErrFull, q.name, q.Used(), q.capacity, cost)
+	return fmt.Errorf("%w in the queue for %s: %d of %d %s are in use, and the request needs %d and a margin",
+		ErrFull, q.name, q.Used(), q.capacity, q.unit, cost)
 }
 
 // Shortage describes the first request of a line.
@@ -233,7 +242,11 @@ func (q *Queue) waitLocked(ctx context.Context, t *Ticket, r Request, push func(
 	case <-ctx.Done():
 	case <-time.After(r.Timeout):
 	}
-	q.waits.Observe(time.Since(w.since))
+	waited := time.Since(w.since)
+	q.waits.Observe(waited)
+	if total, ok := ctx.Value(WaitedKey{}).(*atomic.Int64); ok {
+		total.Add(int64(waited))
+	}
 	q.mu.Lock()
 
 	select {

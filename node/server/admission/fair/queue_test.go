@@ -21,7 +21,7 @@ type batch struct {
 // order queues the batches at a full queue, and returns the names of their users in the order of admission.
 func order(t *testing.T, batches ...batch) (names string) {
 	synctest.Test(t, func(t *testing.T) {
-		q := New("test", 1)
+		q := New("test", 1, "bytes")
 		blocker := q.Ticket(User{})
 		blocker.Add(1)
 
@@ -62,7 +62,7 @@ func TestOrder(t *testing.T) {
 // TestLargeRequestBlocksNoSmallerOne: a request that does not fit waits alone, until its timeout.
 func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := New("test", 1000)
+		q := New("test", 1000, "bytes")
 		holder := q.Ticket(User{})
 		holder.Add(1000)
 
@@ -87,7 +87,7 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 func TestInvariants(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
-		q := New("test", 1000)
+		q := New("test", 1000, "bytes")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 
