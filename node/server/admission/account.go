@@ -43,6 +43,7 @@ type Account struct {
 	opened     time.Time
 	disconnect func()
 	streams    atomic.Pointer[Streams]
+	login      chan struct{} // holds a value during a login, see RunLogin
 
 	// Written under the controller's lock:
 	user  atomic.Pointer[user]

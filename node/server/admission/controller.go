@@ -104,7 +104,13 @@ func (c *Controller) RoomForEvents() bool {
 // Open creates the account of a connection, which must be closed when the connection ends. disconnect closes the
 // connection if it is displaced; with nil it is never displaced. The error matches ErrFull.
 func (c *Controller) Open(owner fair.User, disconnect func()) (*Account, error) {
-	a := &Account{controller: c, memory: c.memory.Ticket(owner), opened: time.Now(), disconnect: disconnect}
+	a := &Account{
+		controller: c,
+		memory:     c.memory.Ticket(owner),
+		opened:     time.Now(),
+		disconnect: disconnect,
+		login:      make(chan struct{}, 1),
+	}
 
 	c.mu.Lock()
 	a.joinLocked(owner)

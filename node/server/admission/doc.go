@@ -6,7 +6,8 @@
 // Each connection has an Account. It belongs to the user of its last request, at first to the user of its certificate.
 // While a resource has room, nothing waits, and one user may take nearly all of it. When it is short, users get equal
 // shares, however many connections and requests they have. Root gets eight shares. Background work (password checks,
-// hashes, usage scans) gets an eighth of a share, and so do all unauthenticated clients together.
+// hashes, usage scans) gets an eighth of a share, and so do all unauthenticated clients together. The password
+// checks of each address have their own eighth, and so have its logins as root; a connection queues one at a time.
 //
 // # Three queues
 //

@@ -40,6 +40,22 @@ func (a *Account) BackgroundSlot(ctx context.Context, name string) *Slot {
 	return a.controller.slot(ctx, fair.User{Name: name, Class: fair.Background})
 }
 
+// RunLogin checks a password in the BackgroundSlot with the given name. A connection queues one login at a time, so
+// that its thousands of guesses do not stand before the login of another client with the same address. The error is
+// that of Slot.Run.
+func (a *Account) RunLogin(ctx context.Context, name string, check func() error) error {
+	select {
+	case a.login <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(ResponseTimeout):
+		return a.Refuse(a.controller.processors.Reject(1))
+	}
+	defer func() { <-a.login }()
+
+	return a.BackgroundSlot(ctx, name).Run(check)
+}
+
 // SetApplying takes a processor for the applier, without waiting, or returns it. Every write and every linearizable
 // read waits for that one goroutine.
 func (c *Controller) SetApplying(working bool) {

@@ -82,13 +82,11 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, err
 	}
 
-	slot := grpclimit.Account(ctx).BackgroundSlot(ctx, intercept.LoginSource(ctx))
-	defer slot.Release()
-	if err := slot.Step(); err != nil {
-		return nil, err
-	}
-
-	token, err := s.services.Logins.Login(s.services.AuthState(), r.GetName(), r.GetPassword())
+	var token string
+	err = grpclimit.Account(ctx).RunLogin(ctx, intercept.LoginSource(ctx, r.GetName()), func() (err error) {
+		token, err = s.services.Logins.Login(s.services.AuthState(), r.GetName(), r.GetPassword())
+		return err
+	})
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 

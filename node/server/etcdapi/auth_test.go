@@ -310,3 +310,51 @@ func TestChangePasswordByHash(t *testing.T) {
 	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthMgmt)(change([]byte("no hash")))
 	ok(cluster.Auth.Authenticate(nodetest.Context(t), &pb.AuthenticateRequest{Name: "u", Password: "new"}))
 }
+
+// TestGuessesDelayNoOtherLogin: all clients have one address. A login ends before most of the earlier guesses.
+func TestGuessesDelayNoOtherLogin(t *testing.T) {
+	const guesses = 200
+	for name, c := range map[string]struct {
+		connections   int
+		guessed, user string
+	}{
+		"one connection":   {1, "u", "u"},
+		"many connections": {guesses, "u", "root"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			realCost := func(cfg *node.Config) { cfg.Login.BcryptCost = bcrypt.DefaultCost }
+			cluster := nodetest.StartAuthCluster(t, realCost, "a")
+			const started = `grpc_server_started_total{grpc_method="Authenticate",` +
+				`grpc_service="etcdserverpb.Auth",grpc_type="unary"}`
+			before := cluster.Metric("a", started)
+
+			var guessing sync.WaitGroup
+			defer guessing.Wait()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+
+			var answered atomic.Int64
+			for range c.connections {
+				client := pb.NewAuthClient(cluster.Dial("a"))
+				for range guesses / c.connections {
+					guessing.Go(func() {
+						_, _ = client.Authenticate(ctx, &pb.AuthenticateRequest{Name: c.guessed, Password: "wrong"})
+						answered.Add(1)
+					})
+				}
+			}
+			nodetest.Eventually(t, "all guesses have arrived", func() error {
+				if n := cluster.Metric("a", started) - before; n < guesses {
+					return fmt.Errorf("%g have", n)
+				}
+				return nil
+			})
+
+			earlier := answered.Load()
+			cluster.Login(c.user)
+			if n := answered.Load() - earlier; n > guesses/4 {
+				t.Errorf("the login of %s has waited for %d guesses", c.user, n)
+			}
+		})
+	}
+}
