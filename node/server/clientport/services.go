@@ -181,5 +181,8 @@ func (b Backend) Header() etcdapi.Header {
 // Serving implements etcdapi.Member.
 func (b Backend) Serving() error { return b.Readiness.Serving() }
 
+// BeginRenewal implements etcdapi.Member.
+func (b Backend) BeginRenewal() (ended func()) { return b.Readiness.BeginRenewal() }
+
 // Stopping implements etcdapi.Member.
 func (b Backend) Stopping() <-chan struct{} { return b.Readiness.Stopping() }

@@ -135,6 +135,8 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 // renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next
 // one continues after them.
 func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
+	defer s.services.BeginRenewal()()
+
 	var ttls []int64
 	collect := func(more []int64, err error) ([]int64, error) {
 		ttls = append(ttls, more...)

@@ -68,6 +68,7 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 
 func (f *fakeFollower) Serving() error            { return nil }
 func (f *fakeFollower) Stopping() <-chan struct{} { return f.stopping }
+func (f *fakeFollower) BeginRenewal() func()      { return func() {} }
 func (f *fakeFollower) Header() Header            { return Header{} }
 func (f *fakeFollower) Renew(context.Context, []int64) ([]int64, error) {
 	return nil, outcome.ErrNotLeader

@@ -40,6 +40,7 @@ type Verdict struct {
 	ReachesLeader bool
 
 	readsFail bool          // linearizable reads do not complete before they time out
+	handsOver bool          // the member leads, and should transfer its leadership now
 	wait      time.Duration // the longest one of the last recentPeriods
 	expected  time.Duration // how long a new request would probably wait; peers receive this
 }
@@ -58,6 +59,7 @@ type observation struct {
 	confirmation time.Duration // the part of a read that only needs the leader
 	read         time.Duration
 	logWrite     time.Duration
+	renewal      time.Duration // of clients' leases; a follower forwards them over a connection of their own
 
 	lastRead     time.Duration // how long the last completed read took
 	missedChecks int           // since the last one, because the process has not run
@@ -131,8 +133,8 @@ func (a *assessor) recordStarvation(o observation) {
 	}
 }
 
-// recordWait returns the present wait of the member's reads and writes, and adds it to the recent ones. Among those,
-// starvation counts as a wait.
+// recordWait returns the present wait of the member's requests, and adds it to the recent ones. Among those, starvation
+// counts as a wait.
 func (a *assessor) recordWait(o observation) time.Duration {
 	s := o.status
 	a.uncommitted += a.period / checksPerPeriod
@@ -143,7 +145,7 @@ func (a *assessor) recordWait(o observation) time.Duration {
 
 	// A slow commit alone may be due to a large entry. If reads stop too, it shows when the fault began: behind a link
 	// that drops only large packets, a leader's writes fail seconds before its reads.
-	wait := max(o.read, o.logWrite)
+	wait := max(o.read, o.logWrite, o.renewal)
 	if o.confirmation >= a.period {
 		wait = max(wait, a.uncommitted)
 	}
@@ -159,7 +161,7 @@ func (a *assessor) assess(o observation) Verdict {
 	wait := a.recordWait(o)
 	leaderless := o.status.Leader == 0
 	v := Verdict{
-		ReachesLeader: !leaderless && o.confirmation < a.period*recentPeriods,
+		ReachesLeader: !leaderless && max(o.confirmation, o.renewal) < a.period*recentPeriods,
 		readsFail:     o.read >= a.timeout() || (leaderless && o.read >= leaderlessPeriods*a.period),
 		wait:          slices.Max(a.waits),
 		expected:      max(wait, a.starved, o.lastRead, slices.Max(a.logWrites)),
@@ -188,6 +190,8 @@ func (a *assessor) assess(o observation) Verdict {
 	if v.Unhealthy != nil {
 		a.decideOnClients(&v, o, wait)
 	}
+
+	v.handsOver = o.status.Leads() && (v.Starved || a.followersWaitForLink(o))
 
 	a.caughtUp = o.caughtUp
 	a.last = v
@@ -242,6 +246,24 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 	return better > others || (better > 0 && wait >= a.timeout())
 }
 
+// followersWaitForLink reports whether a follower waits long for this leader, while a quorum of the others is much
+// closer to each other than to it.
+//
+// Pings show whose link is bad, but not how bad. With 30 % packet loss they take 0.3 s, while entries wait for seconds
+// behind the retransmissions of TCP. On a link that is only full, all pings take equally long.
+func (a *assessor) followersWaitForLink(o observation) bool {
+	distance := a.quorumRoundTrip(o)
+	closer := map[raft.MemberID]bool{}
+	waits := false
+	for id, p := range o.peers {
+		if o.voters().Has(id) && o.inContact(p) && 3*p.Contact.QuorumRoundTrip < distance {
+			closer[id] = true
+			waits = waits || (p.Contact.Wait >= a.limit()/2 && p.Contact.Wait != transport.MaxWait)
+		}
+	}
+	return waits && distance >= a.period/5 && quorum.Vote(o.voters(), closer) == quorum.Won
+}
+
 // silentPeersAreQuorum reports whether the members of which nothing is known could serve clients by themselves.
 func silentPeersAreQuorum(o observation) bool {
 	silent := map[raft.MemberID]bool{}
@@ -285,6 +307,7 @@ func starting() admin.Unhealthy {
 // diagnose names the first step at which the requests of an unhealthy member wait.
 func (a *assessor) diagnose(o observation) admin.Unhealthy {
 	s := o.status
+	awaitsAnswer := max(o.confirmation, o.renewal) > o.read/2
 	switch {
 	case s.IsDiverged():
 		return because(admin.CauseStore, "its state differs from the majority's")
@@ -292,15 +315,15 @@ func (a *assessor) diagnose(o observation) admin.Unhealthy {
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
 	case a.starved >= a.limit():
 		return because(admin.CauseLagging, "its process gets too little CPU time")
-	case o.logWrite > o.read/2:
+	case o.logWrite > max(o.read, o.renewal)/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":
 		return because(admin.CauseNoLeader, o.incompatibility())
 	case s.Leader == 0:
 		return because(admin.CauseNoLeader, "no leader is known")
-	case o.confirmation > o.read/2 && s.Leads():
+	case awaitsAnswer && s.Leads():
 		return because(admin.CauseNetwork, "it leads, but no quorum answers in time")
-	case o.confirmation > o.read/2:
+	case awaitsAnswer:
 		return because(admin.CauseNetwork, fmt.Sprintf("the leader %s does not answer it in time", s.Name(s.Leader)))
 	case s.Lost > 0:
 		return because(admin.CauseLagging, "its store waits for lost entries of the log")

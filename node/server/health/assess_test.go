@@ -3,6 +3,7 @@ package health
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -109,6 +110,7 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 func inBursts(contacts ...transport.Contact) observation {
 	o := follower(time.Second, contacts...)
 	o.status.Leader = 1
+	o.status.Role = raft.RoleLeader
 	o.missedChecks = checksPerPeriod - 1
 	for id, p := range o.peers {
 		p.Connected = true
@@ -145,7 +147,7 @@ func TestStarvedMember(t *testing.T) {
 		}
 
 		v := a.assess(o)
-		if v.Unhealthy == nil || v.SendsClientsAway() != c.away || v.Starved != c.away {
+		if v.Unhealthy == nil || v.SendsClientsAway() != c.away || v.Starved != c.away || v.handsOver != c.away {
 			t.Errorf("%s: %+v, starved: %v; want clients sent away: %v", name, v.Unhealthy, v.Starved, c.away)
 		}
 	}
@@ -166,6 +168,90 @@ func TestPausesAreNoStarvation(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestLeaderBehindBadLinkHandsOver: but not if its link is only full, or if no follower suffers from it.
+func TestLeaderBehindBadLinkHandsOver(t *testing.T) {
+	peer := func(roundTripMillis, toQuorumMillis int, wait time.Duration) transport.Contact {
+		c := waits(wait)
+		c.RoundTrip = time.Duration(roundTripMillis) * time.Millisecond
+		c.QuorumRoundTrip = time.Duration(toQuorumMillis) * time.Millisecond
+		return c
+	}
+
+	const long = 2 * time.Second
+	for name, c := range map[string]struct {
+		observation
+		handsOver bool
+	}{
+		"its link loses packets":     {follower(0, peer(300, 20, long), peer(300, 20, 0)), true},
+		"all links lose packets":     {follower(0, peer(300, 300, long), peer(300, 300, long)), false},
+		"it is only far away":        {follower(0, peer(300, 20, 0), peer(300, 20, 0)), false},
+		"a follower's disk is slow":  {follower(0, peer(10, 1, long), peer(10, 1, 0)), false},
+		"a follower has just booted": {follower(0, peer(300, 20, transport.MaxWait), peer(300, 20, 0)), false},
+		"the others are no quorum":   {follower(0, peer(300, 20, long), transport.Contact{}), false},
+	} {
+		c.status.Leader = 1
+		c.status.Role = raft.RoleLeader
+		a := assessor{period: time.Second}
+		if got := a.assess(c.observation).handsOver; got != c.handsOver {
+			t.Errorf("%s: hands over: %v", name, got)
+		}
+	}
+}
+
+func TestHandOversAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := newHandOverLimit(time.Second)
+		var seconds []int
+		for second := range 400 {
+			if limit.allow() {
+				seconds = append(seconds, second)
+			}
+			<-time.After(time.Second)
+		}
+
+		if len(seconds) != 5 || !slices.Equal(seconds[:4], []int{0, 2, 4, 6}) || seconds[4] < 300 {
+			t.Errorf("transfers after %v s, want four at once and one after five minutes", seconds)
+		}
+	})
+}
+
+// TestStalledRenewals: their connection to the leader may hang while the reads of the member succeed.
+func TestStalledRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := NewReadiness(nil, nil, time.Second)
+		a := assessor{period: time.Second}
+		checkFor := func(seconds int, meanwhile func()) (v Verdict) {
+			for range seconds * checksPerPeriod {
+				meanwhile()
+				<-time.After(time.Second / checksPerPeriod)
+				o := follower(0, waits(0), waits(0))
+				o.renewal = r.renewals.measure()
+				v = a.assess(o)
+			}
+			return v
+		}
+
+		ended := r.BeginRenewal()
+		busy := checkFor(10, func() {
+			ended()
+			ended = r.BeginRenewal()
+		})
+		if busy.Unhealthy != nil {
+			t.Errorf("while renewals end: %+v", busy.Unhealthy)
+		}
+
+		v := checkFor(unhealthyPeriods, func() {})
+		if !v.SendsClientsAway() || v.ReachesLeader || v.Unhealthy.Cause != admin.CauseNetwork {
+			t.Errorf("while a renewal hangs: %+v, reaches its leader: %v", v.Unhealthy, v.ReachesLeader)
+		}
+
+		ended()
+		if v := checkFor(recentPeriods, func() {}); v.Unhealthy != nil {
+			t.Errorf("after its client has left: %+v", v.Unhealthy)
+		}
+	})
 }
 
 func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {

@@ -4,10 +4,14 @@
 //
 // # Health
 //
-// Health is what a member achieves. Twice a second it begins a linearizable read. Its wait is the age of that read
-// while it is unfinished, the age of the oldest unfinished write to its log, or the time for which all its checks have
-// been late for lack of CPU time, whichever is greatest. Every fault of a link, a disk or a processor that clients
-// would notice shows in this one figure.
+// Health is what a member achieves. Twice a second it begins a linearizable read. Its wait is the greatest of:
+//
+//   - the age of that read while it is unfinished,
+//   - the age of the oldest unfinished write to its log,
+//   - the time for which renewals of leases have waited for the leader without any answer,
+//   - the time for which all its checks have been late for lack of CPU time.
+//
+// Every fault of a link, a disk or a processor that clients would notice shows in this one figure.
 //
 // A member becomes unhealthy when its wait reaches 3 s, which is longer than an election. It is healthy again once the
 // wait has stayed below 1 s for 2 s. All these times grow with an election timeout above 1 s.
@@ -25,5 +29,5 @@
 //
 // The comparison keeps a fault of all members from emptying the Service. Package intercept sends the clients away
 // (Redirector), and package raft moves leadership (placement.go). A member that is starved of CPU time also accepts
-// no new clients, and starts the transfer of its leadership itself.
+// no new clients. Such a member, and a leader behind a lossy link, start the transfer themselves (handOverLimit).
 package health

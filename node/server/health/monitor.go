@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/go-logr/logr"
+	"golang.org/x/time/rate"
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -18,6 +19,13 @@ import (
 
 // Verdict returns the result of the last check of the member's health.
 func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
+
+// BeginRenewal records that a client's renewal of leases waits for the leader, until the returned function is called.
+// The member is unhealthy if renewals wait and none of them ends.
+func (r *Readiness) BeginRenewal() (ended func()) {
+	r.renewals.began.CompareAndSwap(nil, new(time.Now()))
+	return func() { r.renewals.began.Store(nil) }
+}
 
 // Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. It passes each
 // verdict to checked, which must not block.
@@ -31,6 +39,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 
 	a := assessor{period: r.period}
 	faults := newFaultLog(log, a.limit())
+	handOvers := newHandOverLimit(r.period)
 	interval := r.period / checksPerPeriod
 	lastCheck := time.Now()
 	firstRead := reads.succeeded
@@ -60,16 +69,15 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			read:         reads.measure(),
 			lastRead:     time.Duration(reads.last.Load()),
 			logWrite:     r.runner.LogWriteWait(),
+			renewal:      r.renewals.measure(),
 			missedChecks: missedChecks,
 		}
 		v := a.assess(o)
 
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
-		if v.Starved && !r.Verdict().Starved && status.Leads() {
-			// Package raft would decide the same, but counts ticks, and a starved process misses most of them. It
-			// still does so if this transfer is refused or fails.
-			probes.Go(func() { _ = r.runner.TransferLeadership(ctx, 0) })
+		if v.handsOver && handOvers.allow() {
+			probes.Go(func() { _ = r.runner.TransferLeadership(ctx, 0) }) // a later check repeats it
 		}
 
 		checked(&v)
@@ -82,6 +90,24 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		faults.update(o, &v)
 	}
 }
+
+// handOverLimit bounds the transfers of leadership that Monitor starts.
+//
+// Package raft moves leadership away from a slow leader, but too late in two cases. It counts ticks, of which a starved
+// process misses most. And it needs answers from a quorum of followers, which a lossy link delivers only at times.
+type handOverLimit struct {
+	spacing *rate.Limiter // a transfer that fails refuses writes for a period
+	total   *rate.Limiter // a fault that comes with the role must not drive leadership round the cluster
+}
+
+func newHandOverLimit(period time.Duration) handOverLimit {
+	return handOverLimit{
+		spacing: rate.NewLimiter(rate.Every(3*period/2), 1),
+		total:   rate.NewLimiter(rate.Every(300*period), 4),
+	}
+}
+
+func (l handOverLimit) allow() bool { return l.spacing.Allow() && l.total.Allow() }
 
 // read waits for what a client's linearizable read waits for.
 func (r *Readiness) read(ctx context.Context) error {

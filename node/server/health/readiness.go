@@ -38,6 +38,7 @@ type Readiness struct {
 	store          *kv.Store
 	period         time.Duration // see checksPerPeriod
 	verdict        atomic.Pointer[Verdict]
+	renewals       probe // clients make its requests, see BeginRenewal
 	grpc           *health.Server
 	healthFailures atomic.Uint64
 
@@ -65,6 +66,7 @@ func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Durati
 		disabled: disabled,
 		disable:  disable,
 	}
+	readiness.renewals.period = readiness.period
 	readiness.verdict.Store(&Verdict{Unhealthy: new(starting())})
 	return readiness
 }
