@@ -84,6 +84,7 @@ func namedRows() []row {
 			fault:      bandwidth(20_000_000),
 			on:         onAll,
 			load:       threeLargePuts,
+			heavy:      true,
 			sameLeader: true,
 		},
 		{name: "3. connections that F opens are dropped", fault: outgoing(members.Link{DenyEgress: true}), on: onF},
