@@ -278,7 +278,7 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 	defer cancel()
 
 	if err := m.log.ConfirmLeader(ctx); err != nil {
-		return nil, err
+		return nil, orTimeout(ctx, err)
 	}
 
 	// Every lease is extended before any of them waits for the store.
@@ -292,7 +292,7 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 	}
 
 	if err := m.log.Barrier(ctx); err != nil {
-		return ttls[:first], err
+		return ttls[:first], orTimeout(ctx, err)
 	}
 	for i, id := range ids {
 		if ttls[i] != 0 {
@@ -368,9 +368,18 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	defer cancel()
 
 	if err := m.log.Barrier(ctx); err != nil {
-		return err
+		return orTimeout(ctx, err)
 	}
 	return m.awaitAnswer(ctx, query)
+}
+
+// orTimeout returns outcome.ErrUnknown if the log has stopped waiting because of requestTimeout. Followers and clients
+// retry after that error, but take context.DeadlineExceeded for their own deadline.
+func orTimeout(ctx context.Context, err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return context.Cause(ctx)
+	}
+	return err
 }
 
 // awaitAnswer repeats a query of the lessor while its answer is to wait.

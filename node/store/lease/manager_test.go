@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"raftsman.dev/node/outcome"
@@ -64,6 +65,58 @@ func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 		if !errors.Is(err, want) || !slices.Equal(ttls, answered) {
 			t.Errorf("leases 1 and %d: %v, %v; want %v, %v", second, ttls, err, answered, want)
 		}
+	}
+}
+
+// stuckLeader is a leader whose barriers never end. Neither do its confirmations, if it is cut off.
+type stuckLeader struct {
+	*laggingLeader
+	cutOff bool
+}
+
+func (l stuckLeader) Barrier(ctx context.Context) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (l stuckLeader) ConfirmLeader(ctx context.Context) error {
+	if l.cutOff {
+		return l.Barrier(ctx)
+	}
+	return nil
+}
+
+// The leader's timeout is one that callers retry. Their own deadline stays theirs.
+func TestTimeoutsCanBeRetried(t *testing.T) {
+	m, l := newLeadingManager(t)
+	renew := func(ctx context.Context) error {
+		_, err := m.Renew(ctx, []int64{3})
+		return err
+	}
+	timeLeft := func(ctx context.Context) error {
+		_, _, err := m.TimeLeft(ctx, 3)
+		return err
+	}
+
+	for name, c := range map[string]struct {
+		request  func(context.Context) error
+		cutOff   bool
+		deadline time.Duration
+		want     error
+	}{
+		"renewal, lagging applier":  {renew, false, time.Minute, outcome.ErrUnknown},
+		"renewal, no quorum":        {renew, true, time.Minute, outcome.ErrUnknown},
+		"time left":                 {timeLeft, false, time.Minute, outcome.ErrUnknown},
+		"renewal, earlier deadline": {renew, false, time.Second, context.DeadlineExceeded},
+	} {
+		m.log = stuckLeader{l, c.cutOff}
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			defer cancel()
+			if err := c.request(ctx); !errors.Is(err, c.want) {
+				t.Errorf("%s: %v, want %v", name, err, c.want)
+			}
+		})
 	}
 }
 
