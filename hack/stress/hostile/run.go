@@ -269,7 +269,7 @@ func (r *run) watched(ctx context.Context, part func(context.Context) error) err
 func (r *run) watch(ctx context.Context, stalled string, probe func(context.Context) error) error {
 	for ; ctx.Err() == nil; pause(ctx, probeEvery) {
 		limited, cancel := context.WithTimeout(ctx, stallLimit)
-		err := members.Poll(limited, stallLimit/2, func(ctx context.Context) error {
+		err := members.Poll(limited, 0, func(ctx context.Context) error {
 			if r.cluster.Ended() != nil {
 				return nil
 			}
