@@ -10,6 +10,7 @@ import (
 	"github.com/go-logr/logr"
 	"golang.org/x/time/rate"
 
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
@@ -77,6 +78,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
 		if v.handsOver && handOvers.allow() {
+			logging.Warn(log, "requesting a transfer of leadership: this member's CPU or link slows down the others")
 			probes.Go(func() { _ = r.runner.TransferLeadership(ctx, 0) }) // a later check repeats it
 		}
 
