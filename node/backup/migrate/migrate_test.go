@@ -262,7 +262,8 @@ func TestProgressWithoutCompaction(t *testing.T) {
 	steps := &script{progress: progress.New(&out)}
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, newTarget(t)))
 
-	if text := out.String(); strings.Contains(text, "loading: 0 keys") || !strings.Contains(text, "comparing: 300 keys") {
+	text := out.String()
+	if strings.Contains(text, "loading: 0 keys") || !strings.Contains(text, "comparing: 300 keys") {
 		t.Errorf("the output does not show that 300 keys were copied:\n%s", text)
 	}
 }

@@ -62,8 +62,8 @@ func (a *Authorizer) chargeToCaller(ctx context.Context, caller auth.Caller) {
 
 // LoginSource names what a client cannot change at will: its certificate, and its IPv4 address or IPv6 network. The
 // logins from one source have one share of the processors, so a client that guesses passwords delays itself, and the
-// user whose name it guesses can log in from elsewhere. Logins as root have a second share, because an administrator may
-// be behind the same proxy. A share for every name would give a client as many shares as it invents names.
+// user whose name it guesses can log in from elsewhere. Logins as root have a second share, because an administrator
+// may be behind the same proxy. A share for every name would give a client as many shares as it invents names.
 func LoginSource(ctx context.Context, user string) string {
 	address, _ := netip.ParseAddrPort(remoteOf(ctx)) // all invalid addresses are one source
 	ip := address.Addr().Unmap()
