@@ -129,12 +129,16 @@ func run(o options) error {
 		return err
 	}
 
+	bugs = slices.DeleteFunc(bugs, func(b bug) bool {
+		return !strings.Contains(b.name+"\n"+b.snippets[0].file, o.only)
+	})
+	if len(bugs) == 0 {
+		return fmt.Errorf("no planted bug has %q in its name or file: -only takes plain text, not a pattern", o.only)
+	}
+
 	missed := 0
 	var problems []error
 	for _, b := range bugs {
-		if !strings.Contains(b.name+"\n"+b.snippets[0].file, o.only) {
-			continue
-		}
 		caught, err := tryBug(b, o)
 		switch {
 		case err != nil:

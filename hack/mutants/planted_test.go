@@ -45,6 +45,16 @@ func TestSnippetsFitTheSource(t *testing.T) {
 	}
 }
 
+// TestOnlyWithoutMatch: a run that plants nothing must not look like one that has caught every bug.
+func TestOnlyWithoutMatch(t *testing.T) {
+	t.Chdir("../..")
+
+	err := run(options{only: "lease|watch"})
+	if err == nil || !strings.Contains(err.Error(), `no planted bug has "lease|watch"`) {
+		t.Errorf("the error is %v", err)
+	}
+}
+
 func TestParseBugs(t *testing.T) {
 	got, err := parseBugs("# comment\n\nbug: one\ntest: a TestA\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
 	want := []bug{{"one", []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}, test{"a", "TestA"}}}
