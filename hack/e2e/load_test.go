@@ -186,6 +186,12 @@ func (r running) steady(f history.Figures) {
 	if f.PerSecond < atLeast {
 		r.t.Errorf("%.0f writes per second were acknowledged, want at least %d", f.PerSecond, atLeast)
 	}
+	r.noLongGap(f)
+}
+
+// noLongGap checks that writes were never interrupted for maxGap or longer.
+func (r running) noLongGap(f history.Figures) {
+	r.t.Helper()
 	if f.Gap.Length() >= maxGap {
 		r.t.Errorf("no write was acknowledged for %v, want less than %v", f.Gap, maxGap)
 	}

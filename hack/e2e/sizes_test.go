@@ -87,7 +87,10 @@ func (s *suite) minority(t *testing.T, size int32) {
 	})
 
 	c.ready(t, size)
-	r.steady(r.stop())
+
+	// The rate of writes is not checked. So many members and Kubernetes use up two cores, and the rate then depends on
+	// the machine.
+	r.noLongGap(r.stop())
 	c.oneCluster(t, n, id)
 	c.same(t, before)
 }
