@@ -2,6 +2,10 @@ package sim
 
 import "math/rand/v2"
 
+// appendsInFlight is the ratio between the defaults of MaxInflightBytes and MaxAppendBytes in raft.Config. A plan with
+// smaller sizes keeps it. Otherwise a single append could be many times the limit, and overflow the queue of a link.
+const appendsInFlight = 16
+
 // FaultPlan is the fault plan of a run: how often each kind of fault occurs. Each run has its own plan, since a fault
 // that is always present hides what happens without it.
 type FaultPlan struct {
@@ -23,7 +27,7 @@ type FaultPlan struct {
 	// the number of concurrent clients.
 	Members     int
 	KeepEntries uint64
-	// InflightBytes is raft.Config.MaxInflightBytes; 0 is its default.
+	// InflightBytes is raft.Config.MaxInflightBytes; 0 is its default. The size of one append is scaled with it.
 	InflightBytes int
 	// TailBytes is the size of the log's tail that members keep in memory. Older entries are read from the disk.
 	TailBytes int

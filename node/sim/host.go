@@ -151,6 +151,7 @@ func (h *host) newReplica(restored raft.Restored) error {
 			HeartbeatTicks:   1,
 			CaughtUpLag:      8,
 			TailBytes:        h.w.plan.TailBytes,
+			MaxAppendBytes:   h.w.plan.InflightBytes / appendsInFlight,
 			MaxInflightBytes: h.w.plan.InflightBytes,
 			Rand:             rand.New(rand.NewPCG(h.w.seed, uint64(h.id)<<16|uint64(h.boot))),
 		},
