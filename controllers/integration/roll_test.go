@@ -115,7 +115,8 @@ func TestBadTemplateIsReverted(t *testing.T) {
 	}
 }
 
-// waitUnchanged waits until no client has written the RaftCluster for a second.
+// waitUnchanged waits until the status describes the current spec, and no client has written the RaftCluster for a
+// second. A quiet second alone is not enough: on a busy machine the operator may not have answered a change yet.
 func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 	t.Helper()
 	version, since := "", time.Now()
@@ -123,7 +124,7 @@ func (c *cluster) waitUnchanged(t *testing.T) *api.RaftCluster {
 		if r.ResourceVersion != version {
 			version, since = r.ResourceVersion, time.Now()
 		}
-		return time.Since(since) > time.Second
+		return r.Status.ObservedGeneration == r.Generation && time.Since(since) > time.Second
 	})
 }
 
