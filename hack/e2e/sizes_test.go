@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/hack/stress/history"
 )
 
 const fresh = `apiVersion: v1
@@ -62,13 +63,15 @@ func (s *suite) sizeOne(t *testing.T) {
 	c.same(t, before)
 }
 
-func (s *suite) sizeFive(t *testing.T) { s.minority(t, 5) }
+func (s *suite) sizeFive(t *testing.T) { s.minority(t, 5, running.steady) }
 
-func (s *suite) sizeSeven(t *testing.T) { s.minority(t, 7) }
+// sizeSeven does not check the rate of writes. Seven members and Kubernetes use up two cores, and the rate then depends
+// on the machine.
+func (s *suite) sizeSeven(t *testing.T) { s.minority(t, 7, running.noLongGap) }
 
 // minority kills the largest number of members that a cluster of the given size tolerates, the leader among them, at
-// the same time.
-func (s *suite) minority(t *testing.T, size int32) {
+// the same time. check judges the figures of the load.
+func (s *suite) minority(t *testing.T, size int32, check func(running, history.Figures)) {
 	c := s.fresh(t, fmt.Sprintf("size-%d", size), "group", fmt.Sprintf("{replicas: %d}", size))
 	id := c.ready(t, size).Status.ClusterID
 	n := int(size)
@@ -87,10 +90,7 @@ func (s *suite) minority(t *testing.T, size int32) {
 	})
 
 	c.ready(t, size)
-
-	// The rate of writes is not checked. So many members and Kubernetes use up two cores, and the rate then depends on
-	// the machine.
-	r.noLongGap(r.stop())
+	check(r, r.stop())
 	c.oneCluster(t, n, id)
 	c.same(t, before)
 }
