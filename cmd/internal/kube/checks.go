@@ -38,11 +38,15 @@ func accessResult(err error) status.Result {
 
 // warn adds a warning with the message of a condition.
 func (c Cluster) warn(s *status.Cluster, topic string, condition metav1.Condition) {
-	runbook := ""
+	s.Add(topic, status.Warning, runbookOf(condition), "%s", c.Status.FullMessage(condition.Message))
+}
+
+// runbookOf returns the runbook for the reason of a condition; empty if it has none.
+func runbookOf(condition metav1.Condition) string {
 	if slices.Contains(api.Runbooks(), condition.Reason) {
-		runbook = condition.Reason
+		return condition.Reason
 	}
-	s.Add(topic, status.Warning, runbook, "%s", c.Status.FullMessage(condition.Message))
+	return ""
 }
 
 // isRefused reports whether the operator has refused to manage the RaftCluster, for example because of its size.

@@ -128,6 +128,7 @@ func (c Cluster) recordedVerdict() status.Verdict {
 		v.State = status.Hibernated
 	case available.Status == metav1.ConditionFalse:
 		v.State, v.Why = status.Unavailable, available.Reason
+		v.Runbook = runbookOf(available)
 	default:
 		v.State, v.Why = status.Unknown, cmp.Or(available.Reason, "the RaftCluster has no status yet")
 	}

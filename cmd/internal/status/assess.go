@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/output"
 )
 
@@ -21,6 +20,18 @@ const (
 	TopicVersions     = "versions"
 	TopicArchive      = "archive"
 	TopicCertificates = "certificates"
+)
+
+// The runbooks of the checks that Assess adds. api/v1beta1 has the same names, but importing it would link Kubernetes'
+// types into raftsman. A test compares them.
+const (
+	runbookQuorumLost         = "QuorumLost"
+	runbookMemberUnhealthy    = "MemberUnhealthy"
+	runbookLowDiskSpace       = "LowDiskSpace"
+	runbookAlarmActive        = "AlarmActive"
+	runbookArchiveFailing     = "ArchiveFailing"
+	runbookCertificateProblem = "CertificateProblem"
+	runbookOperatorNotRunning = "OperatorNotRunning"
 )
 
 // Assess replaces what the caller knows about the members by what they report, and sets the verdict and the checks.
@@ -270,33 +281,30 @@ func (c *Cluster) checkQuorum() {
 	case Hibernated:
 		c.Add(TopicQuorum, Note, "", "%s", message)
 	default:
-		c.Add(TopicQuorum, Warning, api.RunbookOperatorNotRunning, "%s", message)
+		c.Add(TopicQuorum, Warning, runbookOperatorNotRunning, "%s", message)
 	}
 }
 
 // outageRunbook returns the runbook for a cluster that does not serve; empty if that is expected, as during a restore.
 func (c *Cluster) outageRunbook() string {
-	switch {
-	case c.Recorded == nil || c.Recorded.State != Unavailable:
-		return api.ReasonQuorumLost
-	case slices.Contains(api.Runbooks(), c.Recorded.Why):
-		return c.Recorded.Why
+	if c.Recorded == nil || c.Recorded.State != Unavailable {
+		return runbookQuorumLost
 	}
-	return ""
+	return c.Recorded.Runbook
 }
 
 func (c *Cluster) checkMembers(leader *admin.Status) {
 	for _, m := range c.Members {
 		if problem := c.problemOf(m, leader); problem != "" {
-			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, api.ReasonMemberUnhealthy), "%s: %s", m.Name, problem)
+			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, runbookMemberUnhealthy), "%s: %s", m.Name, problem)
 		}
 		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Problem != "" {
-			c.Add(TopicCertificates, Warning, api.EventCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
+			c.Add(TopicCertificates, Warning, runbookCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
 		}
 	}
 
 	if leader != nil && leader.Suspected > leader.Attested {
-		c.Add(TopicMembers, Warning, api.ReasonMemberUnhealthy,
+		c.Add(TopicMembers, Warning, runbookMemberUnhealthy,
 			"the states of the members differ at index %d, and no majority agrees", leader.Suspected)
 	}
 	if len(c.Members) > 0 {
@@ -350,7 +358,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 func (c *Cluster) checkAlarms() {
 	for _, r := range c.joined() {
 		if r.Quorate && len(r.Alarms) > 0 {
-			c.Add(TopicAlarms, Failed, api.ReasonAlarmActive,
+			c.Add(TopicAlarms, Failed, runbookAlarmActive,
 				"writes are refused, because a client has activated the alarm %s: end it with etcdctl alarm disarm",
 				strings.Join(r.Alarms, " and "))
 			return
@@ -360,7 +368,7 @@ func (c *Cluster) checkAlarms() {
 
 func (c *Cluster) checkDisks() {
 	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.NoSpace && r.Quorate }) {
-		c.Add(TopicDisks, Failed, api.ReasonLowDiskSpace, "puts are refused, because too little disk space is left")
+		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are refused, because too little disk space is left")
 	}
 
 	known := false
@@ -375,7 +383,7 @@ func (c *Cluster) checkDisks() {
 			space = fmt.Sprintf(": %s are free, and puts are refused below %s",
 				output.Bytes(m.Report.Disk.FreeBytes), output.Bytes(m.Report.Disk.LowBytes))
 		}
-		c.Add(TopicDisks, Warning, api.ReasonLowDiskSpace, "%s: its disk is %s%s", m.Name, m.Disk, space)
+		c.Add(TopicDisks, Warning, runbookLowDiskSpace, "%s: its disk is %s%s", m.Name, m.Disk, space)
 	}
 
 	if known {
@@ -415,9 +423,9 @@ func (c *Cluster) checkArchive(leader *admin.Status) {
 
 	switch {
 	case a.Problem != "":
-		c.Add(TopicArchive, Warning, api.ReasonArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
+		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
 	case a.NeedsBackup:
-		c.Add(TopicArchive, Warning, api.ReasonArchiveFailing, "the archive cannot be restored until it has a backup")
+		c.Add(TopicArchive, Warning, runbookArchiveFailing, "the archive cannot be restored until it has a backup")
 	}
 }
 

@@ -113,6 +113,22 @@ func TestAssess(t *testing.T) {
 	}
 }
 
+func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
+	for _, name := range []string{
+		runbookQuorumLost,
+		runbookMemberUnhealthy,
+		runbookLowDiskSpace,
+		runbookAlarmActive,
+		runbookArchiveFailing,
+		runbookCertificateProblem,
+		runbookOperatorNotRunning,
+	} {
+		if !slices.Contains(api.Runbooks(), name) {
+			t.Errorf("api/v1beta1 has no runbook %s", name)
+		}
+	}
+}
+
 func TestBehindOfAMemberThatTheLeaderHasNotReached(t *testing.T) {
 	c, leader := healthy()
 	leader.Commit = 9

@@ -97,6 +97,8 @@ type Verdict struct {
 	Survives *int `json:"survives,omitempty"`
 	// Why explains a State other than Available. From the operator, it is the reason of a condition.
 	Why string `json:"why,omitempty"`
+	// Runbook is the runbook for the reason that the operator gives for Unavailable; empty if it needs no person.
+	Runbook string `json:"-"`
 }
 
 // String returns the verdict as the end of a sentence about the cluster.
