@@ -1,4 +1,5 @@
-# The image of both the operator and the members: two static programs, no shell, not root. docs/guides/containers.md shows its use.
+# The image of both the operator and the members: three static programs, no shell, not root.
+# docs/guides/containers.md shows its use.
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
 FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 ARG TARGETARCH
@@ -15,7 +16,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/raftsman ./cmd/raftsman
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/ ./cmd/raftsman ./cmd/raftsman-operator
 
 FROM scratch
 LABEL org.opencontainers.image.description="Raftsman, with etcdctl by the etcd Authors (go.etcd.io/etcd/etcdctl)"
@@ -26,6 +27,7 @@ COPY LICENSE /usr/share/doc/raftsman/LICENSE
 COPY --from=build /out/directories/ /
 COPY --from=build /out/etcdctl /usr/local/bin/etcdctl
 COPY --from=build /out/raftsman /raftsman
+COPY --from=build /out/raftsman-operator /raftsman-operator
 ENV PATH=/usr/local/bin:/
 # A variable, so that it also applies if the user replaces the command.
 ENV RAFTSMAN_DATA_DIR=/var/lib/raftsman

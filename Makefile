@@ -5,7 +5,7 @@ SHELL       := /bin/bash
 # Many tests measure time, and Go already uses all cores.
 .NOTPARALLEL:
 
-VERSION := $(shell sed -n 's/^var version = "\(.*\)"$$/\1/p' cmd/raftsman/version.go)
+VERSION := $(shell sed -n 's/^const Version = "\(.*\)"$$/\1/p' cmd/internal/release/release.go)
 IMG     ?= localhost/raftsman:$(VERSION)
 # No cluster can pull the default, so whatever is installed elsewhere needs an image that the user has named.
 GIVEN_IMG := $(if $(filter file,$(origin IMG)),,$(IMG))
@@ -40,7 +40,7 @@ help:
 ##@ Build
 
 .PHONY: build
-build: ## build the binary into bin/
+build: ## build the store into bin/raftsman
 	@mkdir -p $(BIN)
 	go build -ldflags "-s -w" -o $(BIN)/raftsman ./cmd/raftsman
 
@@ -50,11 +50,13 @@ plugin: ## build the kubectl plugin into bin/
 	go build -ldflags "-s -w" -o $(BIN)/kubectl-raft ./cmd/kubectl-raft
 
 .PHONY: image
-image: build $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
+image: $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p $(DIST)
+	go build -ldflags "-s -w" -o $(BIN)/ ./cmd/raftsman ./cmd/raftsman-operator
 	etcdctl=$$($(BIN)/devcluster tool etcdctl) && \
 		$(BIN)/devcluster image --dockerfile Dockerfile --tag $(IMG) --out $(DIST)/image.tar \
-			--binary /out/raftsman=$(BIN)/raftsman --binary /out/etcdctl="$$etcdctl"
+			--binary /out/raftsman=$(BIN)/raftsman --binary /out/raftsman-operator=$(BIN)/raftsman-operator \
+			--binary /out/etcdctl="$$etcdctl"
 
 .PHONY: $(BIN)/devcluster
 $(BIN)/devcluster:

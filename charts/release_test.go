@@ -117,6 +117,13 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 		}
 	}
 
+	for _, program := range []string{"raftsman", "raftsman-operator"} {
+		sbom := program + "-" + version + "-linux-arm64.cdx.json"
+		if _, err := os.Stat(filepath.Join(dir, sbom)); err != nil {
+			t.Errorf("a program of the image has no SBOM: %v", err)
+		}
+	}
+
 	checkChartsArePushed(t, dir)
 }
 

@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/backup/newcluster"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/config/memorylimit"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/kv"
 )
@@ -35,7 +36,7 @@ var keyCounts = flag.String("keys", "500000", "numbers of keys for BenchmarkMany
 //
 // The member has the sizes and Go's memory limit of a container with 512 MiB. The page cache is not limited.
 func BenchmarkManyKeys(b *testing.B) {
-	memory := config.InControlGroup(512 << 20)
+	memory := memorylimit.InControlGroup(512 << 20)
 	previous := debug.SetMemoryLimit(memory.GoLimit)
 	defer debug.SetMemoryLimit(previous)
 
@@ -45,7 +46,7 @@ func BenchmarkManyKeys(b *testing.B) {
 
 		b.Run(text, func(b *testing.B) {
 			for b.Loop() {
-				measureManyKeys(b, memory.Sizes(), keys)
+				measureManyKeys(b, config.SizesWithin(memory), keys)
 			}
 			b.ReportMetric(0, "ns/op") // hides the total, which includes filling the store
 		})

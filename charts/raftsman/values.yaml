@@ -67,7 +67,7 @@ operator:
   pollInterval: 10s
   # Create a NetworkPolicy for each RaftCluster (see its spec.networkPolicy). If false, the operator deletes its policies.
   networkPolicies: true
-  # Further flags of `raftsman operator`, for example ["--leader-elect=false"].
+  # Further flags of `raftsman-operator`, for example ["--leader-elect=false"].
   extraArgs: []
 
 metrics:

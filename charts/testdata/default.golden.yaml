@@ -513,8 +513,8 @@ spec:
         - name: operator
           image: "localhost/raftsman:0.2.0"
           imagePullPolicy: IfNotPresent
+          command: [/raftsman-operator]
           args:
-            - operator
             - --leader-elect
             - --lease-name=raftsman
             - --health-address=:8081
@@ -588,7 +588,8 @@ spec:
     - name: ready
       image: "localhost/raftsman:0.2.0"
       imagePullPolicy: IfNotPresent
-      args: [operator, probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]
+      command: [/raftsman-operator]
+      args: [probe, "http://raftsman.raftsman-system.svc:8081/readyz", --timeout=30s]
       resources:
         requests: {cpu: 10m, memory: 32Mi}
         limits: {cpu: 500m, memory: 128Mi}

@@ -541,8 +541,8 @@ spec:
         - name: operator
           image: "localhost/raftsman:v9"
           imagePullPolicy: Always
+          command: [/raftsman-operator]
           args:
-            - operator
             - --leader-elect
             - --lease-name=keeper
             - --health-address=:8081
@@ -675,7 +675,8 @@ spec:
     - name: ready
       image: "localhost/raftsman:v9"
       imagePullPolicy: Always
-      args: [operator, probe, "http://keeper.raftsman-system.svc:8081/readyz", --timeout=30s]
+      command: [/raftsman-operator]
+      args: [probe, "http://keeper.raftsman-system.svc:8081/readyz", --timeout=30s]
       resources:
         requests: {cpu: 10m, memory: 32Mi}
         limits: {cpu: 500m, memory: 128Mi}

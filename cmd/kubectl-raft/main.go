@@ -22,10 +22,8 @@ import (
 	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/release"
 )
-
-// version equals the version of cmd/raftsman; a test compares them.
-const version = "0.2.0"
 
 func main() {
 	// The libraries would log errors that the commands explain themselves.
@@ -55,7 +53,7 @@ func connect(flags *genericclioptions.ConfigFlags) (*kube.Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the kubeconfig: %w", err)
 	}
-	config.UserAgent = "kubectl-raft/" + version
+	config.UserAgent = "kubectl-raft/" + release.Version
 
 	namespace, _, err := flags.ToRawKubeConfigLoader().Namespace()
 	if err != nil {
@@ -83,7 +81,7 @@ func newRootCommand(connect func(*genericclioptions.ConfigFlags) (*kube.Client, 
 Commands that only read need no NAME if the namespace has one RaftCluster.`
 	root.Example = ""
 	root.Annotations = map[string]string{cobra.CommandDisplayNameAnnotation: "kubectl raft"}
-	root.Version = version
+	root.Version = release.Version
 	root.SilenceUsage = true
 	root.SilenceErrors = true
 	root.CompletionOptions.DisableDefaultCmd = true // kubectl's own script calls the plugin

@@ -2,7 +2,6 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -17,12 +16,12 @@ import (
 	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/release"
 )
 
 func TestVersionIsThatOfTheServer(t *testing.T) {
-	source, err := os.ReadFile("../raftsman/version.go")
-	if err != nil || !strings.Contains(string(source), fmt.Sprintf("var version = %q", version)) {
-		t.Errorf("cmd/raftsman/version.go does not have the version %s: %v", version, err)
+	if text, code := run(t, "kubectl-raft --version", ""); code != 0 || !strings.Contains(text, release.Version) {
+		t.Errorf("--version prints %q and exits with %d, want %s", text, code, release.Version)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"raftsman.dev/cmd/internal/kube"
 	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/cmd/internal/page"
+	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/cmd/internal/usage"
 )
@@ -141,7 +142,7 @@ addresses: read it before you publish it.`,
 			return fmt.Errorf("%w: choose another --file", err)
 		}
 
-		missing, err := c.Report(cmd.Context(), file, version)
+		missing, err := c.Report(cmd.Context(), file, release.Version)
 		if err := errors.Join(err, file.Close(), cmd.Context().Err()); err != nil {
 			return fmt.Errorf("write %s: %w", path, errors.Join(err, os.Remove(path)))
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node/backup"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/newcluster"
@@ -115,7 +116,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 		return admin.JobResult{}, err
 	}
 
-	o.request.Program = version
+	o.request.Program = release.Version
 	if o.request.Name == "" {
 		o.request.Name = time.Now().UTC().Format("20060102150405")
 	}

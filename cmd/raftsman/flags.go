@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/backup/progress"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/config/memorylimit"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 )
@@ -298,8 +298,8 @@ func printAll(cmd *cobra.Command, label string, sentences []string) {
 // limitGarbage makes the garbage collector respect the memory limit of a container. A command also works if the limit
 // is unknown.
 func limitGarbage() {
-	if p, err := config.MeasureMemory(); err == nil {
-		debug.SetMemoryLimit(p.GoLimit)
+	if limit, err := memorylimit.Measure(); err == nil {
+		limit.Apply()
 	}
 }
 

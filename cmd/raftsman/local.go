@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/cmd/internal/local"
+	"raftsman.dev/cmd/internal/process"
 )
 
 // newLocalCommand is `raftsman local`: it runs a whole cluster on loopback.
@@ -44,7 +45,7 @@ The peer and admin ports use TLS, with certificates in DIR/tls. The client and m
 				cfg.OpenBrowser = cfg.DataDir == ""
 			}
 
-			ctx, stop := untilSignal(cmd)
+			ctx, stop := process.UntilSignal(cmd.Context())
 			defer stop()
 			return local.Run(ctx, cfg)
 		},

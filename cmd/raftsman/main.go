@@ -1,4 +1,5 @@
-// Command raftsman is the single binary of Raftsman: the operator, the members and their tools.
+// Command raftsman is the store: a member and its tools. It links no Kubernetes client; the operator is the command
+// raftsman-operator.
 package main
 
 import (
@@ -12,6 +13,8 @@ import (
 
 	"raftsman.dev/cmd/internal/help"
 	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/release"
 )
 
 func main() {
@@ -21,8 +24,8 @@ func main() {
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:           "raftsman",
-		Short:         "A replicated key-value store with the etcd v3 API, and its Kubernetes operator",
-		Version:       version,
+		Short:         "A replicated key-value store with the etcd v3 API",
+		Version:       release.Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
@@ -30,7 +33,6 @@ func newRootCommand() *cobra.Command {
 	help.AddCommands(root, "Server",
 		newNodeCommand(),
 		newLocalCommand(),
-		newOperatorCommand(),
 		newCertsCommand(),
 		newFinalizeCommand(),
 	)
@@ -47,6 +49,7 @@ func newRootCommand() *cobra.Command {
 	for _, name := range []string{"get", "put", "del", "watch", "member", "endpoint"} {
 		help.Instead(root, name, "use `etcdctl "+name+"`")
 	}
+	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image")
 	help.Install(root)
 	return root
 }
@@ -63,20 +66,11 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// untilSignal returns the command's context, which also ends when the process receives a signal to stop.
-func untilSignal(cmd *cobra.Command, further ...os.Signal) (context.Context, context.CancelFunc) {
-	signals := append([]os.Signal{os.Interrupt, syscall.SIGTERM}, further...)
-	if !signal.Ignored(syscall.SIGHUP) { // under nohup it must stay ignored
-		signals = append(signals, syscall.SIGHUP)
-	}
-	return signal.NotifyContext(cmd.Context(), signals...)
-}
-
-// untilInterrupted is untilSignal for a command that must clean up, whatever ends it. If the reader of its output goes
-// away, the command goes on without output.
+// untilInterrupted is process.UntilSignal for a command that must clean up, whatever ends it. If the reader of its
+// output goes away, the command goes on without output.
 func untilInterrupted(cmd *cobra.Command) (context.Context, context.CancelFunc) {
 	signal.Ignore(syscall.SIGPIPE)
-	return untilSignal(cmd, syscall.SIGQUIT, syscall.SIGABRT)
+	return process.UntilSignal(cmd.Context(), syscall.SIGQUIT, syscall.SIGABRT)
 }
 
 // keepPrivate sets the umask so that no other user of this machine can read files that this process creates, including
@@ -88,6 +82,6 @@ func newVersionCommand() *cobra.Command {
 		Use:   "version",
 		Short: "Print the version",
 		Args:  noArguments,
-		Run:   func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), version) },
+		Run:   func(cmd *cobra.Command, _ []string) { fmt.Fprintln(cmd.OutOrStdout(), release.Version) },
 	}
 }

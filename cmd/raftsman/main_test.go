@@ -61,6 +61,8 @@ func TestEveryCommand(t *testing.T) {
 func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman snapshot save x", "`etcdctl snapshot save`")
 	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
+	wantError(t, "raftsman operator", "`raftsman-operator`")
+	wantError(t, "raftsman operator --leader-elect", "`raftsman-operator`")
 	wantError(t, "raftsman backup lsit", "`raftsman backup list`")
 	wantError(t, "raftsman help backup nothing", `has no command "nothing"`)
 	wantError(t, "raftsman snapshot import s.db --initial-cluster a=http://a:2380", "for one member only")

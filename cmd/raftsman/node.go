@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strings"
 
@@ -15,6 +14,8 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/raft"
@@ -45,7 +46,7 @@ type nodeOptions struct {
 
 // newNodeCommand is `raftsman node`: it runs one member.
 func newNodeCommand() *cobra.Command {
-	o := nodeOptions{cfg: node.Config{Program: os.Args[0], Version: version}}
+	o := nodeOptions{cfg: node.Config{Program: os.Args[0], Version: release.Version}}
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Run one member",
@@ -83,7 +84,7 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 		"name of the member, unique in its cluster and the same at every start")
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
-	f.StringVar(&o.level, "log-level", "info", logLevelUsage)
+	f.StringVar(&o.level, "log-level", "info", process.LogLevelUsage)
 }
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
@@ -235,7 +236,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	logIgnoredVariables(cfg.Log, cmd.Flags())
 	cfg.Started = func() { notifySystemd(cfg.Log) }
 
-	memory, err := limitMemory(cfg.Log)
+	memory, err := process.LimitMemory(cfg.Log)
 	if err != nil {
 		return err
 	}
@@ -243,12 +244,12 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		cfg.Log.Info("this member has less memory than it needs: raise its memory limit",
 			"usable", memory.Memory, "needed", config.MinMemory)
 	}
-	cfg.Sizes = memory.Sizes()
+	cfg.Sizes = config.SizesWithin(memory)
 
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))
 
-	ctx, stop := untilSignal(cmd)
+	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
 	return node.Run(ctx, cfg)
 }
@@ -267,7 +268,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 
-	log, err := newLog(o.level)
+	log, err := process.NewLog(o.level)
 	if err != nil {
 		return cfg, err
 	}
@@ -345,18 +346,6 @@ func (o *nodeOptions) applyURLs(cfg *node.Config) error {
 	return errors.Join(errs...)
 }
 
-// limitMemory sets Go's memory limit for this process. It returns the memory from which the sizes of buffers
-// and caches are derived.
-func limitMemory(log logr.Logger) (config.ProcessMemory, error) {
-	p, err := config.MeasureMemory()
-	if err != nil {
-		return p, err
-	}
-	p.Apply()
-	log.Info("set the memory limit", "usable", p.Memory, "from", p.Source, "goLimit", p.GoLimit)
-	return p, nil
-}
-
 // debugLines writes lines of text to the log at level debug.
 type debugLines struct{ log logr.Logger }
 
@@ -364,24 +353,4 @@ type debugLines struct{ log logr.Logger }
 func (d debugLines) Write(line []byte) (int, error) {
 	d.log.V(1).Info("gRPC reports an error", "error", strings.TrimSpace(string(line)))
 	return len(line), nil
-}
-
-const logLevelUsage = "lowest level to log: debug, info, warn or error; panic and fatal mean error"
-
-// newLog returns a logger that writes one JSON object per line to standard error.
-func newLog(level string) (logr.Logger, error) {
-	levels := map[string]slog.Level{
-		"debug": slog.Level(-1),
-		"info":  slog.LevelInfo,
-		"warn":  slog.LevelWarn,
-		"error": slog.LevelError,
-		"panic": slog.LevelError,
-		"fatal": slog.LevelError,
-	}
-	at, ok := levels[level]
-	if !ok {
-		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal",
-			level)
-	}
-	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"raftsman.dev/cmd/internal/process"
 	"raftsman.dev/cmd/internal/usage"
 	"raftsman.dev/node/backup/etcdclient"
 )
@@ -33,7 +34,7 @@ func newUsageCommand() *cobra.Command {
 }
 
 func (o *usageOptions) run(cmd *cobra.Command) error {
-	ctx, stop := untilSignal(cmd)
+	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
 
 	cfg, err := o.client.config()

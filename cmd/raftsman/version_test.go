@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/cmd/internal/release"
 	clusterversion "raftsman.dev/node/version"
 )
 
@@ -30,8 +31,8 @@ func TestVersionWithoutLinkerFlags(t *testing.T) {
 }
 
 func TestReleaseHasItsClusterVersion(t *testing.T) {
-	if !strings.HasPrefix(version, clusterversion.Highest.String()+".") {
+	if !strings.HasPrefix(release.Version, clusterversion.Highest.String()+".") {
 		t.Errorf("release %s has the cluster version %v: change Highest in node/version",
-			version, clusterversion.Highest)
+			release.Version, clusterversion.Highest)
 	}
 }

@@ -30,8 +30,8 @@ spec:
         - name: operator
           # make install-manifest adds the image.
           imagePullPolicy: IfNotPresent
+          command: [/raftsman-operator]
           args:
-            - operator
             - --leader-elect
             - --network-policies
             - --health-address=:8081

@@ -34,9 +34,9 @@ type service struct {
 // startProgram builds the program, starts it as the operator of all namespaces, and waits until it is elected and
 // ready.
 func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, error) {
-	path := filepath.Join(s.plane.dir, "raftsman")
-	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make build does, also under the race detector
+	path := filepath.Join(s.plane.dir, "raftsman-operator")
+	build := exec.CommandContext(ctx, "go", "build", "-ldflags", "-s -w", "-o", path, "../../cmd/raftsman-operator")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as make image does, also under the race detector
 	if out, err := build.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("build the operator: %w\n%s", err, out)
 	}
@@ -53,7 +53,7 @@ func (s *suite) startProgram(ctx context.Context, flags ...string) (*service, er
 
 	health, metrics := fmt.Sprintf("127.0.0.1:%d", ports[0]), fmt.Sprintf("127.0.0.1:%d", ports[1])
 	// The reviews of a token would count as requests of an idle operator.
-	cmd := exec.Command(path, "operator", "--leader-elect", "--network-policies", "--metrics-insecure",
+	cmd := exec.Command(path, "--leader-elect", "--network-policies", "--metrics-insecure",
 		"--health-address="+health, "--metrics-address="+metrics)
 	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+kubeconfig, "RAFTSMAN_MEMBER_IMAGE="+image,

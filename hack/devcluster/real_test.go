@@ -163,7 +163,8 @@ func loadProbe(t *testing.T, d tool) string {
 	probe, file := filepath.Join(dir, "probe"), filepath.Join(dir, "probe.tar")
 	compile(t, probe, "./testdata/probe")
 	d.must("image", "--dockerfile", dockerfile, "--tag", probeImage, "--out", file,
-		"--binary", "/out/raftsman="+probe, "--binary", "/out/etcdctl="+probe)
+		"--binary", "/out/raftsman="+probe, "--binary", "/out/raftsman-operator="+probe,
+		"--binary", "/out/etcdctl="+probe)
 	d.must("load", file)
 	return file
 }

@@ -117,9 +117,10 @@ func (s *suite) loadedImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	local := map[string]string{
-		"/out/raftsman": filepath.Join(s.dir, "raftsman"),
-		"/out/etcdctl":  etcdctl,
-		"LICENSE":       filepath.Join(s.repo, "LICENSE"),
+		"/out/raftsman":          filepath.Join(s.dir, "raftsman"),
+		"/out/raftsman-operator": filepath.Join(s.dir, "raftsman-operator"),
+		"/out/etcdctl":           etcdctl,
+		"LICENSE":                filepath.Join(s.repo, "LICENSE"),
 	}
 
 	held := contents(t, img)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -77,17 +76,16 @@ func (s *suite) recordsFile() string { return filepath.Join(s.dir, "records.json
 // resume reads the records of earlier runs with the same build, or removes them, and selects the scenarios.
 func (s *suite) resume(t *testing.T) pick {
 	t.Helper()
-	binary, err := os.Open(filepath.Join(s.dir, "raftsman"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer binary.Close()
-
 	sum := sha256.New()
-	if _, err := io.Copy(sum, binary); err != nil {
-		t.Fatal(err)
+	for _, program := range productPrograms() {
+		binary, err := os.ReadFile(filepath.Join(s.dir, program))
+		if err != nil {
+			t.Fatal(err)
+		}
+		sum.Write(binary)
 	}
 
+	var err error
 	s.build = fmt.Sprintf("%x-%s%s", sum.Sum(nil)[:8], s.kubernetes, os.Getenv("RAFTSMAN_E2E_STORE"))
 	if os.Getenv("RAFTSMAN_E2E_RESUME") != "" {
 		s.records, err = readRecords(s.recordsFile(), s.build)

@@ -51,7 +51,7 @@ type suite struct {
 	rows           []row  // operations of the current scenario
 	records        []record
 	handovers      []handover
-	build          string               // hash of the Raftsman binary
+	build          string               // hash of Raftsman's programs
 	kubernetes     *kubeversion.Version // of the API server
 	skipped        int                  // scenarios that need a newer Kubernetes
 	servicesLoaded bool                 // the nodes have the image of the S3 server and etcd
@@ -242,7 +242,7 @@ func (s *suite) images(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(
-		s.product(ctx, s.repo, "raftsman", s.version),
+		s.product(ctx),
 		kube.Build(ctx, filepath.Join(s.repo, "hack/e2e"), "./cmd/e2e-client", client),
 		s.dev.Image(ctx, filepath.Join(s.repo, "hack/e2e/Dockerfile"), clientTag, filepath.Join(s.dir, "client.tar"),
 			"/out/e2e-client="+client, "/out/etcdctl="+etcdctl),
@@ -252,24 +252,31 @@ func (s *suite) images(ctx context.Context) error {
 // imageOf returns the name of Raftsman's image for a version.
 func imageOf(version string) string { return repository + ":" + version }
 
-// product builds Raftsman from source, makes its image with its own Dockerfile, and loads it on every node. name is the
-// file name of the program in the suite's directory.
-func (s *suite) product(ctx context.Context, source, name, version string) error {
-	binary := filepath.Join(s.dir, name)
-	if err := kube.Build(ctx, source, "./cmd/raftsman", binary, "-X main.version="+version); err != nil {
-		return err
+// productPrograms returns the names of Raftsman's own programs in its image.
+func productPrograms() []string { return []string{"raftsman", "raftsman-operator"} }
+
+// product builds Raftsman's programs into the suite's directory, makes their image, and loads it on every node.
+func (s *suite) product(ctx context.Context) error {
+	for _, program := range productPrograms() {
+		if err := kube.Build(ctx, s.repo, "./cmd/"+program, filepath.Join(s.dir, program)); err != nil {
+			return err
+		}
 	}
-	return s.loadProduct(ctx, source, binary, imageOf(version))
+	return s.loadProduct(ctx, s.dir, s.image)
 }
 
-// loadProduct makes Raftsman's image from a program that is already built, and loads it on every node.
-func (s *suite) loadProduct(ctx context.Context, source, binary, image string) error {
+// loadProduct makes Raftsman's image from the programs in dir with its own Dockerfile, and loads it on every node.
+func (s *suite) loadProduct(ctx context.Context, dir, image string) error {
 	etcdctl, err := s.dev.Run(ctx, "tool", "etcdctl")
 	if err != nil {
 		return err
 	}
-	return s.dev.Image(ctx, filepath.Join(source, "Dockerfile"), image, binary+".tar",
-		"/out/raftsman="+binary, "/out/etcdctl="+etcdctl)
+
+	programs := []string{"/out/etcdctl=" + etcdctl}
+	for _, program := range productPrograms() {
+		programs = append(programs, "/out/"+program+"="+filepath.Join(dir, program))
+	}
+	return s.dev.Image(ctx, filepath.Join(s.repo, "Dockerfile"), image, filepath.Join(dir, "raftsman.tar"), programs...)
 }
 
 // kubectl runs kubectl and returns its output. The test fails if kubectl does.

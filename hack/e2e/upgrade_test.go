@@ -23,12 +23,11 @@ func (s *suite) buildNext(t *testing.T) string {
 	s.say("  building %s", imageOf(next))
 
 	dir := t.TempDir()
-	binary := filepath.Join(dir, "raftsman")
 	s.run(t, filepath.Join(s.repo, "hack/upgrade/overlay.sh"), dir)
 	s.run(t, "env", "CGO_ENABLED=0", "go", "build", "-C", s.repo, "-overlay", filepath.Join(dir, "overlay.json"),
-		"-buildvcs=false", "-ldflags=-s -w", "-o", binary, "./cmd/raftsman")
+		"-buildvcs=false", "-ldflags=-s -w", "-o", dir+"/", "./cmd/raftsman", "./cmd/raftsman-operator")
 
-	if err := s.loadProduct(t.Context(), s.repo, binary, imageOf(next)); err != nil {
+	if err := s.loadProduct(t.Context(), dir, imageOf(next)); err != nil {
 		t.Fatal(err)
 	}
 	return next
@@ -117,7 +116,7 @@ func (s *suite) upgraded(t *testing.T) {
 // release again.
 func (c cluster) survivesUncheckedDowngrade(t *testing.T, r running, own string) {
 	t.Helper()
-	if err := c.loadProduct(t.Context(), c.repo, filepath.Join(c.dir, "raftsman"), imageOf("old")); err != nil {
+	if err := c.loadProduct(t.Context(), c.dir, imageOf("old")); err != nil {
 		t.Fatal(err)
 	}
 

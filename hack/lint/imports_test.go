@@ -3,6 +3,7 @@ package lint
 import (
 	"go/ast"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -147,6 +148,62 @@ func TestImportsRunOneWay(t *testing.T) {
 	}
 }
 
+// TestProgramsLinkOnlyTheirOwnPart: the store links no client or type of Kubernetes, and the operator no member,
+// not even indirectly. Each package that one program must not link is found in the other, which shows that the check
+// can fail.
+func TestProgramsLinkOnlyTheirOwnPart(t *testing.T) {
+	const store, operator = "cmd/raftsman", "cmd/raftsman-operator"
+	linked := map[string][]string{
+		store:    linkedPackages(t, store),
+		operator: linkedPackages(t, operator),
+	}
+
+	for _, rule := range []struct{ path, onlyIn string }{
+		{"k8s.io/api", operator},
+		{"k8s.io/apimachinery/pkg/runtime", operator},
+		{"k8s.io/client-go", operator},
+		{"sigs.k8s.io/controller-runtime", operator},
+		{module + "controllers", operator},
+		{"github.com/cockroachdb/pebble", store},
+		{"go.etcd.io", store},
+		{module + "node/server", store},
+		{module + "node/replication", store},
+		{module + "node/store", store},
+	} {
+		for program, packages := range linked {
+			i := slices.IndexFunc(packages, func(path string) bool { return within(path, rule.path) })
+			switch {
+			case program == rule.onlyIn && i < 0:
+				t.Errorf("%s does not link %s, so this rule checks nothing: correct or remove it", program, rule.path)
+			case program != rule.onlyIn && i >= 0:
+				t.Errorf("%s links %s, which is only for %s", program, packages[i], rule.onlyIn)
+			}
+		}
+	}
+}
+
+// linkedPackages returns the import paths of all packages of a program, as it is built for the image.
+func linkedPackages(t *testing.T, program string) []string {
+	t.Helper()
+
+	// Go reuses the result of a test until a file changes that the test itself has read. It does not see what go list
+	// reads.
+	sources(t)
+	readRootFile(t, "go.mod")
+
+	var problems strings.Builder
+	cmd := exec.CommandContext(t.Context(), "go", "list", "-buildvcs=false", "-deps", "./"+program)
+	cmd.Dir = root
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS=linux")
+	cmd.Stderr = &problems
+
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("list the packages of %s: %v\n%s", program, err, &problems)
+	}
+	return strings.Fields(string(out))
+}
+
 func TestImportRules(t *testing.T) {
 	tests := []struct {
 		folder  string
@@ -157,7 +214,7 @@ func TestImportRules(t *testing.T) {
 		{"node/store/watch", module + "node/store/kv", true},
 		{"node/store/kv", module + "node/raft/codec", true},
 		{"controllers/cluster/plan", module + "api/admin", true},
-		{"cmd/raftsman", module + "controllers", true},
+		{"cmd/raftsman-operator", module + "controllers", true},
 		{"node/store/kv", module + "node/replication/runner", false},
 		{"node/store/kv", module + "node/raft", false},
 		{"node/disk/wal", module + "node", false},

@@ -68,7 +68,7 @@ func TestMakeHelp(t *testing.T) {
 func TestMakeReadsVersion(t *testing.T) {
 	tag := regexp.MustCompile(`--tag \S+:(\S+)`).FindStringSubmatch(runMake(t, "--dry-run", "image"))
 	if tag == nil {
-		t.Fatal("make image has no tag: check how the Makefile reads cmd/raftsman/version.go")
+		t.Fatal("make image has no tag: check how the Makefile reads cmd/internal/release/release.go")
 	}
 	if !strings.Contains(readRootFile(t, "charts/raftsman/Chart.yaml"), "\nappVersion: \""+tag[1]+"\"\n") {
 		t.Errorf("make image uses the tag %s, which is not the chart's appVersion", tag[1])

@@ -44,9 +44,6 @@ func checkGlobals(t *testing.T, file source) {
 				continue
 			}
 			for i, name := range v.Names {
-				if file.folder() == "cmd/raftsman" && name.Name == "version" {
-					continue // tests of upgrades set it with the linker, which can only set variables
-				}
 				if i >= len(v.Values) || !isConstant(v.Values[i]) {
 					t.Errorf("%s: package-level variable %s: pass it as an argument, or make it a constant, "+
 						"a function or a sentinel error", file.set.Position(name.Pos()), name.Name)

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -10,7 +11,7 @@ import (
 
 // commandFlags lists the flags of a command and of its subcommands, as their help prints them.
 func (p *page) commandFlags(binary string, command []string) error {
-	name := strings.Join(append([]string{"raftsman"}, command...), " ")
+	name := strings.Join(append([]string{filepath.Base(binary)}, command...), " ")
 	cmd := exec.Command(binary, append(slices.Clone(command), "--help")...)
 	cmd.Env = []string{} // some defaults come from the environment
 	help, err := cmd.Output()

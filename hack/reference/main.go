@@ -1,6 +1,6 @@
 // Reference writes the generated pages of docs/reference: the fields of the custom resources, conditions, metrics with
-// alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are the binary raftsman, the
-// directory of the CRDs, and the directory for the pages.
+// alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are three directories: with
+// the programs raftsman and raftsman-operator, with the CRDs, and for the pages.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 
 func main() {
 	if len(os.Args) != 4 {
-		fmt.Fprintln(os.Stderr, "usage: reference RAFTSMAN CRDS DOCS")
+		fmt.Fprintln(os.Stderr, "usage: reference PROGRAMS CRDS DOCS")
 		os.Exit(2)
 	}
 
@@ -23,7 +23,7 @@ func main() {
 	}
 }
 
-func write(binary, crds, docs string) error {
+func write(programs, crds, docs string) error {
 	api, err := apiReference(crds)
 	if err != nil {
 		return err
@@ -37,7 +37,8 @@ func write(binary, crds, docs string) error {
 		metrics.operatorMetrics(),
 		metrics.alerts(),
 		conditions.conditions(),
-		flags.commandFlags(binary, nil),
+		flags.commandFlags(filepath.Join(programs, "raftsman"), nil),
+		flags.commandFlags(filepath.Join(programs, "raftsman-operator"), nil),
 	)
 	if err != nil {
 		return err

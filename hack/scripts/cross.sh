@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the platforms on which the tests do not run: the arm64 binary of a release serves a put and a get under an
-# emulator, and the main module and its tests compile for macOS, and the kubectl plugin for Windows.
+# Checks the platforms on which the tests do not run: under an emulator, the arm64 operator of a release starts, and
+# its store serves a put and a get. The main module and its tests compile for macOS, and the kubectl plugin for Windows.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export CGO_ENABLED=0
@@ -26,7 +26,11 @@ stop_member() {
 trap 'stop_member; rm -rf "$dir"' EXIT
 
 step "build for linux/arm64"
-hack/scripts/binary.sh arm64 "$dir/raftsman"
+hack/scripts/binary.sh raftsman arm64 "$dir/raftsman"
+hack/scripts/binary.sh raftsman-operator arm64 "$dir/raftsman-operator"
+
+step "the operator's version under $qemu"
+"$qemu" "$dir/raftsman-operator" --version
 
 step "a put and a get under $qemu"
 # Linux has all of 127.0.0.0/8 on loopback. A random address avoids the ports of other members on this machine.

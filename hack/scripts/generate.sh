@@ -103,9 +103,9 @@ done
 go run -C hack/dashboards . "$out/charts/raftsman/monitoring"
 go run -C hack/protogen . "$out"
 
-go build -ldflags "-s -w" -o "$out/raftsman" ./cmd/raftsman
-go run ./hack/reference "$out/raftsman" "$out/config/crd/bases" "$out/docs/reference"
-rm "$out/raftsman"
+go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator
+go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"
+rm -r "$out/bin"
 
 stale=0
 while IFS= read -r file; do

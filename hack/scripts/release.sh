@@ -14,8 +14,8 @@ version=$1 image=$2 url=${3%/} final=$(realpath -m "$4") key=${SIGNING_KEY:-}
 [[ $url =~ ^https://[A-Za-z0-9._~:/-]+$ ]] ||
   fail "REPOSITORY_URL is '$url': set REPOSITORY_URL=https://HOST/PATH to the repository that will have the release"
 
-for place in "cmd/raftsman/version.go:var version = \"$version\"" \
-  "cmd/kubectl-raft/main.go:const version = \"$version\"" "charts/raftsman/Chart.yaml:version: $version"; do
+for place in "cmd/internal/release/release.go:const Version = \"$version\"" \
+  "charts/raftsman/Chart.yaml:version: $version"; do
   grep -qxF "${place#*:}" "${place%%:*}" || fail "${place%%:*} does not have the version $version: change it there"
 done
 [ -z "$(git status --porcelain)" ] || fail "the working tree has changes: commit or remove them"
@@ -28,24 +28,31 @@ out=$(mktemp -d "$final.XXXXXX")
 trap 'rm -rf "$out"' EXIT
 export CGO_ENABLED=0
 prefix=$out/raftsman-$version
+operator_prefix=$out/raftsman-operator-$version
 
 # The tool is not in hack/tools, because only a release needs it.
 sbom() { go run github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0 bin -json -std "$@"; }
 
 for arch in amd64 arm64; do
-  binary=$prefix-linux-$arch etcdctl=$out/etcdctl-linux-$arch
-  hack/scripts/binary.sh "$arch" "$binary"
+  store=$prefix-linux-$arch
+  operator=$operator_prefix-linux-$arch
+  etcdctl=$out/etcdctl-linux-$arch
+  hack/scripts/binary.sh raftsman "$arch" "$store"
+  hack/scripts/binary.sh raftsman-operator "$arch" "$operator"
   GOOS=linux GOARCH=$arch go build -C hack/devcluster/programs -trimpath -ldflags "-s -w" -o "$etcdctl" \
     go.etcd.io/etcd/etcdctl/v3
 
-  # An image contains only these two programs, so their SBOMs describe it.
-  sbom -version "v$version" -output "$binary.cdx.json" "$binary"
+  # An image contains only these three programs, so their SBOMs describe it.
+  sbom -version "v$version" -output "$store.cdx.json" "$store"
+  sbom -version "v$version" -output "$operator.cdx.json" "$operator"
   sbom -output "$etcdctl.cdx.json" "$etcdctl"
 done
 
 go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --arch amd64,arm64 --tag "$image" \
-  --binary "/out/raftsman=$prefix-linux-{arch}" --binary "/out/etcdctl=$out/etcdctl-linux-{arch}" --out "$prefix.oci.tar"
-rm "$out"/etcdctl-linux-{amd64,arm64}
+  --binary "/out/raftsman=$prefix-linux-{arch}" --binary "/out/raftsman-operator=$operator_prefix-linux-{arch}" \
+  --binary "/out/etcdctl=$out/etcdctl-linux-{arch}" --out "$prefix.oci.tar"
+# The operator runs only from the image, and etcd publishes etcdctl.
+rm "$operator_prefix"-linux-{amd64,arm64} "$out"/etcdctl-linux-{amd64,arm64}
 
 hack/scripts/plugin.sh "$version" "$url" "$out"
 hack/scripts/chart.sh "$out" "$image" "$url"

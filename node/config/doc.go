@@ -4,25 +4,15 @@
 //	addresses.go  the addresses at which a member listens, that it advertises, and at which it finds its peers
 //	urls.go       the URLs in flags, and whether their schemes agree with the certificates
 //	tls.go        which ports have certificates, and which may use plain text
-//	memory.go     the memory of the process, and the sizes that follow from it
+//	memory.go     the sizes that follow from the memory of the process
+//	memorylimit/  how much memory the process may use
 //
 // This is the only place that determines how much memory each part of a member may use: the member passes the sizes to
 // its parts, and no part derives a size from the machine itself.
 //
-// # Memory of the process
-//
-// The first of these that is set:
-//
-//  1. GOMEMLIMIT. Go's runtime already enforces it, and the sizes are derived from it.
-//  2. The memory limit of the process's control group (v1 or v2), which Kubernetes sets from resources.limits.memory.
-//     Go's memory limit becomes 82 % of it. The rest is for memory that Go does not count (the kernel's socket
-//     buffers, the pages of the executable), and for garbage: Go exceeds its limit while it is short of CPU time.
-//  3. The machine's memory. Other programs, and other members, run there as well, so the sizes are derived from a
-//     quarter of it. Go's memory limit becomes 90 % of the whole.
-//
 // # Sizes
 //
-// Clients get two fifths of that memory, and the caches a twelfth of what the program itself leaves.
+// Clients get two fifths of the memory of the process, and the caches a twelfth of what the program itself leaves.
 // The buffers of the log and the store have a maximum beyond which they do not get faster. With less than MinMemory the
 // sizes are those for MinMemory. Nothing is allocated in advance: a size is how much a part may grow.
 //

@@ -1,76 +1,10 @@
 package config
 
-import (
-	"errors"
-	"fmt"
-	"math"
-	"runtime/debug"
-
-	"github.com/KimMachineGun/automemlimit/memlimit"
-)
+import "raftsman.dev/node/config/memorylimit"
 
 // MinMemory is the least memory with which a member works as intended, in bytes. With less it starts nevertheless, with
 // the sizes for MinMemory, and logs this.
 const MinMemory = 96 << 20
-
-// ProcessMemory is the memory that the operating system grants this process.
-type ProcessMemory struct {
-	// Memory is the memory from which the sizes are derived, in bytes.
-	Memory int64
-	// GoLimit is Go's memory limit in bytes, see debug.SetMemoryLimit.
-	GoLimit int64
-	// Limited is set if Memory is a limit of this process, and not a share of the machine.
-	Limited bool
-	// Source says where Memory comes from.
-	Source string
-}
-
-// MeasureMemory reads the limits of the runtime, the control group and the machine. It changes nothing. A later change
-// of the control group's limit takes effect at the next start. It fails if a limit cannot be read.
-func MeasureMemory() (ProcessMemory, error) {
-	goLimit := debug.SetMemoryLimit(-1)
-	if goLimit < math.MaxInt64 {
-		return ProcessMemory{Memory: goLimit, GoLimit: goLimit, Limited: true, Source: "GOMEMLIMIT"}, nil
-	}
-
-	cgroup, err := memlimit.FromCgroup()
-	unlimited := errors.Is(err, memlimit.ErrNoLimit) ||
-		errors.Is(err, memlimit.ErrNoCgroup) ||
-		errors.Is(err, memlimit.ErrCgroupsNotSupported)
-	if err != nil && !unlimited {
-		return ProcessMemory{}, fmt.Errorf(
-			"read the memory limit of the control group: %w; set GOMEMLIMIT to go without it", err)
-	}
-
-	machine, err := memlimit.FromSystem()
-	if err != nil {
-		return ProcessMemory{}, fmt.Errorf(
-			"read how much memory the machine has: %w; set GOMEMLIMIT to go without it", err)
-	}
-
-	return selectLimit(cgroup, machine), nil
-}
-
-// Apply sets Go's memory limit.
-func (p ProcessMemory) Apply() { debug.SetMemoryLimit(p.GoLimit) }
-
-// selectLimit selects the limit from which the sizes are derived: the control group's, 0 for none, or the machine's
-// memory.
-func selectLimit(cgroup, machine uint64) ProcessMemory {
-	if cgroup > 0 && cgroup < machine {
-		return InControlGroup(int64(cgroup))
-	}
-	return ProcessMemory{
-		Memory:  int64(machine / 4),
-		GoLimit: int64(machine / 10 * 9),
-		Source:  "a quarter of the machine",
-	}
-}
-
-// InControlGroup returns the memory of a process whose control group has a limit of the given bytes.
-func InControlGroup(limit int64) ProcessMemory {
-	return ProcessMemory{Memory: limit, GoLimit: limit / 100 * 82, Limited: true, Source: "control group"}
-}
 
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
 type Sizes struct {
@@ -104,10 +38,10 @@ const cachedKeyBytes = 96
 // caches.
 const unlimitedBlockCacheBytes = 64 << 20
 
-// Sizes returns the sizes for this process.
-func (p ProcessMemory) Sizes() Sizes {
-	s := SizesFor(p.Memory)
-	if !p.Limited {
+// SizesWithin returns the sizes for a process with this limit.
+func SizesWithin(limit memorylimit.Limit) Sizes {
+	s := SizesFor(limit.Memory)
+	if !limit.Limited {
 		s.BlockCacheBytes = min(s.BlockCacheBytes, unlimitedBlockCacheBytes)
 	}
 	return s

@@ -16,6 +16,7 @@ import (
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/config/memorylimit"
 )
 
 // ProcessMemory is the memory of a Process, in bytes. Its sizes and the settings of its garbage collector are as in
@@ -65,7 +66,7 @@ func runMember(dir string) error {
 		ListenAdmin:    "127.0.0.1:0",
 		Log:            funcr.New(func(_, line string) { fmt.Fprintln(os.Stderr, line) }, funcr.Options{}),
 	}
-	config.InControlGroup(ProcessMemory).Apply()
+	memorylimit.InControlGroup(ProcessMemory).Apply()
 	cfg.Sizes = config.SizesFor(ProcessMemory)
 	m, err := node.Start(cfg)
 	if err != nil {

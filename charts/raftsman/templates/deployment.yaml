@@ -29,8 +29,8 @@ spec:
         - name: operator
           image: {{ include "raftsman.image" . | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/raftsman-operator]
           args:
-            - operator
             - --leader-elect
             - --lease-name={{ include "raftsman.fullname" . }}
             - --health-address=:8081

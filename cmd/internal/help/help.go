@@ -52,7 +52,7 @@ func Install(root *cobra.Command) {
 			cmd.Args = knownTopic
 		case !cmd.Runnable():
 			// Without an action, cobra prints the help and succeeds, whatever the arguments are.
-			cmd.Args = noSubcommand
+			cmd.Args = NoSubcommand
 			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}
@@ -87,7 +87,8 @@ func All(cmd *cobra.Command) []*cobra.Command {
 	return all
 }
 
-func noSubcommand(cmd *cobra.Command, args []string) error {
+// NoSubcommand checks the arguments of a command that takes none: an argument can only be an unknown subcommand.
+func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return Unknown(cmd, args[0])
 	}
@@ -99,7 +100,7 @@ func knownTopic(help *cobra.Command, args []string) error {
 	if err != nil || !cmd.HasSubCommands() {
 		return err
 	}
-	return noSubcommand(cmd, rest)
+	return NoSubcommand(cmd, rest)
 }
 
 // Instead sets the advice for a subcommand that people expect, but that cmd does not have.

@@ -21,7 +21,8 @@ spec:
     - name: ready
       image: {{ include "raftsman.image" . | quote }}
       imagePullPolicy: {{ .Values.image.pullPolicy }}
-      args: [operator, probe, "http://{{ include "raftsman.fullname" . }}.{{ .Release.Namespace }}.svc:8081/readyz", --timeout=30s]
+      command: [/raftsman-operator]
+      args: [probe, "http://{{ include "raftsman.fullname" . }}.{{ .Release.Namespace }}.svc:8081/readyz", --timeout=30s]
       resources:
         requests: {cpu: 10m, memory: 32Mi}
         limits: {cpu: 500m, memory: 128Mi}

@@ -94,6 +94,7 @@ func TestRepositoryImage(t *testing.T) {
 	spec, err := stage.Spec(filepath.Dir(dockerfile), []string{
 		"/out/raftsman=" + file(t, t.TempDir(), "a", "raftsman", 0o755),
 		"/out/etcdctl=" + file(t, t.TempDir(), "b", "etcdctl", 0o755),
+		"/out/raftsman-operator=" + file(t, t.TempDir(), "c", "operator", 0o755),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -130,6 +131,7 @@ func TestRepositoryImage(t *testing.T) {
 	entries := contents(t, img)
 	for path, want := range map[string]string{
 		"/raftsman":              "755 0:0 raftsman",
+		"/raftsman-operator":     "755 0:0 operator",
 		"/usr/local/bin/etcdctl": "755 0:0 etcdctl",
 		"/tmp":                   "1777 0:0 ",
 		"/var/lib":               "755 0:0 ",
@@ -147,8 +149,8 @@ func TestRepositoryImage(t *testing.T) {
 			files++
 		}
 	}
-	if files != 3 {
-		t.Errorf("the image contains %v, want only two programs and a license", slices.Collect(maps.Keys(entries)))
+	if files != 4 {
+		t.Errorf("the image contains %v, want only three programs and a license", slices.Collect(maps.Keys(entries)))
 	}
 
 	if user := config.Config.User; user == "" || strings.HasPrefix(user, "0") || strings.HasPrefix(user, "root") {

@@ -33,9 +33,8 @@ func BuildDev(ctx context.Context, repo, dir, name string, out io.Writer) (Dev, 
 
 // Build compiles a static program of a module. It omits the commit from the binary: a change of only the tests then
 // does not change the product, and the results of earlier scenarios remain valid.
-func Build(ctx context.Context, module, pkg, to string, ldflags ...string) error {
-	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags",
-		strings.Join(append([]string{"-s", "-w"}, ldflags...), " "), "-o", to, pkg)
+func Build(ctx context.Context, module, pkg, to string) error {
+	cmd := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags", "-s -w", "-o", to, pkg)
 	cmd.Dir = module
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if text, err := cmd.CombinedOutput(); err != nil {

@@ -9,7 +9,45 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/release"
 )
+
+// outputOf runs the program with arguments for which it must succeed, and returns what it prints.
+func outputOf(t *testing.T, args ...string) string {
+	t.Helper()
+	var out strings.Builder
+	cmd := newRootCommand()
+	cmd.SetOut(&out)
+	cmd.SetArgs(args)
+	if err := cmd.ExecuteContext(t.Context()); err != nil {
+		t.Fatalf("%v: %v", args, err)
+	}
+	return out.String()
+}
+
+func TestVersion(t *testing.T) {
+	if got, want := outputOf(t, "--version"), "raftsman-operator version "+release.Version+"\n"; got != want {
+		t.Errorf("--version prints %q, want %q", got, want)
+	}
+}
+
+func TestHelpFits(t *testing.T) {
+	for _, cmd := range help.All(newRootCommand()) {
+		path := cmd.CommandPath()
+		text := outputOf(t, strings.Fields(path + " --help")[1:]...)
+		if !strings.Contains(text, "Usage:") {
+			t.Errorf("%s --help prints %q", path, text)
+		}
+
+		for line := range strings.SplitSeq(text, "\n") {
+			if len(line) > help.Width {
+				t.Errorf("%s --help has %d columns: %s", path, len(line), line)
+			}
+		}
+	}
+}
 
 // TestOperatorRefusesWithTheRemedy checks that each error names the invalid setting and how to fix it.
 func TestOperatorRefusesWithTheRemedy(t *testing.T) {
@@ -25,8 +63,9 @@ func TestOperatorRefusesWithTheRemedy(t *testing.T) {
 		"--member-image=i --poll-interval=1ms":    "it must be at least 1s",
 		"--member-image=i --namespace=n":          "set KUBECONFIG",
 		"--member-image=i and-something-that-not": "has no command",
+		"nothing --flag":                          `has no command "nothing"`,
 	} {
-		cmd := newOperatorCommand()
+		cmd := newRootCommand()
 		cmd.SetArgs(strings.Fields(args))
 		cmd.SetOut(&bytes.Buffer{})
 		cmd.SetErr(&bytes.Buffer{})

@@ -1,10 +1,11 @@
+// Command raftsman-operator manages the RaftClusters of a Kubernetes cluster. It is in the same image as raftsman, but
+// is a program of its own, so that a member links no Kubernetes client and the operator no storage engine.
 package main
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"os"
 	"time"
 
@@ -13,41 +14,55 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client/config"
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 
+	"raftsman.dev/cmd/internal/help"
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/controllers"
-	"raftsman.dev/node/replication/wait"
 )
 
-// newOperatorCommand is `raftsman operator`: it manages RaftClusters until the process receives a signal to stop.
-func newOperatorCommand() *cobra.Command {
+func main() {
+	os.Exit(output.Finish(os.Stderr, "raftsman-operator", newRootCommand().Execute()))
+}
+
+// newRootCommand returns the command that manages RaftClusters until the process receives a signal to stop.
+func newRootCommand() *cobra.Command {
 	o := controllers.Options{}
 	level := "info"
 
 	cmd := &cobra.Command{
-		Use:   "operator",
-		Short: "Manage the RaftClusters of a Kubernetes cluster",
-		Args:  noArguments,
+		Use:           "raftsman-operator",
+		Short:         "Manage the RaftClusters of a Kubernetes cluster",
+		Version:       release.Version,
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Args:          help.NoSubcommand,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLog(level)
+			log, err := process.NewLog(level)
 			if err != nil {
 				return err
 			}
 			o.Log = log
 
-			limit, err := limitMemory(log)
+			limit, err := process.LimitMemory(log)
 			if err != nil {
 				return err
 			}
 			o.Memory = limit.Memory
 
-			ctx, stop := untilSignal(cmd)
+			ctx, stop := process.UntilSignal(cmd.Context())
 			defer stop()
 			return runOperator(ctx, o)
 		},
 	}
 
 	registerOperatorFlags(cmd, &o)
-	cmd.Flags().StringVar(&level, "log-level", level, logLevelUsage)
+	cmd.Flags().StringVar(&level, "log-level", level, process.LogLevelUsage)
+
 	cmd.AddCommand(newProbeCommand())
+	cmd.CompletionOptions.DisableDefaultCmd = true // the image has no shell
+	help.Instead(cmd, "version", "run `raftsman-operator --version`")
+	help.Install(cmd)
 	return cmd
 }
 
@@ -112,55 +127,10 @@ func runOperator(ctx context.Context, o controllers.Options) error {
 		return err
 	}
 
-	o.Log.Info("starting the operator", "version", version, "namespaces", o.WatchNamespaces, "image", o.MemberImage)
+	o.Log.Info("starting the operator",
+		"version", release.Version, "namespaces", o.WatchNamespaces, "image", o.MemberImage)
 	if err := m.Start(ctx); err != nil {
 		return fmt.Errorf("run the operator: %w", err)
 	}
 	return nil
-}
-
-// newProbeCommand is `raftsman operator probe URL`. The test of the chart uses it, because the image has no shell.
-func newProbeCommand() *cobra.Command {
-	timeout := 10 * time.Second
-	cmd := &cobra.Command{
-		Use:   "probe URL",
-		Short: "Request a URL until it returns 200, or fail after a timeout",
-		Args:  cobra.ExactArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
-			defer cancel()
-			return probe(ctx, args[0])
-		},
-	}
-
-	cmd.Flags().DurationVar(&timeout, "timeout", timeout, "how long to retry")
-	return cmd
-}
-
-// probe requests a URL until it returns 200. When ctx ends, it returns the error of the last attempt.
-func probe(ctx context.Context, url string) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return fmt.Errorf("%s is not a URL: %w", url, err)
-	}
-
-	attempt := func() error {
-		response, err := http.DefaultClient.Do(request)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("%s returned %s", url, response.Status)
-		}
-		return nil
-	}
-
-	for {
-		err := attempt()
-		if err == nil || wait.Sleep(ctx, 500*time.Millisecond) != nil {
-			return err
-		}
-	}
 }

@@ -1,0 +1,59 @@
+// Package process sets up what a member and the operator both need from their process: the log, the memory limit, and
+// the signals that stop it.
+package process
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/config/memorylimit"
+)
+
+// LogLevelUsage is the help of the flag --log-level.
+const LogLevelUsage = "lowest level to log: debug, info, warn or error; panic and fatal mean error"
+
+// NewLog returns a logger that writes one JSON object per line to standard error. It fails for an unknown level.
+func NewLog(level string) (logr.Logger, error) {
+	levels := map[string]slog.Level{
+		"debug": slog.Level(-1),
+		"info":  slog.LevelInfo,
+		"warn":  slog.LevelWarn,
+		"error": slog.LevelError,
+		"panic": slog.LevelError,
+		"fatal": slog.LevelError,
+	}
+	at, ok := levels[level]
+	if !ok {
+		return logr.Logger{}, fmt.Errorf("--log-level is %q: it must be debug, info, warn, error, panic or fatal",
+			level)
+	}
+	return logr.FromSlogHandler(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{Level: at})), nil
+}
+
+// LimitMemory sets Go's memory limit for this process. It returns the memory from which the sizes of buffers and caches
+// are derived, and fails if the limit cannot be read.
+func LimitMemory(log logr.Logger) (memorylimit.Limit, error) {
+	limit, err := memorylimit.Measure()
+	if err != nil {
+		return limit, err
+	}
+
+	limit.Apply()
+	log.Info("set the memory limit", "usable", limit.Memory, "from", limit.Source, "goLimit", limit.GoLimit)
+	return limit, nil
+}
+
+// UntilSignal returns a context that also ends when the process receives a signal to stop.
+func UntilSignal(ctx context.Context, further ...os.Signal) (context.Context, context.CancelFunc) {
+	signals := append([]os.Signal{os.Interrupt, syscall.SIGTERM}, further...)
+	if !signal.Ignored(syscall.SIGHUP) { // under nohup it must stay ignored
+		signals = append(signals, syscall.SIGHUP)
+	}
+	return signal.NotifyContext(ctx, signals...)
+}

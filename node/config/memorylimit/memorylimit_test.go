@@ -1,0 +1,49 @@
+package memorylimit
+
+import (
+	"runtime/debug"
+	"testing"
+)
+
+// TestSelectLimit: the control group's limit takes precedence over the machine's memory.
+func TestSelectLimit(t *testing.T) {
+	const machine = 8000 << 20
+	for name, test := range map[string]struct {
+		group uint64
+		want  Limit
+	}{
+		"control group": {
+			group: 200 << 20,
+			want:  Limit{Memory: 200 << 20, GoLimit: 164 << 20, Limited: true, Source: "control group"},
+		},
+		"neither": {want: Limit{Memory: 2000 << 20, GoLimit: 7200 << 20, Source: "a quarter of the machine"}},
+		"group above the machine": {
+			group: 2 * machine,
+			want:  Limit{Memory: 2000 << 20, GoLimit: 7200 << 20, Source: "a quarter of the machine"},
+		},
+	} {
+		if got := selectLimit(test.group, machine); got != test.want {
+			t.Errorf("%s: got %+v, want %+v", name, got, test.want)
+		}
+	}
+}
+
+// TestMeasure: the limits of this machine can be read, whatever they are.
+func TestMeasure(t *testing.T) {
+	p, err := Measure()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p.Memory <= 0 || p.GoLimit <= 0 {
+		t.Errorf("measured %+v: everything must be positive", p)
+	}
+}
+
+// TestGOMEMLIMITComesFirst: with GOMEMLIMIT, no other limit is read.
+func TestGOMEMLIMITComesFirst(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(100 << 20))
+	p, err := Measure()
+	if err != nil || p != (Limit{Memory: 100 << 20, GoLimit: 100 << 20, Limited: true, Source: "GOMEMLIMIT"}) {
+		t.Errorf("measured %+v, %v", p, err)
+	}
+}
