@@ -12,8 +12,9 @@
 //	metrics      histograms, and the registry in which each package declares its metrics
 //	version      the cluster version, by which members of two releases work together
 //
-// Each of them imports only those that follow it. The packages sim and nodetest run members for tests. Package
-// compatibility tests this build against the recorded data of every release.
+// Each of them imports only those that follow it. The packages sim and nodetest run members for tests, and
+// package integration has the tests that start members. Package compatibility tests this build against the recorded
+// data of every release.
 //
 // # Start and stop
 //

@@ -16,6 +16,7 @@ const module = "raftsman.dev/"
 // it. It may import its own layer and those below it in the same stack.
 var stacks = [][]string{
 	{
+		"node/integration",
 		"node/compatibility",
 		"node/nodetest",
 		"node/sim",

@@ -59,8 +59,9 @@ func unit(name string, args ...string) suite {
 }
 
 // suites returns the suites in the order in which they run: the tests of the changed package, the tests of its
-// importers, and the simulator. For bugs of the operator, its tests on a real API server follow instead. The simulator
-// runs neither node/server nor node/backup. Bugs in the latter get the tests of backups and the archive.
+// importers, the simulator, and the tests with real members. For bugs of the operator, its tests on a real API server
+// follow instead. The simulator runs neither node/server nor node/backup. Bugs in the latter get the tests of backups
+// and the archive.
 func suites(o options, b bug) []suite {
 	sim := suite{
 		"node/sim",
@@ -88,22 +89,23 @@ func suites(o options, b bug) []suite {
 	}
 
 	all := []suite{unit(home, "./"+home)}
+	members := unit("node/integration", "./node/integration", "-timeout", "20m")
 	if strings.HasPrefix(home+"/", "node/backup/") {
 		for _, pkg := range []string{"node/backup/catalog", "node/backup", "node/backup/archive"} {
 			if pkg != home {
 				all = append(all, unit(pkg, "./"+pkg))
 			}
 		}
-		return all
+		return append(all, members)
 	}
 
 	for _, pkg := range importers[home] {
 		all = append(all, unit(pkg, "./"+pkg))
 	}
 	if strings.HasPrefix(home, "node/server/") {
-		return all
+		return append(all, members)
 	}
-	return append(all, sim)
+	return append(all, sim, members)
 }
 
 // importers lists for a package the packages that depend on it and test it.

@@ -1,5 +1,5 @@
 // Package nodetest runs real members inside a test's process, with real disks and with sockets on the loopback device.
-// The tests of any package can use it from their external test package (package x_test):
+// The tests that use it to start members are in package integration:
 //
 //	func TestWriteSurvivesItsLeader(t *testing.T) {
 //		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")

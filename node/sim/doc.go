@@ -77,6 +77,7 @@
 //
 //	config                      none: the fault plan holds the settings
 //	nodetest                    none: it starts real members for other tests
+//	integration                 none: it has those tests
 //
 // The network and the operator are simulated.
 //

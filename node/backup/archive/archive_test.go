@@ -607,53 +607,6 @@ func (m *soloMember) putAndDelete(keys, randomBytes int) int64 {
 	return int64(before)
 }
 
-// TestLargeRevision: a revision that is compressed in several frames is archived whole.
-func TestLargeRevision(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := startSolo(t, nodetest.NewRepository(t))
-		m.term.Store(1)
-		advance(3 * uploadInterval)
-
-		before := m.putAndDelete(6000, 8)
-		advance(2 * time.Minute)
-		got, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
-		if status := m.archiver.Status(); err != nil || got != before+1 || status.Notice != "" {
-			t.Errorf("restored revision %d, want %d: %v, with the status %+v", got, before+1, err, status)
-		}
-	})
-}
-
-// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a segment, and
-// continues from a new backup.
-func TestTooLargeRevision(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		m := startSolo(t, nodetest.NewRepository(t))
-		m.term.Store(1)
-		advance(3 * uploadInterval)
-
-		before := m.putAndDelete(21_000, 1018)
-		deleted := time.Now()
-		advance(time.Minute)
-		m.put("v", "later")
-		advance(2 * time.Minute)
-
-		status := m.archiver.Status()
-		if status.NeedsBackup || status.Problem != "" || !strings.Contains(status.Notice, "gap") {
-			t.Errorf("the status is %+v", status)
-		}
-		for at, want := range map[time.Time]int64{
-			deleted.Add(-time.Second):         before,
-			time.Now().Add(-90 * time.Second): before + 2,
-		} {
-			if got, err := m.restoredRevision(at); err != nil || got != want {
-				t.Errorf("restored revision %d, want %d: %v", got, want, err)
-			}
-		}
-	})
-}
-
 // TestLostObjects: the leader notices the loss of its backup or of an earlier segment, and takes a new backup.
 func TestLostObjects(t *testing.T) {
 	t.Parallel()

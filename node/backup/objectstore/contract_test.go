@@ -15,8 +15,14 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/nodetest"
 )
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // partBytes is the size from which a stream is sent to S3 in several parts.
 const partBytes = 8 << 20
@@ -56,7 +62,7 @@ func checkStreams(t *testing.T, store objectstore.Store) {
 	} {
 		name := fmt.Sprintf("data/%d-of-%d", test.size, test.announced)
 		content := randomBytes(test.size)
-		nodetest.NoError(t, store.Put(t.Context(), name, bytes.NewReader(content), int64(test.announced)))
+		noError(t, store.Put(t.Context(), name, bytes.NewReader(content), int64(test.announced)))
 
 		if got := get(t, store, name); !bytes.Equal(got, content) {
 			t.Errorf("%s has other content, of %d bytes", name, len(got))
@@ -88,7 +94,7 @@ func checkIncompleteObject(t *testing.T, store objectstore.Store) {
 	})
 
 	stream := io.MultiReader(bytes.NewReader(randomBytes(partBytes+10)), probe)
-	nodetest.NoError(t, store.Put(t.Context(), "slow", stream, 2*partBytes))
+	noError(t, store.Put(t.Context(), "slow", stream, 2*partBytes))
 	if !errors.Is(duringUpload, objectstore.ErrNotFound) {
 		t.Errorf("Get during the upload: %v", duringUpload)
 	}
@@ -134,7 +140,7 @@ func checkMissingObjects(t *testing.T, store objectstore.Store) {
 	wantMissing(t, store, "dir/name")
 	wantListing(t, store, "")
 	wantListing(t, store, "dir")
-	nodetest.NoError(t, store.Delete(t.Context(), "dir/name"))
+	noError(t, store.Delete(t.Context(), "dir/name"))
 }
 
 func checkNoEarlierVersions(t *testing.T, store objectstore.Store) {
@@ -160,7 +166,7 @@ func checkList(t *testing.T, store objectstore.Store) {
 	}
 
 	objects, err := store.List(t.Context(), "a/x")
-	nodetest.NoError(t, err)
+	noError(t, err)
 	if len(objects) != 1 {
 		t.Fatalf("a/x has %+v", objects)
 	}
@@ -173,7 +179,7 @@ func checkDelete(t *testing.T, store objectstore.Store) {
 	put(t, store, "dir/name", "old")
 	put(t, store, "dir/name2", "kept")
 
-	nodetest.NoError(t, store.Delete(t.Context(), "dir/name"))
+	noError(t, store.Delete(t.Context(), "dir/name"))
 	wantMissing(t, store, "dir/name")
 	wantListing(t, store, "dir", "name2:4")
 
@@ -183,23 +189,23 @@ func checkDelete(t *testing.T, store objectstore.Store) {
 func open(t *testing.T, location string) objectstore.Store {
 	t.Helper()
 	store, err := objectstore.Open(location)
-	nodetest.NoError(t, err)
+	noError(t, err)
 	return store
 }
 
 func put(t *testing.T, store objectstore.Store, name, content string) {
 	t.Helper()
-	nodetest.NoError(t, store.PutIfAbsent(t.Context(), name, []byte(content)))
+	noError(t, store.PutIfAbsent(t.Context(), name, []byte(content)))
 }
 
 func get(t *testing.T, store objectstore.Store, name string) []byte {
 	t.Helper()
 	object, err := store.Get(t.Context(), name)
-	nodetest.NoError(t, err)
+	noError(t, err)
 	defer object.Close()
 
 	content, err := io.ReadAll(object)
-	nodetest.NoError(t, err)
+	noError(t, err)
 	return content
 }
 
@@ -221,7 +227,7 @@ func wantNoOriginal(t *testing.T, store objectstore.Store, name string) {
 func wantListing(t *testing.T, store objectstore.Store, dir string, want ...string) {
 	t.Helper()
 	objects, err := store.List(t.Context(), dir)
-	nodetest.NoError(t, err)
+	noError(t, err)
 
 	var got []string
 	for _, o := range objects {

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/nodetest"
 )
 
 // TestInaccessibleObject: only an error that lasts while the bucket can be listed is one of the object.
@@ -64,8 +63,8 @@ func TestInaccessibleObject(t *testing.T) {
 // TestInaccessibleFile: one fails when it is opened, and one when it is read. A location that is a file is no object.
 func TestInaccessibleFile(t *testing.T) {
 	loop, unreadable := t.TempDir(), t.TempDir()
-	nodetest.NoError(t, os.Symlink("name", filepath.Join(loop, "name")))
-	nodetest.NoError(t, os.Mkdir(filepath.Join(unreadable, "name"), 0o700))
+	noError(t, os.Symlink("name", filepath.Join(loop, "name")))
+	noError(t, os.Mkdir(filepath.Join(unreadable, "name"), 0o700))
 
 	for location, want := range map[string]bool{loop: true, unreadable: true, tempFile(t, nil): false} {
 		_, err := download(t.Context(), open(t, location))

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"path/filepath"
 	"strconv"
 	"sync"
@@ -17,7 +18,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/nodetest"
 )
 
 // The tests in this file use small servers with the faults and the dialects that versitygw does not have.
@@ -30,15 +30,15 @@ const (
 func tempFile(t *testing.T, content []byte) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "file")
-	nodetest.WriteFile(t, path, content)
+	noError(t, os.WriteFile(path, content, 0o600))
 	return path
 }
 
 // writeCredentials writes the files as an editor would, with a newline at the end, and returns dir.
 func writeCredentials(t *testing.T, dir, id, secret string) string {
 	t.Helper()
-	nodetest.WriteFile(t, filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"))
-	nodetest.WriteFile(t, filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"))
+	noError(t, os.WriteFile(filepath.Join(dir, "AWS_ACCESS_KEY_ID"), []byte(id+"\n"), 0o600))
+	noError(t, os.WriteFile(filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), []byte(secret+"\n"), 0o600))
 	return dir
 }
 
@@ -181,10 +181,12 @@ func TestDownloadGivesUp(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	object, err := store.Get(ctx, "name")
-	nodetest.NoError(t, err)
+	noError(t, err)
 	defer object.Close()
 	cancel()
-	nodetest.Expect(t, context.Canceled)(io.ReadAll(object))
+	if content, err := io.ReadAll(object); !errors.Is(err, context.Canceled) {
+		t.Fatalf("%q, %v; want the error %v", content, err, context.Canceled)
+	}
 }
 
 func TestDownloadOfAReplacedObject(t *testing.T) {
@@ -391,7 +393,7 @@ func TestGetOriginalNamesThePermissions(t *testing.T) {
 func wantOriginal(t *testing.T, store objectstore.Store, name, want string) {
 	t.Helper()
 	object, err := store.GetOriginal(t.Context(), name)
-	nodetest.NoError(t, err)
+	noError(t, err)
 	defer object.Close()
 
 	if got, err := io.ReadAll(object); err != nil || string(got) != want {

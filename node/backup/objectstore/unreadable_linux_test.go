@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"raftsman.dev/hack/filemodes"
 	"raftsman.dev/node/backup/objectstore"
-	"raftsman.dev/node/nodetest"
 )
 
 // unusedServer is a location whose server is never contacted, because the credentials fail first.
@@ -31,7 +31,7 @@ func wantUnreadable(t *testing.T, err, cause error, path string) {
 // makeUnreadable replaces a file by a link to itself, which not even root can open.
 func makeUnreadable(t *testing.T, path string) {
 	t.Helper()
-	nodetest.NoError(t, errors.Join(os.RemoveAll(path), os.Symlink(path, path)))
+	noError(t, errors.Join(os.RemoveAll(path), os.Symlink(path, path)))
 }
 
 func TestUnreadableCredentialsAndCA(t *testing.T) {
@@ -66,8 +66,8 @@ func TestUnusableAWSFiles(t *testing.T) {
 	wantError(t, list(), "no credentials found")
 
 	file := filepath.Join(home, ".aws", "credentials")
-	nodetest.NoError(t, os.Mkdir(filepath.Dir(file), 0o700))
-	nodetest.WriteFile(t, file, []byte("[default]\naws_secret_access_key hunter2\n"))
+	noError(t, os.Mkdir(filepath.Dir(file), 0o700))
+	noError(t, os.WriteFile(file, []byte("[default]\naws_secret_access_key hunter2\n"), 0o600))
 	err := list()
 	wantError(t, err, "correct ~/.aws/credentials")
 	if err != nil && strings.Contains(err.Error(), "hunter2") {
@@ -83,9 +83,9 @@ func TestUnreadableDirectory(t *testing.T) {
 	dir := t.TempDir()
 	store := open(t, dir)
 	put(t, store, "sub/name", "v")
-	nodetest.NoError(t, os.Chmod(dir, 0))
+	noError(t, os.Chmod(dir, 0))
 	defer os.Chmod(dir, 0o700)
-	nodetest.ObeyFileModes(t)
+	filemodes.Obey(t)
 
 	_, err := store.List(t.Context(), "sub")
 	wantUnreadable(t, err, fs.ErrPermission, dir)

@@ -208,18 +208,18 @@ func (b *Bootstrapper) found(ctx context.Context) *obstacle {
 		return blocked
 	}
 
-	if err := s.Bootstrap(ctx, clusterFoundedBy(s.Self.ID)); err != nil {
+	if err := s.Bootstrap(ctx, ClusterFoundedBy(s.Self.ID)); err != nil {
 		return retryAfter(err)
 	}
 	_, err := s.Runner.AwaitStatus(ctx, func(now *runner.Status) bool { return now.Last > 0 })
 	return retryAfter(err)
 }
 
-// clusterFoundedBy returns the ID of the cluster that a member founds. It is as random as the member's ID.
+// ClusterFoundedBy returns the ID of the cluster that a member founds. It is as random as the member's ID.
 //
 // A member records its cluster before it writes to its log. After a kill in between, the founder must write the first
 // entry, and any other member must not. This ID tells them apart.
-func clusterFoundedBy(founder raft.MemberID) raft.ClusterID {
+func ClusterFoundedBy(founder raft.MemberID) raft.ClusterID {
 	sum := sha256.Sum256(binary.LittleEndian.AppendUint64(nil, uint64(founder)))
 	return raft.ClusterID(max(1, binary.LittleEndian.Uint64(sum[:])))
 }

@@ -8,9 +8,6 @@ import (
 	"raftsman.dev/node/replication/transport"
 )
 
-// ClusterFoundedBy is clusterFoundedBy for the external tests.
-func ClusterFoundedBy(founder raft.MemberID) raft.ClusterID { return clusterFoundedBy(founder) }
-
 // The founder has lost its disk before the opening. It had advertised another spelling of its listed address.
 func TestPlanReplacesTheFounderByName(t *testing.T) {
 	list := InitialCluster{{"a", "a:1"}, {"b", "b:1"}, {"c", "c:1"}}

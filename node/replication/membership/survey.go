@@ -97,7 +97,7 @@ type answer struct {
 // hasCluster reports whether the member belongs to a cluster. A founder that was killed before it wrote the first entry
 // has none yet.
 func (a answer) hasCluster() bool {
-	interrupted := a.Cluster == clusterFoundedBy(a.Member) && a.Last == 0
+	interrupted := a.Cluster == ClusterFoundedBy(a.Member) && a.Last == 0
 	return a.Cluster != 0 && !interrupted
 }
 

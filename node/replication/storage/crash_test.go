@@ -1,6 +1,7 @@
 package storage_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -12,12 +13,18 @@ import (
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
-	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/kv"
 )
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
 
 // openOn opens the data directory of a file system in memory. Pebble cannot use that, so two files stand for a store
 // that has applied entries 1 and 2.
@@ -48,7 +55,7 @@ func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, 
 
 // appendEntry appends an entry, and a vote for member 7.
 func appendEntry(d *storage.Disk, index raft.Index) error {
-	entry := raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: nodetest.Incompressible(1000)}
+	entry := raft.Entry{Index: index, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte("v"), 1000)}
 	entry.Seal()
 	return d.Log.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1, Vote: 7}, Entries: []raft.Entry{entry}}})
 }
@@ -58,15 +65,15 @@ func newVolume(t *testing.T) *vfs.Mem {
 	t.Helper()
 	volume := vfs.NewMem()
 	d, _, err := openOn(volume, storage.Config{})
-	nodetest.NoError(t, err)
+	noError(t, err)
 	for i := range raft.Index(3) {
-		nodetest.NoError(t, appendEntry(d, i+1))
+		noError(t, appendEntry(d, i+1))
 	}
-	nodetest.NoError(t, d.Close())
+	noError(t, d.Close())
 
-	nodetest.NoError(t, volume.MkdirAll("data/store"))
+	noError(t, volume.MkdirAll("data/store"))
 	for _, name := range []string{"1", "2"} {
-		nodetest.NoError(t, vfs.WriteFile(volume, "data/store", name, nil))
+		noError(t, vfs.WriteFile(volume, "data/store", name, nil))
 	}
 	return volume.Clone()
 }
@@ -82,8 +89,8 @@ func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 		faulty := vfs.NewFaulty(volume, vfs.Rule{Ops: vfs.OpChange, After: changes, Err: syscall.EIO})
 		d, _, err := openOn(faulty, storage.Config{DiscardStore: true})
 		if complete = !errors.Is(err, syscall.EIO); complete {
-			nodetest.NoError(t, err)
-			nodetest.NoError(t, d.Close())
+			noError(t, err)
+			noError(t, d.Close())
 		}
 
 		for range 8 {
@@ -117,7 +124,7 @@ func TestTornWriteIsLogged(t *testing.T) {
 		logger := funcr.New(func(_, line string) { lines.WriteString(line) }, funcr.Options{})
 		faulty := vfs.NewFaulty(volume)
 		d, _, err := openOn(faulty, storage.Config{Logger: logger})
-		nodetest.NoError(t, err)
+		noError(t, err)
 		if strings.Contains(lines.String(), "incomplete write") != (start == 1) {
 			t.Errorf("start %d logs %q", start, &lines)
 		}
@@ -128,7 +135,7 @@ func TestTornWriteIsLogged(t *testing.T) {
 				t.Fatal("the write is not torn")
 			}
 		}
-		nodetest.NoError(t, d.Close())
+		noError(t, d.Close())
 		volume = volume.Clone()
 	}
 }

@@ -16,7 +16,7 @@
 //   - The server has no pool of buffers. In a pool, the frames of requests that have ended would outlast two garbage
 //     collections without a charge. TestFramesAreNotPooled.
 //   - The deprecated decompressor leaves requests in gzip compressed for as long. Its successor is global, and would
-//     compress responses without a charge. TestCompressedFlood in package admission.
+//     compress responses without a charge. TestCompressedFlood in node/integration.
 //
 // Sending a message of more than 256 KiB removes the messages that are nested in it.
 package grpclimit

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/status"
+	"raftsman.dev/node/nodetest"
+)
+
+// statusScreen returns the screen of a cluster for some endpoints, and its exit code.
+func statusScreen(t *testing.T, endpoints ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), status.Timeout)
+	defer cancel()
+
+	c, err := status.Discover(ctx, admin.Client{}, endpoints)
+	if err != nil {
+		return "", err
+	}
+	c.Assess()
+
+	var text strings.Builder
+	c.Write(&text)
+	return text.String(), status.Exit(c)
+}
+
+func TestStatusWhileMembersFail(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	var endpoints []string
+	for _, m := range cluster.Members() {
+		endpoints = append(endpoints, "http://"+m.MetricsAddress())
+	}
+
+	await := func(exit error, patterns ...string) {
+		t.Helper()
+		nodetest.Eventually(t, strings.Join(patterns, " and "), func() error {
+			text, err := statusScreen(t, endpoints...)
+			for _, pattern := range patterns {
+				if !errors.Is(err, exit) || !regexp.MustCompile("(?m)"+pattern).MatchString(text) {
+					return errors.Join(err, errors.New(text))
+				}
+			}
+			return nil
+		})
+	}
+
+	await(nil, `Available; survives 1 failure$`, `^[abc] +leader +yes +\d+ +\d+ +- +\d+ % free`,
+		`voter +yes +\d+ +\d+ +0 `)
+
+	first := cluster.Follower()
+	cluster.Crash(first)
+	await(status.ExitWarning, `another failure would stop it`, `^`+first+` +voter +no +- `,
+		`^warning +`+first+`: .*runbook: MemberUnhealthy`)
+
+	cluster.Crash(cluster.Leader())
+	await(status.ExitFailed, `^status +Unavailable`, `runbook: QuorumLost`)
+}
+
+func TestStatusWithoutAnswer(t *testing.T) {
+	_, err := statusScreen(t, "http://"+nodetest.FreeAddress(t))
+	if err == nil || !strings.Contains(err.Error(), "connection refused: its process does not run") {
+		t.Errorf("the error is %v", err)
+	}
+}

@@ -1,0 +1,86 @@
+//go:build integration
+
+package archive_test
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestFallbackInALongArchive: a restore first lists only the segments shortly before the newest backup. If that backup
+// is damaged, it lists the older segments too, and begins at an older backup.
+func TestFallbackInALongArchive(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(uploadInterval) // the first backup
+		m.writeSlowlyFor((catalog.RecentSegments + 10) * uploadInterval)
+
+		source := backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier}
+		newest := m.repository.MustCreate(backup.Request{Name: "newest", Source: source})
+		m.writeSlowlyFor(2 * uploadInterval)
+
+		nodetest.WhileDamaged(t, m.repository.Location(newest), func(bool) {
+			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
+				restore.Request{Scratch: t.TempDir()})
+			if err != nil || done.Revision != int64(m.store.Revision()) {
+				t.Errorf("%+v, %v", done, err)
+			}
+		})
+	})
+}
+
+// TestLargeRevision: a revision that is compressed in several frames is archived whole.
+func TestLargeRevision(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(3 * uploadInterval)
+
+		before := m.putAndDelete(6000, 8)
+		advance(2 * time.Minute)
+		got, err := m.restoredRevision(time.Now().Add(-90 * time.Second))
+		if status := m.archiver.Status(); err != nil || got != before+1 || status.Notice != "" {
+			t.Errorf("restored revision %d, want %d: %v, with the status %+v", got, before+1, err, status)
+		}
+	})
+}
+
+// TestTooLargeRevision: the archive keeps the last second before a revision that does not fit in a segment, and
+// continues from a new backup.
+func TestTooLargeRevision(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		m.term.Store(1)
+		advance(3 * uploadInterval)
+
+		before := m.putAndDelete(21_000, 1018)
+		deleted := time.Now()
+		advance(time.Minute)
+		m.put("v", "later")
+		advance(2 * time.Minute)
+
+		status := m.archiver.Status()
+		if status.NeedsBackup || status.Problem != "" || !strings.Contains(status.Notice, "gap") {
+			t.Errorf("the status is %+v", status)
+		}
+		for at, want := range map[time.Time]int64{
+			deleted.Add(-time.Second):         before,
+			time.Now().Add(-90 * time.Second): before + 2,
+		} {
+			if got, err := m.restoredRevision(at); err != nil || got != want {
+				t.Errorf("restored revision %d, want %d: %v", got, want, err)
+			}
+		}
+	})
+}

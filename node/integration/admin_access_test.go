@@ -1,0 +1,199 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc/metadata"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node/nodetest"
+)
+
+func serviceAccount(name string, prefixes ...string) admin.User {
+	u := admin.User{Name: pki.ServiceAccount{Namespace: "n", Name: name}.User()}
+	for _, prefix := range prefixes {
+		u.Permissions = append(u.Permissions, admin.Permission{Prefix: prefix, Read: true, Write: true})
+	}
+	return u
+}
+
+func TestSetAccess(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cluster.Start(cluster.NewConfig("a"))
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	url := "http://" + cluster.Member("a").AdminAddress()
+	id := "00000000000000aa"
+
+	nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, admin.BootstrapRequest{
+		ClusterID: id,
+		MemberID:  cluster.Status("a").MemberID,
+	}))
+	cluster.Leader()
+
+	shop := serviceAccount("shop", "z/", "a/")
+	all := serviceAccount("all", "")
+	nodetest.NoError(t, cluster.SetAccess("a", true, shop, all))
+	last := cluster.Status("a").Last
+	nodetest.NoError(t, cluster.SetAccess("a", true, all, shop))
+	if cluster.Status("a").Last != last {
+		t.Error("a repeated request was written to the log")
+	}
+
+	for _, users := range [][]admin.User{
+		{{Name: "root"}},
+		{{Name: shop.Name, PasswordHash: "h"}},
+		{shop, shop},
+		{serviceAccount("x", "a", "a")},
+		{{Name: shop.Name, Permissions: []admin.Permission{{}}}},
+	} {
+		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...))
+		if !is || err.Reason != admin.ReasonInvalid {
+			t.Errorf("%+v: %v", users, err)
+		}
+	}
+
+	nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id}))
+	nodetest.NoError(t, cluster.SetAccess("a", false, shop))
+	client := pb.NewAuthClient(cluster.Dial("a"))
+
+	checkRepair := func(response any, err error) {
+		t.Helper()
+		ok(response, err)
+		if cluster.Status("a").Access.UsersDigest == admin.UsersDigest([]admin.User{shop}) {
+			t.Error("the digest does not show the client's change")
+		}
+		nodetest.NoError(t, cluster.SetAccess("a", false, shop))
+	}
+
+	checkRepair(client.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: shop.Name, Role: "root"}))
+	checkRepair(client.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: shop.Name}))
+
+	ok(client.RoleRevokePermission(ctx, &pb.AuthRoleRevokePermissionRequest{
+		Role:     shop.Name,
+		Key:      []byte("a/"),
+		RangeEnd: []byte("a0"),
+	}))
+
+	checkRepair(client.RoleGrantPermission(ctx, &pb.AuthRoleGrantPermissionRequest{
+		Name: shop.Name,
+		Perm: &authpb.Permission{PermType: authpb.Permission_READWRITE, Key: []byte("a/"), RangeEnd: []byte{0}},
+	}))
+}
+
+// TestPasswordsOfManagedUsers: in plain text, a user of the operator may use its prefix with its current password.
+func TestPasswordsOfManagedUsers(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+
+	setPassword := func(password string) {
+		hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost)
+		nodetest.NoError(t, err)
+		nodetest.NoError(t, cluster.SetAccess("a", true, admin.User{
+			Name:         "shop",
+			PasswordHash: string(hash),
+			Permissions:  []admin.Permission{{Prefix: "shop/", Write: true}},
+		}))
+	}
+	login := func(password string, want error) context.Context {
+		t.Helper()
+		request := &pb.AuthenticateRequest{Name: "shop", Password: password}
+		r, err := pb.NewAuthClient(cluster.Dial("a")).Authenticate(ctx, request)
+		nodetest.Expect(t, want)(r, err)
+		return metadata.AppendToOutgoingContext(ctx, "token", r.GetToken())
+	}
+	put := func(ctx context.Context, key string, want error) {
+		t.Helper()
+		nodetest.Expect(t, want)(cluster.KV("a").Put(ctx, &pb.PutRequest{Key: []byte(key)}))
+	}
+
+	setPassword("first")
+	first := login("first", nil)
+	put(first, "shop/a", nil)
+	put(first, "bank/a", rpctypes.ErrGRPCPermissionDenied)
+	put(ctx, "shop/a", rpctypes.ErrGRPCUserEmpty)
+
+	setPassword("second")
+	put(first, "shop/a", rpctypes.ErrGRPCInvalidAuthToken)
+	login("first", rpctypes.ErrGRPCAuthFailed)
+	put(login("second", nil), "shop/a", nil)
+
+	nodetest.NoError(t, cluster.SetAccess("a", true))
+	login("second", rpctypes.ErrGRPCAuthFailed)
+}
+
+func TestEnablingDrawsATokenKey(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	ok := nodetest.Expect(t, nil)
+	seen := map[string]bool{"": true}
+
+	checkKey := func(response any, err error) {
+		t.Helper()
+		ok(response, err)
+		key := cluster.Member("a").Disk.Store.Auth().TokenKey()
+		if seen[key] {
+			t.Errorf("the token key %q is not new", key)
+		}
+		seen[key] = true
+		nodetest.NoError(t, cluster.SetAccess("a", false))
+	}
+
+	checkKey("first AuthEnable", nil)
+	checkKey(cluster.Auth.AuthEnable(nodetest.Context(t), &pb.AuthEnableRequest{}))
+	checkKey("operator", cluster.SetAccess("a", true))
+	checkKey("operator again", cluster.SetAccess("a", true))
+}
+
+// TestAccessChangesFailNoRequest enables and disables authentication, and changes other permissions, while clients with
+// certificates use every member. Each write must be applied exactly once.
+func TestAccessChangesFailNoRequest(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	as := cluster.RequireCertificates()
+	ctx := nodetest.Context(t)
+	nodetest.Eventually(t, "connections to all members", func() error {
+		return cluster.SetAccess("a", false, serviceAccount("shop", "k"))
+	})
+
+	var clients sync.WaitGroup
+	var stop atomic.Bool
+	defer clients.Wait()
+	defer stop.Store(true)
+
+	for name := range cluster.Members() {
+		for _, user := range []string{"root", serviceAccount("shop").Name} {
+			conn := cluster.DialTLS(name, as(user))
+			kv := pb.NewKVClient(conn)
+			key := []byte("k" + name + user)
+			nodetest.Expect(t, nil)(kv.Put(ctx, &pb.PutRequest{Key: key}))
+
+			clients.Go(func() {
+				for version := int64(2); !stop.Load(); version++ {
+					_, putErr := kv.Put(ctx, &pb.PutRequest{Key: key})
+					r, err := kv.Range(ctx, &pb.RangeRequest{Key: key})
+					if putErr != nil || err != nil || r.Kvs[0].Version != version {
+						t.Errorf("write %d of %s at %s: %v, then %v, %v", version, user, name, putErr, r, err)
+						return
+					}
+				}
+			})
+		}
+	}
+
+	for i := range 45 {
+		nodetest.NoError(t, cluster.SetAccess("a", i%3 != 0, serviceAccount("shop", "k", fmt.Sprint(i))))
+	}
+}

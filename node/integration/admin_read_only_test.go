@@ -1,0 +1,115 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/adminport"
+)
+
+func activityOf(t *testing.T, cluster *nodetest.Cluster, name string) admin.Activity {
+	t.Helper()
+	url := "http://" + cluster.Member(name).MetricsAddress()
+
+	activity, err := admin.Client{}.Activity(nodetest.Context(t), url, admin.ActivityOptions{Trace: true})
+	nodetest.NoError(t, err)
+	return activity
+}
+
+// TestActivity: real members report a write without its key and value, and an election with its cause.
+func TestActivity(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+
+	nodetest.Eventually(t, "a trace of a write", func() error {
+		leader := cluster.Leader()
+		nodetest.Put(t, cluster.KV(leader), "secret-key", "secret-value")
+		if trace := activityOf(t, cluster, leader).Trace; trace == nil || trace.Applied == 0 {
+			return fmt.Errorf("trace %+v", trace)
+		}
+		return nil
+	})
+
+	nodetest.Eventually(t, "a sample with the latency of a write", func() error {
+		nodetest.Put(t, cluster.KV("a"), "secret-key", "secret-value")
+		activity := activityOf(t, cluster, "a")
+		for _, sample := range activity.Samples {
+			if len(sample.Writes) == len(activity.LatencyBounds)+1 && slices.Max(sample.Writes) > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("samples %+v", activity.Samples)
+	})
+
+	old := cluster.Leader()
+	if page := cluster.MetricsPage(old, "/v1/activity"); strings.Contains(page.Text, "secret") {
+		t.Errorf("the activity has a key or a value: %s", page.Text)
+	}
+
+	cluster.Crash(old)
+	nodetest.Eventually(t, "the steps of the election", func() error {
+		events := activityOf(t, cluster, cluster.Leader()).Events
+		timeout := slices.IndexFunc(events, func(e admin.Event) bool {
+			return e.Kind == admin.EventTimeout && e.Peer == old && e.Stopped
+		})
+		if timeout < 0 {
+			return fmt.Errorf("no timeout in %+v", events)
+		}
+
+		for _, kind := range []admin.EventKind{admin.EventCampaign, admin.EventVote, admin.EventElected} {
+			if !slices.ContainsFunc(events[timeout:], func(e admin.Event) bool { return e.Kind == kind }) {
+				return errors.New("no event " + string(kind))
+			}
+		}
+		return nil
+	})
+}
+
+func TestMetricsPortIsReadOnly(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	metrics := "http://" + cluster.Member("a").MetricsAddress()
+	clients := "http://" + cluster.Member("a").ClientAddress()
+
+	tests := []struct {
+		url  string
+		body string
+		code int
+	}{
+		{metrics + "/v1/status?quorum=1", "", http.StatusOK},
+		{metrics + "/v1/status?hash=1", "", http.StatusBadRequest},
+		{metrics + "/v1/transfer", "{}", http.StatusNotFound},
+		{metrics + "/v1/change", "{}", http.StatusNotFound},
+		{clients + "/v1/status", "", http.StatusNotFound},
+		{clients + "/v1/activity", "", http.StatusNotFound},
+	}
+	for _, test := range tests {
+		if page := nodetest.Fetch(t, http.DefaultClient, test.url, test.body); page.Code != test.code {
+			t.Errorf("%s: %d %s, want %d", test.url, page.Code, page.Text, test.code)
+		}
+	}
+}
+
+// failingMigration is a member whose copy differs from its source.
+type failingMigration struct{ admin.Node }
+
+func (failingMigration) Status(context.Context, admin.StatusOptions) (admin.Status, error) {
+	return admin.Status{Migration: &admin.Migration{Problem: `key "secret" differs`}}, nil
+}
+
+func TestReadOnlyWithholdsKeysOfAMigration(t *testing.T) {
+	t.Parallel()
+	activity, err := adminport.ReadOnly{Node: failingMigration{}}.Activity(t.Context(), admin.ActivityOptions{})
+	nodetest.NoError(t, err)
+
+	if problem := activity.Status.Migration.Problem; problem == "" || strings.Contains(problem, "secret") {
+		t.Errorf("problem %q, want one without the key", problem)
+	}
+}

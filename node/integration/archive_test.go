@@ -1,0 +1,381 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+)
+
+// archiveTo returns a change of settings that makes a member archive to the repository.
+func archiveTo(r nodetest.Repository) func(*node.Config) {
+	return func(cfg *node.Config) {
+		cfg.Archive = archive.Config{Location: r.Dir, Recipients: r.Keys.Recipients, Interval: time.Second}
+		cfg.Login.BcryptCost = 4
+	}
+}
+
+// awaitArchive waits for a state of the leader's archive.
+func awaitArchive(t *testing.T, cluster *nodetest.Cluster, what string, holds func(admin.Archive) bool) {
+	t.Helper()
+	nodetest.Eventually(t, what, func() error {
+		if s := cluster.Status(cluster.Leader()).Archive; s == nil || !holds(*s) {
+			return fmt.Errorf("the archive has the status %+v", s)
+		}
+		return nil
+	})
+}
+
+// awaitArchived waits until all writes so far can be restored.
+func awaitArchived(t *testing.T, cluster *nodetest.Cluster) {
+	t.Helper()
+
+	// A follower may have applied and acknowledged a write that the leader has not applied yet.
+	leader := cluster.Member(cluster.Leader())
+	nodetest.NoError(t, leader.Runner.Barrier(nodetest.Context(t)))
+	revision := int64(leader.Disk.Store.Revision())
+
+	awaitArchive(t, cluster, "a complete archive", func(s admin.Archive) bool {
+		return s.Revision == revision && s.Problem == "" && !s.NeedsBackup
+	})
+}
+
+// awaitMark waits until the leader has marked a second after the call, and returns that second.
+func awaitMark(t *testing.T, cluster *nodetest.Cluster) (second time.Time) {
+	t.Helper()
+	now := time.Now()
+	awaitArchive(t, cluster, "a mark", func(s admin.Archive) bool {
+		second = s.Until
+		return second.After(now)
+	})
+	return second
+}
+
+// TestRestoreToAnyMoment restores the states between writes, before and after a change of leader.
+func TestRestoreToAnyMoment(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	r := nodetest.NewRepository(t)
+	r.Keys = nodetest.NewBackupKeys(t)
+	cluster.Bootstrap(archiveTo(r), "a", "b", "c")
+
+	at := cluster.Follower()
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	conn := cluster.Dial(at)
+	client := pb.NewKVClient(conn)
+	users := pb.NewAuthClient(conn)
+
+	ok(users.UserAdd(ctx, &pb.AuthUserAddRequest{Name: "former", Password: nodetest.Password}))
+	cluster.PutLeased(at, "old lease", 1)
+	awaitArchived(t, cluster)
+
+	states := map[catalog.Point]string{}
+	nodetest.Put(t, client, "k", "1")
+	cluster.PutLeased(at, "new lease", 2)
+	ok(client.Txn(ctx, &pb.TxnRequest{
+		Success: []*pb.RequestOp{
+			nodetest.OpTxn([]*pb.RequestOp{nodetest.OpPut("brief", "v")}, nil),
+			nodetest.OpTxn([]*pb.RequestOp{nodetest.OpDelete("brief", "")}, nil),
+		},
+	}))
+	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+
+	ok(users.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: "former"}))
+	ok(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 1}))
+	nodetest.Put(t, client, "k", "2")
+	states[catalog.Point{Revision: 7}] = cluster.LeaderState()
+
+	// With this leader's mark: another member may have read its own after the next write.
+	awaitArchived(t, cluster)
+	nodetest.Put(t, client, "k", "3")
+	cluster.Stop(cluster.Leader())
+	nodetest.Put(t, client, "k", "4")
+	states[catalog.Point{Time: awaitMark(t, cluster)}] = cluster.LeaderState()
+
+	nodetest.Put(t, client, "k", "5")
+	states[catalog.Point{}] = cluster.LeaderState()
+	awaitArchived(t, cluster)
+
+	for point, want := range states {
+		r.CheckRestore(restore.Request{Point: point}, want)
+	}
+
+	leader := cluster.Leader()
+	s := cluster.Status(leader).Archive
+	if s == nil || s.RPOSeconds <= 0 || s.RPOSeconds > time.Since(s.Until).Seconds() ||
+		cluster.Status(cluster.Follower()).Archive != nil {
+		t.Errorf("the leader reports %+v, and a follower %+v", s, cluster.Status(cluster.Follower()).Archive)
+	}
+
+	metrics := cluster.MetricsPage(leader, "/metrics").Text
+	for _, want := range []string{
+		"\nraftsman_archive_rpo_seconds ", "\nraftsman_archive_revision 10\n", "\nraftsman_archive_healthy 1\n",
+	} {
+		if !strings.Contains(metrics, want) {
+			t.Errorf("the metrics lack %q", want)
+		}
+	}
+}
+
+// TestArchiveOfUsers: users change without a revision. The newest state has the newest ones, from the archive or from a
+// backup.
+func TestArchiveOfUsers(t *testing.T) {
+	t.Parallel()
+	r := nodetest.NewRepository(t)
+	cluster := nodetest.StartAuthCluster(t, archiveTo(r), "a")
+	m := r.MustCreate(cluster.RootBackupRequest("first"))
+
+	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
+	awaitMark(t, cluster.Cluster)
+	now := time.Now()
+	nodetest.NoError(t, os.Chtimes(r.Files("backups")[0], now, now)) // as if the upload had taken until now
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+
+	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
+
+	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
+	nodetest.Expect(t, nil)(cluster.Auth.RoleDelete(cluster.Login("root"), &pb.AuthRoleDeleteRequest{Role: "r"}))
+	if r.MustCreate(cluster.RootBackupRequest("second")).Revision != m.Revision {
+		t.Fatal("the revision has changed")
+	}
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+}
+
+// archivedMember starts a member whose archive continues a backup.
+func archivedMember(t *testing.T) (*nodetest.Cluster, pb.KVClient, nodetest.Repository) {
+	r := nodetest.NewRepository(t)
+	cluster := nodetest.StartCluster(t, archiveTo(r), "a")
+	client := cluster.KV("a")
+	awaitArchived(t, cluster)
+	nodetest.Put(t, client, "k", "archived")
+	awaitArchived(t, cluster)
+	return cluster, client, r
+}
+
+func TestDamagedSegment(t *testing.T) {
+	t.Parallel()
+	cluster, client, r := archivedMember(t)
+	nodetest.Put(t, client, "k", "later")
+	awaitArchived(t, cluster)
+	cluster.Stop("a")
+
+	for _, file := range r.Files("archive") {
+		if strings.Contains(file, fmt.Sprintf("/1-%016d-%016d-", 2, 2)) {
+			nodetest.WhileDamaged(t, file, func(bool) {
+				r.CheckRestoreFails(restore.Request{}, "to revision 1 or earlier")
+			})
+			return
+		}
+	}
+
+	t.Errorf("revision 2 has no segment: %v", r.Files("archive"))
+}
+
+// TestDamagedNewestBackup: the restore replays the archive on the older backup, and says so.
+func TestDamagedNewestBackup(t *testing.T) {
+	t.Parallel()
+	cluster, client, r := archivedMember(t)
+	newest := r.MustCreate(cluster.BackupRequest("newest"))
+	nodetest.Put(t, client, "k", "later")
+	want := cluster.LeaderState()
+	marked := awaitMark(t, cluster)
+	cluster.Stop("a")
+
+	nodetest.WhileDamaged(t, r.Location(newest), func(bool) {
+		done := r.CheckRestore(restore.Request{}, want)
+		if !strings.Contains(done.Warnings[0], "backup newest cannot be used") || done.Time.Before(marked) ||
+			len(done.Unused) > 0 {
+			t.Errorf("%+v", done)
+		}
+		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
+		if err == nil || !strings.Contains(err.Error(), "revision 3 can still be restored") {
+			t.Errorf("verify: %v", err)
+		}
+	})
+
+	done, err := restore.Run(t.Context(), r.Repository, restore.Request{
+		Target: nodetest.RestoreTarget(cluster.NewConfig("b")),
+		Point:  catalog.Point{Backup: "newest"},
+	})
+	if err != nil || !done.Time.Equal(newest.Started) || len(done.Unused) != 1 ||
+		!strings.Contains(done.Unused[0], "up to revision 3") {
+		t.Errorf("with the name of a backup: %+v, %v", done, err)
+	}
+	v, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
+	if err != nil || v.Restored.Revision != 3 {
+		t.Errorf("verify: %+v, %v", v, err)
+	}
+}
+
+// TestArchiveTakesBackups: after a gap, and after a change of the recipients, the leader takes the backup that it
+// needs.
+func TestArchiveTakesBackups(t *testing.T) {
+	t.Parallel()
+	cluster, _, r := archivedMember(t)
+	before := cluster.LeaderState()
+	cluster.RestartWith("a", func(cfg *node.Config) { cfg.Archive = archive.Config{} })
+	client := cluster.KV("a")
+	nodetest.Put(t, client, "k", "lost")
+	nodetest.Put(t, client, "k", "compacted")
+	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
+	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+
+	cluster.RestartWith("a", archiveTo(r))
+	awaitArchived(t, cluster)
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 2}}, before)
+	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 3}}, "to revision 2 or earlier")
+
+	for _, value := range []string{"first key", "second key"} {
+		r.Keys = nodetest.NewBackupKeys(t)
+		cluster.RestartWith("a", archiveTo(r))
+		nodetest.Put(t, cluster.KV("a"), "k", value)
+		awaitArchived(t, cluster)
+		r.CheckRestore(restore.Request{}, cluster.LeaderState())
+	}
+}
+
+// TestCompactionAtTheCurrentRevision: it leaves no gap, and the history is purged once it is archived.
+func TestCompactionAtTheCurrentRevision(t *testing.T) {
+	t.Parallel()
+	cluster, client, r := archivedMember(t)
+	nodetest.Put(t, client, "k", "compacted")
+	compacted := cluster.LeaderState()
+	nodetest.Put(t, client, "k", "current")
+	nodetest.Expect(t, nil)(client.Compact(t.Context(), &pb.CompactionRequest{Revision: 4, Physical: true}))
+
+	awaitArchived(t, cluster)
+	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 3}}, compacted)
+	nodetest.Eventually(t, "the purge", func() error {
+		view := cluster.Member("a").Disk.Store.View()
+		defer view.Close()
+		if revision, err := view.RetainedAfter(); err != nil || revision != 3 {
+			return errors.Join(err, fmt.Errorf("purged up to revision %d", revision))
+		}
+		return nil
+	})
+}
+
+// TestArchiveOfARolledBackVolume: the member begins a new branch with a new backup, and no restore mixes the two
+// histories.
+func TestArchiveOfARolledBackVolume(t *testing.T) {
+	t.Parallel()
+	cluster, _, r := archivedMember(t)
+	write := func(prefix string, count int) string {
+		for i := range count {
+			nodetest.Put(t, cluster.KV("a"), fmt.Sprint(prefix, i), "v")
+		}
+		awaitArchived(t, cluster)
+		return cluster.LeaderState()
+	}
+
+	rollBack := cluster.SaveVolume("a")
+	abandoned := write("old", 3)
+	first := cluster.Status("a").Archive.Branch
+	rollBack()
+	current := write("new", 5)
+
+	status := cluster.Status("a").Archive
+	if status.Branch == first || !strings.Contains(status.Notice, "another history") || len(r.Files("backups")) != 2 {
+		t.Errorf("the status is %+v, with the backups %v", status, r.Files("backups"))
+	}
+
+	cluster.RestartWith("a", func(*node.Config) {})
+	awaitArchived(t, cluster)
+	if done := r.CheckRestore(restore.Request{}, current); done.Branch != status.Branch {
+		t.Errorf("%+v", done)
+	}
+	r.CheckRestore(restore.Request{Point: catalog.Point{Branch: first}}, abandoned)
+	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 4}}, "several histories")
+}
+
+// TestForgedBackupObjects: a copy of the member stands for someone who may write to the location, but lacks the signing
+// key.
+func TestForgedBackupObjects(t *testing.T) {
+	t.Parallel()
+	r := nodetest.NewRepository(t)
+	signingKey, public := nodetest.NewSigningKey(t)
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		archiveTo(r)(cfg)
+		cfg.Archive.SigningKeyFile = signingKey
+	}, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "genuine")
+	awaitArchived(t, cluster)
+	genuine := cluster.LeaderState()
+
+	cluster.RestartWith("a", archiveTo(r))
+	users := pb.NewAuthClient(cluster.Dial("a"))
+	nodetest.Expect(t, nil)(users.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "forged", Password: "forged"}))
+	nodetest.Put(t, cluster.KV("a"), "k", "forged")
+	awaitArchived(t, cluster)
+	r.MustCreate(cluster.BackupRequest("forged"))
+
+	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
+	if done.SignaturesVerified || !strings.Contains(strings.Join(done.Warnings, "; "), "could have forged") {
+		t.Errorf("without the public key: %+v", done)
+	}
+
+	r.Keys = public
+	done = r.CheckRestore(restore.Request{}, genuine)
+	if !done.SignaturesVerified || len(done.Warnings) > 0 || !strings.Contains(done.Unused[0], "not signed") {
+		t.Errorf("with the public key: %+v", done)
+	}
+
+	_, r.Keys = nodetest.NewSigningKey(t)
+	r.CheckRestoreFails(restore.Request{}, "no backup that the given public keys verify")
+}
+
+// TestArchiveLocationVanishes: the location cannot be written, then is empty, and then returns. No write is missing
+// afterwards.
+func TestArchiveLocationVanishes(t *testing.T) {
+	t.Parallel()
+	cluster, client, r := archivedMember(t)
+
+	away := r.Dir + "-away"
+	nodetest.NoError(t, os.Rename(r.Dir, away))
+	nodetest.NoError(t, os.WriteFile(r.Dir, nil, 0o600))
+	nodetest.Put(t, client, "unwritable", "v")
+	awaitArchive(t, cluster, "a problem", func(s admin.Archive) bool {
+		return strings.Contains(s.Problem, r.Dir) && s.Revision == 2
+	})
+
+	nodetest.NoError(t, os.Remove(r.Dir))
+	awaitArchived(t, cluster)
+
+	nodetest.NoError(t, os.RemoveAll(r.Dir))
+	nodetest.NoError(t, os.Rename(away, r.Dir))
+	nodetest.Put(t, client, "returned", "v")
+	awaitArchived(t, cluster)
+	r.CheckRestore(restore.Request{}, cluster.LeaderState())
+}
+
+// TestArchiveAtStop stops all members long before the next upload is due.
+func TestArchiveAtStop(t *testing.T) {
+	t.Parallel()
+	for _, names := range [][]string{{"a"}, {"a", "b", "c"}} {
+		cluster := nodetest.NewCluster(t)
+		r := nodetest.NewRepository(t)
+		cluster.Bootstrap(func(cfg *node.Config) {
+			archiveTo(r)(cfg)
+			cfg.Archive.Interval = time.Hour
+		}, names...)
+		awaitArchived(t, cluster)
+
+		nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "last")
+		want := cluster.LeaderState()
+		cluster.StopLeaderLast()
+		r.CheckRestore(restore.Request{}, want)
+	}
+}

@@ -1,0 +1,418 @@
+package integration
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/crypto/bcrypt"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+)
+
+// TestAuthIsOff: the Auth service responds like an etcd with disabled authentication. Clients with a configured
+// user depend on it, because they authenticate first.
+func TestAuthIsOff(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	c := pb.NewAuthClient(cluster.Dial("a"))
+
+	_, login := c.Authenticate(ctx, &pb.AuthenticateRequest{Name: "u", Password: "p"})
+	_, enable := c.AuthEnable(ctx, &pb.AuthEnableRequest{})
+	_, get := c.UserGet(ctx, &pb.AuthUserGetRequest{Name: "u"})
+	_, grant := c.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "u", Role: "r"})
+	_, role := c.RoleGet(ctx, &pb.AuthRoleGetRequest{Role: "r"})
+
+	for _, x := range []struct {
+		name      string
+		got, want error
+	}{
+		{"Authenticate", login, rpctypes.ErrGRPCAuthNotEnabled},
+		{"AuthEnable", enable, rpctypes.ErrGRPCRootUserNotExist},
+		{"UserGet", get, rpctypes.ErrGRPCUserNotFound},
+		{"UserGrantRole", grant, rpctypes.ErrGRPCUserNotFound},
+		{"RoleGet", role, rpctypes.ErrGRPCRoleNotFound},
+	} {
+		if !sameStatus(x.got, x.want) {
+			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
+		}
+	}
+
+	st, err := c.AuthStatus(ctx, &pb.AuthStatusRequest{})
+	if err != nil || st.Enabled || st.AuthRevision != 1 || st.Header.GetRevision() != 1 {
+		t.Errorf("AuthStatus: %v, %v", st, err)
+	}
+
+	users, err := c.UserList(ctx, &pb.AuthUserListRequest{})
+	if err != nil || len(users.Users) != 0 {
+		t.Errorf("UserList: %v, %v", users, err)
+	}
+	if _, err := c.AuthDisable(ctx, &pb.AuthDisableRequest{}); err != nil {
+		t.Errorf("AuthDisable: %v", err)
+	}
+}
+
+// firstResponse calls any method, also a streaming one, with one request.
+func firstResponse(ctx context.Context, conn *grpc.ClientConn, method string, request any) (string, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+	if err != nil {
+		return method, err
+	}
+	_ = s.SendMsg(request) // RecvMsg returns the reason of a failure
+	return method, s.RecvMsg(&emptypb.Empty{})
+}
+
+func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
+	t.Helper()
+	if !r.Canceled || r.WatchId != id || r.CancelReason != reason.Error() || len(r.Events) > 0 {
+		t.Fatalf("%v, want watcher %d canceled with %v", r, id, reason)
+	}
+}
+
+// TestWhoMayCallWhat calls every method of etcd's API without a user, with an invalid token and without the role root.
+func TestWhoMayCallWhat(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	conn := cluster.Dial("a")
+	ok := nodetest.Expect(t, nil)
+	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+
+	// Only members may name a caller.
+	anonymous := metadata.AppendToOutgoingContext(nodetest.Context(t), "raftsman-caller-bin",
+		strings.Repeat("\x00", 8)+"root")
+	invalid := metadata.AppendToOutgoingContext(anonymous, "token", "x")
+	forUsers := strings.Fields("Range RangeStream Put DeleteRange Txn LeaseGrant LeaseRevoke LeaseKeepAlive " +
+		"LeaseTimeToLive LeaseLeases MemberList Status Alarm")
+	services := new(pb.PutRequest).ProtoReflect().Descriptor().ParentFile().Services()
+
+	for i := range services.Len() {
+		for k := range services.Get(i).Methods().Len() {
+			name := string(services.Get(i).Methods().Get(k).Name())
+			if name == "Watch" || name == "Authenticate" || name == "AuthStatus" {
+				continue
+			}
+
+			method := fmt.Sprintf("/%s/%s", services.Get(i).FullName(), name)
+			nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(firstResponse(anonymous, conn, method, &emptypb.Empty{}))
+			nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(firstResponse(invalid, conn, method, &emptypb.Empty{}))
+			_, err := firstResponse(cluster.User, conn, method, &emptypb.Empty{})
+			if errors.Is(err, rpctypes.ErrGRPCPermissionDenied) == slices.Contains(forUsers, name) {
+				t.Errorf("%s without the role root: %v", method, err)
+			}
+		}
+	}
+
+	ok(cluster.Auth.AuthStatus(anonymous, &pb.AuthStatusRequest{}))
+	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(cluster.Auth.AuthStatus(invalid, &pb.AuthStatusRequest{}))
+	ok(cluster.Auth.Authenticate(invalid, &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password}))
+	ok(cluster.Auth.UserGet(cluster.User, &pb.AuthUserGetRequest{Name: "u"}))
+	ok(cluster.Auth.RoleGet(cluster.User, &pb.AuthRoleGetRequest{Role: "r"}))
+	denied(pb.NewMaintenanceClient(conn).Alarm(cluster.User, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}))
+
+	for _, method := range []string{pb.KV_Range_FullMethodName, pb.KV_RangeStream_FullMethodName} {
+		ok(firstResponse(cluster.User, conn, method, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")}))
+		denied(firstResponse(cluster.User, conn, method, &pb.RangeRequest{
+			Key:      []byte("a"),
+			RangeEnd: []byte{0},
+			Revision: 99,
+		}))
+	}
+
+	w := nodetest.OpenWatch(anonymous, t, cluster.Dial("a"))
+	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a")}), -1, rpctypes.ErrGRPCUserEmpty)
+
+	w = nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")) // GHSA-xg4h-6gfc-h4m8
+	checkCanceled(t, w.Create(&pb.WatchCreateRequest{Key: []byte("a"), RangeEnd: []byte{0}}), -1,
+		rpctypes.ErrGRPCPermissionDenied)
+}
+
+func TestWatchOutlivesItsToken(t *testing.T) {
+	t.Parallel()
+	var elapsed atomic.Int64
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.Login.Now = func() time.Time { return time.Unix(1e9+elapsed.Load(), 0) }
+	}, "a")
+	kv := cluster.KV("a")
+	ok := nodetest.Expect(t, nil)
+	w := nodetest.OpenWatch(cluster.User, t, cluster.Dial("a"))
+	w.Create(&pb.WatchCreateRequest{Key: []byte("a")})
+
+	elapsed.Store(3600)
+	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a")}))
+
+	cluster.Root = cluster.Login("root")
+	ok(cluster.Auth.RoleAdd(cluster.Root, &pb.AuthRoleAddRequest{Name: "other"}))
+	if r := w.Create(&pb.WatchCreateRequest{Key: []byte("b")}); r.Canceled {
+		t.Fatalf("a watcher after the token has expired: %v", r)
+	}
+
+	ok(kv.Txn(cluster.Root, &pb.TxnRequest{
+		Success: []*pb.RequestOp{nodetest.OpPut("a", "1"), nodetest.OpPut("b", "1")},
+	}))
+	w.Events(2)
+}
+
+func TestLeasesExpireWithAuthEnabled(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	nodetest.Expect(t, nil)(leases.LeaseGrant(cluster.User, &pb.LeaseGrantRequest{TTL: 1}))
+	nodetest.Expect(t, nil)(cluster.Auth.UserDelete(cluster.Root, &pb.AuthUserDeleteRequest{Name: "u"}))
+	nodetest.Eventually(t, "the revocation of the lease", func() error {
+		if r, err := leases.LeaseLeases(cluster.Root, &pb.LeaseLeasesRequest{}); err != nil || len(r.Leases) > 0 {
+			return fmt.Errorf("%v, %v", r, err)
+		}
+		return nil
+	})
+}
+
+// TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation
+// cancels the watchers of all members.
+func TestAuthOnEveryMember(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a", "b", "c")
+	ok := nodetest.Expect(t, nil)
+	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+
+	var watches []*nodetest.Watch
+	for i, name := range []string{"c", "b", "a"} {
+		conn := cluster.Dial(name)
+		id := int64(i + 1)
+		kv := pb.NewKVClient(conn)
+		leases := pb.NewLeaseClient(conn)
+		ok(cluster.Auth.UserChangePassword(cluster.Root, &pb.AuthUserChangePasswordRequest{
+			Name:     "root",
+			Password: nodetest.Password,
+		}))
+		cluster.Root = cluster.Login("root")
+		ok(leases.LeaseGrant(cluster.Root, &pb.LeaseGrantRequest{ID: id, TTL: 600}))
+
+		useLease := func(check func(any, error)) {
+			check(kv.Put(cluster.User, &pb.PutRequest{Key: []byte("a"), Lease: id}))
+			check(firstResponse(cluster.User, conn, pb.Lease_LeaseKeepAlive_FullMethodName,
+				&pb.LeaseKeepAliveRequest{ID: id}))
+			check(leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: id, Keys: true}))
+			check(leases.LeaseLeases(cluster.User, &pb.LeaseLeasesRequest{}))
+			ok(leases.LeaseTimeToLive(cluster.User, &pb.LeaseTimeToLiveRequest{ID: id}))
+		}
+
+		useLease(ok)
+		ok(kv.Put(cluster.Root, &pb.PutRequest{Key: []byte("foreign"), Lease: id}))
+		useLease(denied)
+		denied(leases.LeaseRevoke(cluster.User, &pb.LeaseRevokeRequest{ID: id}))
+		ok(leases.LeaseRevoke(cluster.Root, &pb.LeaseRevokeRequest{ID: id}))
+		notFound := nodetest.Expect(t, rpctypes.ErrGRPCMemberNotFound)
+		notFound(pb.NewClusterClient(conn).MemberRemove(cluster.Root, &pb.MemberRemoveRequest{ID: 1}))
+
+		watches = append(watches, nodetest.OpenWatch(cluster.User, t, cluster.Dial(name)))
+		watches[i].Create(&pb.WatchCreateRequest{Key: []byte("b")})
+	}
+
+	ok(cluster.Auth.UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
+	for _, w := range watches {
+		checkCanceled(t, w.Next(), 0, rpctypes.ErrGRPCPermissionDenied)
+	}
+}
+
+func TestAuthAfterRestartAndSnapshot(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a", "b", "c")
+	ok := nodetest.Expect(t, nil)
+	stopped := cluster.Follower()
+
+	cluster.AwaitEqual()
+	last := cluster.Status(stopped).Last
+	cluster.Stop(stopped)
+	conn := cluster.Dial(cluster.Leader())
+	ok(pb.NewAuthClient(conn).UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
+
+	nodetest.Eventually(t, "the truncation of the log", func() error {
+		for range 50 {
+			ok(pb.NewKVClient(conn).Put(cluster.Root, &pb.PutRequest{Key: []byte("k")}))
+		}
+		if first := cluster.Status(cluster.Leader()).First; first <= last+1 {
+			return fmt.Errorf("it begins at %d", first)
+		}
+		return nil
+	})
+
+	for _, snapshots := range []uint64{1, 0} {
+		cluster.Restart(stopped)
+		cluster.AwaitEqual()
+		cluster.AwaitSnapshots(stopped, snapshots)
+		kv := cluster.KV(stopped)
+		ok(kv.Range(cluster.Root, &pb.RangeRequest{Key: []byte("a")}))
+		nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(kv.Range(cluster.User, &pb.RangeRequest{Key: []byte("a")}))
+		cluster.Stop(stopped)
+	}
+}
+
+func TestAuditOfClientCalls(t *testing.T) {
+	t.Parallel()
+	var mu sync.Mutex
+	var log string
+	logger := funcr.New(func(_, line string) {
+		mu.Lock()
+		defer mu.Unlock()
+		log += line + "\n"
+	}, funcr.Options{Verbosity: 9})
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Log = logger }, "a")
+
+	change := &pb.AuthUserChangePasswordRequest{Name: "root", Password: nodetest.Password}
+	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(cluster.Auth.UserChangePassword(cluster.User, change))
+	forbidden := []byte("the-forbidden-key")
+	nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(
+		cluster.KV("a").Put(cluster.User, &pb.PutRequest{Key: forbidden}))
+	nodetest.OpenWatch(cluster.User, t, cluster.Dial("a")).Create(&pb.WatchCreateRequest{Key: forbidden})
+	cluster.Stop("a")
+	sent, _ := metadata.FromOutgoingContext(cluster.User)
+
+	for text, want := range map[string]bool{
+		`"msg"="audit" "caller"="u" "remote"="127.0.0.1:`:                                                         true,
+		`"call"="/etcdserverpb.Auth/UserChangePassword" "result"="etcdserver: permission denied" "target"="root"`: true,
+		`"call"="/etcdserverpb.Auth/Authenticate" "result"="ok" "target"="u"`:                                     true,
+		`"call"="/etcdserverpb.KV/Put" "result"="etcdserver: permission denied"`:                                  true,
+		`"call"="/etcdserverpb.Watch/Watch" "result"="etcdserver: permission denied"`:                             true,
+		string(forbidden): false,
+		nodetest.Password: false,
+		sent["token"][0]:  false,
+	} {
+		if strings.Contains(log, text) != want {
+			t.Errorf("the log contains %s: %t\n%s", text, !want, log)
+		}
+	}
+}
+
+func TestChangePasswordByHash(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	change := func(hash []byte) (any, error) {
+		r := &pb.AuthUserChangePasswordRequest{Name: "u", HashedPassword: base64.StdEncoding.EncodeToString(hash)}
+		return cluster.Auth.UserChangePassword(cluster.Root, r)
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte("new"), bcrypt.MinCost)
+	nodetest.NoError(t, err)
+
+	ok := nodetest.Expect(t, nil)
+	ok(change(hash))
+	nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthMgmt)(change([]byte("no hash")))
+	ok(cluster.Auth.Authenticate(nodetest.Context(t), &pb.AuthenticateRequest{Name: "u", Password: "new"}))
+}
+
+// TestGuessesDelayNoOtherLogin: all clients have one address. A login ends before most of the earlier guesses.
+func TestGuessesDelayNoOtherLogin(t *testing.T) {
+	t.Parallel()
+	const guesses = 200
+	for name, c := range map[string]struct {
+		connections   int
+		guessed, user string
+	}{
+		"one connection":   {1, "u", "u"},
+		"many connections": {guesses, "u", "root"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			realCost := func(cfg *node.Config) { cfg.Login.BcryptCost = bcrypt.DefaultCost }
+			cluster := nodetest.StartAuthCluster(t, realCost, "a")
+			const started = `grpc_server_started_total{grpc_method="Authenticate",` +
+				`grpc_service="etcdserverpb.Auth",grpc_type="unary"}`
+			before := cluster.Metric("a", started)
+
+			var guessing sync.WaitGroup
+			defer guessing.Wait()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+
+			var answered atomic.Int64
+			for range c.connections {
+				client := pb.NewAuthClient(cluster.Dial("a"))
+				for range guesses / c.connections {
+					guessing.Go(func() {
+						_, _ = client.Authenticate(ctx, &pb.AuthenticateRequest{Name: c.guessed, Password: "wrong"})
+						answered.Add(1)
+					})
+				}
+			}
+			nodetest.Eventually(t, "all guesses have arrived", func() error {
+				if n := cluster.Metric("a", started) - before; n < guesses {
+					return fmt.Errorf("%g have", n)
+				}
+				return nil
+			})
+
+			earlier := answered.Load()
+			cluster.Login(c.user)
+			if n := answered.Load() - earlier; n > guesses/4 {
+				t.Errorf("the login of %s has waited for %d guesses", c.user, n)
+			}
+		})
+	}
+}
+
+// TestStreamsExtendSimpleToken: the steps of a stream keep its token valid for other calls, but do not revive it.
+func TestStreamsExtendSimpleToken(t *testing.T) {
+	t.Parallel()
+	var seconds atomic.Int64
+	cluster := nodetest.StartAuthCluster(t, func(c *node.Config) {
+		c.Login.TTLSeconds = 5
+		c.Login.Now = func() time.Time { return time.Unix(1e9+seconds.Load(), 0) }
+	}, "a")
+	conn := cluster.Dial("a")
+	kv := pb.NewKVClient(conn)
+	ok := nodetest.Expect(t, nil)
+	ok(pb.NewLeaseClient(conn).LeaseGrant(cluster.User, &pb.LeaseGrantRequest{ID: 1, TTL: 600}))
+
+	for name, open := range map[string]func(context.Context) (step func()){
+		"renewals": func(ctx context.Context) func() {
+			s, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+			nodetest.NoError(t, err)
+			return func() {
+				nodetest.NoError(t, s.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+				ok(s.Recv())
+			}
+		},
+		"new watchers": func(ctx context.Context) func() {
+			w := nodetest.OpenWatch(ctx, t, conn)
+			return func() { w.Create(&pb.WatchCreateRequest{Key: []byte("a-unused")}) }
+		},
+		"an observed election": func(ctx context.Context) func() {
+			s, err := v3electionpb.NewElectionClient(conn).Observe(ctx, &v3electionpb.LeaderRequest{Name: []byte("b")})
+			nodetest.NoError(t, err)
+			return func() {
+				ok(kv.Put(cluster.Login("root"), &pb.PutRequest{Key: []byte("b/1")}))
+				ok(s.Recv())
+			}
+		},
+	} {
+		ctx := cluster.Login("u")
+		step := open(ctx)
+		for range 4 {
+			step()
+			seconds.Add(3)
+		}
+		if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}); err != nil {
+			t.Errorf("a put after 12 s of %s: %v", name, err)
+		}
+
+		seconds.Add(6)
+		step()
+		nodetest.Expect(t, rpctypes.ErrGRPCInvalidAuthToken)(kv.Put(ctx, &pb.PutRequest{Key: []byte("a")}))
+	}
+}

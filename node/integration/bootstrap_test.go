@@ -1,0 +1,401 @@
+package integration
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
+)
+
+// listedGroup is the members a, b and c, whose settings never change. Its methods take names as in "ab".
+type listedGroup struct {
+	*nodetest.Cluster
+	t       *testing.T
+	configs map[string]node.Config
+	logs    map[string]*sync.Map // the lines since the last start
+	// onLine is called for every line that a logs.
+	onLine func(string)
+}
+
+func newListedGroup(t *testing.T) *listedGroup {
+	g := &listedGroup{
+		Cluster: nodetest.NewCluster(t),
+		t:       t,
+		configs: map[string]node.Config{},
+		logs:    map[string]*sync.Map{},
+		onLine:  func(string) {},
+	}
+
+	var list membership.InitialCluster
+	for _, name := range []string{"a", "b", "c"} {
+		g.configs[name] = g.NewConfig(name)
+		list = append(list, membership.InitialMember{Name: name, Address: g.configs[name].ListenPeer})
+	}
+
+	for name := range g.configs {
+		g.setList(name, list)
+		list = membership.InitialCluster{list[1], list[2], list[0]} // the order has no meaning
+	}
+	return g
+}
+
+func (g *listedGroup) setList(name string, list membership.InitialCluster) {
+	cfg := g.configs[name]
+	cfg.InitialCluster = list
+	g.configs[name] = cfg
+}
+
+func (g *listedGroup) start(names string) {
+	for name := range strings.SplitSeq(names, "") {
+		lines := &sync.Map{}
+		g.logs[name] = lines
+
+		cfg := g.configs[name]
+		cfg.Log = funcr.New(func(_, line string) {
+			lines.Store(line, true)
+			if name == "a" {
+				g.onLine(line)
+			}
+		}, funcr.Options{})
+		g.Start(cfg)
+	}
+}
+
+// startUntil starts all members, and pauses the founder when it logs a line that contains step.
+func (g *listedGroup) startUntil(step string) (resume func()) {
+	g.t.Helper()
+	reached := make(chan struct{})
+	resumed := make(chan struct{})
+	pause := sync.OnceFunc(func() {
+		close(reached)
+		select {
+		case <-resumed:
+		case <-g.t.Context().Done():
+		}
+	})
+	g.onLine = func(line string) {
+		if strings.Contains(line, step) {
+			pause()
+		}
+	}
+
+	g.start("abc")
+	select {
+	case <-reached:
+	case <-time.After(nodetest.Timeout):
+		g.t.Fatal("the founder has not reached the step")
+	}
+	return func() { close(resumed) }
+}
+
+func (g *listedGroup) wipe(names string) {
+	for name := range strings.SplitSeq(names, "") {
+		g.Stop(name)
+		nodetest.NoError(g.t, os.RemoveAll(g.configs[name].DataDir))
+	}
+}
+
+// awaitWaiting returns the submatches of a line that a member logs, and checks that the member has no cluster.
+func (g *listedGroup) awaitWaiting(name, pattern string) (match []string) {
+	g.t.Helper()
+	expression := regexp.MustCompile(pattern)
+	nodetest.Eventually(g.t, name+" to log "+pattern, func() error {
+		if id := g.Member(name).Membership.Local.Cluster(); id != 0 {
+			g.t.Fatalf("%s belongs to cluster %v", name, id)
+		}
+
+		var all []any
+		for line := range g.logs[name].Range {
+			if match = expression.FindStringSubmatch(line.(string)); match != nil {
+				return nil
+			}
+			all = append(all, line)
+		}
+		return fmt.Errorf("it has logged %v", all)
+	})
+	return match
+}
+
+// awaitComplete waits until a, b and c are the voters of one cluster without other members, and returns its ID.
+func (g *listedGroup) awaitComplete() raft.ClusterID {
+	g.t.Helper()
+	nodetest.Eventually(g.t, "three voters", func() error {
+		for _, m := range g.Members() {
+			now := m.Runner.Status()
+			for _, other := range g.Members() {
+				if len(now.Membership.Members) != 3 || now.Suffrage(other.Membership.Self.ID) != raft.SuffrageVoter {
+					return fmt.Errorf("%s has the membership %v", m.Config.Name, now.Membership)
+				}
+			}
+		}
+		return nil
+	})
+	g.AwaitReady("a", "b", "c")
+	return g.Member("a").Membership.Local.Cluster()
+}
+
+// replace does what the command in the log of an empty member says.
+func (g *listedGroup) replace(name string) {
+	g.t.Helper()
+	match := g.awaitWaiting(name,
+		`"ETCDCTL_ENDPOINTS=http://([^, ]+)\S* etcdctl member add `+name+` --peer-urls=(\S+)"`)
+	for through, m := range g.Members() {
+		if m.ClientAddress() != match[1] {
+			continue
+		}
+
+		client := pb.NewClusterClient(g.Dial(through))
+		nodetest.Eventually(g.t, "the advice to omit --learner", func() error {
+			asLearner := &pb.MemberAddRequest{PeerURLs: match[2:], IsLearner: true}
+			_, err := client.MemberAdd(nodetest.Context(g.t), asLearner)
+			if !strings.Contains(fmt.Sprint(err), "without --learner") {
+				return fmt.Errorf("the error is %v", err)
+			}
+			return nil
+		})
+		nodetest.Eventually(g.t, "the replacement", func() error {
+			_, err := client.MemberAdd(nodetest.Context(g.t), &pb.MemberAddRequest{PeerURLs: match[2:]})
+			return err
+		})
+	}
+}
+
+func TestBootstrapInEveryOrder(t *testing.T) {
+	t.Parallel()
+	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
+		t.Run(order, func(t *testing.T) {
+			t.Parallel()
+			g := newListedGroup(t)
+			g.start(order[:2])
+			g.awaitWaiting(order[:1], order[2:]+` at \S+ does not answer`)
+			g.awaitWaiting(order[1:2], order[2:]+` at \S+ does not answer`)
+
+			g.start(order[2:])
+			g.awaitComplete()
+		})
+	}
+}
+
+func TestBootstrapNeedsEqualLists(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	list := g.configs["c"].InitialCluster
+	g.setList("c", append(membership.InitialCluster{{Name: "d", Address: nodetest.FreeAddress(t)}}, list...))
+	g.start("abc")
+	g.awaitWaiting("a", "give all the same --initial-cluster")
+
+	g.Stop("c")
+	g.setList("c", list)
+	g.start("c")
+	g.awaitComplete()
+}
+
+func TestBootstrapContinuesAfterACrash(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"joined a cluster", "bootstrapped", "adding members", "promoting", "is complete"} {
+		for _, victim := range []string{"a", "b", "c"} {
+			t.Run(step+"/"+victim, func(t *testing.T) {
+				t.Parallel()
+				g := newListedGroup(t)
+				resume := g.startUntil(step)
+
+				// A crash waits for the member's goroutines, so the founder cannot crash while it is paused.
+				if victim == "a" {
+					resume()
+					g.Crash(victim)
+				} else {
+					g.Crash(victim)
+					resume()
+				}
+				g.start(victim)
+				g.awaitComplete()
+			})
+		}
+	}
+}
+
+// The founder records the cluster ID before it writes the first entry. Here it is killed exactly in between.
+func TestFounderContinuesWithAnEmptyLog(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("a")
+	founder := g.Member("a").Membership
+	recorded := membership.ClusterFoundedBy(founder.Self.ID)
+	nodetest.NoError(t, founder.Local.Join(recorded))
+	g.Crash("a")
+
+	g.start("bca")
+	if got := g.awaitComplete(); got != recorded {
+		t.Errorf("the cluster is %v, but the founder had recorded %v", got, recorded)
+	}
+}
+
+// No client has written yet, so the member is replaced without a command.
+func TestDiskLostDuringTheBootstrap(t *testing.T) {
+	t.Parallel()
+	for _, step := range []string{"bootstrapped", "adding members"} {
+		t.Run(step, func(t *testing.T) {
+			t.Parallel()
+			g := newListedGroup(t)
+			resume := g.startUntil(step)
+			g.Crash("b")
+			g.wipe("b")
+			resume()
+
+			g.start("b")
+			g.awaitComplete()
+		})
+	}
+}
+
+func TestListDoesNotAddARemovedMember(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+
+	removal := &pb.MemberRemoveRequest{ID: uint64(g.Member("c").Membership.Self.ID)}
+	_, err := pb.NewClusterClient(g.Dial("a")).MemberRemove(nodetest.Context(t), removal)
+	nodetest.NoError(t, err)
+
+	g.Stop("a", "b")
+	g.wipe("c")
+	g.start("abc")
+	g.AwaitReady("a", "b")
+	g.awaitWaiting("c", "member add c .* --learner")
+	if members := g.Member("a").Runner.Status().Membership.Members; len(members) != 2 {
+		t.Errorf("after a restart the members are %v", members)
+	}
+}
+
+func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
+	t.Parallel()
+	for lost, others := range map[string]string{"a": "bc", "c": "ab"} {
+		t.Run(lost, func(t *testing.T) {
+			t.Parallel()
+			g := newListedGroup(t)
+			g.start("abc")
+			before := g.awaitComplete()
+			nodetest.Put(t, g.KV("a"), "k", "v")
+
+			g.Stop("a", "b", "c")
+			g.wipe(lost)
+			g.start(lost)
+			g.awaitWaiting(lost, "does not answer")
+
+			g.start(others)
+			g.replace(lost)
+			if after := g.awaitComplete(); after != before || nodetest.Get(t, g.KV(lost), "k") != "v" {
+				t.Errorf("cluster %v has become %v, or has lost its data", before, after)
+			}
+		})
+	}
+}
+
+func TestTwoLostDisksNeedARecovery(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+	nodetest.Put(t, g.KV("c"), "k", "v")
+
+	g.Stop("c")
+	g.wipe("ab")
+	g.start("ab")
+	g.awaitWaiting("a", `c at \S+ does not answer`)
+
+	g.start("c")
+	match := g.awaitWaiting("a", `new-cluster --data-dir=(\S+) --initial-advertise-peer-urls=http://(\S+)"`)
+	g.Stop("a", "b", "c")
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: strings.Trim(match[1], "'"), PeerAddress: match[2]})
+	nodetest.NoError(t, err)
+
+	g.start("abc")
+	for _, name := range []string{"a", "b"} {
+		g.awaitWaiting(name, "member add "+name+" .* --learner")
+		g.Join(pb.NewClusterClient(g.Dial("c")), name)
+	}
+	g.awaitComplete()
+	if got := nodetest.Get(t, g.KV("a"), "k"); got != "v" {
+		t.Errorf("the recovered cluster has %q", got)
+	}
+}
+
+// makeOnlyMember gives a stopped member a cluster of its own, as a restore does.
+func (g *listedGroup) makeOnlyMember(name string) {
+	g.t.Helper()
+	cfg := g.configs[name]
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
+	nodetest.NoError(g.t, err)
+}
+
+func TestRestoreGivesNoSecondCluster(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.start("abc")
+	g.awaitComplete()
+	checkRefused := func(name string) {
+		t.Helper()
+		if _, err := g.TryStart(g.configs[name]); !strings.Contains(fmt.Sprint(err), "on one member only") {
+			t.Fatalf("the start of %s: %v", name, err)
+		}
+	}
+
+	// b and c still serve the old cluster.
+	g.Stop("a")
+	g.makeOnlyMember("a")
+	g.AwaitReady("b", "c")
+	g.Leader()
+	checkRefused("a")
+
+	// c alone has no quorum, so a is a recovery.
+	g.Stop("b", "c")
+	g.start("ca")
+	g.AwaitReady("a")
+
+	// The same data is restored on a second member.
+	g.makeOnlyMember("b")
+	checkRefused("b")
+
+	// With a list of its own, b is another cluster that only names the same address.
+	other := g.configs["b"]
+	other.InitialCluster = slices.DeleteFunc(slices.Clone(other.InitialCluster), func(m membership.InitialMember) bool {
+		return m.Name == "c"
+	})
+	g.Start(other)
+	g.AwaitReady("b")
+}
+
+// The list of a does not name b and c. It learns of them because they dial its address.
+func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
+	t.Parallel()
+	g := newListedGroup(t)
+	g.setList("a", config.Alone("a"))
+	g.start("abc")
+	g.AwaitReady("a")
+	g.Join(pb.NewClusterClient(g.Dial("a")), "b")
+	g.Join(pb.NewClusterClient(g.Dial("a")), "c")
+	g.awaitComplete()
+
+	g.wipe("a")
+	cfg := g.configs["a"]
+	cfg.BootstrapDelay = 2 * time.Second
+	g.configs["a"] = cfg
+	g.start("a")
+	g.replace("a")
+	g.awaitComplete()
+}

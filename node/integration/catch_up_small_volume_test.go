@@ -1,0 +1,108 @@
+//go:build root
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// startWithLargeStores starts three members whose stores take more than half of their volumes. It returns the name of a
+// follower, which is stopped.
+func startWithLargeStores(t *testing.T) (*nodetest.Cluster, string) {
+	t.Helper()
+	nodetest.SkipUnderRace(t)
+
+	cluster, _ := startOnVolumes(t, 64)
+	kv := cluster.KV(cluster.Leader())
+	for i := range 550 {
+		nodetest.NoError(t, tryPut(kv, fmt.Sprint("large/", i)))
+	}
+	cluster.AwaitEqual()
+
+	follower := cluster.Follower()
+	cluster.Stop(follower)
+	return cluster, follower
+}
+
+// putSmallValues writes many more entries than the logs of startOnVolumes keep.
+func putSmallValues(t *testing.T, cluster *nodetest.Cluster) {
+	t.Helper()
+	leader := cluster.Leader()
+	nodetest.Eventually(t, "a leader that misses a follower", func() error {
+		for _, p := range cluster.Status(leader).Progress {
+			if !p.Active {
+				return nil
+			}
+		}
+		return errors.New("all followers are active")
+	})
+
+	kv := cluster.KV(leader)
+	for i := range 1000 {
+		nodetest.Put(t, kv, "small", fmt.Sprint(i))
+	}
+}
+
+func TestShortAbsenceNeedsNoSnapshot(t *testing.T) {
+	t.Parallel()
+	cluster, follower := startWithLargeStores(t)
+	putSmallValues(t, cluster)
+
+	cluster.Restart(follower)
+	cluster.AwaitEqual()
+	if n := cluster.Status(follower).Snapshots; n != 0 {
+		t.Errorf("%s has installed %d snapshots", follower, n)
+	}
+}
+
+// TestSnapshotReplacesALargeStore: a follower needs a snapshot that does not fit beside its store. It keeps the store
+// while only one other member runs, and says why it does not catch up. Once both run, it makes room.
+func TestSnapshotReplacesALargeStore(t *testing.T) {
+	t.Parallel()
+	cluster, follower := startWithLargeStores(t)
+	putSmallValues(t, cluster)
+
+	// Only the leader has kept its log for the follower.
+	leader := cluster.Leader()
+	cluster.Crash(leader)
+	member := cluster.Restart(follower)
+	nodetest.Eventually(t, "a snapshot that does not fit", func() error {
+		if s := cluster.Status(follower); s.Disk.UnfitSnapshotBytes == 0 {
+			return fmt.Errorf("applied %d, disk %+v", s.Applied, s.Disk)
+		}
+		return nil
+	})
+	select {
+	case err := <-member.Failed():
+		t.Fatalf("%s has stopped without a healthy quorum of others: %v", follower, err)
+	default:
+	}
+
+	client := cluster.KV(follower)
+	cluster.Stop(follower)
+	cluster.Restart(leader)
+
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- node.Run(ctx, cluster.Config(follower)) }()
+	nodetest.Eventually(t, "a read at "+follower, func() error {
+		r, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("small"), Serializable: true})
+		if err == nil && (len(r.Kvs) == 0 || string(r.Kvs[0].Value) != "999") {
+			return fmt.Errorf("it returns %v", r.Kvs)
+		}
+		return err
+	})
+	stop()
+	nodetest.NoError(t, <-ended)
+
+	cluster.Restart(follower)
+	cluster.AwaitEqual()
+}

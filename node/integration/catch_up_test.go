@@ -1,0 +1,346 @@
+package integration
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"path/filepath"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestCatchUp: a member that missed a few entries while it was stopped catches up from the leader's log. If the
+// leader has compacted these entries, it catches up by a snapshot. In both cases the states are equal afterwards.
+func TestCatchUp(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name      string
+		keep      uint64
+		writes    int
+		snapshots uint64
+	}{
+		{"from the log", 10_000, 300, 0},
+		{"by a snapshot", 20, 700, 1},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = c.keep }, "a", "b", "c")
+			stopped := cluster.Follower()
+			last := cluster.Status(stopped).Last
+			cluster.Stop(stopped)
+
+			kv := cluster.KV(cluster.Leader())
+			n := 0
+			for ; n < c.writes; n++ {
+				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
+			}
+
+			nodetest.Eventually(t, "a log start that fits the test case", func() error {
+				first := cluster.Status(cluster.Leader()).First
+				if (first > last+1) == (c.snapshots > 0) {
+					return nil
+				}
+				n++
+				nodetest.Put(t, kv, fmt.Sprint("k", n%50), fmt.Sprint("v", n))
+				return fmt.Errorf("the leader's log begins at %d, %s ends at %d", first, stopped, last)
+			})
+
+			cluster.Restart(stopped)
+			cluster.AwaitEqual()
+			cluster.AwaitSnapshots(stopped, c.snapshots)
+
+			// The member accepts writes again.
+			nodetest.Put(t, cluster.KV(stopped), "after", "wards")
+			cluster.AwaitEqual()
+		})
+	}
+}
+
+// peerProxy forwards connections to a member's peer port. It can interrupt connections that carry snapshots.
+type peerProxy struct {
+	t        *testing.T
+	listener net.Listener
+	wg       sync.WaitGroup
+	mu       struct {
+		sync.Mutex
+		target string
+		// The number of bytes after which each of the next snapshot connections is interrupted; -1 rejects all further
+		// ones.
+		cutAfter []int
+		cutCount int // interrupted connections
+		conns    []net.Conn
+		closed   bool
+	}
+}
+
+func newPeerProxy(t *testing.T, cutAfter ...int) *peerProxy {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	nodetest.NoError(t, err)
+	p := &peerProxy{t: t, listener: l}
+	p.mu.cutAfter = cutAfter
+	p.wg.Go(p.accept)
+	t.Cleanup(p.close)
+	return p
+}
+
+func (p *peerProxy) address() string { return p.listener.Addr().String() }
+
+func (p *peerProxy) setTarget(target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.target = target
+}
+
+// open makes the proxy forward all snapshot connections from now on.
+func (p *peerProxy) open() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.cutAfter = nil
+}
+
+func (p *peerProxy) interruptions() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.mu.cutCount
+}
+
+func (p *peerProxy) close() {
+	p.listener.Close()
+	p.mu.Lock()
+	p.mu.closed = true
+	for _, c := range p.mu.conns {
+		c.Close()
+	}
+	p.mu.Unlock()
+	p.wg.Wait()
+}
+
+func (p *peerProxy) accept() {
+	for {
+		c, err := p.listener.Accept()
+		if err != nil {
+			return
+		}
+		p.wg.Go(func() { p.serve(c) })
+	}
+}
+
+// track registers a connection, so that close closes it. It returns false if the proxy is closed already.
+func (p *peerProxy) track(c net.Conn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.mu.conns = append(p.mu.conns, c)
+	return !p.mu.closed
+}
+
+// limit returns how many bytes a new connection of that kind may carry, if it is limited.
+func (p *peerProxy) limit(kind byte) (limit int, limited bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if kind != 2 || len(p.mu.cutAfter) == 0 {
+		return 0, false
+	}
+	limit = p.mu.cutAfter[0]
+	if limit >= 0 {
+		p.mu.cutAfter = p.mu.cutAfter[1:]
+		p.mu.cutCount++
+	}
+	return max(0, limit), true
+}
+
+func (p *peerProxy) serve(c net.Conn) {
+	defer c.Close()
+
+	p.mu.Lock()
+	target := p.mu.target
+	p.mu.Unlock()
+	head := make([]byte, 9) // the magic and the kind
+	if !p.track(c) || target == "" {
+		return
+	}
+	if _, err := io.ReadFull(c, head); err != nil {
+		return
+	}
+
+	limit, limited := p.limit(head[8])
+	if limited && limit == 0 {
+		return
+	}
+
+	to, err := net.Dial("tcp", target)
+	if err != nil {
+		return
+	}
+	defer to.Close()
+
+	if !p.track(to) {
+		return
+	}
+
+	p.wg.Go(func() {
+		_, _ = io.Copy(c, to)
+		c.Close()
+	})
+	if _, err := to.Write(head); err != nil {
+		return
+	}
+	if limited {
+		_, _ = io.CopyN(to, c, int64(limit))
+		return
+	}
+
+	_, _ = io.Copy(to, c)
+}
+
+// fillForSnapshot writes that many MiB, each 64 KiB with a new key. Then it overwrites a key until the log was
+// compacted.
+func fillForSnapshot(t *testing.T, cluster *nodetest.Cluster, at string, mebibytes int) {
+	t.Helper()
+	kv := cluster.KV(at)
+	rng := rand.New(rand.NewPCG(1, 1))
+	value := nodetest.Incompressible(64 << 10)
+
+	for i := range mebibytes * 16 {
+		for k := range value {
+			value[k] = byte(rng.Uint32())
+		}
+		nodetest.Put(t, kv, fmt.Sprintf("fill/%06d", i), string(value))
+	}
+
+	n := 0
+	nodetest.Eventually(t, "a compacted log", func() error {
+		for range 20 {
+			n++
+			nodetest.Put(t, kv, "more", fmt.Sprint(n))
+		}
+		if first := cluster.Status(at).First; first < 10 {
+			return fmt.Errorf("the log begins at %d", first)
+		}
+		return nil
+	})
+}
+
+// stateBytes returns the size of a full snapshot of a member's state.
+func stateBytes(t *testing.T, cluster *nodetest.Cluster, at string) (bytes int) {
+	t.Helper()
+	v := cluster.Member(at).Disk.Store.View()
+	defer v.Close()
+	if err := v.Export(func(chunk []byte) error {
+		bytes += len(chunk)
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
+	return bytes
+}
+
+// awaitInterrupted waits until a member reports an interrupted snapshot.
+func awaitInterrupted(t *testing.T, cluster *nodetest.Cluster, at string) {
+	t.Helper()
+	nodetest.Eventually(t, "an interrupted snapshot at "+at, func() error {
+		all := cluster.Status(at).SnapshotStreams
+		if len(all) != 1 || !all[0].Cut || all[0].Bytes == 0 || all[0].Chunks == 0 {
+			return fmt.Errorf("%+v", all)
+		}
+		return nil
+	})
+}
+
+// TestInterruptedSnapshotResumes: the snapshot for a new member is interrupted. It resumes where it was interrupted
+// if sender and receiver still hold it, and otherwise starts again. In both cases the new member gets the full state,
+// and no partial data is left.
+func TestInterruptedSnapshotResumes(t *testing.T) {
+	t.Parallel()
+	const mebibytes = 6
+	for _, c := range []struct {
+		name     string
+		cutAfter []int
+		between  func(t *testing.T, cluster *nodetest.Cluster)
+		resumed  uint64
+	}{
+		{"both hold it", []int{2 << 20, 5000, 3 << 20}, nil, 3},
+		{"the sender drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
+			nodetest.NoError(t, cluster.Member("a").Runner.DropInterrupted())
+		}, 0},
+		{"the receiver drops it", []int{3 << 20, -1}, func(t *testing.T, cluster *nodetest.Cluster) {
+			nodetest.NoError(t, cluster.Member("c").Runner.DropInterrupted())
+		}, 0},
+		{"the receiver restarts", []int{3 << 20, -1}, func(_ *testing.T, cluster *nodetest.Cluster) {
+			cluster.Restart("c")
+		}, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			cluster := nodetest.NewCluster(t)
+			p := newPeerProxy(t, c.cutAfter...)
+
+			first := cluster.NewConfig("a")
+			first.InitialCluster = config.Alone(first.Name)
+			first.KeepEntries = 20
+			cluster.Start(first)
+			cluster.Leader()
+			fillForSnapshot(t, cluster, "a", mebibytes)
+
+			cfg := cluster.NewConfig("c")
+			cfg.AdvertisePeer = p.address()
+			p.setTarget(cluster.Start(cfg).PeerAddress())
+			ctx := nodetest.Context(t)
+			_, err := pb.NewClusterClient(cluster.Dial("a")).MemberAdd(ctx, &pb.MemberAddRequest{
+				PeerURLs:  []string{"http://" + p.address()},
+				IsLearner: true,
+			})
+			nodetest.NoError(t, err)
+
+			if c.between != nil {
+				awaitInterrupted(t, cluster, "a")
+				awaitInterrupted(t, cluster, "c")
+				c.between(t, cluster)
+				p.open()
+			}
+
+			cluster.AwaitEqual()
+			checkTransfer(t, cluster, p, c.resumed)
+		})
+	}
+}
+
+// checkTransfer checks how often the new member's snapshot was resumed, that no chunk was sent twice if it was, and
+// that no partial snapshot is left.
+func checkTransfer(t *testing.T, cluster *nodetest.Cluster, p *peerProxy, resumed uint64) {
+	t.Helper()
+	whole := uint64(stateBytes(t, cluster, "a"))
+
+	nodetest.Eventually(t, "the end of all snapshot streams", func() error {
+		if n := len(cluster.Status("a").SnapshotStreams) + len(cluster.Status("c").SnapshotStreams); n > 0 {
+			return fmt.Errorf("%d are left", n)
+		}
+		return nil
+	})
+
+	sender := cluster.Member("a").Runner.Transfers().Totals()
+	receiver := cluster.Member("c").Runner.Transfers().Totals()
+	received := receiver.Received
+	t.Logf("%d interruptions, %d bytes needed, %d received, %d sent", p.interruptions(), whole, received, sender.Sent)
+	if receiver.Resumed != resumed || sender.Resumed < resumed {
+		t.Errorf("the receiver has resumed %d times, the sender %d times, want %d",
+			receiver.Resumed, sender.Resumed, resumed)
+	}
+
+	// Since then, only the membership has changed the size of the state.
+	if resumed > 0 && (received > whole || received+1024 < whole) {
+		t.Errorf("%d bytes were received, the state has %d", received, whole)
+	}
+
+	cluster.AwaitSnapshots("c", 1)
+	dirs, err := filepath.Glob(filepath.Join(cluster.Config("c").DataDir, "store", "gen-*"))
+	if err != nil || len(dirs) != 1 {
+		t.Errorf("the new member's store holds %q (%v)", dirs, err)
+	}
+}

@@ -1,0 +1,123 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/version"
+)
+
+const nextVersion = version.Highest + 1
+
+func checkClusterVersion(t *testing.T, cluster *nodetest.Cluster, want version.Version) {
+	t.Helper()
+	cluster.AwaitEqual()
+	for name := range cluster.Members() {
+		if got := cluster.Status(name).ClusterVersion; got != want.String() {
+			t.Fatalf("%s has the cluster version %s, want %v", name, got, want)
+		}
+	}
+}
+
+func TestFinalize(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	finalize := func() error { return cluster.Member("a").Membership.Finalize(t.Context(), nextVersion) }
+	awaitRefusal := func(text string) {
+		t.Helper()
+		nodetest.Eventually(t, "the refusal", func() error {
+			err := finalize()
+			if !errors.Is(err, membership.ErrCannotFinalize) || !strings.Contains(err.Error(), text) {
+				return fmt.Errorf("want %q: %w", text, err)
+			}
+			return nil
+		})
+		checkClusterVersion(t, cluster, version.Highest)
+	}
+
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
+	cluster.RestartWith("b", nodetest.Release(nextVersion))
+	awaitRefusal("upgrade it first")
+
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
+	nodetest.Eventually(t, "the record of all versions", func() error {
+		for _, x := range cluster.Status("a").Membership.Members {
+			if x.Supports.Highest != nextVersion.String() {
+				return fmt.Errorf("%s supports %v", x.Name, x.Supports)
+			}
+		}
+		return nil
+	})
+
+	// The record says that c is upgraded, but c is on its way back.
+	cluster.Stop("c")
+	awaitRefusal("is not connected")
+	cluster.RestartWith("c", nodetest.Release(version.Highest))
+	awaitRefusal("upgrade it first")
+
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
+	nodetest.Eventually(t, "the finalization", finalize)
+	checkClusterVersion(t, cluster, nextVersion)
+	cluster.AwaitReady("a", "b", "c")
+	cluster.CheckWrites("finalized")
+}
+
+// TestPreviousReleaseStaysOut: a new cluster has the version of its release. The previous release can neither join it
+// nor start on its data, and damages nothing by trying.
+func TestPreviousReleaseStaysOut(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nodetest.Release(nextVersion), "a")
+	checkClusterVersion(t, cluster, nextVersion)
+	checkRefused := func(err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), "run Raftsman "+nextVersion.String()) {
+			t.Fatal(err)
+		}
+	}
+
+	old := cluster.Start(cluster.NewConfig("b"))
+	_, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + old.PeerAddress()})
+	checkRefused(err)
+	cluster.Stop("a", "b")
+
+	cfg := cluster.Config("a")
+	nodetest.Release(version.Highest)(&cfg)
+	_, err = cluster.TryStart(cfg)
+	checkRefused(err)
+
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
+	cluster.AwaitReady("a")
+	cluster.CheckWrites("again")
+}
+
+// TestOldMemberSaysWhatToRun: it has missed the finalization, so only its peers can tell that it is too old.
+func TestOldMemberSaysWhatToRun(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	cluster.Stop("c")
+	cluster.RestartWith("a", nodetest.Release(nextVersion))
+	cluster.RestartWith("b", nodetest.Release(nextVersion))
+	nodetest.Eventually(t, "the finalization without c", func() error {
+		raise := command.Command{Version: nextVersion, Versions: &command.VersionChange{Raise: true}}
+		_, err := cluster.Member("a").Runner.Propose(t.Context(), raise)
+		return err
+	})
+	checkClusterVersion(t, cluster, nextVersion)
+
+	cluster.Restart("c")
+	nodetest.Eventually(t, "the advice", func() error {
+		u := cluster.Status("c").Unhealthy
+		if u == nil || !strings.Contains(u.Message, "run Raftsman "+nextVersion.String()+" on this member") {
+			return fmt.Errorf("unhealthy: %+v", u)
+		}
+		return nil
+	})
+
+	cluster.RestartWith("c", nodetest.Release(nextVersion))
+	checkClusterVersion(t, cluster, nextVersion)
+}

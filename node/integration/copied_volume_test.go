@@ -1,0 +1,168 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestCopyIsRefused: a copy does not start at another address, whether all, some or none of the original members run.
+// The error says how to make the copy a separate cluster.
+func TestCopyIsRefused(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	copies := cluster.CopyMembers(names...)
+
+	checkRejected := func(when string) {
+		t.Helper()
+		for name, cfg := range copies {
+			_, err := nodetest.NewCluster(t).TryStart(cfg)
+			if err == nil {
+				t.Errorf("%s: the copy of %s has started", when, name)
+				continue
+			}
+			for _, want := range []string{
+				cluster.Config(name).ListenPeer,
+				"/raftsman new-cluster --data-dir " + cfg.DataDir +
+					" --initial-advertise-peer-urls http://" + cfg.ListenPeer,
+				"--moved",
+			} {
+				if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), want) {
+					t.Errorf("%s: %v does not say %q", when, err, want)
+				}
+			}
+		}
+	}
+
+	checkRejected("all running")
+	cluster.CheckWrites("all running")
+	cluster.Stop("a")
+	checkRejected("one down")
+	cluster.CheckWrites("one down")
+	cluster.Stop("b", "c")
+	checkRejected("all down")
+	for _, name := range names {
+		cluster.Restart(name)
+	}
+
+	cluster.CheckWrites("restarted")
+}
+
+// TestCopyOfAMachineIsRefusedByPeers: a copy of a whole machine looks like a member that has moved, so it starts. The
+// original members reject its connections, and are not disturbed otherwise.
+func TestCopyOfAMachineIsRefusedByPeers(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	copies := cluster.CopyMembers(names...)
+
+	copied := nodetest.NewCluster(t)
+	for _, cfg := range copies {
+		cfg.Moved = true
+		copied.Start(cfg)
+	}
+	for _, name := range names {
+		err := nodetest.AwaitFailure(t, copied.Member(name))
+		if !errors.Is(err, datadir.ErrCopy) || !strings.Contains(err.Error(), "raftsman new-cluster") {
+			t.Errorf("the copy of %s: %v", name, err)
+		}
+		copied.Stop(name)
+	}
+
+	cluster.CheckWrites("after copies")
+	for name, m := range cluster.Members() {
+		term := m.Runner.Status().Term
+		failed := len(m.Failed()) > 0
+		if term != cluster.Member("a").Runner.Status().Term || failed {
+			t.Errorf("%s is in term %d, and has failed: %v", name, term, failed)
+		}
+	}
+}
+
+// TestCopyUnderAnOperator: under an operator a member on a volume that was copied from another namespace serves only
+// its admin and metrics ports. It does not report the volume as damaged, because the operator deletes damaged volumes.
+func TestCopyUnderAnOperator(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	cfg.AdvertisePeer = "a.peers.another-namespace.svc:2380"
+	cluster.Start(cfg)
+	s := cluster.Status("a")
+	if s.State != admin.StateCopied || !strings.Contains(s.Problem, "raftsman new-cluster") ||
+		strings.Contains(s.Problem, "--moved") {
+		t.Errorf("state %s, problem %q", s.State, s.Problem)
+	}
+	if s.Last == 0 || s.LastTerm == 0 {
+		t.Errorf("the copy reports entry %d of term %d as the end of its log", s.Last, s.LastTerm)
+	}
+
+	cluster.Stop("a")
+	original := cfg
+	original.AdvertisePeer = ""
+	cluster.Start(original)
+	cluster.AwaitReady("a")
+	cluster.Stop("a")
+	cluster.Start(cfg)
+
+	// As with `kubectl exec`, while the member runs and reports the problem.
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.AdvertisePeer,
+		Bump:        1000,
+	})
+	nodetest.NoError(t, err)
+
+	cluster.Stop("a")
+	cluster.Start(cfg)
+	cluster.AwaitReady("a")
+	if s := cluster.Status("a"); s.MemberID != id.Member.String() || s.ClusterID != id.Cluster.String() {
+		t.Errorf("the copy is member %s of cluster %s, want %+v", s.MemberID, s.ClusterID, id)
+	}
+}
+
+// TestMemberMovesWithItsData: a data directory may be copied to another machine after `member update` has set the new
+// address. This is how members are moved, as with etcd.
+func TestMemberMovesWithItsData(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	moved := cluster.Follower()
+	newAddress := nodetest.FreeAddress(t)
+	_, err := pb.NewClusterClient(cluster.Dial(moved)).MemberUpdate(t.Context(), &pb.MemberUpdateRequest{
+		ID:       uint64(cluster.Member(moved).Identity.Member),
+		PeerURLs: []string{"http://" + newAddress},
+	})
+	nodetest.NoError(t, err)
+
+	nodetest.Eventually(t, "the new address in the member's own membership", func() error {
+		x, _ := cluster.Member(moved).Runner.Status().Membership.Find(cluster.Member(moved).Identity.Member)
+		if x.PeerAddress != newAddress {
+			return fmt.Errorf("the address is %s", x.PeerAddress)
+		}
+		return nil
+	})
+
+	cluster.Stop(moved)
+	cfg := cluster.Config(moved)
+	cfg.DataDir = nodetest.CopyDir(t, cfg.DataDir)
+	cfg.ListenPeer = newAddress
+	cluster.Start(cfg)
+	cluster.AwaitReady(moved)
+	cluster.CheckWrites("moved")
+}

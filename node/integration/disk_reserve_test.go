@@ -1,0 +1,344 @@
+//go:build root
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/wait"
+)
+
+// tenantCluster is a cluster with authentication on small volumes. The user u is the tenant.
+type tenantCluster struct {
+	*nodetest.AuthCluster
+	t       *testing.T
+	names   []string
+	volumes map[string]nodetest.Volume
+}
+
+// startTenantCluster starts one member for each size of a volume, in MiB. The first one leads.
+// Below 64 MiB, segments and memtables no longer shrink with the volume.
+func startTenantCluster(t *testing.T, sizes ...int) *tenantCluster {
+	nodetest.SkipUnderRace(t)
+
+	c := &tenantCluster{t: t, volumes: map[string]nodetest.Volume{}}
+	for i, mib := range sizes {
+		name := fmt.Sprint("m", i)
+		c.names = append(c.names, name)
+		c.volumes[name] = nodetest.MountVolume(t, mib)
+	}
+
+	c.AuthCluster = nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.DataDir = filepath.Join(c.volumes[cfg.Name].Dir, "data")
+	}, c.names...)
+	return c
+}
+
+// fill sends numbered requests of the tenant until they fail with NOSPACE, and a compaction of the logs does not
+// end that. The members free space several times on the way, so each request has a deadline of its own.
+func (c *tenantCluster) fill(send func(ctx context.Context, i int) error) {
+	c.t.Helper()
+	full := false
+	for i := 0; !full; i++ {
+		nodetest.Eventually(c.t, "free space or a full disk", func() error {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(c.User), nodetest.Timeout)
+			defer cancel()
+
+			// A compaction of the store may take the last space for a moment. m0 then hands over to a member with a
+			// larger disk, which would accept writes until m0 falls behind.
+			if m0 := c.Member("m0"); !m0.Runner.Status().Leads() {
+				err := c.Member(c.Leader()).Membership.MoveLeader(ctx, m0.Identity.Member)
+				return errors.Join(errors.New("m0 does not lead"), err)
+			}
+
+			err := send(ctx, i)
+			if err == nil {
+				return nil
+			}
+			if !isNoSpace(err) {
+				c.t.Fatalf("request %d: %v", i, err)
+			}
+
+			err = c.staysFull()
+			full = err == nil
+			return err
+		})
+	}
+
+	c.User, c.Root = c.Login("u"), c.Login("root") // with new deadlines
+}
+
+// staysFull returns an error unless the cluster stays low on space, because the leader m0 does or all others do. Equal
+// volumes do not fill up in step: each store flushes and compacts at its own times.
+func (c *tenantCluster) staysFull() error {
+	leader := c.memberStaysFull("m0")
+	if leader == nil || len(c.names) == 1 {
+		return leader
+	}
+
+	for _, name := range c.names[1:] {
+		if err := c.memberStaysFull(name); err != nil {
+			return errors.Join(leader, err)
+		}
+	}
+	return nil
+}
+
+// memberStaysFull returns an error if a member has free space, or can still free some by itself.
+func (c *tenantCluster) memberStaysFull(name string) error {
+	disk := c.Member(name).Disk
+	segments := disk.Log.Stats().Segments
+	dir := c.volumes[name].Dir
+	free, size, err := vfs.OS().Free(dir)
+	unreleased := size - free - fileBytes(dir)
+	if err != nil || free > disk.Space.LowBound()*5/4 || segments > 10 || unreleased > 1<<20 {
+		return fmt.Errorf("%s: %d bytes are free, and the log has %d segments: %v", name, free, segments, err)
+	}
+	return nil
+}
+
+// fillWithValues fills the disks with large values. Three of four are under a/, and the others in between under b/.
+func (c *tenantCluster) fillWithValues() {
+	kv, value := c.KV("m0"), nodetest.Incompressible(64<<10)
+	c.fill(func(ctx context.Context, i int) error {
+		key := fmt.Appendf(nil, "%c/%d", "aaab"[i%4], i)
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: key, Value: value})
+		return err
+	})
+}
+
+// flood sends commands of the tenant that free nothing, in parallel through all members: about a volume in all.
+func (c *tenantCluster) flood() {
+	long := func(n int) string { return "a" + strings.Repeat("x", n) }
+	deletion := []*pb.RequestOp{nodetest.OpDelete("absent", "")}
+	comparing := func(bytes int) *pb.TxnRequest {
+		value := &pb.Compare_Value{Value: make([]byte, bytes)}
+		compare := &pb.Compare{Key: []byte("a"), Target: pb.Compare_VALUE, TargetUnion: value}
+		return &pb.TxnRequest{Compare: []*pb.Compare{compare}, Success: deletion}
+	}
+
+	requests := []*pb.TxnRequest{
+		{Success: []*pb.RequestOp{nodetest.OpDelete(long(1400<<10), "")}},
+		{Success: []*pb.RequestOp{nodetest.OpDelete("ax", long(8000))}},
+		comparing(1400 << 10),
+		comparing(200 << 10),
+		comparing(20 << 10),
+	}
+
+	var clients sync.WaitGroup
+	for _, name := range c.names {
+		kv := c.KV(name)
+		for _, r := range requests {
+			clients.Go(func() {
+				for range 12 {
+					_, _ = kv.Txn(c.User, r) // it may be refused
+				}
+			})
+		}
+	}
+	clients.Wait()
+}
+
+// compact compacts all history as root.
+func (c *tenantCluster) compact(kv pb.KVClient) {
+	c.t.Helper()
+	r, err := kv.Range(c.Root, &pb.RangeRequest{Key: []byte("a")})
+	nodetest.NoError(c.t, err)
+	_, err = kv.Compact(c.Root, &pb.CompactionRequest{Revision: r.Header.Revision, Physical: true})
+	nodetest.NoError(c.t, err)
+}
+
+// awaitFree waits until that part of the volume of m0 is free.
+func (c *tenantCluster) awaitFree(part float64) {
+	c.t.Helper()
+	nodetest.Eventually(c.t, "free space", func() error {
+		free, size, err := vfs.OS().Free(c.volumes["m0"].Dir)
+		if err != nil || float64(free) < part*float64(size) {
+			store := c.Member("m0").Disk.Store.Size()
+			return fmt.Errorf("%d of %d bytes are free, the store has %d: %v", free, size, store, err)
+		}
+		return nil
+	})
+}
+
+// checkAcceptsPuts checks that root can write a quarter of a volume.
+func (c *tenantCluster) checkAcceptsPuts(kv pb.KVClient) {
+	c.t.Helper()
+	for i := range 250 {
+		put := &pb.PutRequest{Key: fmt.Append(nil, "again", i), Value: nodetest.Incompressible(64 << 10)}
+		nodetest.Eventually(c.t, "a put after the compaction", func() error {
+			_, err := kv.Put(c.Root, put)
+			return err
+		})
+	}
+}
+
+// checkServesData checks that a member serves a linearizable read and a snapshot.
+func (c *tenantCluster) checkServesData(name string) {
+	c.t.Helper()
+	c.AwaitReady(name)
+	r, err := c.KV(name).Range(c.Root, &pb.RangeRequest{Key: []byte("b/3")})
+	if err != nil || len(r.Kvs) != 1 {
+		c.t.Fatalf("read at %s: %d keys, %v", name, len(r.GetKvs()), err)
+	}
+
+	stream, err := pb.NewMaintenanceClient(c.Dial(name)).Snapshot(c.Root, &pb.SnapshotRequest{})
+	for err == nil {
+		_, err = stream.Recv()
+	}
+	if !errors.Is(err, io.EOF) {
+		c.t.Fatalf("snapshot of %s: %v", name, err)
+	}
+}
+
+func deleteRange(ctx context.Context, kv pb.KVClient, key, end string) (int64, error) {
+	r, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(key), RangeEnd: []byte(end)})
+	return r.GetDeleted(), err
+}
+
+// TestTenantCannotUseUpReserve: after NOSPACE a tenant floods the log. It can still delete its keys afterwards, the
+// members start again, and root's deletion and compaction free the space.
+func TestTenantCannotUseUpReserve(t *testing.T) {
+	t.Parallel()
+	for name, sizes := range map[string][]int{
+		"equal disks":       {64, 64, 64},
+		"the leader's disk": {64, 512, 512},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := startTenantCluster(t, sizes...)
+			c.fillWithValues()
+			c.flood()
+			c.User = c.Login("u") // with a new deadline
+
+			nodetest.Eventually(t, "a deletion of the tenant", func() error {
+				_, err := deleteRange(c.User, c.KV("m2"), "a/0", "")
+				return err
+			})
+
+			c.Crash("m0")
+			c.Restart("m0")
+			c.AwaitReady("m0")
+			c.Auth = pb.NewAuthClient(c.Dial("m0"))
+			c.Root = c.Login("root")
+			c.checkServesData("m0")
+
+			kv := c.KV("m0")
+			if n, err := deleteRange(c.Root, kv, "a/", "a0"); err != nil || n < 100 {
+				t.Fatalf("root deletes %d keys: %v", n, err)
+			}
+			c.compact(kv)
+			c.checkAcceptsPuts(kv)
+		})
+	}
+}
+
+// TestRootRepairsFullDisk: another program takes all space that was left. The member starts again and serves its data,
+// and with a little space root can delete, revoke and compact while the tenant cannot write to the log.
+func TestRootRepairsFullDisk(t *testing.T) {
+	t.Parallel()
+	c := startTenantCluster(t, 64)
+	_, err := pb.NewLeaseClient(c.Dial("m0")).LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 1, TTL: 1000})
+	nodetest.NoError(t, err)
+
+	c.fillWithValues()
+	c.Crash("m0")
+	fillDisk(t, filepath.Join(c.volumes["m0"].Dir, "filler"))
+	c.Restart("m0")
+	c.checkServesData("m0")
+
+	kv := c.KV("m0")
+	_, err = deleteRange(c.User, kv, "a/0", "")
+	stillOut := c.Member("m0").Disk.Space.State().Out // cutting the log after the start may free enough for tenants
+	if stillOut && !isNoSpace(err) {
+		t.Errorf("a deletion of the tenant: %v", err)
+	}
+
+	c.volumes["m0"].Resize(66)
+	_, err = pb.NewLeaseClient(c.Dial("m0")).LeaseRevoke(c.Root, &pb.LeaseRevokeRequest{ID: 1})
+	nodetest.NoError(t, err)
+	_, err = deleteRange(c.Root, kv, "a/", "a0")
+	nodetest.NoError(t, err)
+	c.compact(kv) // at the revision of the deletion, and no write follows
+	c.awaitFree(0.45)
+}
+
+// TestSlowReaderDoesNotKeepDiskFull: the tenant streams its keys, and reads just fast enough not to count as stalled.
+// Root's deletion and compaction free the space nevertheless.
+func TestSlowReaderDoesNotKeepDiskFull(t *testing.T) {
+	t.Parallel()
+	c := startTenantCluster(t, 64)
+	c.fillWithValues()
+
+	ctx, cancel := context.WithCancel(context.WithoutCancel(c.User))
+	defer cancel()
+	all := &pb.RangeRequest{Key: []byte("a/"), RangeEnd: []byte("a0")}
+	stream, err := pb.NewKVClient(c.Dial("m0")).RangeStream(ctx, all)
+	nodetest.NoError(t, err)
+	_, err = stream.Recv()
+	nodetest.NoError(t, err)
+
+	go func() {
+		for wait.Sleep(ctx, time.Second) == nil {
+			_, _ = stream.Recv() // it fails once the member has disconnected
+		}
+	}()
+
+	kv := c.KV("m0")
+	_, err = deleteRange(c.Root, kv, "a/", "a0")
+	nodetest.NoError(t, err)
+	c.compact(kv)
+	c.checkAcceptsPuts(kv)
+}
+
+// TestDeletionLargerThanFreeSpace: the keys are long and the values empty, so their deletion writes more than the
+// reserve holds. It is refused with the remedy, for a range and for a lease, and the remedy works.
+func TestDeletionLargerThanFreeSpace(t *testing.T) {
+	t.Parallel()
+	c := startTenantCluster(t, 64)
+	kv, leases := c.KV("m0"), pb.NewLeaseClient(c.Dial("m0"))
+	_, err := leases.LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 1, TTL: 1000})
+	nodetest.NoError(t, err)
+
+	const keysPerTxn = 100
+	key := func(i int) string { return fmt.Sprintf("a/%06d/%s", i, strings.Repeat("x", 1000)) }
+	txns := 0
+	c.fill(func(ctx context.Context, i int) error {
+		txns = i
+		_, err := kv.Txn(ctx, &pb.TxnRequest{Success: nodetest.Ops(keysPerTxn, func(j int) *pb.RequestOp {
+			op := nodetest.OpPut(key(i*keysPerTxn+j), "")
+			op.GetRequestPut().Lease = 1
+			return op
+		})})
+		return err
+	})
+
+	_, rangeErr := deleteRange(c.User, kv, "a/", "a0")
+	_, leaseErr := leases.LeaseRevoke(c.User, &pb.LeaseRevokeRequest{ID: 1})
+	for _, err := range []error{rangeErr, leaseErr} {
+		if err == nil || !strings.Contains(err.Error(), "delete a smaller range and compact") {
+			t.Fatalf("a deletion of %d keys: %v", txns*keysPerTxn, err)
+		}
+	}
+
+	for i := range txns / 4 {
+		nodetest.Eventually(t, "a smaller deletion", func() error {
+			_, err := deleteRange(c.Root, kv, "a/", key((i+1)*keysPerTxn))
+			return err
+		})
+		c.compact(kv)
+	}
+	c.awaitFree(0.125)
+}

@@ -1,0 +1,224 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/nodetest"
+)
+
+func clientEndpoint(cluster *nodetest.Cluster, name string) string {
+	return "http://" + cluster.Member(name).ClientAddress()
+}
+
+func dialEtcdClient(t *testing.T, config etcdclient.Config, endpoints ...string) *clientv3.Client {
+	t.Helper()
+	client, err := config.Dial(endpoints...)
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Errorf("the error is %v, want %q", err, text)
+	}
+}
+
+// TestEtcdClientListsMembers: each result belongs to its endpoint, and one that does not answer does not hide the
+// others.
+func TestEtcdClientListsMembers(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	down := "http://" + nodetest.FreeAddress(t)
+	config := etcdclient.Config{Endpoints: []string{down, clientEndpoint(cluster, "a"), clientEndpoint(cluster, "b")}}
+
+	var members []etcdclient.Member
+	var leader string
+	nodetest.Eventually(t, "the same member leads before and after the requests", func() (err error) {
+		leader = clientEndpoint(cluster, cluster.Leader())
+		members, err = config.Members(t.Context())
+		nodetest.NoError(t, err)
+		if now := clientEndpoint(cluster, cluster.Leader()); now != leader {
+			return fmt.Errorf("%s has taken over from %s", now, leader)
+		}
+		return nil
+	})
+
+	if len(members) != len(config.Endpoints) {
+		t.Fatalf("members: %+v", members)
+	}
+	for i, m := range members {
+		if m.Endpoint != config.Endpoints[i] {
+			t.Errorf("result %d comes from %s", i, m.Endpoint)
+		}
+		if failed := m.Err != nil; failed != (m.Endpoint == down) {
+			t.Errorf("%s: %v", m.Endpoint, m.Err)
+		}
+		if m.Leads() != (m.Endpoint == leader) {
+			t.Errorf("%s leads: %v, but the leader is %s", m.Endpoint, m.Leads(), leader)
+		}
+	}
+}
+
+// TestEtcdClientWithoutAnswer: the error has the real reason for each endpoint, not a timeout.
+func TestEtcdClientWithoutAnswer(t *testing.T) {
+	t.Parallel()
+	endpoints := []string{"http://" + nodetest.FreeAddress(t), "http://" + nodetest.FreeAddress(t)}
+
+	_, err := etcdclient.Config{Endpoints: endpoints}.Members(t.Context())
+	wantError(t, err, "connection refused")
+	for _, endpoint := range endpoints {
+		wantError(t, err, endpoint+": ")
+	}
+}
+
+func TestEtcdClientRefusesInvalidConfig(t *testing.T) {
+	t.Parallel()
+	_, err := etcdclient.Config{}.Dial()
+	wantError(t, err, "no endpoints")
+
+	authority := nodetest.NewAuthority(t, "clients")
+	cert, key := authority.Sign(nodetest.ClientLeaf())
+	_, otherKey := authority.Sign(nodetest.ClientLeaf())
+	for _, test := range []struct {
+		config etcdclient.Config
+		want   string
+	}{
+		{etcdclient.Config{CA: []byte("/path/to/ca.crt")}, "the CA contains no PEM certificate"},
+		{etcdclient.Config{Cert: cert}, "certificate and its key cannot be used"},
+		{etcdclient.Config{Key: key}, "certificate and its key cannot be used"},
+		{etcdclient.Config{Cert: cert, Key: otherKey}, "certificate and its key cannot be used"},
+	} {
+		_, err := test.config.Dial("https://localhost:1")
+		wantError(t, err, test.want)
+	}
+}
+
+// TestEtcdClientWithMutualTLS: the client verifies the member, and presents its certificate.
+func TestEtcdClientWithMutualTLS(t *testing.T) {
+	t.Parallel()
+	authority := nodetest.NewAuthority(t, "clients")
+	cert, key := authority.SignLoopback("both")
+	cluster := nodetest.NewCluster(t)
+	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, authority), authority.Client(authority))
+
+	config := etcdclient.Config{
+		Endpoints: []string{"https://" + cluster.Member("a").ClientAddress()},
+		CA:        authority.Cert,
+		Cert:      cert,
+		Key:       key,
+	}
+	nodetest.Expect(t, nil)(config.Members(t.Context()))
+
+	config.CA = nodetest.NewAuthority(t, "other").Cert
+	_, err := config.Members(t.Context())
+	wantError(t, err, "unknown authority")
+}
+
+// TestSnapshotAsRoot: only root gets a snapshot. It arrives in several messages, and has the announced size.
+func TestSnapshotAsRoot(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	at := clientEndpoint(cluster.Cluster, "a")
+
+	_, err := etcdclient.Config{User: "root", Password: "wrong"}.Dial(at)
+	wantError(t, err, "authentication failed")
+	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, at)
+	_, err = etcdclient.OpenSnapshot(t.Context(), user)
+	wantError(t, err, "permission denied")
+
+	root := dialEtcdClient(t, etcdclient.Config{User: "root", Password: nodetest.Password}, at)
+	for _, key := range []string{"a", "b", "c"} {
+		nodetest.Expect(t, nil)(root.Put(t.Context(), key, strings.Repeat(key, 1<<20)))
+	}
+	snapshot, err := etcdclient.OpenSnapshot(t.Context(), root)
+	nodetest.NoError(t, err)
+	content, err := io.ReadAll(snapshot)
+	nodetest.NoError(t, err)
+	if int64(len(content)) != snapshot.Bytes() {
+		t.Errorf("%d bytes have arrived, and %d were announced", len(content), snapshot.Bytes())
+	}
+
+	path := filepath.Join(t.TempDir(), "snapshot")
+	nodetest.NoError(t, os.WriteFile(path, content, 0o600))
+	file, err := etcdfile.Open(t.Context(), path, t.TempDir())
+	nodetest.NoError(t, err)
+	defer file.Close()
+	if file.Keys != 3 {
+		t.Errorf("the snapshot has %d keys", file.Keys)
+	}
+}
+
+// scriptedSnapshot is a server that answers a request for a snapshot with the messages, and then ends with err.
+type scriptedSnapshot struct {
+	pb.UnimplementedMaintenanceServer
+	messages []*pb.SnapshotResponse
+	err      error
+}
+
+func (s *scriptedSnapshot) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
+	for _, m := range s.messages {
+		if err := stream.Send(m); err != nil {
+			return err
+		}
+	}
+	return s.err
+}
+
+// read starts the server, and reads its snapshot.
+func (s *scriptedSnapshot) read(t *testing.T) ([]byte, error) {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	nodetest.NoError(t, err)
+	server := grpc.NewServer()
+	pb.RegisterMaintenanceServer(server, s)
+	go func() { _ = server.Serve(listener) }() // ends with Stop
+	defer server.Stop()
+
+	client := dialEtcdClient(t, etcdclient.Config{}, "http://"+listener.Addr().String())
+	snapshot, err := etcdclient.OpenSnapshot(t.Context(), client)
+	nodetest.NoError(t, err)
+	return io.ReadAll(snapshot)
+}
+
+// TestIncompleteSnapshot: a stream that ends early is an error, even if gRPC reports success.
+func TestIncompleteSnapshot(t *testing.T) {
+	t.Parallel()
+	checksum := bytes.Repeat([]byte("s"), 32)
+	messages := []*pb.SnapshotResponse{
+		{Blob: []byte("abc"), RemainingBytes: 2},
+		{RemainingBytes: 2},
+		{Blob: []byte("de")},
+		{Blob: checksum},
+	}
+
+	content, err := (&scriptedSnapshot{messages: messages}).read(t)
+	if err != nil || string(content) != "abcde"+string(checksum) {
+		t.Errorf("the complete snapshot is %q: %v", content, err)
+	}
+
+	for want, server := range map[string]*scriptedSnapshot{
+		"ended 34 bytes early": {messages: messages[:1]},
+		"ended 32 bytes early": {messages: messages[:3]},
+		"the member stops":     {messages: messages, err: status.Error(codes.Unavailable, "the member stops")},
+	} {
+		_, err := server.read(t)
+		wantError(t, err, want)
+	}
+}

@@ -1,0 +1,81 @@
+//go:build root
+
+package integration
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/nodetest"
+)
+
+func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}
+	identity := filepath.Join(cfg.DataDir, "identity")
+	before := nodetest.DescribeDir(t, cfg.DataDir)
+
+	nodetest.NoError(t, os.Chown(identity, 65532, 65532))
+	_, err := newcluster.FromSurvivor(survivor)
+	if !strings.Contains(fmt.Sprint(err), "sudo -u '#65532'") || nodetest.DescribeDir(t, cfg.DataDir) != before {
+		t.Fatalf("the error is %v, or the directory has changed", err)
+	}
+
+	// The member runs as root now, and its store is from an earlier user.
+	nodetest.NoError(t, os.Chown(identity, 0, 0))
+	nodetest.NoError(t, os.Chown(filepath.Join(cfg.DataDir, "store"), 65532, 65532))
+	_, err = newcluster.FromSurvivor(survivor)
+	nodetest.NoError(t, err)
+}
+
+// TestDataOfAnEarlierUser: runAsUser and fsGroup have changed, and the kubelet has given the new group access to the
+// files, which keep their owner. The member starts, and new-cluster works. The test changes the user of the whole
+// process, so it must not run in parallel.
+func TestDataOfAnEarlierUser(t *testing.T) {
+	const (
+		earlierUser = 1000
+		user        = 1001
+		group       = 2000
+	)
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+
+	err := filepath.WalkDir(filepath.Dir(cluster.Dir()), func(path string, entry fs.DirEntry, err error) error {
+		nodetest.NoError(t, err)
+		mode := fs.FileMode(0o660)
+		if entry.IsDir() {
+			mode = fs.ModeSetgid | 0o770
+		}
+		nodetest.NoError(t, os.Chown(path, earlierUser, group))
+		return os.Chmod(path, mode)
+	})
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Mkdir(filepath.Join(cfg.DataDir, "lost+found"), 0o700))
+
+	t.Cleanup(func() {
+		nodetest.NoError(t, syscall.Seteuid(0))
+		nodetest.NoError(t, syscall.Setegid(0))
+	})
+	nodetest.NoError(t, syscall.Setegid(group))
+	nodetest.NoError(t, syscall.Seteuid(user))
+
+	cluster.Restart("a")
+	nodetest.Put(t, cluster.KV("a"), "later", "v")
+	cluster.Stop("a")
+
+	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
+	nodetest.NoError(t, err)
+	cluster.Restart("a")
+	cluster.AwaitKeyCount("a", 2)
+}

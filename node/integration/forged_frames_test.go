@@ -1,0 +1,312 @@
+package integration
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/membership"
+	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/snapshot"
+	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/store/command"
+)
+
+// forger writes the peer protocol, as the documentation of package transport specifies it, in the name of a member.
+type forger struct {
+	t  *testing.T
+	as transport.Identity
+	to *nodetest.Member
+}
+
+func withChecksum(b []byte) []byte {
+	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)))
+}
+
+func appendIntegers(b []byte, all ...uint64) []byte {
+	for _, v := range all {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	return b
+}
+
+// handshake returns a hello, and a last-seen message that has seen this boot of the receiver.
+func (f forger) handshake(kind byte, seenBoot uint64) []byte {
+	hello := appendIntegers(append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff),
+		uint64(f.as.Cluster), uint64(f.as.Member), uint64(f.to.Identity.Member), uint64(f.as.Boot))
+	return append(withChecksum(append(hello, 0, 0, 0, 0)),
+		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
+}
+
+// forgedFrame has the fields of a frame.
+type forgedFrame struct {
+	kind                 byte
+	term, a, b, c, flags uint64
+	raw, payload         []byte
+	refs                 []uint64
+}
+
+// frame returns a handshake and one frame.
+func (f forger) frame(x forgedFrame) []byte {
+	body := []byte{0x9a}
+	integers := func(all ...uint64) {
+		for _, v := range all {
+			body = binary.BigEndian.AppendUint64(append(body, 0xcf), v)
+		}
+	}
+
+	integers(x.term, uint64(f.as.Boot), 0, x.a, x.b, x.c, x.flags)
+	body = slices.Concat(body, []byte{0xc4, byte(len(x.raw))}, x.raw, []byte{0x90 | byte(len(x.refs))})
+	integers(x.refs...)
+	body = slices.Concat(body, []byte{0x91, 0xc4, byte(len(x.payload))}, x.payload)
+	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), x.kind, 0, 0, 0)
+	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
+}
+
+// send sends data on a new connection, and returns the answer once the member has closed the connection. Unless the
+// data is impossible, send ends its own side first.
+func (f forger) send(what string, data []byte, impossible bool) string {
+	f.t.Helper()
+	c, err := net.Dial("tcp", f.to.Config.AdvertisePeer)
+	nodetest.NoError(f.t, err)
+	defer c.Close()
+
+	nodetest.NoError(f.t, c.SetDeadline(time.Now().Add(nodetest.Timeout)))
+
+	_, _ = c.Write(data) // the member may close the connection at any time
+	if !impossible {
+		_ = c.(*net.TCPConn).CloseWrite()
+	}
+
+	answer, err := io.ReadAll(c)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		f.t.Fatalf("%s: the connection stays open", what)
+	}
+	return string(answer)
+}
+
+func encodedEntry(index, term uint64, kind raft.EntryKind, payload []byte) []byte {
+	e := raft.Entry{Index: raft.Index(index), Term: raft.Term(term), Kind: kind, Payload: payload}
+	e.Seal()
+	return e.AppendTo(nil)
+}
+
+// sendImpossible sends input after which the member must close the connection.
+func (f forger) sendImpossible() {
+	s := f.to.Runner.Status()
+	term := uint64(s.Term)
+	last := uint64(s.Last)
+	garbage := []byte("garbage")
+	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
+
+	frames := map[string]forgedFrame{
+		"an appended command that does not decode": {
+			kind: 3,
+			term: term,
+			a:    last,
+			b:    term,
+			c:    last + 1,
+			raw:  encodedEntry(last+1, term, raft.EntryCommand, garbage),
+		},
+		"a membership without voters": {
+			kind: 3,
+			term: term,
+			a:    last,
+			b:    term,
+			raw:  encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil)),
+		},
+		"a forwarded command that does not decode": {
+			kind:    8,
+			term:    term,
+			refs:    []uint64{1},
+			raw:     []byte{0},
+			payload: garbage,
+		},
+		"a forwarded command of a later boot": {
+			kind:    8,
+			term:    term,
+			refs:    []uint64{1},
+			raw:     []byte{0},
+			payload: future.AppendTo(nil),
+		},
+		"a refusal for an unknown reason":  {kind: 9, term: term, a: 200, refs: []uint64{1}},
+		"a refusal of a membership change": {kind: 9, term: term, a: 1, refs: []uint64{1 << 63}},
+		"a repaired command that does not decode": {
+			kind: 14,
+			term: term,
+			raw:  encodedEntry(last, term, raft.EntryCommand, garbage),
+		},
+	}
+
+	for kind := byte(1); kind <= 15; kind++ {
+		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, a: 1, b: 1}
+	}
+
+	for what, x := range frames {
+		f.send(what, f.frame(x), true)
+	}
+
+	f.send("no frame", append(f.handshake(1, 0), bytes.Repeat(garbage, 9)...), true)
+	f.send("no snapshot", append(f.handshake(2, 0), bytes.Repeat(garbage, 9)...), true)
+	f.send("no question", append(f.handshake(5, 0), bytes.Repeat(garbage, 9)...), true)
+	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
+	f.sendSnapshotOfAnotherMembership()
+	f.as.Boot = math.MaxUint64
+	f.send("a far boot", f.frame(forgedFrame{kind: 6}), true)
+}
+
+func (f forger) sendSnapshotOfAnotherMembership() {
+	view := f.to.Disk.Store.View()
+	defer view.Close()
+
+	start, err := replica.LogStartOf(view.Applied())
+	nodetest.NoError(f.t, err)
+
+	start.Membership.Members = start.Membership.Members[:1]
+	data := bytes.NewBuffer(f.handshake(2, 0))
+	w, err := snapshot.NewWriter(data, snapshot.Meta{ID: 1, Cluster: f.as.Cluster, LogStart: start},
+		snapshot.HeldChunks{})
+	nodetest.NoError(f.t, errors.Join(err, view.Export(w.Chunk), w.Close()))
+	if answer := f.send("a snapshot", data.Bytes(), true); !strings.Contains(answer, "another membership") {
+		f.t.Errorf("answer to a snapshot whose header contradicts its state: %q", answer)
+	}
+}
+
+// TestForgedFrames: a program without any secret sends frames of every kind to members without TLS, in the names of the
+// other members. No member stops or records anything that outlasts a restart, and the cluster serves afterwards.
+func TestForgedFrames(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	names := []string{"a", "b", "c"}
+	var logged sync.Map
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cfg.Log = funcr.New(func(_, line string) { logged.Store(line, true) }, funcr.Options{})
+	}, names...)
+
+	nodetest.PutMany(t, cluster.KV("a"), 20)
+	cluster.AwaitEqual()
+
+	as := func(from, to string) forger {
+		return forger{t, cluster.Member(from).PeerIdentity(), cluster.Member(to)}
+	}
+
+	for i, name := range names {
+		f := as(names[(i+1)%3], name)
+		f.sendImpossible()
+		for kind := byte(1); kind <= 16; kind++ {
+			f.send("large values", f.frame(forgedFrame{
+				kind: kind,
+				term: uint64(f.to.Runner.Status().Term),
+				a:    1 << 40,
+				b:    1 << 40,
+				c:    1 << 40,
+			}), false)
+		}
+	}
+
+	for want, x := range map[string]forgedFrame{
+		`"report"="removed"`:  {kind: 12, a: math.MaxUint64},
+		`"report"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
+		`"report"="diverged"`: {kind: 5, flags: 4, refs: []uint64{20, 1}},
+	} {
+		nodetest.Eventually(t, "the refutation of "+want, func() error {
+			for line := range logged.Range {
+				if line := line.(string); strings.Contains(line, "refutes") && strings.Contains(line, want) {
+					return nil
+				}
+			}
+			f := as(cluster.Leader(), cluster.Follower())
+			x.term = uint64(f.to.Runner.Status().Term)
+			f.send(want, f.frame(x), false)
+			return errors.New("not logged")
+		})
+	}
+
+	cluster.AwaitReady(names...)
+	for _, name := range names {
+		m := cluster.Member(name)
+		_, err := os.Stat(filepath.Join(m.Config.DataDir, "store-damaged"))
+		if err == nil || len(m.Failed()) > 0 || m.Runner.Status().Term > 1000 {
+			t.Fatalf("%s: store marked %v, %d failures, term %d",
+				name, err == nil, len(m.Failed()), m.Runner.Status().Term)
+		}
+
+		cluster.Stop(name)
+		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later boot
+			f := forger{t, m.PeerIdentity(), other}
+			f.as.Boot += raft.Boot(30 * time.Minute.Milliseconds())
+			f.send("a later boot", f.frame(forgedFrame{kind: 4, term: 1}), false)
+		}
+
+		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
+			t.Fatalf("%s has a new ID", name)
+		}
+
+		cluster.AwaitReady(name)
+	}
+
+	cluster.CheckWrites("afterwards")
+}
+
+// TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a
+// dialer. It joins once it is added, and gives up its ID once it is removed.
+func TestJoinAndRemovalNeedAQuorum(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	cfg := cluster.NewConfig("c")
+	cfg.InitialCluster = membership.InitialCluster{
+		{Name: "a", Address: cluster.Config("a").ListenPeer},
+		{Name: "c", Address: cfg.ListenPeer},
+	}
+
+	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Start(cfg)}
+	f.send("a cluster that has not added it", f.handshake(1, 0), true)
+	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
+	f.as.Cluster++
+	f.send("another cluster", f.handshake(1, 0), true)
+	if s := cluster.Status("c"); s.State != admin.StateUnjoined {
+		t.Fatalf("the new member is %s", s.State)
+	}
+
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "c")
+	cluster.AwaitReady("c")
+	for _, choose := range []func() string{cluster.Follower, cluster.Leader} {
+		name := choose()
+		id := cluster.Member(name).Identity.Member
+
+		nodetest.Eventually(t, "the removal of "+name, func() error {
+			if cluster.Status(name).State == admin.StateRemoved {
+				return nil
+			}
+			_, err := cluster.Member(cluster.Leader()).Membership.Change(t.Context(),
+				raft.Change{Remove: []raft.MemberID{id}})
+			return errors.Join(errors.New("not reported"), err)
+		})
+
+		cluster.Stop(name)
+		if cluster.Restart(name).Identity.Member == id {
+			t.Errorf("%s keeps its ID", name)
+		}
+
+		cluster.Stop(name)
+	}
+}

@@ -1,0 +1,267 @@
+package integration
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gorilla/websocket"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// watchLine is one response of a watch over JSON.
+type watchLine struct {
+	Result struct {
+		Created bool
+		Events  []struct{ Kv struct{ Key, Value []byte } }
+	}
+}
+
+// TestJSONStreams: watches and keep-alives work over JSON. A watch delivers each event at once, and ends when the
+// member stops.
+func TestJSONStreams(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	url := "http://" + cluster.Member("a").ClientAddress()
+
+	r, err := http.NewRequestWithContext(nodetest.Context(t), http.MethodPost, url+"/v3/watch",
+		strings.NewReader(`{"create_request":{"key":"aw=="}}`))
+	nodetest.NoError(t, err)
+	resp, err := http.DefaultClient.Do(r)
+	nodetest.NoError(t, err)
+	defer resp.Body.Close()
+
+	lines := bufio.NewScanner(resp.Body)
+	next := func() (line watchLine) {
+		t.Helper()
+		if !lines.Scan() {
+			t.Fatalf("the watch has ended: %v", lines.Err())
+		}
+		nodetest.NoError(t, json.Unmarshal(lines.Bytes(), &line))
+		return line
+	}
+
+	if !next().Result.Created {
+		t.Error("the first response does not say that the watch was created")
+	}
+
+	for _, value := range []string{"1", "2"} {
+		nodetest.Put(t, client, "k", value)
+		if e := next().Result.Events; len(e) != 1 || string(e[0].Kv.Value) != value {
+			t.Errorf("put %s: %v", value, e)
+		}
+	}
+
+	if p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/grant", `{"TTL":60,"ID":7}`); p.Code != 200 {
+		t.Errorf("grant: %d %s", p.Code, p.Text)
+	}
+
+	p := nodetest.Fetch(t, http.DefaultClient, url+"/v3/lease/keepalive", `{"ID":7}`)
+	if p.Code != 200 || !strings.Contains(p.Text, `"TTL":"60"`) {
+		t.Errorf("keep-alive: %d %s", p.Code, p.Text)
+	}
+
+	began := time.Now()
+	cluster.Stop("a")
+	for lines.Scan() {
+	}
+
+	if took := time.Since(began); took > nodetest.Timeout/2 {
+		t.Errorf("the member's stop took %v", took)
+	}
+}
+
+// TestWebPages: requests from web pages of other sites are rejected, also if the host name of such a page resolves to
+// the member (DNS rebinding). Requests of other programs are accepted under any host name.
+func TestWebPages(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.AdvertiseClient = []string{"http://store.example:2379"}
+		cfg.LookupHost = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
+	}, "a")
+	url := "http://" + cluster.Member("a").ClientAddress() + "/v3/kv/range"
+	for _, x := range []struct {
+		what   string
+		code   int
+		header []string
+	}{
+		{"a program", 200, nil},
+		{"a program that uses another host name", 200, []string{"Host", "etcd.internal"}},
+		{"a page of another site", 403, []string{"Origin", "http://evil.example"}},
+		{"a page of another site, with the header of newer browsers", 403, []string{"Sec-Fetch-Site", "cross-site"}},
+		{
+			"a page whose name resolves to the member",
+			421,
+			[]string{"Host", "evil.example:2379", "Origin", "http://evil.example:2379"},
+		},
+		{
+			"a page under an advertised name",
+			200,
+			[]string{"Host", "store.example:2379", "Origin", "http://store.example:2379"},
+		},
+		{"a page under an address", 200, []string{"Host", "[::1]:2379", "Origin", "http://[::1]:2379"}},
+	} {
+		if p := nodetest.Fetch(t, http.DefaultClient, url, `{"key":"YQ=="}`, x.header...); p.Code != x.code {
+			t.Errorf("%s: %d %s", x.what, p.Code, p.Text)
+		}
+	}
+}
+
+// TestGatewayCaller: the caller is the user of the token or else of the certificate, whatever else the request says.
+func TestGatewayCaller(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	login, err := cluster.Auth.Authenticate(cluster.User, &pb.AuthenticateRequest{
+		Name:     "u",
+		Password: nodetest.Password,
+	})
+	nodetest.NoError(t, err)
+	as := cluster.RequireCertificates()
+	const own, foreign = `{"key":"YQ=="}`, `{"key":"eg=="}`
+
+	for _, c := range []struct {
+		certificate, body string
+		header            []string
+		want              int
+	}{
+		{"root", foreign, nil, http.StatusOK},
+		{"u", own, nil, http.StatusOK},
+		{"u", foreign, []string{"Grpc-Metadata-Raftsman-Caller-Bin", "AAAAAAAAAAByb290"}, http.StatusForbidden},
+		{"unknown", own, nil, http.StatusForbidden},
+		{"unknown", own, []string{"Authorization", "Bearer " + login.Token}, http.StatusOK},
+		{"root", foreign, []string{"Authorization", login.Token}, http.StatusForbidden},
+		{"root", own, []string{"Authorization", "invalid"}, http.StatusUnauthorized},
+	} {
+		client := &http.Client{Transport: &http.Transport{TLSClientConfig: as(c.certificate), DisableKeepAlives: true}}
+		p := nodetest.Fetch(t, client, "https://"+cluster.Member("a").ClientAddress()+"/v3/kv/put", c.body, c.header...)
+		if p.Code != c.want {
+			t.Errorf("%+v: %+v", c, p)
+		}
+	}
+}
+
+const watchA = `{"create_request":{"key":"YQ=="}}`
+
+// testSocket is a watch over WebSocket.
+type testSocket struct {
+	*websocket.Conn
+	t *testing.T
+}
+
+func openSocket(t *testing.T, cluster *nodetest.Cluster, path string, header http.Header) testSocket {
+	t.Helper()
+	conn, _, err := websocket.DefaultDialer.Dial("ws://"+cluster.Member("a").ClientAddress()+path, header)
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+
+	nodetest.NoError(t, conn.SetReadDeadline(time.Now().Add(nodetest.Timeout)))
+	return testSocket{conn, t}
+}
+
+func (s testSocket) send(text string) {
+	s.t.Helper()
+	nodetest.NoError(s.t, s.WriteMessage(websocket.TextMessage, []byte(text)))
+}
+
+// expect reads a message, which must contain a text.
+func (s testSocket) expect(want string) {
+	s.t.Helper()
+	if _, text, err := s.ReadMessage(); !strings.Contains(string(text), want) {
+		s.t.Fatalf("got %s, %v; want %s", text, err, want)
+	}
+}
+
+func TestWebSocketWatch(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	s := openSocket(t, cluster, "/v3/watch", nil)
+	s.send(watchA)
+	s.expect(`"created"`)
+
+	nodetest.Put(t, cluster.KV("a"), "a", "v")
+	s.expect(`{"result":`)
+	s.send(`{"cancel_request":{"watch_id":0}}`)
+	s.expect(`"canceled"`)
+
+	invalid := openSocket(t, cluster, "/v3beta/watch", nil)
+	invalid.send("{")
+	invalid.expect("invalid watch request")
+
+	cluster.Stop("a")
+	s.expect("etcdserver: server stopped")
+	if _, _, err := s.ReadMessage(); !websocket.IsCloseError(err, websocket.CloseGoingAway) {
+		t.Errorf("after the stop: %v", err)
+	}
+}
+
+func TestWebSocketCallers(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	credentials := &pb.AuthenticateRequest{Name: "u", Password: nodetest.Password}
+	login, err := cluster.Auth.Authenticate(cluster.User, credentials)
+	nodetest.NoError(t, err)
+
+	anonymous := openSocket(t, cluster.Cluster, "/v3/watch", nil)
+	anonymous.send(watchA)
+	anonymous.expect("user name is empty")
+
+	for _, header := range []http.Header{
+		{"Authorization": {login.Token}},
+		{"Sec-Websocket-Protocol": {"Bearer, " + login.Token}},
+		{"Cookie": {"token=" + login.Token}},
+	} {
+		s := openSocket(t, cluster.Cluster, "/v3/watch", header)
+		s.send(`{"create_request":{"key":"eg=="}}`)
+		s.expect("permission denied")
+	}
+
+	url := "ws://" + cluster.Member("a").ClientAddress() + "/v3/watch"
+	_, response, err := websocket.DefaultDialer.Dial(url, http.Header{"Origin": {"http://evil.example"}})
+	if err == nil || response.StatusCode != http.StatusForbidden {
+		t.Errorf("a page of another site: %v, %v", response, err)
+	}
+}
+
+// TestWebSocketMemory: a message is charged while it arrives, and no longer. So all messages together may exceed the
+// limit of one.
+func TestWebSocketMemory(t *testing.T) {
+	t.Parallel()
+	const messageBytes = 1 << 20
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	awaitMemory := func(what string, accept func(bytes float64) bool) {
+		nodetest.Eventually(t, what, func() error {
+			if bytes := cluster.Metric("a", "raftsman_request_memory_bytes"); !accept(bytes) {
+				return fmt.Errorf("%v bytes are charged", bytes)
+			}
+			return nil
+		})
+	}
+
+	s := openSocket(t, cluster, "/v3/watch", nil)
+	padded := watchA + strings.Repeat(" ", messageBytes)
+	for range 5 {
+		s.send(padded)
+		s.expect(`"created"`)
+	}
+	awaitMemory("the release of complete messages", func(bytes float64) bool { return bytes < messageBytes })
+
+	unfinished, err := s.NextWriter(websocket.TextMessage)
+	nodetest.NoError(t, err)
+	nodetest.Expect(t, nil)(unfinished.Write([]byte(padded)))
+	awaitMemory("the charge of an unfinished message", func(bytes float64) bool { return bytes > messageBytes })
+
+	for err == nil { // the member ends the message at the limit
+		_, err = unfinished.Write([]byte(padded))
+	}
+	awaitMemory("the release after the end", func(bytes float64) bool { return bytes < messageBytes })
+}

@@ -1,0 +1,229 @@
+package integration
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"raftsman.dev/node/nodetest"
+)
+
+func awaitUnready(t *testing.T, cluster *nodetest.Cluster, name string) {
+	t.Helper()
+	nodetest.Eventually(t, name+" is not ready", func() error {
+		if p := cluster.MetricsPage(name, "/readyz"); p.Code != http.StatusServiceUnavailable {
+			return fmt.Errorf("%d %s", p.Code, p.Text)
+		}
+		return nil
+	})
+}
+
+// TestUnhealthyMemberSendsClientsAway: a client with all endpoints has a watch on a follower that stops serving. The
+// watch continues elsewhere without a gap, and the member still serves its own state.
+func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
+	t.Parallel()
+	for name, fail := range map[string]func(*nodetest.Member){
+		"others serve": func(m *nodetest.Member) { m.Runner.RejectRequests() },
+		"no contact":   func(m *nodetest.Member) { m.Transport.Isolate() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+			sick := cluster.Follower()
+			address := cluster.Member(sick).ClientAddress()
+			ctx := nodetest.Context(t)
+
+			client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, Logger: zap.NewNop()})
+			nodetest.NoError(t, err)
+			defer client.Close()
+			events := client.Watch(ctx, "k", clientv3.WithCreatedNotify())
+			<-events
+
+			var all []string
+			for _, m := range cluster.Members() {
+				all = append(all, m.ClientAddress())
+			}
+			client.SetEndpoints(all...)
+
+			fail(cluster.Member(sick))
+			awaitUnready(t, cluster, sick)
+
+			// Until the watch has moved, writes go to the leader: one that meets a closing connection may fail.
+			version := int64(0)
+			nodetest.Eventually(t, "an event from another member", func() error {
+				nodetest.Put(t, cluster.KV(cluster.Leader()), "k", "v")
+				version++
+
+				r := <-events
+				if len(r.Events) != 1 || r.Events[0].Kv.Version != version {
+					t.Fatalf("events %v, want version %d: %v", r.Events, version, r.Err())
+				}
+				if r.Header.MemberId == uint64(cluster.Member(sick).Identity.Member) {
+					return fmt.Errorf("version %d is from %s", version, sick)
+				}
+				return nil
+			})
+
+			if name == "no contact" { // it closes no further connection
+				checkRefusals(t, cluster, sick, client)
+			}
+		})
+	}
+}
+
+// checkRefusals checks which calls a member refuses, and that a client with all endpoints does not notice.
+func checkRefusals(t *testing.T, cluster *nodetest.Cluster, sick string, client *clientv3.Client) {
+	t.Helper()
+	ctx := nodetest.Context(t)
+	const refusals = `raftsman_rejected_requests_total{reason="unhealthy"}`
+	before := cluster.Metric(sick, refusals)
+	nodetest.Eventually(t, "refused writes", func() error {
+		_, err := client.Put(clientv3.WithRequireLeader(ctx), "other", "v")
+		nodetest.NoError(t, err)
+		if n := cluster.Metric(sick, refusals) - before; n < 3 {
+			return fmt.Errorf("%g refusals", n)
+		}
+		return nil
+	})
+
+	for range 3 { // once at each member; only a healthy one gives this answer
+		nodetest.Expect(t, rpctypes.ErrAuthNotEnabled)(client.Authenticate(ctx, "user", "password"))
+	}
+
+	conn, err := grpc.NewClient(cluster.Member(sick).ClientAddress(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()))
+	nodetest.NoError(t, err)
+	defer conn.Close()
+
+	_, err = pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	if err == nil || !strings.Contains(err.Error(), sick+" is unhealthy: no leader is known: use another member") {
+		t.Errorf("a linearizable read: %v", err)
+	}
+	for _, what := range []string{"serializable range", "Status", "HashKV"} {
+		if _, err := localReads(conn)[what](ctx); err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
+// TestClientsStayWithoutQuorum: no other member could serve them, so their watches stay open.
+func TestClientsStayWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	watch := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
+	watch.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+
+	cluster.Crash("b")
+	cluster.Crash("c")
+	awaitUnready(t, cluster, "a")
+	if u := cluster.Status("a").Unhealthy; u == nil || u.SendsClientsAway {
+		t.Fatalf("health without a quorum: %+v", u)
+	}
+
+	cluster.Restart("b")
+	cluster.AwaitReady("a", "b")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	watch.Events(1)
+}
+
+// TestHealthPages: both the client port and the metrics port serve probes and monitoring tools, as with etcd.
+func TestHealthPages(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Member("a")
+	for _, port := range []string{m.ClientAddress(), m.MetricsAddress()} {
+		for _, x := range []struct {
+			path string
+			code int
+			text string
+		}{
+			{"/version", 200, `{"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"}`},
+			{"/health", 200, `{"health":"true","reason":""}`},
+			{"/health?serializable=true&exclude=NOSPACE", 200, `{"health":"true","reason":""}`},
+			{"/livez", 200, "ok\n"},
+			{"/livez?verbose", 200, "[+]serializable_read ok\nok\n"},
+			{"/readyz", 200, "ok\n"},
+			{"/readyz/non_learner?verbose", 200, "[+]non_learner ok\nok\n"},
+			{
+				"/readyz?verbose&exclude=linearizable_read&exclude=data_corruption",
+				200,
+				"[+]serializable_read ok\n[+]non_learner ok\nok\n",
+			},
+			{"/readyz/nothing", 404, "404 page not found\n"},
+		} {
+			p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+x.path, "")
+			if p.Code != x.code || p.Text != x.text {
+				t.Errorf("%s: %d %q, want %d %q", x.path, p.Code, p.Text, x.code, x.text)
+			}
+		}
+
+		p := nodetest.Fetch(t, http.DefaultClient, "http://"+port+"/metrics", "")
+		if !strings.Contains(p.Text, "etcd_server_has_leader 1") {
+			t.Errorf("/metrics: %d", p.Code)
+		}
+	}
+
+	p := nodetest.Fetch(t, http.DefaultClient, "http://"+m.MetricsAddress()+"/v3/kv/range", `{"key":"YQ=="}`)
+	if p.Code != http.StatusNotFound {
+		t.Errorf("the metrics port serves keys: %d %s", p.Code, p.Text)
+	}
+}
+
+// TestReadMetric: the metric counts linearizable reads of clients, but neither serializable reads nor probes, which
+// wait too.
+func TestReadMetric(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	url := "http://" + cluster.Member("a").ClientAddress()
+
+	nodetest.Get(t, client, "k")
+	if _, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("k"), Serializable: true}); err != nil {
+		t.Fatal(err)
+	}
+	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health", ""); p.Code != 200 {
+		t.Fatalf("/health: %d %s", p.Code, p.Text)
+	}
+
+	if got := cluster.Metric("a", "raftsman_linearizable_reads_total"); got != 1 {
+		t.Errorf("%g linearizable reads are counted, want 1", got)
+	}
+}
+
+// TestPagesWithoutQuorum: a member without a quorum still serves its own state, and reports why it is not healthy.
+func TestPagesWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	cluster.Stop("b")
+	url := "http://" + cluster.Member("a").ClientAddress()
+
+	nodetest.Eventually(t, "no leader", func() error {
+		p := nodetest.Fetch(t, http.DefaultClient, url+"/health", "")
+		if p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
+			return fmt.Errorf("%d %s", p.Code, p.Text)
+		}
+
+		p = nodetest.Fetch(t, http.DefaultClient, url+"/readyz", "")
+		if p.Code != 503 ||
+			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") ||
+			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
+			return fmt.Errorf("%d %s", p.Code, p.Text)
+		}
+		return nil
+	})
+
+	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health?serializable=true", ""); p.Code != 200 {
+		t.Errorf("/health?serializable=true: %d %s", p.Code, p.Text)
+	}
+	if p := nodetest.Fetch(t, http.DefaultClient, url+"/readyz?exclude=linearizable_read", ""); p.Code != 200 {
+		t.Errorf("/readyz without linearizable_read: %d %s", p.Code, p.Text)
+	}
+}

@@ -1,0 +1,131 @@
+//go:build root
+
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// TestImportIntoASmallVolume: the import stops before the volume is full, and frees its space.
+func TestImportIntoASmallVolume(t *testing.T) {
+	t.Parallel()
+	volume := nodetest.MountVolume(t, 128)
+	cfg := nodetest.NewCluster(t).NewConfig("a")
+	cfg.DataDir = filepath.Join(volume.Dir, "data")
+
+	random := rand.NewChaCha8([32]byte{})
+	err := importContents(cfg, kv.Contents{
+		Revision: 1000,
+		Versions: func(yield func(kv.KeyValue, error) bool) {
+			for i := kv.Revision(2); i < 1000; i++ {
+				value := make([]byte, 256<<10)
+				_, _ = random.Read(value) // cannot fail
+
+				version := kv.KeyValue{
+					Key:            fmt.Append(nil, i),
+					Value:          value,
+					CreateRevision: i,
+					ModRevision:    i,
+					Version:        1,
+				}
+				if !yield(version, nil) {
+					return
+				}
+			}
+		},
+	})
+
+	free, _, _ := vfs.OS().Free(cfg.DataDir)
+	if !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "use a larger volume") || free < 127<<20 {
+		t.Errorf("%d bytes are free after %v", free, err)
+	}
+	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
+}
+
+// TestImportGivesUpHistory: a migration keeps its history only as long as the volume has room for it.
+func TestImportGivesUpHistory(t *testing.T) {
+	t.Parallel()
+	const volumeMiB, valueBytes = 64, 1 << 20
+	volume := nodetest.MountVolume(t, volumeMiB)
+	target := newcluster.Target{DataDir: filepath.Join(volume.Dir, "data"), Name: "a", PeerAddress: "localhost:1"}
+	value := nodetest.Incompressible(valueBytes)
+
+	nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
+		nodetest.NoError(t, in.Load(kv.Contents{Revision: 1, Versions: func(func(kv.KeyValue, error) bool) {}}))
+		for version := int64(1); version <= 2*volumeMiB; version++ {
+			nodetest.NoError(t, in.Replay(kv.KeyValue{
+				Key:            []byte("k"),
+				Value:          value,
+				CreateRevision: 2,
+				ModRevision:    kv.Revision(1 + version),
+				Version:        version,
+			}))
+			nodetest.NoError(t, in.Commit())
+
+			if version <= volumeMiB*3/4 && in.Store.Compacted() > 1 {
+				t.Fatalf("the history is gone after %d MiB", version)
+			}
+		}
+		return in.Finish(kv.Completion{Auth: in.Store.Auth()})
+	}))
+}
+
+// TestReplayOnAFullVolume: the store is as large as a member's can be, and the events replace random values.
+func TestReplayOnAFullVolume(t *testing.T) {
+	t.Parallel()
+	const volumeMiB, storeBytes = 64, 50 << 20
+	for _, valueBytes := range []int{400, 10 << 10} {
+		volume := nodetest.MountVolume(t, volumeMiB)
+		target := newcluster.Target{DataDir: filepath.Join(volume.Dir, "data"), Name: "a", PeerAddress: "localhost:1"}
+		random := rand.NewChaCha8([32]byte{})
+
+		const rowBytes = 40 // besides the value
+		versions := make([]int64, storeBytes/(valueBytes+rowBytes))
+		revision := kv.Revision(1)
+		put := func(key int) kv.KeyValue {
+			value := make([]byte, valueBytes)
+			_, _ = random.Read(value) // cannot fail
+			revision++
+			versions[key]++
+			return kv.KeyValue{
+				Key:            fmt.Appendf(nil, "%08x", uint32(key)*2654435761), // not in the order of revisions
+				Value:          value,
+				CreateRevision: kv.Revision(2 + key),
+				ModRevision:    revision,
+				Version:        versions[key],
+			}
+		}
+		contents := kv.Contents{
+			Revision: kv.Revision(1 + len(versions)),
+			Versions: func(yield func(kv.KeyValue, error) bool) {
+				for key := 0; key < len(versions) && yield(put(key), nil); key++ {
+				}
+			},
+		}
+
+		nodetest.Expect(t, nil)(newcluster.Import(target, func(in *newcluster.Importer) error {
+			nodetest.NoError(t, in.Load(contents))
+			const segments, segmentBytes = 16, 512 << 10
+			for range segments {
+				for range segmentBytes / valueBytes {
+					nodetest.NoError(t, in.Replay(put(int(random.Uint64()%uint64(len(versions))))))
+				}
+				nodetest.NoError(t, in.Compact(revision))
+			}
+			return in.Finish(kv.Completion{Auth: in.Store.Auth()})
+		}))
+	}
+}

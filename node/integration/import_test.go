@@ -1,0 +1,178 @@
+package integration
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdfile"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// saveSnapshot saves a member's snapshot and opens the file.
+func saveSnapshot(t *testing.T, c pb.MaintenanceClient) *etcdfile.File {
+	t.Helper()
+	var file []byte
+	var messages []*pb.SnapshotResponse
+	stream, err := c.Snapshot(nodetest.Context(t), &pb.SnapshotRequest{})
+	nodetest.NoError(t, err)
+
+	for {
+		r, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		nodetest.NoError(t, err)
+		file = append(file, r.Blob...)
+		messages = append(messages, r)
+	}
+
+	path := filepath.Join(t.TempDir(), "snapshot")
+	nodetest.WriteFile(t, path, file)
+	f, err := etcdfile.Open(t.Context(), path, t.TempDir())
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { f.Close() })
+
+	const sumBytes = 32
+	remaining := len(file) - sumBytes
+
+	for i, r := range messages {
+		remaining = max(remaining-len(r.Blob), 0)
+		if r.RemainingBytes != uint64(remaining) || r.Header.Revision != int64(f.Contents.Revision) {
+			t.Errorf("message %d: revision %d, %d bytes remain; want %d, %d",
+				i, r.Header.Revision, r.RemainingBytes, f.Contents.Revision, remaining)
+		}
+	}
+
+	return f
+}
+
+// TestImport: a follower's snapshot has every acknowledged write. It becomes a cluster that grows and restarts like any
+// other.
+func TestImport(t *testing.T) {
+	t.Parallel()
+	old := nodetest.StartCluster(t, nil, "a", "b")
+	large := strings.Repeat("x", 1<<20)
+	nodetest.Put(t, old.KV("a"), "large", large)
+	file := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("b")))
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	nodetest.NoError(t, importContents(cfg, file.Contents))
+
+	cluster.Start(cfg)
+	nodetest.Put(t, cluster.KV("a"), "new", "1")
+	cluster.Start(cluster.NewConfig("b"))
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+
+	cluster.Restart("a")
+	cluster.AwaitKeyCount("b", 2)
+	cluster.AwaitEqual()
+	if nodetest.Get(t, cluster.KV("b"), "large") != large {
+		t.Error("the new member lacks the imported value")
+	}
+	if cluster.Status("a").ClusterID == old.Status("a").ClusterID {
+		t.Error("the new cluster has the ID of the old one")
+	}
+}
+
+// TestFailedImport: no member starts on a failed import, which can be repeated. An import replaces no member.
+func TestFailedImport(t *testing.T) {
+	t.Parallel()
+	old := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, old.KV("a"), "k", "v")
+	contents := saveSnapshot(t, pb.NewMaintenanceClient(old.Dial("a"))).Contents
+	failing := contents
+	failure := errors.New("read error")
+	failing.Versions = func(yield func(kv.KeyValue, error) bool) { yield(kv.KeyValue{}, failure) }
+
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	if err := importContents(cfg, failing); !errors.Is(err, failure) {
+		t.Fatalf("import with an error: %v", err)
+	}
+
+	// A crash leaves more than an error.
+	nodetest.NoError(t, os.MkdirAll(filepath.Join(cfg.DataDir, "store", "gen-0000000000000002"), 0o700))
+	_, err := node.Start(cfg)
+	if err == nil || !strings.Contains(err.Error(), "run the import, restore or migration again") {
+		t.Fatalf("start after a failed import: %v", err)
+	}
+
+	nodetest.NoError(t, importContents(cfg, contents))
+	before := nodetest.DescribeDir(t, cfg.DataDir)
+	if err := importContents(cfg, contents); err == nil || nodetest.DescribeDir(t, cfg.DataDir) != before {
+		t.Errorf("import into a member's directory: %v", err)
+	}
+
+	cluster.Start(cfg)
+	cluster.AwaitKeyCount("a", 1)
+}
+
+func importContents(cfg node.Config, c kv.Contents) error {
+	_, err := newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
+		if err := in.Load(c); err != nil {
+			return err
+		}
+		return in.Finish(kv.Completion{Auth: c.Auth, Leases: c.Leases})
+	})
+	return err
+}
+
+// TestImportUnderAnOperator: the member discards an interrupted import, and waits for a cluster.
+func TestImportUnderAnOperator(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	crashed := ""
+
+	nodetest.Expect(t, nil)(newcluster.Import(nodetest.RestoreTarget(cfg), func(in *newcluster.Importer) error {
+		err := in.Load(kv.Contents{Revision: 5, Versions: func(func(kv.KeyValue, error) bool) {}})
+		err = errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
+		crashed = nodetest.CopyDir(t, cfg.DataDir)
+		return err
+	}))
+
+	cfg.DataDir = crashed
+	nodetest.Expect(t, datadir.ErrForeign)(node.Start(cfg))
+	cfg.Managed = true
+	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 || m.Runner.Status().Term != 0 {
+		t.Errorf("member %+v has revision %d", m.Identity, m.Disk.Store.Revision())
+	}
+}
+
+// TestUndoUnusedImport: a changed spec replaces a finished restore, but only until its member has run.
+func TestUndoUnusedImport(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	target := newcluster.Target{DataDir: cfg.DataDir, Name: cfg.Name, PeerAddress: cfg.ListenPeer, Cluster: 7}
+
+	restore := func(revision kv.Revision) (datadir.Identity, error) {
+		nodetest.NoError(t, newcluster.UndoUnused(target))
+		return newcluster.Import(target, func(in *newcluster.Importer) error {
+			err := in.Load(kv.Contents{Revision: revision, Versions: func(func(kv.KeyValue, error) bool) {}})
+			return errors.Join(err, in.Finish(kv.Completion{Auth: in.Store.Auth()}))
+		})
+	}
+
+	nodetest.Expect(t, nil)(restore(5))
+	nodetest.Expect(t, nil)(restore(3))
+	m := cluster.Start(cfg)
+	cluster.AwaitReady("a")
+	if m.Disk.Store.Revision() != 3 {
+		t.Errorf("the member has revision %d, not the revision of the second restore", m.Disk.Store.Revision())
+	}
+
+	cluster.Stop("a")
+	nodetest.Expect(t, datadir.ErrImported)(restore(9))
+}

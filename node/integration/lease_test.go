@@ -1,0 +1,173 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/metrics/metricstest"
+	"raftsman.dev/node/nodetest"
+)
+
+// keepAlive renews a lease once through a member and returns the TTL. The header of the response must name that
+// member, even if the leader has renewed the lease.
+func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, name string, id int64) int64 {
+	t.Helper()
+	s, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, s.Send(&pb.LeaseKeepAliveRequest{ID: id}))
+
+	r, err := s.Recv()
+	nodetest.NoError(t, err)
+	status, err := pb.NewMaintenanceClient(cluster.Dial(name)).Status(ctx, &pb.StatusRequest{})
+	nodetest.NoError(t, err)
+	if of, own := r.Header.MemberId, status.Header.MemberId; of != own {
+		t.Errorf("%s is %x, but the response to a renewal through it names %x", name, own, of)
+	}
+
+	return r.TTL
+}
+
+// TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without
+// renewals it expires, its keys are deleted, and watchers receive the deletion.
+func TestLeases(t *testing.T) {
+	t.Parallel()
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	ctx := nodetest.Context(t)
+	kv := cluster.KV("a")
+	leases := pb.NewLeaseClient(cluster.Dial("b"))
+
+	granted, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 2})
+	if err != nil || granted.ID == 0 || granted.TTL != 2 {
+		t.Fatalf("%v, %v", granted, err)
+	}
+
+	_, err = leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5})
+	if !errors.Is(err, rpctypes.ErrGRPCLeaseExist) {
+		t.Errorf("granted twice: %v", err)
+	}
+	if _, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("leased"), Lease: granted.ID}); err != nil {
+		t.Fatal(err)
+	}
+
+	w := nodetest.OpenWatch(ctx, t, cluster.Dial("c"))
+	w.Create(&pb.WatchCreateRequest{
+		Key:     []byte("leased"),
+		Filters: []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_NOPUT},
+	})
+
+	began := time.Now()
+	renewals := time.Tick(200 * time.Millisecond)
+	for i := 0; time.Since(began) < 5*time.Second; i++ {
+		if ttl := keepAlive(ctx, t, cluster, names[i%3], granted.ID); ttl != 2 {
+			t.Fatalf("after %v: renewed for %d", time.Since(began), ttl)
+		}
+		if i == 2 {
+			_ = cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0) // it may fail
+		}
+		<-renewals
+	}
+
+	for _, name := range names {
+		remaining, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseTimeToLive(ctx,
+			&pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
+		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 ||
+			len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
+			t.Errorf("%s: %v, %v", name, remaining, err)
+		}
+	}
+
+	renewed := time.Now()
+	keepAlive(ctx, t, cluster, "a", granted.ID)
+	r := w.Next()
+	if len(r.Events) != 1 || r.Events[0].Type != mvccpb.Event_DELETE || time.Since(renewed) < 2*time.Second {
+		t.Errorf("after %v: %v", time.Since(renewed), r)
+	}
+	if ttl := keepAlive(ctx, t, cluster, "b", granted.ID); ttl != 0 {
+		t.Errorf("an expired lease was renewed for %d", ttl)
+	}
+
+	remaining, err := leases.LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: granted.ID})
+	if err != nil || remaining.TTL != -1 {
+		t.Errorf("an expired lease: %v, %v", remaining, err)
+	}
+
+	_, err = leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: granted.ID})
+	if !errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+		t.Errorf("an expired lease was revoked: %v", err)
+	}
+
+	cluster.AwaitEqual()
+}
+
+// TestLeasesAreListedSoonestFirst: the leader lists leases in the order of their expiry, not of their IDs.
+func TestLeasesAreListedSoonestFirst(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	for id, ttl := range map[int64]int64{5: 3000, 6: 1000, 7: 2000} {
+		if _, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	r, err := leases.LeaseLeases(ctx, &pb.LeaseLeasesRequest{})
+	nodetest.NoError(t, err)
+	var ids []int64
+	for _, l := range r.Leases {
+		ids = append(ids, l.ID)
+	}
+
+	if !slices.Equal(ids, []int64{6, 7, 5}) {
+		t.Errorf("listed as %v", ids)
+	}
+}
+
+// TestRenewalsOfAStreamShareRounds: a client sends many requests without waiting. Each gets its own answer, in order.
+// One round for each request would need several messages of the leader for each.
+func TestRenewalsOfAStreamShareRounds(t *testing.T) {
+	t.Parallel()
+	const requests = 10_000
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	ctx := nodetest.Context(t)
+	leader := cluster.Leader()
+
+	ttls := []int64{0, 100, 200} // by ID; the first lease does not exist
+	for id := 1; id < len(ttls); id++ {
+		grant := &pb.LeaseGrantRequest{ID: int64(id), TTL: ttls[id]}
+		_, err := pb.NewLeaseClient(cluster.Dial(leader)).LeaseGrant(ctx, grant)
+		nodetest.NoError(t, err)
+	}
+
+	sent := func() float64 {
+		return metricstest.Scrape(t, cluster.Member(leader).Metrics)["raftsman_peer_messages_sent_total"]
+	}
+	for _, name := range []string{leader, cluster.Follower()} {
+		before := sent()
+		stream, err := pb.NewLeaseClient(cluster.Dial(name)).LeaseKeepAlive(ctx)
+		nodetest.NoError(t, err)
+		go func() {
+			for i := range int64(requests) {
+				_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: i % 3}) // Recv reports an error
+			}
+		}()
+
+		for i := range int64(requests) {
+			r, err := stream.Recv()
+			if err != nil || r.ID != i%3 || r.TTL != ttls[i%3] {
+				t.Fatalf("response %d of %s: %v, %v", i, name, r, err)
+			}
+		}
+		if messages := sent() - before; messages == 0 || messages > requests {
+			t.Errorf("through %s, the leader sends %v messages for %d renewals", name, messages, requests)
+		}
+	}
+}

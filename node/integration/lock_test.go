@@ -1,0 +1,324 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+)
+
+func grantLeases(ctx context.Context, t *testing.T, conn *grpc.ClientConn, ids ...int64) {
+	t.Helper()
+	for _, id := range ids {
+		nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: 600}))
+	}
+}
+
+// awaitQueue waits until the keys of the queue "a" are the given ones.
+func awaitQueue(ctx context.Context, t *testing.T, conn *grpc.ClientConn, want string) {
+	t.Helper()
+	nodetest.Eventually(t, "the keys "+want, func() error {
+		r, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("a/"), RangeEnd: []byte("a0")})
+		var keys []string
+		for _, x := range r.GetKvs() {
+			keys = append(keys, string(x.GetKey()))
+		}
+		if err == nil && strings.Join(keys, " ") != want {
+			err = fmt.Errorf("the keys are %q", keys)
+		}
+		return err
+	})
+}
+
+type lockResult struct {
+	*v3lockpb.LockResponse
+	err error
+}
+
+// startLock asks for the lock "a" without waiting for the response.
+func startLock(ctx context.Context, conn *grpc.ClientConn, lease int64) <-chan lockResult {
+	done := make(chan lockResult, 1)
+	go func() {
+		r, err := v3lockpb.NewLockClient(conn).Lock(ctx, &v3lockpb.LockRequest{Name: []byte("a"), Lease: lease})
+		done <- lockResult{r, err}
+	}()
+	return done
+}
+
+func checkUnknown(t *testing.T, err error, message string) {
+	t.Helper()
+	if !errors.Is(err, status.Error(codes.Unknown, message)) {
+		t.Errorf("got %v, want Unknown: %s", err, message)
+	}
+}
+
+// TestLockOrder: callers on different members get the lock in the order of their requests, not of their keys. The
+// revision of a response shows that it was not sent before the release.
+func TestLockOrder(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	ctx := nodetest.Context(t)
+	a := cluster.Dial("a")
+	grantLeases(ctx, t, a, 0x1f, 3, 2)
+
+	first := <-startLock(ctx, a, 0x1f)
+	again := <-startLock(ctx, a, 0x1f)
+	if string(first.GetKey()) != "a/1f" || string(again.GetKey()) != "a/1f" {
+		t.Fatalf("the holder got %v, and then %v", first, again)
+	}
+
+	second := startLock(ctx, cluster.Dial("b"), 3)
+	awaitQueue(ctx, t, a, "a/1f a/3")
+	third := startLock(ctx, cluster.Dial("c"), 2)
+	awaitQueue(ctx, t, a, "a/1f a/2 a/3")
+
+	unlocked, err := v3lockpb.NewLockClient(a).Unlock(ctx, &v3lockpb.UnlockRequest{Key: first.GetKey()})
+	nodetest.NoError(t, err)
+	if r := <-second; r.GetHeader().GetRevision() != unlocked.GetHeader().GetRevision() {
+		t.Errorf("after %v the second caller got %v", unlocked, r)
+	}
+
+	revoked, err := pb.NewLeaseClient(a).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 3})
+	nodetest.NoError(t, err)
+	if r := <-third; r.GetHeader().GetRevision() != revoked.GetHeader().GetRevision() {
+		t.Errorf("after %v the third caller got %v", revoked, r)
+	}
+}
+
+// TestWaitersThatLeave: a waiter that cancels or loses its lease leaves the queue, and does not pass on the lock.
+func TestWaitersThatLeave(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
+	grantLeases(ctx, t, conn, 1, 2, 3, 4)
+	nodetest.NoError(t, (<-startLock(ctx, conn, 1)).err)
+
+	impatient := cluster.Dial("a")
+	startLock(ctx, impatient, 2)
+	awaitQueue(ctx, t, conn, "a/1 a/2")
+	expiring := startLock(ctx, conn, 3)
+	awaitQueue(ctx, t, conn, "a/1 a/2 a/3")
+	last := startLock(ctx, conn, 4)
+	awaitQueue(ctx, t, conn, "a/1 a/2 a/3 a/4")
+
+	nodetest.Expect(t, nil)(pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: 3}))
+	checkUnknown(t, (<-expiring).err, "mutex: session is expired")
+
+	nodetest.NoError(t, impatient.Close())
+	awaitQueue(ctx, t, conn, "a/1 a/4")
+
+	cluster.Stop("a")
+	if r := <-last; !errors.Is(r.err, rpctypes.ErrGRPCStopped) {
+		t.Errorf("when the member stopped, the last waiter got %v", r)
+	}
+}
+
+// TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from
+// a retry with the same lease.
+func TestFirstKeyIsNotWithdrawn(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn, keys := cluster.Dial("a"), cluster.KV("a")
+	grantLeases(ctx, t, conn, 1, 2)
+
+	for range 30 {
+		nodetest.NoError(t, (<-startLock(ctx, conn, 1)).err)
+		impatient, cancel := context.WithCancel(ctx)
+		startLock(impatient, conn, 2)
+		awaitQueue(ctx, t, conn, "a/1 a/2")
+
+		go cancel()
+		released, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/1")})
+		nodetest.NoError(t, err)
+		then, err := keys.Range(ctx, &pb.RangeRequest{Key: []byte("a/2"), Revision: released.Header.Revision})
+		nodetest.NoError(t, err)
+
+		nodetest.NoError(t, (<-startLock(ctx, conn, 2)).err)
+		held, err := keys.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("a/2"), PrevKv: true})
+		nodetest.NoError(t, err)
+		if held.Deleted == 0 || (then.Count == 1 && then.Kvs[0].CreateRevision != held.PrevKvs[0].CreateRevision) {
+			t.Fatalf("the first key was %v, but the retry ends with %v", then.Kvs, held.PrevKvs)
+		}
+	}
+}
+
+func TestLockLeases(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
+	checkUnknown(t, (<-startLock(ctx, conn, 7)).err, "etcdserver: requested lease not found")
+
+	held := <-startLock(ctx, conn, 0)
+	var lease int64
+	if _, err := fmt.Sscanf(string(held.GetKey()), "a/%x", &lease); err != nil {
+		t.Fatalf("without a lease: %v", held)
+	}
+
+	r, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: lease, Keys: true})
+	if err != nil || r.GetGrantedTTL() != 60 || len(r.GetKeys()) != 1 {
+		t.Errorf("the lease of %s: %v, %v", held.GetKey(), r, err)
+	}
+}
+
+// TestWaitersAreCharged: waiters and observers hold request memory until they leave.
+func TestWaitersAreCharged(t *testing.T) {
+	t.Parallel()
+	const each = 20
+	const leastBytes = 30 << 10 // a request without a queue holds 14 KiB, a stream 22 KiB
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
+	grantLeases(ctx, t, conn, 1, 2)
+	nodetest.NoError(t, (<-startLock(ctx, conn, 1)).err)
+
+	before := cluster.Metric("a", "raftsman_request_memory_bytes")
+	awaitGrowth := func(what string, accept func(bytes float64) bool) {
+		nodetest.Eventually(t, what, func() error {
+			if growth := cluster.Metric("a", "raftsman_request_memory_bytes") - before; !accept(growth) {
+				return fmt.Errorf("the memory has grown by %v bytes", growth)
+			}
+			return nil
+		})
+	}
+
+	waiting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for range each {
+		startLock(waiting, conn, 2)
+		request := &v3electionpb.LeaderRequest{Name: []byte("b")}
+		nodetest.Expect(t, nil)(v3electionpb.NewElectionClient(conn).Observe(waiting, request))
+	}
+	awaitGrowth("the charges", func(bytes float64) bool { return bytes >= 2*each*leastBytes })
+
+	cancel()
+	awaitGrowth("their release", func(bytes float64) bool { return bytes < 4*leastBytes })
+}
+
+func TestQueuePermissions(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	conn := cluster.Dial("a")
+	locks := v3lockpb.NewLockClient(conn)
+	elections := v3electionpb.NewElectionClient(conn)
+	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
+
+	foreign := []byte("z")
+	won, err := elections.Campaign(cluster.Root, &v3electionpb.CampaignRequest{Name: foreign})
+	nodetest.NoError(t, err)
+	leader := &v3electionpb.LeaderKey{Key: won.GetLeader().GetKey(), Rev: won.GetLeader().GetRev()}
+
+	denied(locks.Lock(cluster.User, &v3lockpb.LockRequest{Name: foreign}))
+	denied(locks.Unlock(cluster.User, &v3lockpb.UnlockRequest{Key: leader.GetKey()}))
+	denied(elections.Campaign(cluster.User, &v3electionpb.CampaignRequest{Name: foreign}))
+	denied(elections.Proclaim(cluster.User, &v3electionpb.ProclaimRequest{Leader: leader}))
+	denied(elections.Resign(cluster.User, &v3electionpb.ResignRequest{Leader: leader}))
+	denied(elections.Leader(cluster.User, &v3electionpb.LeaderRequest{Name: foreign}))
+	observer, err := elections.Observe(cluster.User, &v3electionpb.LeaderRequest{Name: foreign})
+	nodetest.NoError(t, err)
+	denied(observer.Recv())
+
+	leases, err := pb.NewLeaseClient(conn).LeaseLeases(cluster.Root, &pb.LeaseLeasesRequest{})
+	if err != nil || len(leases.GetLeases()) != 1 {
+		t.Errorf("denied calls have granted leases: %v, %v", leases, err)
+	}
+
+	grantLeases(cluster.User, t, conn, 1, 2)
+	nodetest.NoError(t, (<-startLock(cluster.User, conn, 1)).err)
+	waiter := startLock(cluster.User, conn, 2)
+	awaitQueue(cluster.Root, t, conn, "a/1 a/2")
+
+	revocation := &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}
+	nodetest.Expect(t, nil)(cluster.Auth.UserRevokeRole(cluster.Root, revocation))
+	denied(nil, (<-waiter).err)
+}
+
+func TestElectionService(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
+	elections := v3electionpb.NewElectionClient(conn)
+	ok := nodetest.Expect(t, nil)
+	grantLeases(ctx, t, conn, 1, 2)
+
+	name := &v3electionpb.LeaderRequest{Name: []byte("a")}
+	_, err := elections.Leader(ctx, name)
+	checkUnknown(t, err, "election: no leader")
+
+	observer, err := elections.Observe(ctx, name)
+	nodetest.NoError(t, err)
+	observe := func(want string) {
+		t.Helper()
+		r, err := observer.Recv()
+		if got := fmt.Sprintf("%s=%s", r.GetKv().GetKey(), r.GetKv().GetValue()); got != want {
+			t.Fatalf("observed %s, %v; want %s", got, err, want)
+		}
+	}
+	campaign := func(lease int64, value string) (*v3electionpb.CampaignResponse, error) {
+		request := &v3electionpb.CampaignRequest{Name: name.Name, Lease: lease, Value: []byte(value)}
+		return elections.Campaign(ctx, request)
+	}
+
+	won, err := campaign(2, "first")
+	nodetest.NoError(t, err)
+	observe("a/2=first")
+
+	next := make(chan error, 1)
+	go func() {
+		_, err := campaign(1, "next")
+		next <- err
+	}()
+	awaitQueue(ctx, t, conn, "a/1 a/2")
+
+	proclamation := &v3electionpb.ProclaimRequest{Leader: won.GetLeader(), Value: []byte("proclaimed")}
+	ok(elections.Proclaim(ctx, proclamation))
+	observe("a/2=proclaimed")
+	ok(campaign(2, "again"))
+	observe("a/2=again")
+
+	if r, err := elections.Leader(ctx, name); string(r.GetKv().GetValue()) != "again" || len(next) > 0 {
+		t.Fatalf("the leader is %v, %v; %d other campaigns have ended", r, err, len(next))
+	}
+
+	ok(elections.Resign(ctx, &v3electionpb.ResignRequest{Leader: won.GetLeader()}))
+	nodetest.NoError(t, <-next)
+	observe("a/1=next")
+
+	_, err = elections.Proclaim(ctx, proclamation)
+	checkUnknown(t, err, "election: not leader")
+}
+
+func TestQueuesOverHTTP(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	grantLeases(nodetest.Context(t), t, cluster.Dial("a"), 1)
+
+	for _, c := range []struct{ path, body, want string }{
+		{"lock/lock", `{"name":"YQ==","lease":1}`, `"YS8x"`}, // a/1
+		{"lock/unlock", `{"key":"YS8x"}`, `"revision"`},
+		{"election/leader", `{"name":"YQ=="}`, "election: no leader"},
+		{"election/campaign", `{"name":"YQ==","lease":1,"value":"dg=="}`, `"YS8x"`},
+		{"election/leader", `{"name":"YQ=="}`, `"dg=="`},
+	} {
+		url := "http://" + cluster.Member("a").ClientAddress() + "/v3/" + c.path
+		if p := nodetest.Fetch(t, http.DefaultClient, url, c.body); !strings.Contains(p.Text, c.want) {
+			t.Errorf("%s %s: %d %s", c.path, c.body, p.Code, p.Text)
+		}
+	}
+}

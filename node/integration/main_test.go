@@ -1,0 +1,30 @@
+package integration
+
+import (
+	"flag"
+	"log"
+	"runtime"
+	"strconv"
+	"testing"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// parallelTests returns how many tests run at the same time, unless -parallel says otherwise. Go's default of one for
+// each core would leave the cores idle, because most tests wait for elections, timeouts and fsync. Under the race
+// detector they wait less and compute more.
+func parallelTests() int {
+	if nodetest.RaceDetector {
+		return 2 * runtime.GOMAXPROCS(0)
+	}
+	return 4 * runtime.GOMAXPROCS(0)
+}
+
+func TestMain(m *testing.M) {
+	// The command line is parsed later, so it overrides this value.
+	if err := flag.Set("test.parallel", strconv.Itoa(parallelTests())); err != nil {
+		log.Fatal(err)
+	}
+
+	nodetest.Main(m)
+}

@@ -1,0 +1,434 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// The load of TestManyWatchers. Each write concerns only a few watchers.
+const (
+	watchersPerStream = 200
+	watchedKeyCount   = 500
+)
+
+// scaledForRace reduces a number of streams or writes under the race detector, which slows the test down.
+func scaledForRace(n int) int {
+	if nodetest.RaceDetector {
+		return n / 5
+	}
+	return n
+}
+
+// writeHistory records the acknowledged writes. The events of the watchers must match it.
+type writeHistory struct {
+	mu     sync.Mutex
+	writes map[int64]string // by revision: the key, with the prefix "-" for a deletion
+	last   int64
+}
+
+func (history *writeHistory) record(revision int64, what string) {
+	history.mu.Lock()
+	defer history.mu.Unlock()
+	history.writes[revision] = what
+	history.last = max(history.last, revision)
+}
+
+// watcherGroup is a group of watchers on one stream. When the stream fails, the group opens a new one at another
+// member.
+type watcherGroup struct {
+	t           *testing.T
+	endpoints   *watchEndpoints
+	first       int
+	slow        bool
+	rng         *rand.Rand
+	keys        [][2]int // the range of keys of each watcher
+	next        []int64  // the next revision of each watcher
+	seen        []map[int64]string
+	moved       int
+	skipped     int           // how often a watcher missed events because of a compaction
+	lastWritten *atomic.Int64 // the last written revision, 0 until all writes are done
+	skippedTo   []int64       // the revision before which each watcher may have missed compacted events
+}
+
+// watchEndpoints holds the client addresses of the members, which do not change at a restart, and a connection to each
+// member.
+type watchEndpoints struct {
+	names     []string
+	addresses map[string]string
+	conns     map[string]*grpc.ClientConn
+}
+
+func newWatchEndpoints(cluster *nodetest.Cluster, names []string) *watchEndpoints {
+	s := &watchEndpoints{names: names, addresses: map[string]string{}, conns: map[string]*grpc.ClientConn{}}
+	for _, name := range names {
+		s.addresses[name] = cluster.Member(name).ClientAddress()
+		s.conns[name] = cluster.Dial(name)
+	}
+	return s
+}
+
+func (s *watchEndpoints) kv(name string) pb.KVClient { return pb.NewKVClient(s.conns[name]) }
+
+func watchedKey(i int) string { return fmt.Sprintf("watched/%04d", i) }
+
+// watchAll watches until every watcher has received all events up to the last write.
+func (g *watcherGroup) watchAll(ctx context.Context) error {
+	for !g.done() {
+		err := g.session(ctx, g.endpoints.names[(g.first+g.moved)%len(g.endpoints.names)])
+		if ctx.Err() != nil {
+			return fmt.Errorf("a group of %d watchers is at revisions %v of %d: %w",
+				len(g.next), g.next[:3], g.lastWritten.Load(), ctx.Err())
+		}
+		if err != nil {
+			g.moved++
+		}
+	}
+	return nil
+}
+
+func (g *watcherGroup) done() bool {
+	last := g.lastWritten.Load()
+	for _, next := range g.next {
+		if last == 0 || next <= last {
+			return false
+		}
+	}
+	return true
+}
+
+// session opens a stream, creates all watchers at their next revisions and records their events.
+func (g *watcherGroup) session(ctx context.Context, member string) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	conn, err := grpc.NewClient(g.endpoints.addresses[member], grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	s, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+
+	go func() { // requests must not wait for responses
+		for i := range g.keys {
+			r := &pb.WatchCreateRequest{
+				Key:            []byte(watchedKey(g.keys[i][0])),
+				WatchId:        int64(i + 1),
+				StartRevision:  g.next[i],
+				ProgressNotify: true,
+			}
+			if g.keys[i][1] > g.keys[i][0]+1 {
+				r.RangeEnd = []byte(watchedKey(g.keys[i][1]))
+			}
+			if s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}) != nil {
+				return
+			}
+		}
+
+		tick := time.NewTicker(300 * time.Millisecond)
+		defer tick.Stop()
+
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick.C:
+			}
+			if s.Send(&pb.WatchRequest{
+				RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}},
+			}) != nil {
+				return
+			}
+		}
+	}()
+
+	return g.receive(s)
+}
+
+func (g *watcherGroup) receive(s pb.Watch_WatchClient) error {
+	created := 0
+	for !g.done() {
+		r, err := s.Recv()
+		if err != nil {
+			return err
+		}
+
+		i := int(r.WatchId) - 1
+		switch {
+		case r.Canceled && r.CompactRevision > 0:
+			g.skipCompacted(r.CompactRevision)
+			return errors.New("compacted") // a new stream continues after the compaction
+		case r.Canceled:
+			return fmt.Errorf("watcher %d: %s", i, r.CancelReason)
+		case r.Created:
+			created++
+		case r.WatchId == -1:
+			if created < len(g.keys) {
+				return fmt.Errorf("progress after %d of %d watchers were created", created, len(g.keys))
+			}
+			for i := range g.next { // all earlier events were sent
+				g.next[i] = max(g.next[i], r.Header.Revision+1)
+			}
+		default:
+			g.recordEvents(i, r)
+		}
+
+		if g.slow && g.rng.IntN(4) == 0 {
+			pause := time.NewTimer(20 * time.Millisecond) // a slow client
+			<-pause.C
+		}
+	}
+	return nil
+}
+
+// skipCompacted moves all watchers to the compacted revision that were before it. Otherwise each of them would be
+// canceled on a stream of its own.
+func (g *watcherGroup) skipCompacted(compacted int64) {
+	for i := range g.next {
+		if g.next[i] < compacted {
+			g.skipped++
+			g.next[i] = compacted
+			g.skippedTo[i] = compacted
+		}
+	}
+}
+
+func (g *watcherGroup) recordEvents(i int, r *pb.WatchResponse) {
+	for _, e := range r.Events {
+		at := e.Kv.ModRevision
+		what := string(e.Kv.Key)
+		if e.Type == mvccpb.Event_DELETE {
+			what = "-" + what
+		}
+		if at < g.next[i] {
+			g.t.Errorf("watcher %d of stream %d: event of revision %d after all events before %d",
+				i, g.first, at, g.next[i])
+		}
+		g.seen[i][at] = what
+		g.next[i] = at + 1
+	}
+}
+
+// check compares the events of every watcher with the writes.
+func (g *watcherGroup) check(history *writeHistory) {
+	for i := range g.keys {
+		lo := watchedKey(g.keys[i][0])
+		hi := watchedKey(g.keys[i][1])
+		in := func(what string) bool {
+			key := what
+			if key[0] == '-' {
+				key = key[1:]
+			}
+			return key >= lo && key < hi
+		}
+
+		for at, what := range history.writes {
+			if in(what) && g.seen[i][at] != what && at >= g.skippedTo[i] {
+				g.t.Fatalf("watcher %d of stream %d (moved %d times): received %q at revision %d, but %q was written",
+					i, g.first, g.moved, g.seen[i][at], at, what)
+			}
+		}
+
+		for at, what := range g.seen[i] {
+			if history.writes[at] != what {
+				g.t.Fatalf("watcher %d of stream %d: received %q at revision %d, but %q was written",
+					i, g.first, what, at, history.writes[at])
+			}
+		}
+	}
+}
+
+// TestManyWatchers: members restart, the leader changes and history is compacted while 10,000 watchers, some of them
+// slow, receive events. No event is lost, duplicated or out of order.
+func TestManyWatchers(t *testing.T) {
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+
+	// On an idle machine it takes half of nodetest.Timeout.
+	ctx, cancel := context.WithTimeout(context.Background(), 6*nodetest.Timeout)
+	defer cancel()
+
+	at := newWatchEndpoints(cluster, names)
+	history := &writeHistory{writes: map[int64]string{}}
+	lastWritten := &atomic.Int64{}
+	streamCount := scaledForRace(50)
+	var groups []*watcherGroup
+	var followers sync.WaitGroup
+
+	for n := range streamCount {
+		g := newWatcherGroup(t, at, n, lastWritten)
+		groups = append(groups, g)
+		followers.Go(func() {
+			if err := g.watchAll(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+
+	disruptions := writeAndDisrupt(ctx, t, cluster, history, at)
+	lastWritten.Store(history.last)
+	followers.Wait()
+	moved := 0
+	skipped := 0
+	for _, g := range groups {
+		moved += g.moved
+		skipped += g.skipped
+		g.check(history)
+	}
+
+	t.Logf("%d watchers on %d streams received %d writes during %s; "+
+		"streams moved %d times, %d watchers missed compacted events",
+		streamCount*watchersPerStream, streamCount, len(history.writes), disruptions, moved, skipped)
+	if moved < streamCount/2 {
+		t.Errorf("only %d streams moved: too few disruptions", moved)
+	}
+}
+
+func newWatcherGroup(t *testing.T, at *watchEndpoints, n int, lastWritten *atomic.Int64) *watcherGroup {
+	rng := rand.New(rand.NewPCG(uint64(n), 1))
+	g := &watcherGroup{
+		t:           t,
+		endpoints:   at,
+		first:       n,
+		slow:        n%5 == 0,
+		rng:         rng,
+		lastWritten: lastWritten,
+		skippedTo:   make([]int64, watchersPerStream),
+	}
+
+	for range watchersPerStream {
+		from := rng.IntN(watchedKeyCount)
+		g.keys = append(g.keys, [2]int{from, from + 1 + rng.IntN(2)*rng.IntN(5)})
+		g.next = append(g.next, 2)
+		g.seen = append(g.seen, map[int64]string{})
+	}
+
+	return g
+}
+
+// writeAndDisrupt writes keys. Meanwhile it restarts members, transfers leadership and compacts. It records every
+// write with its revision. If the outcome of a write is unknown, it looks the revision up.
+func writeAndDisrupt(
+	ctx context.Context,
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	history *writeHistory,
+	s *watchEndpoints,
+) (did string) {
+	rng := rand.New(rand.NewPCG(7, 7))
+	restarts := 0
+	transfers := 0
+	compactions := 0
+	member := 0
+
+	for i := range scaledForRace(3000) {
+		s.writeOne(ctx, t, history, rng, &member, i)
+		switch {
+		case i%scaledForRace(1000) == scaledForRace(700):
+			name := s.names[rng.IntN(3)]
+			cluster.Restart(name)
+			restarts++
+		case i%scaledForRace(500) == scaledForRace(300):
+			_ = cluster.Member(cluster.Leader()).Membership.Transfer(ctx, 0) // it may fail
+			transfers++
+		case i%400 == 399:
+			_, err := s.kv(s.names[member]).Compact(ctx, &pb.CompactionRequest{Revision: history.last - 200})
+			if err == nil {
+				compactions++
+			}
+		}
+	}
+
+	return fmt.Sprintf("%d restarts, %d transfers and %d compactions", restarts, transfers, compactions)
+}
+
+// writeOne puts or deletes a key exactly once. After an error it retries at the next member. A token with a unique
+// value shows whether an earlier try was applied.
+func (s *watchEndpoints) writeOne(
+	ctx context.Context,
+	t *testing.T,
+	history *writeHistory,
+	rng *rand.Rand,
+	member *int,
+	i int,
+) {
+	key := watchedKey(rng.IntN(watchedKeyCount))
+	value := fmt.Sprint(i)
+	for ctx.Err() == nil {
+		kv := s.kv(s.names[*member])
+		once := &pb.TxnRequest{ // only the first try that is applied writes the token and the key
+			Compare: []*pb.Compare{
+				{
+					Key:         []byte("token"),
+					Target:      pb.Compare_VALUE,
+					Result:      pb.Compare_EQUAL,
+					TargetUnion: &pb.Compare_Value{Value: []byte(value)},
+				},
+			},
+			Success: []*pb.RequestOp{nodetest.OpGet("token")},
+			Failure: []*pb.RequestOp{nodetest.OpPut("token", value), nodetest.OpPut(key, value)},
+		}
+
+		deletes := i%7 == 6
+		if deletes {
+			once.Failure[1] = nodetest.OpDelete(key, "")
+		}
+
+		r, err := kv.Txn(ctx, once)
+		if err != nil {
+			*member = (*member + 1) % len(s.names)
+			continue
+		}
+
+		at := r.Header.Revision
+		deleted := int64(0)
+		if r.Succeeded { // an earlier try was applied
+			at = r.Responses[0].GetResponseRange().Kvs[0].ModRevision
+			deleted = s.deletedAt(ctx, t, key, at)
+		} else if deletes {
+			deleted = r.Responses[1].GetResponseDeleteRange().Deleted
+		}
+
+		switch {
+		case !deletes:
+			history.record(at, key)
+		case deleted > 0:
+			history.record(at, "-"+key)
+		}
+
+		return
+	}
+}
+
+// deletedAt returns 1 if a key existed just before a revision, otherwise 0.
+func (s *watchEndpoints) deletedAt(ctx context.Context, t *testing.T, key string, at int64) int64 {
+	for _, m := range s.names {
+		r, err := s.kv(m).Range(ctx, &pb.RangeRequest{Key: []byte(key), Revision: at - 1})
+		if err == nil {
+			return r.Count
+		}
+		if errors.Is(err, rpctypes.ErrGRPCCompacted) {
+			t.Fatalf("revision %d is compacted already", at)
+		}
+	}
+	return 0
+}

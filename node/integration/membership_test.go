@@ -1,0 +1,331 @@
+package integration
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestAddBeforeStart: with etcd a member is added before it starts. Here that fails with an error that says what to do
+// instead.
+func TestAddBeforeStart(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	members := pb.NewClusterClient(cluster.Dial("a"))
+	other := cluster.NewConfig("b")
+	other.InitialCluster = config.Alone(other.Name)
+	cluster.Start(other)
+
+	for address, want := range map[string]string{
+		"127.0.0.1:1":                  "start the new member first",
+		cluster.Config("b").ListenPeer: "belongs to another cluster",
+	} {
+		_, err := members.MemberAdd(nodetest.Context(t), &pb.MemberAddRequest{
+			PeerURLs:  []string{"http://" + address},
+			IsLearner: true,
+		})
+		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
+			t.Errorf("add %s: %v; want %q", address, err, want)
+		}
+	}
+}
+
+// TestWaitingIsExplained: a member without a cluster logs how to create or join one.
+func TestWaitingIsExplained(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	for name, want := range map[string]string{"a": "--initial-cluster", "b": "operator"} {
+		lines := make(chan string, 100)
+		cfg := cluster.NewConfig(name)
+		cfg.Managed = name == "b"
+
+		cfg.Log = funcr.New(func(_, line string) {
+			select {
+			case lines <- line:
+			default:
+			}
+		}, funcr.Options{})
+
+		cluster.Start(cfg)
+		late := time.After(nodetest.Timeout)
+		for found := false; !found; {
+			select {
+			case line := <-lines:
+				found = strings.Contains(line, "no cluster yet") && strings.Contains(line, want)
+			case <-late:
+				t.Fatalf("%s does not log that it has no cluster", name)
+			}
+		}
+	}
+}
+
+// TestMemberMoves: while a member is stopped, its address is changed through a follower. It starts at the new address,
+// and the others connect to it. Invalid addresses, and the addresses of other members, are rejected.
+func TestMemberMoves(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	moved := cluster.Follower()
+	contacted := cluster.Leader()
+
+	for name := range cluster.Members() {
+		if name != moved && name != contacted {
+			contacted = name // a follower, which must forward the request
+		}
+	}
+
+	members := pb.NewClusterClient(cluster.Dial(contacted))
+	id := uint64(cluster.Member(moved).Identity.Member)
+	old := cluster.Config(moved).ListenPeer
+	cluster.Stop(moved)
+	newAddress := nodetest.FreeAddress(t)
+
+	move := func(id uint64, urls ...string) error {
+		ctx := nodetest.Context(t)
+		_, err := members.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: id, PeerURLs: urls})
+		return err
+	}
+
+	for _, x := range []struct {
+		what string
+		err  error
+		want error
+	}{
+		{"unknown member", move(12345, "http://"+newAddress), rpctypes.ErrGRPCMemberNotFound},
+		{"no URL", move(id), rpctypes.ErrGRPCMemberBadURLs},
+		{"two URLs", move(id, "http://"+newAddress, "http://"+old), rpctypes.ErrGRPCMemberBadURLs},
+		{"no port", move(id, "http://127.0.0.1"), rpctypes.ErrGRPCMemberBadURLs},
+		{
+			"address of another member",
+			move(id, "http://"+cluster.Config(contacted).ListenPeer),
+			rpctypes.ErrGRPCPeerURLExist,
+		},
+		{"current address", move(id, "http://"+old), nil},
+		{"new address", move(id, "http://"+newAddress), nil},
+	} {
+		if (x.err == nil) != (x.want == nil) || (x.err != nil && x.err.Error() != x.want.Error()) {
+			t.Errorf("%s: %v, want %v", x.what, x.err, x.want)
+		}
+	}
+
+	cfg := cluster.Config(moved)
+	cfg.ListenPeer = newAddress
+	cluster.Start(cfg)
+	cluster.AwaitReady(moved)
+	cluster.AwaitKeyCount(moved, 1)
+
+	for name, m := range cluster.Members() {
+		nodetest.Eventually(t, "the new address in the membership of "+name, func() error {
+			for _, x := range m.Membership.Members().Members {
+				if uint64(x.ID) == id && x.PeerAddress != newAddress {
+					return fmt.Errorf("the address is %s", x.PeerAddress)
+				}
+			}
+			return nil
+		})
+	}
+
+	cluster.AwaitEqual()
+}
+
+// TestClientURLsArePublishedAtEveryStart: all members restart with other client addresses, and then with TLS. Every
+// member lists the new URLs, and leases can be renewed through every member, whichever of them leads.
+func TestClientURLsArePublishedAtEveryStart(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	names := []string{"a", "b", "c"}
+	cluster.Bootstrap(nil, names...)
+	renewThroughAll(t, cluster, nil)
+
+	for _, name := range names {
+		cluster.Stop(name)
+		cfg := cluster.Config(name)
+		cfg.ListenClient = nodetest.FreeAddress(t)
+		cluster.Start(cfg)
+	}
+
+	renewThroughAll(t, cluster, nil)
+	for _, name := range names {
+		cluster.Stop(name)
+		cfg := cluster.Config(name)
+		cert, key := one.SignLoopback(name)
+		cfg.ClientTLS = cluster.WriteTLSFiles(name, cert, key, one)
+		cluster.Start(cfg)
+	}
+
+	renewThroughAll(t, cluster, one.Client(one))
+}
+
+// renewThroughAll transfers leadership to each member in turn. Under each leader it renews a lease through every
+// member.
+func renewThroughAll(t *testing.T, cluster *nodetest.Cluster, secure *tls.Config) {
+	t.Helper()
+	ctx := nodetest.Context(t)
+	conns := map[string]*grpc.ClientConn{}
+	for name := range cluster.Members() {
+		conns[name] = cluster.DialTLS(name, secure)
+		defer conns[name].Close()
+	}
+
+	for leader, m := range cluster.Members() {
+		nodetest.Eventually(t, leader+" leads", func() error {
+			_, err := pb.NewMaintenanceClient(conns[cluster.Leader()]).MoveLeader(ctx, &pb.MoveLeaderRequest{
+				TargetID: uint64(m.Identity.Member),
+			})
+			return err
+		})
+
+		granted, err := pb.NewLeaseClient(conns[leader]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 60})
+		nodetest.NoError(t, err)
+		for name, conn := range conns {
+			stream, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+			nodetest.NoError(t, err)
+			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: granted.ID}))
+			if r, err := stream.Recv(); err != nil || r.TTL != 60 {
+				t.Errorf("renewed through %s, while %s leads: %v, %v", name, leader, r, err)
+			}
+			nodetest.Eventually(t, "all client URLs in the member list of "+name, func() error {
+				return checkClientURLs(ctx, cluster, conn)
+			})
+		}
+	}
+}
+
+// checkClientURLs compares the client URLs that a member lists with the settings of the members.
+func checkClientURLs(ctx context.Context, cluster *nodetest.Cluster, conn *grpc.ClientConn) error {
+	r, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+	if err != nil {
+		return err
+	}
+	for _, x := range r.Members {
+		if want := cluster.Member(x.Name).Config.AdvertiseClient; !slices.Equal(x.ClientURLs, want) {
+			return fmt.Errorf("%s is listed with %q, want %q", x.Name, x.ClientURLs, want)
+		}
+	}
+	return nil
+}
+
+// awaitClientPortClosed waits until a client has lost its connection to a member and cannot connect again. The member
+// must still pass its liveness probe.
+func awaitClientPortClosed(t *testing.T, cluster *nodetest.Cluster, name string, conn *grpc.ClientConn) {
+	t.Helper()
+	nodetest.Eventually(t, "the client port of "+name+" closed", func() error {
+		conn.Connect()
+		if state := conn.GetState(); state != connectivity.TransientFailure {
+			return fmt.Errorf("the connection is %v", state)
+		}
+		return nil
+	})
+
+	live := cluster.MetricsPage(name, "/livez")
+	failed := len(cluster.Member(name).Failed()) > 0
+	if failed || live.Code != http.StatusOK {
+		t.Errorf("/livez returns %d; the member has failed: %v", live.Code, failed)
+	}
+}
+
+// TestRemovedMemberDisconnectsClients: a member answers the request for its own removal, ends its streams and closes
+// its client port. Its admin and metrics ports stay open.
+func TestRemovedMemberDisconnectsClients(t *testing.T) {
+	t.Parallel()
+	for role, choose := range map[string]func(*nodetest.Cluster) string{
+		"follower": (*nodetest.Cluster).Follower,
+		"leader":   (*nodetest.Cluster).Leader,
+	} {
+		t.Run(role, func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+			name := choose(cluster)
+			ctx := nodetest.Context(t)
+			conn := cluster.Dial(name)
+			w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
+			w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+
+			left, err := pb.NewClusterClient(conn).MemberRemove(ctx, &pb.MemberRemoveRequest{
+				ID: uint64(cluster.Member(name).Identity.Member),
+			})
+			if err != nil || len(left.Members) != 2 {
+				t.Fatalf("MemberRemove returns %v, %v", left, err)
+			}
+
+			if _, err := w.Stream.Recv(); status.Code(err) != codes.Unavailable {
+				t.Fatalf("the watch ends with %v", err)
+			}
+
+			awaitClientPortClosed(t, cluster, name, conn)
+			nodetest.Eventually(t, "the report of the removal", func() error {
+				if state := cluster.Status(name).State; state != admin.StateRemoved {
+					return fmt.Errorf("the state is %s", state)
+				}
+				return nil
+			})
+		})
+	}
+}
+
+// TestRemovalEndsWaitingRequests: no leader answers a removed member, so its requests must fail without waiting for
+// their timeout. Their clients then continue at another member.
+func TestRemovalEndsWaitingRequests(t *testing.T) {
+	t.Parallel()
+	// The end of the drain must not be what ends the requests.
+	longDrain := func(cfg *node.Config) { cfg.DrainTimeout = time.Minute }
+	cluster := nodetest.StartCluster(t, longDrain, "a", "b", "c")
+	name := cluster.Follower()
+	client := cluster.KV(name)
+	ctx := nodetest.Context(t)
+
+	var started, ended sync.WaitGroup
+	defer ended.Wait()
+	for i := range 16 {
+		started.Add(1)
+		ended.Go(func() {
+			err := putOrGet(ctx, client, i)
+			started.Done()
+			for err == nil {
+				err = putOrGet(ctx, client, i)
+			}
+
+			timedOut := errors.Is(err, rpctypes.ErrGRPCTimeout) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
+			if timedOut || status.Code(err) != codes.Unavailable {
+				t.Errorf("the request of client %d ends with %v", i, err)
+			}
+		})
+	}
+	started.Wait()
+
+	leader := pb.NewClusterClient(cluster.Dial(cluster.Leader()))
+	_, err := leader.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(cluster.Member(name).Identity.Member)})
+	nodetest.NoError(t, err)
+}
+
+// putOrGet writes a key if i is even, and reads it otherwise.
+func putOrGet(ctx context.Context, client pb.KVClient, i int) (err error) {
+	if i%2 == 0 {
+		_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+	} else {
+		_, err = client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	}
+	return err
+}

@@ -1,0 +1,208 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+)
+
+// oldEtcd is a proxy that makes a real etcd report another version.
+type oldEtcd struct {
+	source         *migrationSource
+	conn           *grpc.ClientConn
+	endpoint       string
+	version        atomic.Value
+	storageVersion string
+}
+
+func disguiseVersion(source *migrationSource, version, storageVersion string) *oldEtcd {
+	t := source.t
+	address := strings.TrimPrefix(source.endpoint(), "http://")
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { conn.Close() })
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	nodetest.NoError(t, err)
+
+	old := &oldEtcd{
+		source:         source,
+		conn:           conn,
+		endpoint:       "http://" + listener.Addr().String(),
+		storageVersion: storageVersion,
+	}
+	old.version.Store(version)
+	server := grpc.NewServer(grpc.UnknownServiceHandler(old.forward))
+	go func() { _ = server.Serve(listener) }() // ends with Stop
+	t.Cleanup(server.Stop)
+	return old
+}
+
+// config names the proxy, with the credentials of root. etcd's client ignores them while authentication is disabled.
+func (o *oldEtcd) config() etcdclient.Config {
+	return etcdclient.Config{Endpoints: []string{o.endpoint}, User: "root", Password: nodetest.Password}
+}
+
+// forward relies on an empty message keeping the fields that it does not know.
+func (o *oldEtcd) forward(_ any, in grpc.ServerStream) error {
+	method, _ := grpc.MethodFromServerStream(in)
+	headers, _ := metadata.FromIncomingContext(in.Context())
+	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(in.Context(), headers))
+	defer cancel()
+	out, err := o.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
+	if err != nil {
+		return err
+	}
+
+	go func() {
+		for request := new(emptypb.Empty); in.RecvMsg(request) == nil; {
+			_ = out.SendMsg(request) // RecvMsg reports the error
+		}
+		_ = out.CloseSend() // never fails
+	}()
+	return o.forwardResponses(method, out, in)
+}
+
+func (o *oldEtcd) forwardResponses(method string, from grpc.ClientStream, to grpc.ServerStream) error {
+	for {
+		var response proto.Message = new(emptypb.Empty)
+		if method == pb.Maintenance_Status_FullMethodName {
+			response = new(pb.StatusResponse)
+		}
+		err := from.RecvMsg(response)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+
+		if status, ok := response.(*pb.StatusResponse); ok {
+			status.Version = o.version.Load().(string)
+			status.StorageVersion = o.storageVersion
+		}
+		if err := to.SendMsg(response); err != nil {
+			return err
+		}
+	}
+}
+
+// addSilentMember adds a member that never starts. A learner does not count for the quorum.
+func (e *migrationSource) addSilentMember() {
+	e.t.Helper()
+	e.ok(e.client.MemberAddAsLearner(e.ctx(), []string{"http://" + nodetest.FreeAddress(e.t)}))
+}
+
+func TestMigrationRefusesAuthBypass(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.enableAuth()
+
+	for _, version := range []string{"3.5.9", "3.5.35", "3.5"} {
+		old := disguiseVersion(source, version, "")
+		wantMigrationRefused(t, old.config(), "runs etcd "+version+": once the cut-over")
+	}
+	source.addSilentMember()
+	for _, version := range []string{"3.5.36", "3.6.0"} {
+		wantMigrationRefused(t, disguiseVersion(source, version, "").config(), "is unknown: once the cut-over")
+	}
+	source.wantAlarms()
+}
+
+func TestMigratesWithoutAuthBypass(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		version, storageVersion string
+		noAuth, silentMember    bool
+	}{
+		"fixed":                    {version: "3.5.36"},
+		"no authentication":        {version: "3.5.9", noAuth: true},
+		"all members upgraded":     {version: "3.6.0", storageVersion: "3.6.0", silentMember: true},
+		"two minor versions later": {version: "3.7.0", silentMember: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			source := startEtcd(t, "source")
+			if !test.noAuth {
+				source.enableAuth()
+			}
+			if test.silentMember {
+				source.addSilentMember()
+			}
+
+			config := disguiseVersion(source, test.version, test.storageVersion).config()
+			nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), config, newMigrationTarget(t)))
+		})
+	}
+}
+
+// TestAuthBypassArisesDuringTheCopy: the source is not frozen.
+func TestAuthBypassArisesDuringTheCopy(t *testing.T) {
+	t.Parallel()
+	t.Run("authentication enabled", func(t *testing.T) {
+		source := startEtcd(t, "source")
+		wantNoCutOver(t, disguiseVersion(source, "3.5.9", ""), source.enableAuth)
+	})
+	t.Run("member downgraded", func(t *testing.T) {
+		source := startEtcd(t, "source")
+		source.enableAuth()
+		old := disguiseVersion(source, "3.5.36", "")
+		wantNoCutOver(t, old, func() { old.version.Store("3.5.9") })
+	})
+}
+
+func wantNoCutOver(t *testing.T, old *oldEtcd, whenReady func()) {
+	t.Helper()
+	steps := &migrationScript{
+		whenReady:    whenReady,
+		beforeFreeze: func() { t.Error("the source is about to be frozen") },
+	}
+	to := newMigrationTarget(t)
+
+	_, err := steps.run(nodetest.Context(t), old.config(), to)
+	wantError(t, err, "--accept-auth-bypass")
+	to.wantNoMember()
+	old.source.wantAlarms()
+}
+
+// TestAcceptedAuthBypass: the user reads the refusal in the status, and accepts the risk.
+func TestAcceptedAuthBypass(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.enableAuth()
+	config := disguiseVersion(source, "3.5.9", "").config()
+	to := newMigrationTarget(t)
+
+	refused := admin.Source{Endpoints: config.Endpoints, User: config.User, Password: config.Password}
+	service := startMigrationService(t, to, admin.MigrateRequest{Source: &refused, CutOver: true})
+	service.awaitStatus("the refusal is reported", func(status *admin.Migration) bool {
+		return strings.Contains(status.Problem, "bootstrap.migration.acceptAuthBypass")
+	})
+
+	accepted := refused
+	accepted.AcceptAuthBypass = true
+	service.Update(admin.MigrateRequest{Source: &accepted, CutOver: true})
+	service.awaitReturn()
+	to.wantCopyOf(source)
+
+	warns := func(finding string) bool { return strings.Contains(finding, "stop etcd right after the cut-over") }
+	if findings := service.Status().Findings; !slices.ContainsFunc(findings, warns) {
+		t.Errorf("the findings are %q", findings)
+	}
+}

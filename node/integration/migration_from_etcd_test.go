@@ -1,0 +1,331 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/hack/programs"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/migrate"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/limit"
+)
+
+// startEtcd starts an empty etcd. Two with the same token have the same IDs, and pass for members of one cluster.
+func startEtcd(t *testing.T, token string) *migrationSource {
+	t.Helper()
+	e := &migrationSource{
+		t:       t,
+		config:  etcdclient.Config{Endpoints: []string{"http://" + nodetest.FreeAddress(t)}},
+		token:   token,
+		dataDir: t.TempDir(),
+	}
+	e.start()
+	return e
+}
+
+// start starts the process, and waits until it serves reads.
+func (e *migrationSource) start() {
+	e.t.Helper()
+	const advertisedPeer = "http://127.0.0.1:1" // the IDs depend on it, and no member dials it
+	e.stop = programs.Start(e.t, "etcd",
+		"--data-dir="+e.dataDir,
+		"--listen-client-urls="+e.endpoint(),
+		"--advertise-client-urls="+e.endpoint(),
+		"--listen-peer-urls=http://"+nodetest.FreeAddress(e.t),
+		"--initial-advertise-peer-urls="+advertisedPeer,
+		"--initial-cluster=default="+advertisedPeer,
+		"--initial-cluster-token="+e.token,
+		"--heartbeat-interval=20",
+		"--election-timeout=200",
+		"--bcrypt-cost=4",
+		"--unsafe-no-fsync",
+		"--log-level=error",
+	)
+
+	nodetest.Eventually(e.t, "etcd answers", func() error {
+		_, err := e.config.Members(e.t.Context())
+		return err
+	})
+	e.client = dialEtcdClient(e.t, e.config, e.endpoint())
+	e.revision()
+}
+
+// replaceData restarts etcd with the data of another one, as after a restore from a backup.
+func (e *migrationSource) replaceData(other *migrationSource) {
+	e.t.Helper()
+	e.stop()
+	other.stop()
+	e.dataDir = other.dataDir
+	e.start()
+}
+
+// TestMigrationUnderWrites changes the source all the time, and in other ways at each step. The new cluster has the
+// same keys, revisions, history, leases and users, and continues with the next revision.
+func TestMigrationUnderWrites(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.addUser("early")
+	source.enableAuth()
+
+	const manyKeys = 2500 // more than one page of the comparison
+	source.putMany(manyKeys)
+	source.ok(source.client.Compact(source.ctx(), source.revision()))
+	revoked := source.grant(time.Hour)
+	source.put("revoked", "v", clientv3.WithLease(revoked))
+	source.put("leased", "v", clientv3.WithLease(source.grant(2*time.Hour)))
+	source.put("\x00\xff", "")
+	source.grant(3 * time.Hour) // without keys
+
+	past := source.revision()
+	pastKeys := describeKeys(t, source.client, past)
+	source.put("many/00001", "changed")
+
+	waitForWriter := writeUntilRejected(source.ctx(), source.client)
+	steps := &migrationScript{
+		afterSnapshot: func() {
+			source.ok(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix()))
+			source.ok(source.client.Compact(source.ctx(), past+1))
+		},
+		beforeComparison: func() { source.ok(source.client.Revoke(source.ctx(), revoked)) },
+		whenReady:        func() { source.addUser("late") },
+		beforeFreeze:     func() { source.put("last", "v", clientv3.WithLease(source.grant(4*time.Hour))) },
+	}
+	to := newMigrationTarget(t)
+	revision, err := steps.run(nodetest.Context(t), source.config, to)
+	nodetest.NoError(t, err)
+
+	acknowledged, err := waitForWriter()
+	wantError(t, err, "corrupt")
+	if revision != source.revision() || revision < acknowledged {
+		t.Errorf("the copy has revision %d, the source %d, and a writer %d", revision, source.revision(), acknowledged)
+	}
+	if steps.status.ComparedKeys < manyKeys-10 {
+		t.Errorf("only %d keys were compared", steps.status.ComparedKeys)
+	}
+
+	client := to.wantCopyOf(source)
+	wantSameState(t, describeKeys(t, client, past), pastKeys)
+	for _, user := range []string{"early", "late"} {
+		nodetest.Expect(t, nil)(to.dial(user, nodetest.Password).Get(nodetest.Context(t), user))
+	}
+
+	next, err := client.Put(nodetest.Context(t), "next", "v")
+	nodetest.NoError(t, err)
+	if next.Header.Revision != revision+1 {
+		t.Errorf("the first write after revision %d has revision %d", revision, next.Header.Revision)
+	}
+}
+
+// TestMigrationOfHistoryBeyondTheLimits: a key that is too long, but deleted, costs only the history. An odd permission
+// costs nothing.
+func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	long := strings.Repeat("k", limit.KeyBytes+1)
+	source.put("leased", "v", clientv3.WithLease(source.grant(time.Hour)))
+	source.put(long, "v")
+	source.ok(source.client.Delete(source.ctx(), long))
+
+	const unknownAccess = 7
+	source.ok(source.client.RoleAdd(source.ctx(), "odd"))
+	source.ok(source.client.RoleGrantPermission(source.ctx(), "odd", "a", "", unknownAccess))
+
+	steps := &migrationScript{whenReady: func() { source.put("later", "v") }}
+	to := newMigrationTarget(t)
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
+	wantSameState(t, describeKeys(t, to.start(source.config), 0), describeKeys(t, source.client, 0))
+
+	findings := errors.New(strings.Join(steps.status.Findings, "; "))
+	wantError(t, findings, "watchers cannot resume")
+	wantError(t, findings, `the permission of role "odd"`)
+}
+
+func TestMigrationProgress(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.putMany(150)
+	source.ok(source.client.Compact(source.ctx(), source.revision()))
+	source.putMany(300) // in three revisions
+
+	var out strings.Builder
+	steps := &migrationScript{progress: progress.New(&out)}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, newMigrationTarget(t)))
+
+	for _, want := range []string{"KiB in", "loading: 150 keys", "history: 3 revisions", "comparing: 300 keys"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the output lacks %q:\n%s", want, &out)
+		}
+	}
+}
+
+func TestMigrationProgressWithoutCompaction(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.putMany(300)
+
+	var out strings.Builder
+	steps := &migrationScript{progress: progress.New(&out)}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, newMigrationTarget(t)))
+
+	text := out.String()
+	if strings.Contains(text, "loading: 0 keys") || !strings.Contains(text, "comparing: 300 keys") {
+		t.Errorf("the output does not show that 300 keys were copied:\n%s", text)
+	}
+}
+
+// TestMigrationSourceRestarts: the migration waits for the source, and misses none of its writes.
+func TestMigrationSourceRestarts(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.put("before", "v")
+
+	steps := &migrationScript{whenReady: func() {
+		source.stop()
+		source.start()
+		source.put("after", "v")
+	}}
+	to := newMigrationTarget(t)
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
+	to.wantCopyOf(source)
+}
+
+// TestMigrationSourceIsReplaced: the source continues with other data than its snapshot had. The migration fails, and
+// leaves the source writable.
+func TestMigrationSourceIsReplaced(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		writes []string // instead of a=1 and b=1
+		want   string
+	}{
+		"other value":    {[]string{"a=1", "b=2"}, `differs from the source at revision 3, at or before key "b"`},
+		"lower revision": {[]string{"a=1"}, "gone back from revision 3 to 2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source := startEtcd(t, "source")
+			source.put("a", "1")
+			source.put("b", "1")
+
+			replacement := startEtcd(t, "source")
+			for _, write := range test.writes {
+				key, value, _ := strings.Cut(write, "=")
+				replacement.put(key, value)
+			}
+
+			steps := &migrationScript{beforeComparison: func() { source.replaceData(replacement) }}
+			to := newMigrationTarget(t)
+			_, err := steps.run(nodetest.Context(t), source.config, to)
+			wantError(t, err, test.want)
+			to.wantNoMember()
+			source.wantAlarms()
+		})
+	}
+}
+
+// TestUsersChangeDuringTheCutOver: the copy would lack the change, so the source is unfrozen until the next try.
+func TestUsersChangeDuringTheCutOver(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	ctx, interrupt := context.WithCancel(nodetest.Context(t))
+	defer interrupt()
+
+	steps := &migrationScript{beforeFreeze: func() { source.addUser("late") }}
+	steps.onProblem = func() {
+		wantError(t, errors.New(steps.status.Problem), "users or roles have changed")
+		source.put("writable again", "v")
+		interrupt()
+	}
+	to := newMigrationTarget(t)
+	_, err := steps.run(ctx, source.config, to)
+	wantError(t, err, "interrupted")
+	to.wantNoMember()
+
+	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
+	to.wantCopyOf(source)
+}
+
+// TestTwoMigrationsCutOver: another migration freezes the source at the last moment. This one gives up and removes only
+// its own alarm, because two new clusters must not both accept writes.
+func TestTwoMigrationsCutOver(t *testing.T) {
+	t.Parallel()
+	const otherMember = 0xabc
+	source := startEtcd(t, "source")
+
+	steps := &migrationScript{beforeFreeze: func() { source.freeze(otherMember) }}
+	to := newMigrationTarget(t)
+	_, err := steps.run(nodetest.Context(t), source.config, to)
+	wantError(t, err, "another migration has frozen it")
+	to.wantNoMember()
+	source.wantAlarms(otherMember)
+}
+
+// TestRepeatedMigration: an attempt removes the alarm of an earlier one that was killed. After a success, another
+// attempt must leave the source frozen.
+func TestRepeatedMigration(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	to := newMigrationTarget(t)
+
+	killed := errors.New("killed")
+	nodetest.Expect(t, killed)(newcluster.Import(to.Target, func(in *newcluster.Importer) error {
+		source.freeze(uint64(in.Member))
+		return killed
+	}))
+
+	steps := &migrationScript{afterSnapshot: func() { source.put("writable again", "v") }}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
+
+	nodetest.Expect(t, datadir.ErrImported)(new(migrationScript).run(nodetest.Context(t), source.config, to))
+	to.wantCopyOf(source)
+}
+
+// TestMigrationReleasesItsSource: it removes the alarm of a migration that has died, and never the alarm of one that
+// has finished.
+func TestMigrationReleasesItsSource(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	to := newMigrationTarget(t)
+
+	killed := errors.New("killed")
+	nodetest.Expect(t, killed)(newcluster.Import(to.Target, func(in *newcluster.Importer) error {
+		source.freeze(uint64(in.Member))
+		return killed
+	}))
+	nodetest.NoError(t, migrate.Release(nodetest.Context(t), source.config, to.Target))
+	source.wantAlarms()
+
+	nodetest.Expect(t, nil)(new(migrationScript).run(nodetest.Context(t), source.config, to))
+	nodetest.Expect(t, datadir.ErrImported)(nil, migrate.Release(nodetest.Context(t), source.config, to.Target))
+	to.wantCopyOf(source)
+}
+
+// TestMigrationWithAnEndpointDown: one member that does not answer is a finding, and does not prevent the migration.
+func TestMigrationWithAnEndpointDown(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.put("k", "v")
+	down := "http://" + nodetest.FreeAddress(t)
+
+	steps := &migrationScript{}
+	to := newMigrationTarget(t)
+	both := etcdclient.Config{Endpoints: []string{down, source.endpoint()}}
+	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), both, to))
+	to.wantCopyOf(source)
+
+	namesIt := func(finding string) bool { return strings.HasPrefix(finding, down+" does not answer") }
+	if !slices.ContainsFunc(steps.status.Findings, namesIt) {
+		t.Errorf("the findings are %q", steps.status.Findings)
+	}
+}

@@ -1,0 +1,115 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/limit"
+)
+
+// wantMigrationRefused checks that a migration fails before it copies anything.
+func wantMigrationRefused(t *testing.T, source etcdclient.Config, text string) {
+	t.Helper()
+	steps := &migrationScript{}
+	to := newMigrationTarget(t)
+
+	_, err := steps.run(nodetest.Context(t), source, to)
+	wantError(t, err, text)
+	if steps.status.Phase != admin.MigrationChecking {
+		t.Errorf("the migration has reached the phase %s", steps.status.Phase)
+	}
+	to.wantNoMember()
+}
+
+func endpointsOf(urls ...string) etcdclient.Config { return etcdclient.Config{Endpoints: urls} }
+
+func TestMigrationRefusesASourceThatIsDown(t *testing.T) {
+	t.Parallel()
+	wantMigrationRefused(t, endpointsOf("http://"+nodetest.FreeAddress(t)), "no member reports its status")
+}
+
+func TestMigrationRefusesAWrongPassword(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "source")
+	source.enableAuth()
+
+	config := source.config
+	config.Password = "wrong"
+	wantMigrationRefused(t, config, "authentication failed")
+}
+
+func TestMigrationRefusesEndpointsOfTwoClusters(t *testing.T) {
+	t.Parallel()
+	one := startEtcd(t, "one")
+	other := startEtcd(t, "other")
+	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "belong to different clusters")
+}
+
+// TestMigrationRefusesMembersWithDifferentData: the members agree on their cluster and their revision, but not on a
+// value.
+func TestMigrationRefusesMembersWithDifferentData(t *testing.T) {
+	t.Parallel()
+	one := startEtcd(t, "source")
+	other := startEtcd(t, "source")
+	one.put("k", "1")
+	other.put("k", "2")
+	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "different data at revision 2")
+}
+
+// TestMigrationRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
+// TestMigrationRefusesDataBeyondTheLimits: the migration reads the snapshot, and stops before it loads a key.
+func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
+	t.Parallel()
+	source := startEtcd(t, "a")
+	source.put(strings.Repeat("k", limit.KeyBytes+1), "v")
+	to := newMigrationTarget(t)
+
+	_, err := (&migrationScript{}).run(nodetest.Context(t), source.config, to)
+	wantError(t, err, "versions of keys that are too long: 1; ")
+	to.wantNoMember()
+	source.wantAlarms()
+}
+
+func TestMigrationRefusesAFrozenSource(t *testing.T) {
+	t.Parallel()
+	const otherMember = 0xabc
+	source := startEtcd(t, "source")
+	source.freeze(otherMember)
+
+	wantMigrationRefused(t, source.config, "the alarm CORRUPT for member abc")
+	source.wantAlarms(otherMember)
+}
+
+// versionServer answers only requests for its status. It stands for the versions of etcd that the tests do not have.
+type versionServer struct {
+	pb.UnimplementedMaintenanceServer
+	version string
+}
+
+func (s *versionServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+	return &pb.StatusResponse{Version: s.version}, nil
+}
+
+func TestMigrationRefusesUnsupportedVersions(t *testing.T) {
+	t.Parallel()
+	for _, version := range []string{"3.4.37", "4.5.0", "unknown"} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		nodetest.NoError(t, err)
+		server := grpc.NewServer()
+		pb.RegisterMaintenanceServer(server, &versionServer{version: version})
+		go func() { _ = server.Serve(listener) }() // ends with Stop
+		t.Cleanup(server.Stop)
+
+		wantMigrationRefused(t, endpointsOf("http://"+listener.Addr().String()), "runs etcd "+version)
+	}
+}

@@ -1,0 +1,198 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/nodetest"
+)
+
+// migrationSource is a cluster of one member that a test migrates: a real etcd (see startEtcd), or Raftsman.
+type migrationSource struct {
+	t *testing.T
+	// config is how to connect to it, and client is connected that way.
+	config etcdclient.Config
+	client *clientv3.Client
+
+	// The other fields are only for etcd. token determines the IDs of cluster and member.
+	token   string
+	dataDir string
+	stop    func()
+}
+
+func (e *migrationSource) endpoint() string { return e.config.Endpoints[0] }
+
+// ctx returns the context of one request.
+func (e *migrationSource) ctx() context.Context { return nodetest.Context(e.t) }
+
+// ok takes the results of a request that must succeed.
+func (e *migrationSource) ok(_ any, err error) {
+	e.t.Helper()
+	nodetest.NoError(e.t, err)
+}
+
+func (e *migrationSource) put(key, value string, options ...clientv3.OpOption) {
+	e.t.Helper()
+	e.ok(e.client.Put(e.ctx(), key, value, options...))
+}
+
+// putMany writes n keys.
+func (e *migrationSource) putMany(n int) {
+	e.t.Helper()
+	var puts []clientv3.Op
+	for i := range n {
+		puts = append(puts, clientv3.OpPut(fmt.Sprintf("many/%05d", i), "v"))
+	}
+	for batch := range slices.Chunk(puts, 100) {
+		e.ok(e.client.Txn(e.ctx()).Then(batch...).Commit())
+	}
+}
+
+// grant returns a new lease.
+func (e *migrationSource) grant(ttl time.Duration) clientv3.LeaseID {
+	e.t.Helper()
+	r, err := e.client.Grant(e.ctx(), int64(ttl.Seconds()))
+	nodetest.NoError(e.t, err)
+	return r.ID
+}
+
+func (e *migrationSource) revision() int64 {
+	e.t.Helper()
+	r, err := e.client.Get(e.ctx(), "any")
+	nodetest.NoError(e.t, err)
+	return r.Header.Revision
+}
+
+// addUser adds a user who may read the keys with its name as their prefix.
+func (e *migrationSource) addUser(name string) {
+	e.t.Helper()
+	read := clientv3.PermissionType(clientv3.PermRead)
+	e.ok(e.client.RoleAdd(e.ctx(), name))
+	e.ok(e.client.RoleGrantPermission(e.ctx(), name, name, clientv3.GetPrefixRangeEnd(name), read))
+	e.ok(e.client.UserAdd(e.ctx(), name, nodetest.Password))
+	e.ok(e.client.UserGrantRole(e.ctx(), name, name))
+}
+
+// enableAuth enables authentication, and connects as root.
+func (e *migrationSource) enableAuth() {
+	e.t.Helper()
+	e.ok(e.client.UserAdd(e.ctx(), "root", nodetest.Password))
+	e.ok(e.client.RoleAdd(e.ctx(), "root"))
+	e.ok(e.client.UserGrantRole(e.ctx(), "root", "root"))
+	e.ok(e.client.AuthEnable(e.ctx()))
+
+	e.config.User = "root"
+	e.config.Password = nodetest.Password
+	e.client = dialEtcdClient(e.t, e.config, e.endpoint())
+}
+
+// freeze raises the alarm CORRUPT for a member ID, as a migration does.
+func (e *migrationSource) freeze(member uint64) {
+	e.t.Helper()
+	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_CORRUPT}
+	e.ok(pb.NewMaintenanceClient(e.client.ActiveConnection()).Alarm(e.ctx(), alarm))
+}
+
+// wantAlarms checks for which member IDs there are alarms.
+func (e *migrationSource) wantAlarms(want ...uint64) {
+	e.t.Helper()
+	r, err := e.client.AlarmList(e.ctx())
+	nodetest.NoError(e.t, err)
+
+	var got []uint64
+	for _, alarm := range r.Alarms {
+		got = append(got, alarm.MemberID)
+	}
+	if !slices.Equal(got, want) {
+		e.t.Errorf("the source has alarms for the members %x, want %x", got, want)
+	}
+}
+
+// wantFrozen checks that the source rejects a write.
+func (e *migrationSource) wantFrozen() {
+	e.t.Helper()
+	_, err := e.client.Put(e.ctx(), "after the cut-over", "v")
+	wantError(e.t, err, "corrupt")
+}
+
+// describeKeys returns one line for each key at a revision; 0 is the current one.
+func describeKeys(t *testing.T, client *clientv3.Client, revision int64) []string {
+	t.Helper()
+	r, err := client.Get(nodetest.Context(t), "", clientv3.WithPrefix(), clientv3.WithRev(revision))
+	nodetest.NoError(t, err)
+
+	var lines []string
+	for _, k := range r.Kvs {
+		lines = append(lines, fmt.Sprintf("key %q=%q created %d modified %d version %d lease %x",
+			k.Key, k.Value, k.CreateRevision, k.ModRevision, k.Version, k.Lease))
+	}
+	return lines
+}
+
+// describeCluster returns the revision, the keys, the leases, the users and the roles that a client of any cluster
+// sees.
+func describeCluster(t *testing.T, client *clientv3.Client) []string {
+	t.Helper()
+	ctx := nodetest.Context(t)
+	head, err := client.Get(ctx, "any")
+	nodetest.NoError(t, err)
+	lines := append(describeKeys(t, client, 0), fmt.Sprint("revision ", head.Header.Revision))
+
+	leases, err := client.Leases(ctx)
+	nodetest.NoError(t, err)
+	for _, l := range leases.Leases {
+		lease, err := client.TimeToLive(ctx, l.ID)
+		nodetest.NoError(t, err)
+		lines = append(lines, fmt.Sprintf("lease %x for %d s", l.ID, lease.GrantedTTL))
+	}
+
+	return append(lines, describeAuth(t, client)...)
+}
+
+func describeAuth(t *testing.T, client *clientv3.Client) []string {
+	t.Helper()
+	ctx := nodetest.Context(t)
+	status, err := client.AuthStatus(ctx)
+	nodetest.NoError(t, err)
+	lines := []string{fmt.Sprint("authentication ", status.Enabled)}
+
+	users, err := client.UserList(ctx)
+	nodetest.NoError(t, err)
+	for _, name := range users.Users {
+		user, err := client.UserGet(ctx, name)
+		nodetest.NoError(t, err)
+		lines = append(lines, fmt.Sprintf("user %s has %v", name, user.Roles))
+	}
+
+	roles, err := client.RoleList(ctx)
+	nodetest.NoError(t, err)
+	for _, name := range roles.Roles {
+		role, err := client.RoleGet(ctx, name)
+		nodetest.NoError(t, err)
+		for _, p := range role.Perm {
+			lines = append(lines, fmt.Sprintf("role %s may %s %q to %q", name, p.PermType, p.Key, p.RangeEnd))
+		}
+	}
+	return lines
+}
+
+// wantSameState compares two descriptions in any order, and reports the first difference.
+func wantSameState(t *testing.T, copied, source []string) {
+	t.Helper()
+	copied = append(slices.Sorted(slices.Values(copied)), "nothing more")
+	source = append(slices.Sorted(slices.Values(source)), "nothing more")
+
+	for i := range min(len(copied), len(source)) {
+		if copied[i] != source[i] {
+			t.Errorf("the copy differs from the source:\n have %s\n want %s", copied[i], source[i])
+			return
+		}
+	}
+}

@@ -1,0 +1,183 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
+	"raftsman.dev/node/backup/migrate"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/backup/progress"
+	"raftsman.dev/node/nodetest"
+)
+
+// migrationTarget is the member that a migration creates.
+type migrationTarget struct {
+	newcluster.Target
+	t       *testing.T
+	cluster *nodetest.Cluster
+	config  node.Config
+}
+
+func newMigrationTarget(t *testing.T) *migrationTarget {
+	cluster := nodetest.NewCluster(t)
+	config := cluster.NewConfig("a")
+	member := nodetest.RestoreTarget(config)
+	member.Cluster = 0xc1
+	return &migrationTarget{Target: member, t: t, cluster: cluster, config: config}
+}
+
+// start starts the member, and connects to it with the credentials for the source.
+func (m *migrationTarget) start(credentials etcdclient.Config) *clientv3.Client {
+	m.t.Helper()
+	m.cluster.Start(m.config)
+	m.cluster.AwaitReady("a")
+	return m.dial(credentials.User, credentials.Password)
+}
+
+func (m *migrationTarget) dial(user, password string) *clientv3.Client {
+	m.t.Helper()
+	endpoints := []string{"http://" + m.cluster.Member("a").ClientAddress()}
+	return dialEtcdClient(m.t, etcdclient.Config{Endpoints: endpoints, User: user, Password: password}, endpoints...)
+}
+
+// wantCopyOf starts the member, and checks that it has the state of the source, and that the source is frozen.
+func (m *migrationTarget) wantCopyOf(source *migrationSource) *clientv3.Client {
+	m.t.Helper()
+	source.wantFrozen()
+	client := m.start(source.config)
+	wantSameState(m.t, describeCluster(m.t, client), describeCluster(m.t, source.client))
+	return client
+}
+
+// wantNoMember checks that no member starts on what a failed migration has left.
+func (m *migrationTarget) wantNoMember() {
+	m.t.Helper()
+	if _, err := m.cluster.TryStart(m.config); err == nil {
+		m.t.Error("a member starts after a failed migration")
+	}
+}
+
+// migrationScript acts at exact points of a migration, which waits for it. Each function is called once, and may be
+// nil.
+type migrationScript struct {
+	// afterSnapshot is called when the source has taken its snapshot, before that is loaded.
+	afterSnapshot func()
+	// beforeComparison is called when the snapshot is loaded.
+	beforeComparison func()
+	// whenReady is called when all keys are equal. The cut-over is requested afterwards.
+	whenReady func()
+	// beforeFreeze is called at the last moment at which the source accepts writes.
+	beforeFreeze func()
+	// onProblem is called for the first problem in the status.
+	onProblem func()
+
+	progress *progress.Reporter
+	// status is the newest one.
+	status admin.Migration
+}
+
+// run migrates on the test's goroutine.
+func (s *migrationScript) run(
+	ctx context.Context, source etcdclient.Config, to *migrationTarget,
+) (revision int64, err error) {
+	return migrate.Run(ctx, migrate.Config{
+		Source:   source,
+		Target:   to.Target,
+		CutOver:  s.cutOver,
+		Report:   s.report,
+		Progress: s.progress,
+	})
+}
+
+func (s *migrationScript) report(status admin.Migration) {
+	s.status = status
+	switch {
+	case status.Problem != "":
+		callOnce(&s.onProblem)
+	case status.Phase == admin.MigrationCopying && status.CopiedBytes > 0:
+		callOnce(&s.afterSnapshot)
+	case status.Phase == admin.MigrationComparing:
+		callOnce(&s.beforeComparison)
+	case status.Phase == admin.MigrationFollowing:
+		callOnce(&s.whenReady)
+	}
+}
+
+func (s *migrationScript) cutOver() bool {
+	if s.status.Phase == admin.MigrationCuttingOver {
+		callOnce(&s.beforeFreeze)
+		return true
+	}
+	return s.status.Phase == admin.MigrationFollowing
+}
+
+func callOnce(f *func()) {
+	if call := *f; call != nil {
+		*f = nil
+		call()
+	}
+}
+
+// writeUntilRejected changes keys in the background until a write fails. wait returns the revision of the last
+// acknowledged write, and that failure.
+func writeUntilRejected(ctx context.Context, client *clientv3.Client) (wait func() (int64, error)) {
+	var revision int64
+	failed := make(chan error, 1)
+	go func() {
+		for i := 0; ; i++ {
+			r, err := client.Txn(ctx).Then(
+				clientv3.OpPut(fmt.Sprint("load/", i%50), fmt.Sprint(i)),
+				clientv3.OpDelete(fmt.Sprint("load/", (i+7)%50)),
+			).Commit()
+			if err != nil {
+				failed <- err
+				return
+			}
+			revision = r.Header.Revision
+		}
+	}()
+
+	return func() (int64, error) {
+		err := <-failed
+		return revision, err
+	}
+}
+
+// TestMigrationFromRaftsman runs all steps of a migration without another program. The source changes at each step,
+// and the new cluster has the same keys, revisions, leases and users. migration_from_etcd_test.go has the faults.
+func TestMigrationFromRaftsman(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Login.BcryptCost = 4 }, "source")
+	config := etcdclient.Config{Endpoints: []string{clientEndpoint(cluster, "source")}}
+	source := &migrationSource{t: t, config: config, client: dialEtcdClient(t, config, config.Endpoints...)}
+
+	source.addUser("reader")
+	source.enableAuth()
+	source.putMany(200)
+	source.put("leased", "v", clientv3.WithLease(source.grant(time.Hour)))
+
+	waitForWriter := writeUntilRejected(source.ctx(), source.client)
+	steps := &migrationScript{
+		afterSnapshot:    func() { source.ok(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix())) },
+		beforeComparison: func() { source.put("many/00002", "changed") },
+		whenReady:        func() { source.addUser("late") },
+		beforeFreeze:     func() { source.put("last", "v", clientv3.WithLease(source.grant(2*time.Hour))) },
+	}
+	to := newMigrationTarget(t)
+	revision, err := steps.run(nodetest.Context(t), source.config, to)
+	nodetest.NoError(t, err)
+
+	acknowledged, err := waitForWriter()
+	wantError(t, err, "corrupt")
+	if revision != source.revision() || revision < acknowledged {
+		t.Errorf("the copy has revision %d, the source %d, and a writer %d", revision, source.revision(), acknowledged)
+	}
+	to.wantCopyOf(source)
+}

@@ -1,0 +1,373 @@
+//go:build integration
+
+package integration
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// TestLargePages: a member serves several pages at once that each take a third of its memory, like a page of 8,900
+// Pods of 10 KB with 256 MiB. It stays within its memory, and serves small requests on the same connection meanwhile.
+func TestLargePages(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const keys, valueBytes = 8900, 10_000
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+	value := strings.Repeat("x", valueBytes)
+	for batch := range keys / 100 {
+		puts := nodetest.Ops(100, func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprintf("pods/%d/%d", batch, i), value)
+		})
+		_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts})
+		nodetest.NoError(t, err)
+	}
+
+	var pages sync.WaitGroup
+	for range 3 {
+		pages.Go(func() {
+			page := &pb.RangeRequest{Key: []byte("pods/"), RangeEnd: []byte("pods0"), Limit: keys}
+			r, err := kv.Range(t.Context(), page, grpc.MaxCallRecvMsgSize(1<<30))
+			if err != nil || len(r.Kvs) != keys || string(r.Kvs[keys-1].Value) != value {
+				t.Errorf("a page has %d keys: %v", len(r.GetKvs()), err)
+			}
+		})
+	}
+
+	for range 20 {
+		nodetest.Put(t, kv, "lease", "renewed")
+	}
+	pages.Wait()
+	p.CheckPeakMemory()
+}
+
+// TestKeptValuesAreBounded: a transaction that keeps many large values is rejected, because every member would copy
+// them at once.
+func TestKeptValuesAreBounded(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+
+	keep := nodetest.Ops(100, func(i int) *pb.RequestOp {
+		nodetest.Put(t, kv, fmt.Sprint(i), strings.Repeat("x", 1<<20))
+		return &pb.RequestOp{
+			Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: fmt.Append(nil, i), IgnoreValue: true}},
+		}
+	})
+
+	_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep})
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "ignore_value") {
+		t.Errorf("keep 100 values: %v", err)
+	}
+	if _, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: keep[:4]}); err != nil {
+		t.Errorf("keep 4 values: %v", err)
+	}
+
+	p.CheckPeakMemory()
+}
+
+// TestCompressedFlood: requests of 1.4 KB that expand to 1.4 MB, and wait for the log, stay within the member's memory.
+func TestCompressedFlood(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+	member := nodetest.StartProcess(t)
+	encoded, err := proto.Marshal(&pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1_400_000)})
+	nodetest.NoError(t, err)
+	keys := pb.NewKVClient(dialCompressing(t, member.ClientAddress, fixedCompressor(gzipBytes(encoded))))
+	ctx := nodetest.Context(t)
+	small := &pb.PutRequest{Key: []byte("k")}
+
+	var all sync.WaitGroup
+	for range 400 {
+		all.Go(func() {
+			_, err := keys.Put(ctx, small)
+			noRoom := status.Code(err) == codes.ResourceExhausted
+			if err != nil && !noRoom {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+
+	nodetest.Expect(t, nil)(keys.Put(ctx, small))
+	member.CheckPeakMemory()
+}
+
+// TestUnreadAnswers: responses that clients do not read use no more than the request memory, for every kind of
+// request. Other clients are served meanwhile.
+func TestUnreadAnswers(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	everything := &pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{
+			CreateRequest: &pb.WatchCreateRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), StartRevision: 1},
+		},
+	}
+
+	readOne := nodetest.OpGet("large/0")
+	for _, client := range []slowClient{
+		{
+			"writes that read",
+			pb.KV_Txn_FullMethodName,
+			&pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), readOne}},
+			1500,
+		},
+		{
+			"keys of a lease",
+			pb.Lease_LeaseTimeToLive_FullMethodName,
+			&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true},
+			1500,
+		},
+		{"gets", pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte("large/0")}, 1500},
+		{
+			"ranges",
+			pb.KV_Range_FullMethodName,
+			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0"), Limit: 10},
+			300,
+		},
+		{
+			"streamed ranges",
+			pb.KV_RangeStream_FullMethodName,
+			&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")},
+			1500,
+		},
+		{"watchers", pb.Watch_Watch_FullMethodName, everything, 1500},
+	} {
+		t.Run(client.name, func(t *testing.T) {
+			t.Parallel()
+			p := nodetest.StartProcess(t)
+			kv := pb.NewKVClient(p.Dial())
+			for i := range 20 {
+				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
+			}
+
+			leaseWithLongKeys(t, p, 7)
+			client.send(t, p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16)))
+			for i := range 1000 {
+				key := fmt.Sprintf("small/%d", i)
+				nodetest.Put(t, kv, key, "value")
+				if got := nodetest.Get(t, kv, key); got != "value" {
+					t.Fatalf("%s is %q", key, got)
+				}
+			}
+
+			p.CheckPeakMemory()
+		})
+	}
+}
+
+// leaseWithLongKeys grants a lease with 1 MiB of keys.
+func leaseWithLongKeys(t *testing.T, p *nodetest.Process, id int64) {
+	t.Helper()
+	conn := p.Dial()
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(nodetest.Context(t), &pb.LeaseGrantRequest{ID: id, TTL: 600})
+	for i := 0; i < 128 && err == nil; i++ {
+		_, err = pb.NewKVClient(conn).Put(nodetest.Context(t), &pb.PutRequest{
+			Key:   fmt.Appendf(nil, "leased/%08000d", i),
+			Lease: id,
+		})
+	}
+	nodetest.NoError(t, err)
+}
+
+// TestClientMemoryOverJSON: unread responses and unfinished requests over JSON use no more than the request memory
+// either.
+func TestClientMemoryOverJSON(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	for name, send := range map[string]func(t *testing.T, p *nodetest.Process){
+		"unread JSON": func(t *testing.T, p *nodetest.Process) {
+			const body = `{"key":"bGFyZ2Uv","range_end":"bGFyZ2Uw","limit":5}` // large/ to large0
+			postWithoutReading(t, p, 80, "/v3/kv/range", len(body), body)
+		},
+		"unfinished JSON": func(t *testing.T, p *nodetest.Process) {
+			const size = 3_900_000
+			postWithoutReading(t, p, 150, "/v3/kv/put", size, `{"key":"YQ==","value":"`+strings.Repeat("A", size-100))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := nodetest.StartProcess(t)
+			kv := pb.NewKVClient(p.Dial())
+			for i := range 5 {
+				nodetest.Put(t, kv, fmt.Sprintf("large/%d", i), strings.Repeat("x", 1<<20))
+			}
+			send(t, p)
+			nodetest.Put(t, kv, "small", "value")
+			p.CheckPeakMemory()
+		})
+	}
+}
+
+// postWithoutReading sends a request on each connection. It returns when the member has begun to respond to each
+// request, or after 3 s.
+func postWithoutReading(t *testing.T, p *nodetest.Process, connections int, path string, length int, body string) {
+	t.Helper()
+	var all sync.WaitGroup
+	for range connections {
+		c, err := net.Dial("tcp", p.ClientAddress)
+		nodetest.NoError(t, err)
+		t.Cleanup(func() { c.Close() })
+		small := c.(*net.TCPConn).SetReadBuffer(4 << 10) // otherwise the kernel buffers much of the response
+		nodetest.NoError(t, errors.Join(small, c.SetDeadline(time.Now().Add(3*time.Second))))
+
+		all.Go(func() {
+			_, _ = fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s",
+				path, length, body)
+			_, _ = c.Read(make([]byte, 1)) // the member may reject the request, or wait for the rest of it
+		})
+	}
+
+	all.Wait()
+}
+
+// TestUnreadAnswersThatGrew: responses stay within the request memory even if they are larger than when their memory
+// was reserved.
+func TestUnreadAnswersThatGrew(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+	unread := p.Dial(grpc.WithInitialWindowSize(1<<16), grpc.WithInitialConnWindowSize(1<<16))
+
+	grow := slowClient{
+		method:  pb.KV_Put_FullMethodName,
+		request: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)},
+		times:   1,
+	}
+	read := slowClient{
+		method:  pb.KV_Txn_FullMethodName,
+		request: &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("a", ""), nodetest.OpGet("k")}},
+		times:   300,
+	}
+	for range 8 {
+		nodetest.Put(t, kv, "k", "small")
+		grow.send(t, unread)
+		read.send(t, unread)
+	}
+
+	nodetest.Put(t, kv, "k", "small")
+	p.CheckPeakMemory()
+}
+
+// TestUnfinishedRequests: one connection begins gRPC requests that together exceed the member's memory, and completes
+// none.
+func TestUnfinishedRequests(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const streams, size = 400, 1_000_000
+	p := nodetest.StartProcess(t)
+	c, err := net.Dial("tcp", p.ClientAddress)
+	nodetest.NoError(t, err)
+	defer c.Close()
+
+	go io.Copy(io.Discard, c)
+	var headers bytes.Buffer
+	for field := range slices.Chunk([]string{
+		":method", "POST", ":authority", "a", ":path", pb.KV_Put_FullMethodName, "content-type", "application/grpc",
+	}, 2) {
+		// A buffer does not fail.
+		_ = hpack.NewEncoder(&headers).WriteField(hpack.HeaderField{Name: field[0], Value: field[1]})
+	}
+
+	message := append(binary.BigEndian.AppendUint32([]byte{0}, size), make([]byte, size-1)...)
+	frames := http2.NewFramer(c, nil)
+	_, err = io.WriteString(c, http2.ClientPreface)
+	err = errors.Join(err, frames.WriteSettings())
+	sent := uint32(0)
+
+	for ; sent < streams && err == nil; sent++ { // on a slow machine the member may disconnect the client first
+		err = frames.WriteHeaders(http2.HeadersFrameParam{
+			StreamID:      2*sent + 1,
+			BlockFragment: headers.Bytes(),
+			EndHeaders:    true,
+		})
+		for part := range slices.Chunk(message, 16<<10) {
+			err = errors.Join(err, frames.WriteData(2*sent+1, false, part))
+		}
+	}
+
+	if sent*size < nodetest.ProcessMemory/2 {
+		t.Fatalf("after %d requests: %v", sent, err)
+	}
+
+	nodetest.Put(t, pb.NewKVClient(p.Dial()), "small", "value")
+	p.CheckPeakMemory()
+}
+
+// TestWatchALargeDeletion: one request deletes more data than fits into the member's memory limit. A watcher with
+// previous values receives all of them in fragments. A watcher that does not accept fragments is canceled with a
+// reason.
+func TestWatchALargeDeletion(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const values, size = 250, 1 << 20
+	p := nodetest.StartProcess(t)
+	kv := pb.NewKVClient(p.Dial())
+	for i := range values {
+		nodetest.Put(t, kv, fmt.Sprintf("large/%03d", i), strings.Repeat("x", size))
+	}
+
+	watch := func(fragment bool) *nodetest.Watch {
+		w := nodetest.OpenWatch(nodetest.Context(t), t, p.Dial())
+		w.Create(&pb.WatchCreateRequest{
+			Key:      []byte("large/"),
+			RangeEnd: []byte("large0"),
+			PrevKv:   true,
+			Fragment: fragment,
+		})
+		return w
+	}
+
+	fragmented := watch(true)
+	unfragmented := watch(false)
+	_, err := kv.DeleteRange(nodetest.Context(t), &pb.DeleteRangeRequest{
+		Key:      []byte("large/"),
+		RangeEnd: []byte("large0"),
+	})
+	nodetest.NoError(t, err)
+
+	for got, more := 0, true; more || got != values; {
+		r := fragmented.Next()
+		for _, e := range r.GetEvents() {
+			key := fmt.Sprintf("large/%03d", got)
+			if string(e.GetKv().GetKey()) != key || len(e.GetPrevKv().GetValue()) != size {
+				t.Fatalf("event %d: %s with a previous value of %d bytes",
+					got, e.GetKv().GetKey(), len(e.GetPrevKv().GetValue()))
+			}
+			got++
+		}
+
+		more = r.GetFragment()
+		if !more && got != values {
+			t.Fatalf("the last fragment ends at event %d", got)
+		}
+	}
+
+	r := unfragmented.Next()
+	if !r.GetCanceled() || !strings.Contains(r.GetCancelReason(), "fragment") || len(r.GetEvents()) > 0 {
+		t.Errorf("without fragments: canceled %v, reason %q, %d events",
+			r.GetCanceled(), r.GetCancelReason(), len(r.GetEvents()))
+	}
+
+	p.CheckPeakMemory()
+}

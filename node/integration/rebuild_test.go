@@ -1,0 +1,248 @@
+package integration
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// hasQuarantinedStore reports whether a member's data directory holds a quarantined store.
+func hasQuarantinedStore(cluster *nodetest.Cluster, name string) bool {
+	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, "aside-store"))
+	return err == nil
+}
+
+// awaitRebuilt waits until members have rebuilt their stores and deleted the quarantined ones.
+func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		nodetest.Eventually(t, "a new store of "+name, func() error {
+			if s := cluster.Status(name); s.Rebuilding || !s.Ready || hasQuarantinedStore(cluster, name) {
+				return fmt.Errorf("rebuilding %v, ready %v, applied %d of %d, quarantined store %v",
+					s.Rebuilding, s.Ready, s.Applied, s.Commit, hasQuarantinedStore(cluster, name))
+			}
+			return nil
+		})
+	}
+	cluster.AwaitEqual()
+}
+
+// TestStoresAreRebuilt: the stores of two of three members are damaged. The members quarantine them and are not
+// ready. Once the third member starts, they get its state.
+func TestStoresAreRebuilt(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 10 }, "a", "b", "c")
+	client := cluster.KV("a")
+	for i := range 120 {
+		nodetest.Put(t, client, fmt.Sprint("k", i), "v")
+	}
+
+	for _, name := range []string{"b", "c"} {
+		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
+			if s := cluster.Status(name); s.First == 1 {
+				return fmt.Errorf("the log still holds all entries from 1 to %d", s.Last)
+			}
+			return nil
+		})
+	}
+
+	cluster.Stop("a", "b", "c")
+	for _, name := range []string{"b", "c"} {
+		current := filepath.Join(cluster.Config(name).DataDir, "store", "current")
+		nodetest.WriteFile(t, current, []byte("gen-0000000000000001 00000000\n"))
+		cluster.Restart(name)
+	}
+
+	for _, name := range []string{"b", "c"} {
+		s := cluster.Status(name)
+		if !s.Rebuilding || s.Ready || s.Applied != 0 || !hasQuarantinedStore(cluster, name) {
+			t.Errorf("%s: rebuilding %v, ready %v, applied %d, quarantined store %v; want it to wait for a snapshot",
+				name, s.Rebuilding, s.Ready, s.Applied, hasQuarantinedStore(cluster, name))
+		}
+		ready := cluster.MetricsPage(name, "/readyz")
+		if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "rebuilt") {
+			t.Errorf("/readyz of %s: %d, %s", name, ready.Code, ready.Text)
+		}
+	}
+
+	cluster.Restart("a")
+	awaitRebuilt(t, cluster, "b", "c")
+	for _, name := range []string{"b", "c"} {
+		if s := cluster.Status(name); s.Snapshots == 0 {
+			t.Errorf("%s has rebuilt its store without a snapshot", name)
+		}
+	}
+
+	if got := nodetest.Get(t, cluster.KV("b"), "k7"); got != "v" {
+		t.Errorf("k7 is %q on a member whose store was rebuilt", got)
+	}
+}
+
+// TestDamageFoundWhileRunning: if damage keeps a member from applying an entry, it marks the store as damaged and
+// stops with an error. The next start rebuilds the store, here from the member's own log.
+func TestDamageFoundWhileRunning(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+
+	m := cluster.Member("b")
+	m.Reports.StorageFailed(fmt.Errorf("table 7: %w", kv.ErrCorrupt))
+	err := nodetest.AwaitFailure(t, m)
+	if !strings.Contains(err.Error(), "table 7") || !strings.Contains(err.Error(), "next start") {
+		t.Errorf("the error does not say what is damaged and what the next start does: %v", err)
+	}
+
+	cluster.Restart("b")
+	awaitRebuilt(t, cluster, "b")
+	if got := nodetest.Get(t, cluster.KV("b"), "k"); got != "v" {
+		t.Errorf("k is %q on a member whose store was rebuilt", got)
+	}
+}
+
+// TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not
+// hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
+// not be recovered.
+func TestLostEntriesAreRepaired(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	client := cluster.KV("a")
+	for i := range 60 {
+		nodetest.Put(t, client, fmt.Sprintf("key-%03d", i), "v")
+	}
+	cluster.AwaitEqual()
+
+	// An election during the stop might be won by a member whose log begins after its damage, while others lack
+	// earlier entries.
+	cluster.StopLeaderLast()
+	for name, key := range map[string]string{"a": "key-010", "b": "key-020", "c": "key-030"} {
+		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.LogFiles, key)
+		if name == "c" {
+			continue
+		}
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")))
+	}
+
+	for _, name := range []string{"a", "b", "c"} {
+		cluster.Restart(name)
+	}
+	awaitRebuilt(t, cluster, "a", "b", "c")
+
+	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
+		s := cluster.Status(name)
+		// All entries of a damaged write are lost, so the number varies.
+		if (s.Repaired > 0) != wantRepaired || s.Lost != 0 || s.Snapshots != 0 {
+			t.Errorf("%s: %d entries repaired, %d lost, %d snapshots; want some repaired: %v",
+				name, s.Repaired, s.Lost, s.Snapshots, wantRepaired)
+		}
+		line := fmt.Sprintf("\nraftsman_repaired_entries_total %d\n", s.Repaired)
+		if !strings.Contains(cluster.MetricsPage(name, "/metrics").Text, line) {
+			t.Errorf("%s: the metrics do not contain %q", name, line)
+		}
+	}
+
+	for _, key := range []string{"key-010", "key-020", "key-030"} {
+		if got := nodetest.Get(t, cluster.KV("b"), key); got != "v" {
+			t.Errorf("%s is %q after the repair", key, got)
+		}
+	}
+}
+
+// corruptStore makes the store of a stopped member differ from the others: it applies a command that is in no log, at
+// the index of the next entry.
+func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
+	t.Helper()
+	dir := filepath.Join(cluster.Dir(), name, "store")
+	s, err := kv.Open(dir, kv.Options{})
+	nodetest.NoError(t, err)
+	at := s.Applied()
+
+	c := command.Command{
+		ID:    command.ID{Origin: 1, Boot: 1, Seq: 1},
+		Floor: 1,
+		Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{
+			Key:   []byte("key7"),
+			Value: []byte("wrong"),
+		}}}},
+	}
+
+	_, err = s.Apply([]kv.Entry{{Index: at.Index + 1, Term: at.Term, Command: c.AppendTo(nil)}}, 0, nil)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, s.Flush())
+	nodetest.NoError(t, s.Close())
+}
+
+// TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. Without any further write
+// the state hashes show it. The leader reports the member, which stops serving clients. The others continue. After a
+// restart the member has their state.
+func TestDivergedStoreIsRebuilt(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	leader := cluster.Leader()
+	victim := cluster.Follower()
+	client := cluster.KV(leader)
+	nodetest.PutMany(t, client, 100)
+	cluster.AwaitEqual()
+
+	cluster.Stop(victim)
+	nodetest.PutMany(t, client, 3) // the entries that the corrupted store replaces
+	corruptStore(t, cluster, victim)
+	cluster.Restart(victim)
+
+	nodetest.Eventually(t, "detection of the different state", func() error {
+		s := cluster.Status(victim)
+		l := cluster.Status(cluster.Leader())
+		if s.Diverged == nil || s.Ready || s.Diverged.Sum == s.Diverged.Majority {
+			return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
+		}
+		for _, p := range l.Progress {
+			if p.ID == s.MemberID && p.Diverged != nil && l.Attested >= s.Diverged.Index {
+				return nil
+			}
+		}
+		return fmt.Errorf("%s does not report %s: %+v", l.Name, victim, l.Progress)
+	})
+
+	at := cluster.KV(victim)
+	ctx := nodetest.Context(t)
+	_, read := at.Range(ctx, &pb.RangeRequest{Key: []byte("key1"), Serializable: true})
+	_, write := at.Put(ctx, &pb.PutRequest{Key: []byte("key1")})
+	if status.Code(read) != codes.Unavailable || status.Code(write) != codes.Unavailable {
+		t.Errorf("a read at %s: %v; a write: %v", victim, read, write)
+	}
+
+	nodetest.Eventually(t, "confirmation by a quorum", func() error {
+		_, err := os.Stat(filepath.Join(cluster.Config(victim).DataDir, "store-damaged"))
+		return err
+	})
+	nodetest.Put(t, client, "after", "all")
+
+	for _, name := range []string{"a", "b", "c"} {
+		if name != victim {
+			if s := cluster.Status(name); s.Diverged != nil || !s.Ready {
+				t.Errorf("%s: diverged %+v, ready %v", name, s.Diverged, s.Ready)
+			}
+		}
+	}
+
+	cluster.Restart(victim)
+	nodetest.Eventually(t, "the rebuilt store", func() error {
+		if s := cluster.Status(victim); s.Diverged != nil || !s.Ready {
+			return fmt.Errorf("%s: diverged %+v, ready %v", victim, s.Diverged, s.Ready)
+		}
+		return nil
+	})
+
+	cluster.AwaitEqual()
+}

@@ -1,0 +1,77 @@
+//go:build root
+
+package integration
+
+import (
+	"fmt"
+	"testing"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// startOnFullVolumes starts three members. The stores of the named ones take more than half of their volumes.
+func startOnFullVolumes(t *testing.T, names ...string) *nodetest.Cluster {
+	t.Helper()
+	const (
+		volumeMiB  = 64
+		values     = 136
+		valueBytes = 256 << 10
+	)
+	volumes := map[string]nodetest.Volume{}
+	for _, name := range names {
+		volumes[name] = nodetest.MountVolume(t, volumeMiB)
+	}
+
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.KeepEntries = 10
+		cfg.SegmentBytes = 1 << 20
+		if volume, ok := volumes[cfg.Name]; ok {
+			cfg.DataDir = volume.Dir
+		}
+	}, "a", "b", "c")
+
+	client := cluster.KV("a")
+	for _, name := range names {
+		nodetest.Put(t, client, name, repairValue(name))
+	}
+	for i := range values {
+		nodetest.Put(t, client, fmt.Sprint("k", i), string(nodetest.Incompressible(valueBytes)))
+	}
+	cluster.AwaitEqual()
+	return cluster
+}
+
+// TestRepairOnAFullVolume: the damaged store must go first.
+func TestRepairOnAFullVolume(t *testing.T) {
+	t.Parallel()
+	cluster := startOnFullVolumes(t, "c")
+	damageStore(t, cluster, "c")
+	restartAll(cluster, "a", "b", "c")
+
+	wantListFails(t, cluster.KV("c"))
+	restartAll(cluster, awaitDecision(t, cluster))
+	if nodetest.Get(t, cluster.KV("c"), "c") != repairValue("c") {
+		t.Error("c has another value")
+	}
+}
+
+// TestTwoRepairsOnFullVolumes: only one member of three is intact, and the others have no room for two stores.
+func TestTwoRepairsOnFullVolumes(t *testing.T) {
+	t.Parallel()
+	cluster := startOnFullVolumes(t, "b", "c")
+	damageStore(t, cluster, "b", "c")
+	restartAll(cluster, "a", "b", "c")
+
+	wantListFails(t, cluster.KV("b"))
+	wantListFails(t, cluster.KV("c"))
+	for range 2 {
+		restartAll(cluster, awaitDecision(t, cluster))
+	}
+
+	for _, name := range []string{"b", "c"} {
+		if nodetest.Get(t, cluster.KV(name), name) != repairValue(name) {
+			t.Errorf("%s has another value", name)
+		}
+	}
+}

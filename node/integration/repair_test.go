@@ -1,0 +1,320 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/repair"
+)
+
+// repairValue returns a value that fills a block of a table, and begins with a text that occurs nowhere else.
+func repairValue(key string) string {
+	incompressible := make([]byte, 5000)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(incompressible)
+	return "value of " + key + string(incompressible)
+}
+
+// startRepairCluster starts members that have the keys "a", "b", "c" and "intact" in their tables. Unless wholeLog is
+// set, only the stores have them.
+func startRepairCluster(t *testing.T, wholeLog bool, checkInterval time.Duration, names ...string) *nodetest.Cluster {
+	t.Helper()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.StoreCheckInterval = checkInterval
+		if len(names) == 1 { // it cannot lose an election
+			cfg.ElectionTimeout = 3 * cfg.HeartbeatInterval
+		}
+		if !wholeLog {
+			cfg.KeepEntries = 10
+		}
+	}, names...)
+
+	client := cluster.KV("a")
+	for _, key := range []string{"a", "b", "c", "intact"} {
+		nodetest.Put(t, client, key, repairValue(key))
+	}
+	for _, name := range names {
+		nodetest.Eventually(t, "a compaction of the log of "+name, func() error {
+			if wholeLog || cluster.Member(name).Runner.Status().First > 1 {
+				return nil
+			}
+			nodetest.PutMany(t, client, 20)
+			return errors.New("it has all entries")
+		})
+	}
+	cluster.AwaitEqual()
+	return cluster
+}
+
+// damageStore stops all members, so that no cache hides the damage. In the named ones it flips a bit in the value of
+// the key that has the member's name.
+func damageStore(t *testing.T, cluster *nodetest.Cluster, names ...string) {
+	t.Helper()
+	cluster.StopLeaderLast()
+	for _, name := range names {
+		nodetest.FlipText(t, cluster.Config(name).DataDir, nodetest.TableFiles, "value of "+name)
+	}
+}
+
+func restartAll(cluster *nodetest.Cluster, names ...string) {
+	for _, name := range names {
+		cluster.Restart(name)
+	}
+	cluster.AwaitReady(names...)
+}
+
+// wantListFails checks that a list of all keys fails, with a code that makes clients try another member.
+func wantListFails(t *testing.T, client pb.KVClient) {
+	t.Helper()
+	_, err := client.Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "damaged") {
+		t.Fatalf("a list of a damaged store: %v", err)
+	}
+}
+
+// awaitPolls waits for more election timeouts than a member needs to decide.
+func awaitPolls(t *testing.T, m *nodetest.Member) {
+	t.Helper()
+	until := m.Runner.Status().Ticks + uint64(5*m.Config.Ticks(m.Config.ElectionTimeout))
+	nodetest.Eventually(t, "five election timeouts", func() error {
+		if now := m.Runner.Status().Ticks; now < until {
+			return fmt.Errorf("tick %d of %d", now, until)
+		}
+		return nil
+	})
+}
+
+// stoppingMembers returns the members that have failed, or decided to restart.
+func stoppingMembers(cluster *nodetest.Cluster) (names []string) {
+	for name, m := range cluster.Members() {
+		if len(m.Failed()) > 0 {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func hasFile(cluster *nodetest.Cluster, name, file string) bool {
+	_, err := os.Stat(filepath.Join(cluster.Config(name).DataDir, file))
+	return err == nil
+}
+
+// TestLastCopyServesTheRest: the only member has one bad value. Requests for it fail, also as part of a write, and all
+// others are served, before and after a restart.
+func TestLastCopyServesTheRest(t *testing.T) {
+	t.Parallel()
+	cluster := startRepairCluster(t, false, 0, "a")
+	damageStore(t, cluster, "a")
+	restartAll(cluster, "a")
+	client, ctx := cluster.KV("a"), nodetest.Context(t)
+
+	wantListFails(t, client)
+	_, err := client.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{nodetest.OpPut("k", "v"), nodetest.OpGet("a")}})
+	if !strings.Contains(fmt.Sprint(err), "was applied") || nodetest.Get(t, client, "k") != "v" {
+		t.Errorf("a transaction that writes, and reads the bad value: %v", err)
+	}
+
+	awaitPolls(t, cluster.Member("a"))
+	if names := stoppingMembers(cluster); len(names) > 0 || cluster.Metric("a", "raftsman_store_damaged") != 1 {
+		t.Fatalf("%v stop, or the metric shows no damage", names)
+	}
+	if page := cluster.MetricsPage("a", "/v1/status"); !strings.Contains(page.Text, "--salvage") {
+		t.Errorf("the status has no remedy: %s", page.Text)
+	}
+
+	restartAll(cluster, "a")
+	client = cluster.KV("a")
+	if nodetest.Get(t, client, "intact") != repairValue("intact") || hasFile(cluster, "a", "aside-store") {
+		t.Error("the store was set aside")
+	}
+
+	_, err = client.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: []byte("new"), PrevKv: true})
+	if !strings.Contains(fmt.Sprint(err), "was applied") || nodetest.Get(t, client, "a") != "new" {
+		t.Errorf("a put that returns the bad value: %v", err)
+	}
+}
+
+// TestDamagedHistoryOnlyCostsSpace: the purge after a compaction meets damage.
+func TestDamagedHistoryOnlyCostsSpace(t *testing.T) {
+	t.Parallel()
+	cluster := startRepairCluster(t, false, 0, "a")
+	revision := cluster.Status("a").Revision
+	cluster.Stop("a")
+	for _, table := range nodetest.Tables(t, cluster.Config("a").DataDir)['h'] {
+		nodetest.FlipBit(t, table, 0)
+	}
+	restartAll(cluster, "a")
+
+	client := cluster.KV("a")
+	compaction := &pb.CompactionRequest{Revision: revision, Physical: true}
+	nodetest.Expect(t, nil)(client.Compact(nodetest.Context(t), compaction))
+	nodetest.Put(t, client, "k", "v")
+	if names := stoppingMembers(cluster); len(names) > 0 || cluster.Member("a").Disk.Store.Damage() == nil {
+		t.Errorf("%v stop, or no damage is known", names)
+	}
+}
+
+// TestUnusableLastCopyStays: the only member cannot start. It leaves its store in place, and names the remedy.
+func TestUnusableLastCopyStays(t *testing.T) {
+	t.Parallel()
+	damages := map[string]func(t *testing.T, cluster *nodetest.Cluster, dir string){
+		"a missing table": func(t *testing.T, _ *nodetest.Cluster, dir string) {
+			nodetest.NoError(t, os.Remove(nodetest.Tables(t, dir)['v'][0]))
+		},
+		"a missing store": func(t *testing.T, _ *nodetest.Cluster, dir string) {
+			nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+		},
+		"the identity": func(t *testing.T, _ *nodetest.Cluster, dir string) {
+			nodetest.FlipBit(t, filepath.Join(dir, "identity"), 20)
+		},
+		"an entry that only the log has": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
+			cluster.RestartWith("a", func(cfg *node.Config) { cfg.KeepEntries = 0 })
+			nodetest.Put(t, cluster.KV("a"), "unflushed", "v")
+			nodetest.Put(t, cluster.KV("a"), "later", "v")
+			cluster.Crash("a")
+			nodetest.FlipText(t, dir, nodetest.LogFiles, "unflushed")
+		},
+		"a key that is written": func(t *testing.T, cluster *nodetest.Cluster, dir string) {
+			for _, table := range nodetest.Tables(t, dir)['k'] {
+				nodetest.FlipBit(t, table, 0)
+			}
+			restartAll(cluster, "a")
+
+			client := cluster.KV("a")
+			ctx, cancel := context.WithCancel(t.Context())
+			go client.Put(ctx, &pb.PutRequest{Key: []byte("a")})
+			err := nodetest.AwaitFailure(t, cluster.Member("a"))
+			cancel()
+			if text := err.Error(); !strings.Contains(text, "--salvage") || strings.Contains(text, "is lost") {
+				t.Errorf("the member stops with: %v", err)
+			}
+			cluster.Stop("a")
+		},
+	}
+
+	for name, do := range damages {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := startRepairCluster(t, false, 0, "a")
+			cluster.Stop("a")
+			do(t, cluster, cluster.Config("a").DataDir)
+
+			cluster.CheckReportsCorrupt("a", "--salvage")
+			if hasFile(cluster, "a", "aside-store") {
+				t.Error("the store was set aside")
+			}
+		})
+	}
+}
+
+// TestNoIntactStore: three members have one bad value each, and only one of them knows. The others find theirs when it
+// asks. None gives up its store, and each value can be read somewhere.
+func TestNoIntactStore(t *testing.T) {
+	t.Parallel()
+	all := []string{"a", "b", "c"}
+	cluster := startRepairCluster(t, false, 0, all...)
+	damageStore(t, cluster, all...)
+	restartAll(cluster, all...)
+
+	wantListFails(t, cluster.KV("a"))
+	nodetest.Eventually(t, "the checks of b and c", func() error {
+		if cluster.Metric("b", "raftsman_store_damaged")+cluster.Metric("c", "raftsman_store_damaged") < 2 {
+			return errors.New("they know of no damage")
+		}
+		return nil
+	})
+	awaitPolls(t, cluster.Member("a"))
+
+	for i, name := range all {
+		client, key := cluster.KV(name), all[(i+1)%len(all)]
+		wantListFails(t, client)
+		nodetest.Put(t, client, "k", "v")
+		if nodetest.Get(t, client, key) != repairValue(key) {
+			t.Errorf("%s has another value of %s", name, key)
+		}
+	}
+	if names := stoppingMembers(cluster); len(names) > 0 {
+		t.Errorf("%v stop", names)
+	}
+}
+
+// TestRepairOneAtATime: the periodic check finds damage that no client reads. The members replace their stores one
+// after the other: from the third member, or from their own logs if all three are damaged.
+func TestRepairOneAtATime(t *testing.T) {
+	t.Parallel()
+	for _, damaged := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
+		t.Run(fmt.Sprint(damaged), func(t *testing.T) {
+			t.Parallel()
+			cluster := startRepairCluster(t, len(damaged) == 3, time.Second, "a", "b", "c")
+			damageStore(t, cluster, damaged...)
+			restartAll(cluster, "a", "b", "c")
+
+			for i := range damaged {
+				name := awaitDecision(t, cluster)
+				if i == 0 {
+					awaitPolls(t, cluster.Member(name))
+				}
+				if names := stoppingMembers(cluster); len(names) > 1 || !slices.Contains(damaged, name) {
+					t.Fatalf("%v stop", names)
+				}
+				if err := nodetest.AwaitFailure(t, cluster.Member(name)); !errors.Is(err, repair.ErrRestart) {
+					t.Fatal(err)
+				}
+
+				restartAll(cluster, name)
+				if nodetest.Get(t, cluster.KV(name), name) != repairValue(name) {
+					t.Errorf("%s has another value", name)
+				}
+			}
+			cluster.AwaitEqual()
+		})
+	}
+}
+
+// awaitDecision returns a member that has decided to restart.
+func awaitDecision(t *testing.T, cluster *nodetest.Cluster) (name string) {
+	t.Helper()
+	nodetest.Eventually(t, "a member that replaces its store", func() error {
+		names := stoppingMembers(cluster)
+		if len(names) == 0 {
+			return errors.New("none does")
+		}
+		name = names[0]
+		return nil
+	})
+	return name
+}
+
+// TestRunRestartsByItself: the process of the only member rebuilds the store from its log, without a supervisor.
+func TestRunRestartsByItself(t *testing.T) {
+	t.Parallel()
+	cluster := startRepairCluster(t, true, 0, "a")
+	client := cluster.KV("a")
+	damageStore(t, cluster, "a")
+
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- node.Run(ctx, cluster.Config("a")) }()
+	defer func() {
+		stop()
+		nodetest.NoError(t, <-ended)
+	}()
+
+	nodetest.Eventually(t, "the value", func() error {
+		_, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("a")})
+		return err
+	})
+}

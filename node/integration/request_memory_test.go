@@ -1,0 +1,284 @@
+package integration
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+func withMemory(bytes int64) func(*node.Config) {
+	return func(cfg *node.Config) { cfg.Sizes = config.SizesFor(bytes) }
+}
+
+// startWatch creates a watcher that lasts until the end of the test.
+func startWatch(ctx context.Context, conn *grpc.ClientConn) error {
+	w, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+
+	create := &pb.WatchCreateRequest{Key: []byte("a"), PrevKv: true}
+	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv reports it
+	r, err := w.Recv()
+	if r.GetCanceled() {
+		return errors.New(r.GetCancelReason())
+	}
+	return err
+}
+
+// TestConnectionsOfAnAPIServer: with the least memory, a member serves the 160 connections and watches of a
+// kube-apiserver with 100 CRDs, and still has room for a large request.
+func TestConnectionsOfAnAPIServer(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, withMemory(config.MinMemory), "a")
+	for i := range 160 {
+		if err := startWatch(t.Context(), cluster.Dial("a")); err != nil {
+			t.Fatalf("connection %d: %v", i, err)
+		}
+	}
+	nodetest.Put(t, cluster.KV("a"), "large", strings.Repeat("x", 1<<20))
+}
+
+// TestLargeWritesWait: writes that fit in the request memory, but not in the log's queue together, all succeed.
+func TestLargeWritesWait(t *testing.T) {
+	t.Parallel()
+	kv := nodetest.StartCluster(t, withMemory(config.MinMemory), "a").KV("a")
+	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}
+
+	var all sync.WaitGroup
+	for range 16 {
+		all.Go(func() {
+			if _, err := kv.Put(nodetest.Context(t), put); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+}
+
+// TestNoRoomForJSON: a body that finds no room gets the error after which clients retry.
+func TestNoRoomForJSON(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
+	url := nodetest.BaseURL(nil, cluster.Member("a").ClientAddress()) + "/v3/kv/txn"
+
+	page := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, `{"compare":[`+strings.Repeat(`{},`, 20_000)+`{}]}`)
+	if !strings.Contains(page.Text, "too many requests") {
+		t.Errorf("got %+v", page)
+	}
+}
+
+// allocated returns how many bytes the process allocates while f runs.
+func allocated(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+// leasedKeys is how many keys of 1 KB grantLargeLease attaches.
+const leasedKeys = 5000
+
+// grantLargeLease grants the lease 7, and attaches keys to it.
+func grantLargeLease(ctx context.Context, t *testing.T, conn *grpc.ClientConn) {
+	t.Helper()
+	_, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: 7, TTL: 600})
+	nodetest.NoError(t, err)
+
+	for batch := range leasedKeys / 100 {
+		puts := nodetest.Ops(100, func(i int) *pb.RequestOp {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "secret/%d/%01000d", batch, i), Lease: 7}
+			return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}
+		})
+		_, err := pb.NewKVClient(conn).Txn(ctx, &pb.TxnRequest{Success: puts})
+		nodetest.NoError(t, err)
+	}
+}
+
+// TestKeysOfLeaseAtFollower: a follower returns all keys of a lease. It charges them to its own client, instead of
+// receiving them from the leader without a reservation.
+func TestKeysOfLeaseAtFollower(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	leader, follower := cluster.Leader(), cluster.Follower()
+	grantLargeLease(nodetest.Context(t), t, cluster.Dial(leader))
+
+	r, err := pb.NewLeaseClient(cluster.Dial(follower)).LeaseTimeToLive(nodetest.Context(t),
+		&pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}, grpc.MaxCallRecvMsgSize(1<<30))
+	if err != nil || len(r.Keys) != leasedKeys {
+		t.Errorf("%d keys, want %d: %v", len(r.GetKeys()), leasedKeys, err)
+	}
+	if sent := cluster.Metric(leader, "etcd_network_client_grpc_sent_bytes_total"); sent > 1<<20 {
+		t.Errorf("the leader has sent %v bytes", sent)
+	}
+}
+
+// TestPermissionComesFirst: a refused request does not allocate its response. It measures
+// the whole process, so no other test may run meanwhile.
+func TestPermissionComesFirst(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	conn := cluster.Dial("a")
+	leases := pb.NewLeaseClient(conn)
+	grantLargeLease(cluster.Root, t, conn)
+
+	const calls = 50
+	request := &pb.LeaseTimeToLiveRequest{ID: 7, Keys: true}
+	took := allocated(func() {
+		for range calls {
+			nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)(leases.LeaseTimeToLive(cluster.User, request))
+		}
+	})
+	if took/calls > 2<<20 {
+		t.Errorf("each refusal has allocated %d KiB", took/calls>>10)
+	}
+}
+
+// TestRequestBeyondMemory: a put within --max-request-bytes is served if the member has the memory for it. Otherwise
+// the error names that limit, and the connection remains usable.
+func TestRequestBeyondMemory(t *testing.T) {
+	t.Parallel()
+	kv := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.Sizes = config.SizesFor(128 << 20)
+		cfg.Limits.RequestBytes = 15 << 20
+	}, "a").KV("a")
+
+	_, err := kv.Put(nodetest.Context(t), &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 15_000_000)})
+	if !strings.Contains(fmt.Sprint(err), "MiB of memory that this member allows") {
+		t.Errorf("a put of 15 MB: %v", err)
+	}
+	nodetest.Put(t, kv, "k", strings.Repeat("x", 5_000_000))
+}
+
+// TestFloodOfConnections: while a certificate without a user, or a user, opens more connections than a member has room
+// for, root connects with a certificate or a password, and another user keeps its connection.
+func TestFloodOfConnections(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, withRequestMemory(2<<20), "a")
+	certificateOf := cluster.RequireCertificates()
+	dial := func(config *tls.Config) *grpc.ClientConn {
+		address := cluster.Member("a").ClientAddress()
+		conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(credentials.NewTLS(config)))
+		nodetest.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
+		return conn
+	}
+	flood := func(user string) {
+		config := certificateOf(user)
+		for range 40 {
+			_ = startWatch(t.Context(), dial(config)) // refused sooner or later
+		}
+	}
+
+	// Like etcdctl with --user, this connection has only the certificate that the flood uses.
+	withPassword := dial(certificateOf("unknown"))
+	leases, err := pb.NewLeaseClient(withPassword).LeaseKeepAlive(loginOn(t, withPassword, "u"))
+	nodetest.NoError(t, err)
+	renew := func() {
+		t.Helper()
+		nodetest.NoError(t, leases.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+		_, err := leases.Recv()
+		nodetest.NoError(t, err)
+	}
+	renew()
+
+	flood("unknown")
+	renew()
+
+	for _, next := range []string{"unknown", "u"} {
+		flood(next)
+		nodetest.Put(t, pb.NewKVClient(dial(certificateOf("root"))), "repaired", "yes")
+
+		conn := dial(certificateOf("unknown"))
+		_, err := pb.NewKVClient(conn).Put(loginOn(t, conn, "root"), &pb.PutRequest{Key: []byte("repaired")})
+		nodetest.NoError(t, err)
+	}
+}
+
+// loginOn returns a context with a token of the user.
+func loginOn(t *testing.T, conn *grpc.ClientConn, user string) context.Context {
+	t.Helper()
+	request := &pb.AuthenticateRequest{Name: user, Password: nodetest.Password}
+	r, err := pb.NewAuthClient(conn).Authenticate(nodetest.Context(t), request)
+	nodetest.NoError(t, err)
+	return metadata.AppendToOutgoingContext(t.Context(), "token", r.Token)
+}
+
+func withRequestMemory(bytes int64) func(*node.Config) {
+	return func(cfg *node.Config) {
+		cfg.Sizes = config.SizesFor(1 << 30)
+		cfg.Sizes.ClientBytes = bytes
+	}
+}
+
+// TestWatchedKeys: the keys of a watcher count towards the request memory until the watcher is canceled or its stream
+// ends. A watcher whose keys exceed the request memory is rejected.
+func TestWatchedKeys(t *testing.T) {
+	t.Parallel()
+	const memoryBytes = 16 << 20
+	cluster := nodetest.StartCluster(t, withRequestMemory(memoryBytes), "a")
+	used := func() int64 { return int64(cluster.Metric("a", "raftsman_request_memory_bytes")) }
+	ctx, cancel := context.WithCancel(nodetest.Context(t))
+	defer cancel()
+
+	w, err := pb.NewWatchClient(cluster.Dial("a")).Watch(ctx)
+	nodetest.NoError(t, err)
+
+	send := func(r *pb.WatchRequest) *pb.WatchResponse {
+		t.Helper()
+		nodetest.NoError(t, w.Send(r))
+		answer, err := w.Recv()
+		nodetest.NoError(t, err)
+		return answer
+	}
+
+	create := &pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: make([]byte, 1<<20)}},
+	}
+	created := int64(0)
+	answer := send(create)
+
+	for ; !answer.Canceled; answer = send(create) {
+		created++
+		if created<<20 > memoryBytes {
+			t.Fatalf("%d watchers with keys of 1 MiB were created", created)
+		}
+	}
+
+	if full := used(); created == 0 || full < created<<20 || answer.CancelReason != "etcdserver: too many requests" {
+		t.Errorf("%d watchers were created, %d bytes are used, the next one is rejected with %q",
+			created, full, answer.CancelReason)
+	}
+
+	send(&pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: 0}},
+	})
+	if answer := send(create); answer.Canceled {
+		t.Errorf("after another watcher was canceled: %q", answer.CancelReason)
+	}
+
+	cancel()
+	nodetest.Eventually(t, "the release of the memory", func() error {
+		if left := used(); left > 1<<20 {
+			return fmt.Errorf("%d bytes are used", left)
+		}
+		return nil
+	})
+}

@@ -1,0 +1,315 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/clientport"
+)
+
+// TestBadRequests: errors for invalid requests have etcd's codes and exactly etcd's texts, because clients compare
+// them.
+func TestBadRequests(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	members := pb.NewClusterClient(cluster.Dial("a"))
+	maintenance := pb.NewMaintenanceClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+	k := []byte("k")
+	nodetest.Put(t, client, "there", "v")
+
+	rangeKeys := func(r *pb.RangeRequest) error {
+		_, err := client.Range(ctx, r)
+		return err
+	}
+	putKey := func(r *pb.PutRequest) error {
+		_, err := client.Put(ctx, r)
+		return err
+	}
+	txn := func(r *pb.TxnRequest) error {
+		_, err := client.Txn(ctx, r)
+		return err
+	}
+	txnOf := func(ops ...*pb.RequestOp) error { return txn(&pb.TxnRequest{Success: ops}) }
+
+	putA := nodetest.OpPut("a", "1")
+	putAAgain := nodetest.OpPut("a", "2")
+	deleteA := nodetest.OpDelete("a", "")
+	nested := func(op *pb.RequestOp) *pb.RequestOp { return nodetest.OpTxn([]*pb.RequestOp{op}, nil) }
+
+	_, emptyDelete := client.DeleteRange(ctx, &pb.DeleteRangeRequest{})
+	_, promoteUnknown := members.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: 12345})
+	_, removeUnknown := members.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 12345})
+	_, badURL := members.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://127.0.0.1"}, IsLearner: true})
+	_, badTarget := maintenance.MoveLeader(ctx, &pb.MoveLeaderRequest{TargetID: 12345})
+
+	for _, x := range []struct {
+		name      string
+		got, want error
+	}{
+		{"empty key, range", rangeKeys(&pb.RangeRequest{}), rpctypes.ErrGRPCEmptyKey},
+		{"sort order", rangeKeys(&pb.RangeRequest{Key: k, SortOrder: 9}), rpctypes.ErrGRPCInvalidSortOption},
+		{"sort target", rangeKeys(&pb.RangeRequest{Key: k, SortTarget: 9}), rpctypes.ErrGRPCInvalidSortOption},
+		{"future revision", rangeKeys(&pb.RangeRequest{Key: k, Revision: 999}), rpctypes.ErrGRPCFutureRev},
+		{"empty key, put", putKey(&pb.PutRequest{Value: k}), rpctypes.ErrGRPCEmptyKey},
+		{"value provided", putKey(&pb.PutRequest{Key: k, Value: k, IgnoreValue: true}), rpctypes.ErrGRPCValueProvided},
+		{"lease provided", putKey(&pb.PutRequest{Key: k, Lease: 1, IgnoreLease: true}), rpctypes.ErrGRPCLeaseProvided},
+		{"no value to keep", putKey(&pb.PutRequest{Key: k, IgnoreValue: true}), rpctypes.ErrGRPCKeyNotFound},
+		{"no such lease", putKey(&pb.PutRequest{Key: k, Lease: 7}), rpctypes.ErrGRPCLeaseNotFound},
+		{"too large", putKey(&pb.PutRequest{Key: k, Value: make([]byte, 3<<19)}), rpctypes.ErrGRPCRequestTooLarge},
+		{"empty key, delete", emptyDelete, rpctypes.ErrGRPCEmptyKey},
+		{
+			"too many operations",
+			txn(&pb.TxnRequest{
+				Success: nodetest.Ops(129, func(i int) *pb.RequestOp {
+					return nodetest.OpPut(string(rune('a'+i)), "v")
+				}),
+			}),
+			rpctypes.ErrGRPCTooManyOps,
+		},
+		{"empty operation", txn(&pb.TxnRequest{Success: []*pb.RequestOp{{}}}), rpctypes.ErrGRPCKeyNotFound},
+		{"empty key, compare", txn(&pb.TxnRequest{Compare: []*pb.Compare{{}}}), rpctypes.ErrGRPCEmptyKey},
+		{"put twice", txnOf(putA, putAAgain), rpctypes.ErrGRPCDuplicateKey},
+		{"put and deleted", txnOf(nodetest.OpPut("b", "1"), nodetest.OpDelete("a", "c")), rpctypes.ErrGRPCDuplicateKey},
+		{
+			"put and deleted to the end",
+			txnOf(nodetest.OpPut("z", "1"), nodetest.OpDelete("a", "\x00")),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
+		{"put again in a nested transaction", txnOf(putA, nested(putAAgain)), rpctypes.ErrGRPCDuplicateKey},
+		{
+			"put in two nested transactions",
+			txnOf(nodetest.OpTxn(nil, []*pb.RequestOp{putA}), nested(putAAgain)),
+			rpctypes.ErrGRPCDuplicateKey,
+		},
+		{"put in both branches", txnOf(nodetest.OpTxn([]*pb.RequestOp{putA}, []*pb.RequestOp{putAAgain})), nil},
+		{"put, then deleted, both nested", txnOf(nested(putA), nested(deleteA)), nil},
+		{"deleted, then put, both nested", txnOf(nested(deleteA), nested(putA)), rpctypes.ErrGRPCDuplicateKey},
+		{"deleted twice", txnOf(nodetest.OpDelete("a", "c"), nodetest.OpDelete("b", "d")), nil},
+		{"promote an unknown member", promoteUnknown, rpctypes.ErrGRPCMemberNotFound},
+		{"remove an unknown member", removeUnknown, rpctypes.ErrGRPCMemberNotFound},
+		{"add without a port", badURL, rpctypes.ErrGRPCMemberBadURLs},
+		{"transfer to an unknown member", badTarget, rpctypes.ErrGRPCBadLeaderTransferee},
+	} {
+		if !sameStatus(x.got, x.want) {
+			t.Errorf("%s: %v, etcd says %v", x.name, x.got, x.want)
+		}
+	}
+
+	if r, err := client.Range(ctx, &pb.RangeRequest{Key: k}); err != nil || r.Count != 0 {
+		t.Errorf("a rejected write has changed the store: %v, %v", r, err)
+	}
+}
+
+// sameStatus reports whether two gRPC errors have the same code and the same text.
+func sameStatus(a, b error) bool {
+	return status.Code(a) == status.Code(b) && status.Convert(a).Message() == status.Convert(b).Message()
+}
+
+// TestUnimplemented: calls that are not implemented yet return the code Unimplemented.
+func TestUnimplemented(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	conn := cluster.Dial("a")
+	_, err := pb.NewMaintenanceClient(conn).Downgrade(ctx, &pb.DowngradeRequest{})
+	if status.Code(err) != codes.Unimplemented {
+		t.Errorf("Downgrade: %v", err)
+	}
+}
+
+// TestRevisions: headers, revisions and metadata of keys are the same as in etcd.
+func TestRevisions(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	maintenance := pb.NewMaintenanceClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+
+	empty, err := client.Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+	if err != nil || empty.Header.Revision != 1 || empty.Header.ClusterId == 0 || empty.Header.MemberId == 0 ||
+		empty.Header.RaftTerm < 2 {
+		t.Fatalf("an empty store: %v, %v", empty, err)
+	}
+
+	for want := int64(2); want < 5; want++ {
+		r, err := client.Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("v"), PrevKv: true})
+		if err != nil || r.Header.Revision != want || (r.PrevKv != nil) != (want > 2) {
+			t.Fatalf("put to revision %d: %v, %v", want, r, err)
+		}
+	}
+
+	missing, err := client.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("x")})
+	if err != nil || missing.Deleted != 0 || missing.Header.Revision != 4 {
+		t.Fatalf("a delete of a missing key: %v, %v", missing, err)
+	}
+
+	txn, err := client.Txn(ctx, &pb.TxnRequest{
+		Compare: []*pb.Compare{
+			{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 4}},
+		},
+		Success: []*pb.RequestOp{nodetest.OpPut("k", "w"), nodetest.OpGet("k")},
+	})
+	if err != nil || !txn.Succeeded || txn.Header.Revision != 5 {
+		t.Fatalf("transaction: %v, %v", txn, err)
+	}
+
+	own := txn.Responses[1].GetResponseRange().GetKvs()
+	if len(own) != 1 || !bytes.Equal(own[0].Value, []byte("w")) || own[0].ModRevision != 5 ||
+		own[0].CreateRevision != 2 || own[0].Version != 4 {
+		t.Errorf("a transaction reads %v after its own write", own)
+	}
+
+	st, err := maintenance.Status(ctx, &pb.StatusRequest{})
+	if err != nil || st.Leader != st.Header.MemberId || st.Version != clientport.Versions().Server || st.DbSize == 0 {
+		t.Errorf("status: %v, %v", st, err)
+	}
+}
+
+// TestRangeStream: the chunks of a streamed range add up to the response of the same range without streaming, also at
+// an earlier revision.
+func TestRangeStream(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 2000 }, "a")
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
+	for i := range 100 {
+		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%0100d", i))
+	}
+
+	for _, q := range []*pb.RangeRequest{
+		{Key: []byte("k"), RangeEnd: []byte("l")},
+		{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 55},
+		{Key: []byte("k050"), RangeEnd: []byte{0}, Revision: 80},
+		{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true},
+		{Key: []byte("k"), RangeEnd: []byte("l"), KeysOnly: true},
+		{Key: []byte("k007")},
+		{Key: []byte("none")},
+	} {
+		want, err := kv.Range(ctx, q)
+		nodetest.NoError(t, err)
+		stream, err := kv.RangeStream(ctx, q)
+		nodetest.NoError(t, err)
+		got := &pb.RangeResponse{}
+		chunks := 0
+
+		for {
+			part, err := stream.Recv()
+			if errors.Is(err, io.EOF) {
+				break
+			}
+			nodetest.NoError(t, err)
+			got.Kvs = append(got.Kvs, part.RangeResponse.Kvs...)
+			got.Header = part.RangeResponse.Header
+			got.More = part.RangeResponse.More
+			got.Count = part.RangeResponse.Count
+			chunks++
+		}
+
+		if got.String() != want.String() {
+			t.Errorf("%v:\n have %v\n want %v", q, got, want)
+		}
+		if len(want.Kvs) > 50 && !q.KeysOnly && chunks < 3 {
+			t.Errorf("%v: %d chunks", q, chunks)
+		}
+	}
+}
+
+// TestManagedMembership: under an operator the client API rejects membership changes and says what to do instead.
+func TestManagedMembership(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	cluster.Start(cfg)
+	cluster.Leader()
+
+	ctx := nodetest.Context(t)
+	_, err := pb.NewClusterClient(cluster.Dial("a")).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: 1})
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "spec.replicas") {
+		t.Errorf("the error is %v", err)
+	}
+}
+
+// TestStreamsEnd: if a member has no leader, streams of clients that require one end, and new ones are rejected. When
+// a member stops, all its streams end, so that clients connect to other members.
+func TestStreamsEnd(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	ctx := nodetest.Context(t)
+	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,
+		rpctypes.MetadataHasLeader)
+
+	w := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a"))
+	other := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+	w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+	other.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+
+	health := healthpb.NewHealthClient(cluster.Dial("a"))
+	nodetest.Eventually(t, "healthy", func() error {
+		return checkServingStatus(ctx, health, healthpb.HealthCheckResponse_SERVING)
+	})
+
+	cluster.Stop("b", "c")
+	nodetest.Eventually(t, "not healthy", func() error {
+		return checkServingStatus(ctx, health, healthpb.HealthCheckResponse_NOT_SERVING)
+	})
+	if _, err := w.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("without a leader: %v", err)
+	}
+
+	late := nodetest.OpenWatch(requireLeader, t, cluster.Dial("a"))
+	if _, err := late.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("opened without a leader: %v", err)
+	}
+
+	cluster.Stop("a")
+	if _, err := other.Stream.Recv(); !errors.Is(err, rpctypes.ErrGRPCStopped) {
+		t.Errorf("on a member that has stopped: %v", err)
+	}
+}
+
+// TestWatchersOutliveRequests: watchers still receive events after the client has closed its side of the stream, as
+// with etcd.
+func TestWatchersOutliveRequests(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
+	w.Create(&pb.WatchCreateRequest{Key: []byte("k")})
+	nodetest.NoError(t, w.Stream.CloseSend())
+
+	for _, value := range []string{"1", "2"} {
+		nodetest.Put(t, cluster.KV("a"), "k", value)
+	}
+
+	if got, want := w.Events(2), []string{"PUT k=1@2", "PUT k=2@3"}; !slices.Equal(got, want) {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+func checkServingStatus(
+	ctx context.Context, c healthpb.HealthClient, want healthpb.HealthCheckResponse_ServingStatus,
+) error {
+	r, err := c.Check(ctx, &healthpb.HealthCheckRequest{})
+	if err == nil && r.Status != want {
+		err = fmt.Errorf("the status is %v", r.Status)
+	}
+	return err
+}

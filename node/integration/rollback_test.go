@@ -1,0 +1,434 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/transport"
+)
+
+// awaitRollbackDetected waits until a member stops because its volume was rolled back. The error must contain the text.
+func awaitRollbackDetected(t *testing.T, m *nodetest.Member, want string) {
+	t.Helper()
+	err := nodetest.AwaitFailure(t, m)
+	if !errors.Is(err, transport.ErrRolledBack) || !errors.Is(err, datadir.ErrCorrupt) ||
+		!strings.Contains(err.Error(), want) {
+		t.Errorf("the error does not contain %q: %v", want, err)
+	}
+}
+
+// awaitIsolated waits until a member reports that it must be replaced. The problem must contain the text.
+func awaitIsolated(t *testing.T, cluster *nodetest.Cluster, name, want string) {
+	t.Helper()
+	nodetest.Eventually(t, name+" isolated", func() error {
+		s := cluster.Status(name)
+		if s.State != admin.StateCorrupt || !strings.Contains(s.Problem, want) ||
+			cluster.Member(name).Readiness.Serving() == nil {
+			return fmt.Errorf("state %s, problem %q", s.State, s.Problem)
+		}
+		return nil
+	})
+}
+
+// TestRolledBackOnOnePeersWord: if only one peer reports a rollback, the member isolates itself, but neither stops nor
+// marks its volume.
+func TestRolledBackOnOnePeersWord(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	cluster.Stop("c")
+	old := nodetest.CopyDir(t, cluster.Config("c").DataDir)
+
+	cluster.Restart("c")
+	cluster.AwaitConnected("c")
+	cluster.Stop("c", "b")
+	nodetest.ReplaceDir(t, cluster.Config("c").DataDir, old)
+
+	for range 2 { // the second start would fail after a mark, and must detect the rollback again
+		m := cluster.Restart("c")
+		awaitIsolated(t, cluster, "c", unknownBoot)
+		result := m.Transport.Poll(t.Context(), raft.Question{Report: raft.ReportRolledBack}, m.Membership.Members())
+		if result.Confirmed {
+			t.Error("one peer of three confirms the rollback")
+		}
+		cluster.Stop("c")
+		if len(m.Failed()) > 0 {
+			t.Fatalf("the member has stopped: %v", <-m.Failed())
+		}
+	}
+}
+
+// TestRolledBackToASingleMember: the restored volume is from before the cluster grew, so the member knows no peer that
+// it could ask. It must not continue as a second cluster.
+func TestRolledBackToASingleMember(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+	old := nodetest.CopyDir(t, cluster.Config("a").DataDir)
+
+	cluster.Restart("a")
+	cluster.AwaitReady("a")
+	cluster.Start(cluster.NewConfig("b"))
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+
+	cluster.Stop("a")
+	nodetest.ReplaceDir(t, cluster.Config("a").DataDir, old)
+	cluster.Restart("a")
+	awaitIsolated(t, cluster, "a", unknownBoot)
+}
+
+// TestIsolatedLearnerServesNoReads: a learner serves serializable reads, but not after a peer has reported a rollback.
+func TestIsolatedLearnerServesNoReads(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Start(cluster.NewConfig("b"))
+	_, _, err := cluster.Member("a").Membership.Add(t.Context(), []string{"http://" + m.Config.AdvertisePeer})
+	nodetest.NoError(t, err)
+
+	conn := cluster.Dial("b")
+	client := pb.NewKVClient(conn)
+	read := func() error {
+		_, err := client.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), Serializable: true})
+		return err
+	}
+	nodetest.Eventually(t, "a read at the learner", read)
+
+	m.Reports.RolledBack(transport.ErrRolledBack)
+	if read() == nil {
+		t.Error("the isolated learner serves a read")
+	}
+
+	awaitClientPortClosed(t, cluster, "b", conn)
+}
+
+// TestIsolationEndsWaitingRequests: no leader answers an isolated member, so its requests must not wait for one.
+func TestIsolationEndsWaitingRequests(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b")
+	cluster.Crash("a")
+	m := cluster.Member("b")
+	client := cluster.KV("b")
+	ctx := nodetest.Context(t)
+
+	result := make(chan error, 1)
+	go func() {
+		_, err := client.Put(ctx, &pb.PutRequest{Key: []byte("k")})
+		result <- err
+	}()
+	nodetest.Eventually(t, "a waiting write", func() error {
+		if m.Runner.Stats().Waiting == 0 {
+			return errors.New("no proposal waits")
+		}
+		return nil
+	})
+
+	m.Reports.RolledBack(transport.ErrRolledBack)
+	if err := <-result; !errors.Is(err, rpctypes.ErrGRPCStopped) {
+		t.Errorf("the waiting write ends with %v", err)
+	}
+	if err := m.Runner.Barrier(ctx); !errors.Is(err, outcome.ErrStopped) {
+		t.Errorf("a later read ends with %v", err)
+	}
+}
+
+// unknownBoot is a part of the error if a peer has recorded a later boot of the member than its disk.
+const unknownBoot = "has been seen, and its disk knows of boot"
+
+// TestRolledBackVolume: an older copy replaces the volume of a member. The peers detect it, even if the copy was
+// started elsewhere in the meantime. The cluster continues, and the member does not start again on the copy. It can
+// start on its current volume.
+//
+// If the copy was started elsewhere, maybe only the leader can detect that entries are missing, and the copy is only
+// isolated. Another peer may accept the copy before the leader rejects it. Then the copy may have sent votes or
+// acknowledgements, and the peers reject the current volume too, because it does not hold that boot.
+func TestRolledBackVolume(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	for name, c := range map[string]struct {
+		boots         int // boots of the copy elsewhere
+		want          string
+		maybeAccepted bool // a peer may have accepted the copy
+	}{
+		"a copy that never ran":     {0, unknownBoot, false},
+		"a copy that ran elsewhere": {1, "acknowledged committed entry", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+			victim := cluster.Follower()
+			cluster.Stop(victim)
+			dir := cluster.Config(victim).DataDir
+			old := nodetest.CopyDir(t, dir)
+
+			for range 2 { // two boots that the copy does not hold
+				cluster.Restart(victim)
+				cluster.AwaitReady(victim)
+				cluster.AwaitConnected(victim)
+				nodetest.Put(t, cluster.KV(victim), "later", "v")
+				cluster.Stop(victim)
+			}
+
+			nodetest.AddBoots(t, victim, old, c.boots)
+			current := nodetest.ReplaceDir(t, dir, old)
+			m := cluster.Restart(victim)
+			awaitIsolated(t, cluster, victim, c.want)
+			if !c.maybeAccepted { // both peers know of the later boots
+				awaitRollbackDetected(t, m, c.want)
+			}
+
+			cluster.Stop(victim)
+			nodetest.Put(t, cluster.KV(cluster.Follower()), "on", "v")
+			if !c.maybeAccepted {
+				_, err := node.Start(cluster.Config(victim))
+				if !errors.Is(err, datadir.ErrCorrupt) || !strings.Contains(err.Error(), c.want) {
+					t.Fatalf("second start on the copy: %v", err)
+				}
+				cluster.CheckReportsCorrupt(victim, c.want)
+			}
+
+			nodetest.ReplaceDir(t, dir, current)
+			restartOnOwnVolume(t, cluster, victim, c.maybeAccepted)
+			cluster.AwaitEqual()
+		})
+	}
+}
+
+// restartOnOwnVolume starts a member on its current volume. It waits until the member is ready, or until a peer
+// rejects it because the peer has accepted a copy.
+func restartOnOwnVolume(t *testing.T, cluster *nodetest.Cluster, name string, maybeAccepted bool) {
+	t.Helper()
+	m := cluster.Restart(name)
+	refused := false
+
+	nodetest.Eventually(t, name+" ready or rejected", func() error {
+		reason := m.Readiness.UnreadyReason()
+		refused = m.Membership.PendingReports.Isolation.Load() != nil
+		if reason == "" || refused {
+			return nil
+		}
+		return errors.New(reason)
+	})
+
+	switch {
+	case refused && maybeAccepted:
+		awaitIsolated(t, cluster, name, unknownBoot)
+		cluster.Stop(name)
+	case refused:
+		t.Errorf("rejected on its current volume: %s", cluster.Status(name).Problem)
+	}
+}
+
+// TestRolledBackVolumeUnderAnOperator: under an operator a member on a rolled back volume, or on the volume of another
+// member, keeps running and reports the problem on its admin port.
+func TestRolledBackVolumeUnderAnOperator(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	victim := cluster.Follower()
+	cluster.Stop(victim)
+	cfg := cluster.Config(victim)
+	old := nodetest.CopyDir(t, cfg.DataDir)
+
+	cluster.Start(cfg)
+	cluster.AwaitReady(victim)
+	cluster.Stop(victim)
+	nodetest.ReplaceDir(t, cfg.DataDir, old)
+
+	cfg.Managed = true
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan error, 1)
+	go func() { done <- node.Run(ctx, cfg) }()
+
+	nodetest.Eventually(t, "the problem in the status", func() error {
+		s, err := admin.Client{}.Status(ctx, "http://"+cfg.ListenAdmin, admin.StatusOptions{})
+		if err == nil && (s.State != admin.StateCorrupt || !strings.Contains(s.Problem, unknownBoot)) {
+			err = fmt.Errorf("state %s, problem %q", s.State, s.Problem)
+		}
+		return err
+	})
+
+	cancel()
+	if err := <-done; err != nil {
+		t.Errorf("run: %v", err)
+	}
+
+	other := cluster.Follower()
+	cluster.Stop(other)
+	nodetest.ReplaceDir(t, cfg.DataDir, cluster.Config(other).DataDir)
+	cluster.CheckReportsCorrupt(victim, fmt.Sprintf("belongs to member %q", other))
+}
+
+// TestRestartsAreNoRollback: members restart in random order under load. None of them is mistaken for a rolled back
+// copy.
+func TestRestartsAreNoRollback(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	ctx, cancel := context.WithCancel(context.Background())
+	var clients sync.WaitGroup
+
+	for _, name := range names {
+		kv := cluster.KV(name)
+		clients.Go(func() {
+			for i := 0; ctx.Err() == nil; i++ {
+				within, done := context.WithTimeout(ctx, time.Second)
+				_, err := kv.Put(within, &pb.PutRequest{Key: []byte(name), Value: []byte(fmt.Sprint(i))})
+				if err != nil {
+					<-within.Done() // the member is stopped: avoid a busy loop
+				}
+				done()
+			}
+		})
+	}
+
+	rng := rand.New(rand.NewPCG(5, 6))
+	checkRunning := func() {
+		t.Helper()
+		for name, m := range cluster.Members() {
+			if isolation := m.Membership.PendingReports.Isolation.Load(); isolation != nil {
+				t.Fatalf("%s is rejected on its own volume: %v", name, isolation.Problem)
+			}
+		}
+	}
+
+	for restarts := 0; restarts < 20; {
+		var down []string
+		for _, name := range names {
+			if rng.IntN(3) == 0 || (len(down) == 0 && name == "c") {
+				down = append(down, name)
+				cluster.Stop(name)
+			}
+		}
+
+		for _, name := range down {
+			cluster.Restart(name)
+			restarts++
+		}
+
+		if rng.IntN(2) == 0 {
+			cluster.Leader()
+		}
+
+		checkRunning()
+	}
+
+	cluster.AwaitReady(names...)
+	checkRunning()
+
+	cancel()
+	clients.Wait()
+	cluster.AwaitEqual()
+}
+
+// olderVolumes starts a cluster and stops it twice. Between the stops clients write through every member. olderVolumes
+// returns copies of the volumes from the first stop, and the newest term at the second one.
+func olderVolumes(
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	names ...string,
+) (copies map[string]string, newest raft.Term) {
+	t.Helper()
+	cluster.Bootstrap(nil, names...)
+	older := map[string]string{}
+	cluster.Stop(names...)
+	for _, name := range names {
+		older[name] = nodetest.CopyDir(t, cluster.Config(name).DataDir)
+		cluster.Restart(name)
+	}
+
+	stopped := cluster.Members()
+	for _, name := range names {
+		cluster.AwaitReady(name)
+		for i := range 20 {
+			nodetest.Put(t, cluster.KV(name), fmt.Sprintf("lost/%s/%d", name, i), "v")
+		}
+	}
+
+	cluster.Stop(names...)
+	for _, name := range names {
+		newest = max(newest, stopped[name].Runner.Status().Term)
+	}
+	return older, newest
+}
+
+// TestWritesThroughAnOlderVolume: the volume of a member was rolled back to an older state, and no peer can detect
+// it, because all have restarted. The member accepts writes. None of them is mistaken for a duplicate of an earlier
+// proposal of this member.
+//
+// The other two members elect a leader first. One of them may lack the last committed entries, because they stopped one
+// after the other. The rolled back member would vote for it, and the third member would then report a conflict.
+func TestWritesThroughAnOlderVolume(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.NewCluster(t)
+	older, _ := olderVolumes(t, cluster, "a", "b", "c")
+	nodetest.ReplaceDir(t, cluster.Config("c").DataDir, older["c"])
+
+	cluster.Restart("a")
+	cluster.Restart("b")
+	cluster.AwaitReady("a", "b")
+
+	cluster.Restart("c")
+	cluster.AwaitReady("c")
+	cluster.CheckWrites("later")
+	cluster.AwaitKeyCount("c", 63)
+}
+
+// TestNewerVolumeAmongOlderOnes: the volumes of most members were rolled back to an older state. These members
+// continue from it. The member with the newer volume has committed entries that the others lack: it stops with an
+// error. No member panics. The test first brings the others to a newer term. Otherwise the member with the newer
+// volume might be elected, and the others would stop.
+func TestNewerVolumeAmongOlderOnes(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.NewCluster(t)
+	older, newest := olderVolumes(t, cluster, "a", "b", "c")
+	for _, name := range []string{"b", "c"} {
+		nodetest.ReplaceDir(t, cluster.Config(name).DataDir, older[name])
+		cluster.Restart(name)
+	}
+
+	cluster.AwaitReady("b", "c")
+
+	// Reach a later term than the newer member, which could otherwise still be elected.
+	for cluster.Member(cluster.Leader()).Runner.Status().Term <= newest {
+		if err := cluster.Member(cluster.Leader()).Membership.Transfer(t.Context(), 0); err != nil {
+			t.Log(err) // the loop tries again
+		}
+	}
+
+	cluster.CheckWrites("without the newer member")
+	for range 2 { // nothing is recorded on disk: each start ends with the same error
+		err := nodetest.AwaitFailure(t, cluster.Restart("a"))
+		if !strings.Contains(err.Error(), "is committed here") ||
+			!strings.Contains(err.Error(), "raftsman new-cluster") {
+			t.Errorf("the newer member stops with: %v", err)
+		}
+		cluster.Stop("a")
+	}
+
+	cluster.CheckWrites("after the newer member has stopped")
+}

@@ -1,0 +1,290 @@
+package integration
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+const salvageKeys = 600
+
+// crashedMember is the data directory of a cluster's only member. Its tables have old versions of keys that later
+// tables replace or delete, and the last writes are only in its log.
+type crashedMember struct {
+	t    *testing.T
+	dir  string
+	want map[string]string
+}
+
+// newCrashedMember writes the directory. If purge is set, its history lacks the first writes.
+func newCrashedMember(t *testing.T, purge bool) *crashedMember {
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := &crashedMember{t: t, dir: cluster.Config("a").DataDir, want: map[string]string{}}
+
+	// A new cluster has a new log, which cannot rebuild the store.
+	cluster.Stop("a")
+	survivor := newcluster.Survivor{DataDir: m.dir, PeerAddress: cluster.Config("a").ListenPeer}
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	cluster.Restart("a")
+
+	// write changes every n-th key. Every tenth value is large.
+	write := func(n int, value string) {
+		var ops []*pb.RequestOp
+		for i := 0; i < salvageKeys; i += n {
+			key := fmt.Sprintf("key-%03d", i)
+			m.want[key] = value + strings.Repeat(".", 60)
+			if i%10 == 0 {
+				m.want[key] += string(nodetest.Incompressible(1000))
+			}
+
+			op := nodetest.OpPut(key, m.want[key])
+			if value == "" {
+				delete(m.want, key)
+				op = nodetest.OpDelete(key, "")
+			}
+			ops = append(ops, op)
+		}
+
+		client := cluster.KV("a")
+		for part := range slices.Chunk(ops, 100) {
+			nodetest.Expect(t, nil)(client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: part}))
+		}
+	}
+
+	write(1, "first")
+	cluster.PutLeased("a", "leased", 7)
+	m.want["leased"] = nodetest.Get(t, cluster.KV("a"), "leased")
+	if purge {
+		compaction := &pb.CompactionRequest{Revision: cluster.Status("a").Revision, Physical: true}
+		nodetest.Expect(t, nil)(cluster.KV("a").Compact(nodetest.Context(t), compaction))
+	}
+	nodetest.NoError(t, cluster.Member("a").Disk.Store.Flush())
+	write(3, "second")
+	write(7, "")
+	client := cluster.KV("a")
+	for i := range 30 { // the versions of this key fill several blocks
+		m.want["key-302"] = fmt.Sprint(i, strings.Repeat(".", 400))
+		nodetest.Put(t, client, "key-302", m.want["key-302"])
+	}
+	cluster.Restart("a") // flushes
+
+	write(101, "unflushed")
+	write(203, "")
+	cluster.Crash("a")
+	return m
+}
+
+// salvage returns the losses, and how many keys are left out. It checks that every difference is reported.
+func (m *crashedMember) salvage(what string) (losses []kv.Loss, missing int) {
+	m.t.Helper()
+	scratch := m.t.TempDir()
+	stopped, err := newcluster.Salvage(m.dir, scratch, func(l kv.Loss) { losses = append(losses, l) })
+	if err != nil {
+		m.t.Fatalf("%s: %v", what, err)
+	}
+
+	got := map[string]string{}
+	view := stopped.Store.View()
+	err = view.CurrentFrom(nil, func(k kv.KeyValue) bool {
+		got[string(k.Key)] = string(k.Value)
+		return true
+	})
+	nodetest.NoError(m.t, errors.Join(err, view.Close(), stopped.Close()))
+	wantNoFiles(m.t, scratch)
+
+	for _, key := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(m.want))) {
+		value, present := got[key]
+		if !present {
+			missing++
+		}
+		explained := slices.ContainsFunc(losses, func(l kv.Loss) bool { return explainsLoss(l, []byte(key), present) })
+		if value != m.want[key] && !explained {
+			m.t.Fatalf("%s: %s is %.10q, not %.10q; the losses are %v", what, key, value, m.want[key], losses)
+		}
+	}
+	return losses, missing
+}
+
+// explainsLoss reports whether a loss permits that a key is absent, or is present with another value.
+func explainsLoss(l kv.Loss, key []byte, present bool) bool {
+	switch l.Kind {
+	case kv.LostValue:
+		return !present && bytes.Equal(key, l.Key)
+	case kv.LostKeys:
+		return !present && bytes.Compare(l.Key, key) < 0 && (l.End == nil || bytes.Compare(key, l.End) < 0)
+	case kv.UncertainKeys:
+		return bytes.Equal(key, l.Key)
+	}
+	return strings.Contains(l.Text, "any key")
+}
+
+// whileMissing calls f while a file or directory is missing.
+func whileMissing(t *testing.T, path string, f func()) {
+	t.Helper()
+	moved := filepath.Join(t.TempDir(), "moved")
+	nodetest.NoError(t, os.Rename(path, moved))
+	f()
+	nodetest.NoError(t, os.Rename(moved, path))
+}
+
+// TestSalvageOfEveryTable damages each table in a block of data and in its footer, and removes it.
+func TestSalvageOfEveryTable(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, true)
+	tables := nodetest.Tables(t, m.dir)
+	before := nodetest.DescribeDir(t, m.dir)
+
+	for kind, paths := range tables {
+		for _, path := range paths {
+			check := func(damage string, mayMiss int) {
+				what := fmt.Sprintf("table %s of kind %c, %s", filepath.Base(path), kind, damage)
+				if kind != 'k' && kind != 'v' {
+					mayMiss = 0
+				}
+				if losses, missing := m.salvage(what); missing > mayMiss {
+					t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+				}
+			}
+			flipped := func(offset, mayMiss int) {
+				nodetest.FlipBit(t, path, offset)
+				check(fmt.Sprint("offset ", offset), mayMiss)
+				nodetest.FlipBit(t, path, offset)
+			}
+
+			flipped(0, salvageKeys/3)
+			flipped(-1, salvageKeys)
+			whileMissing(t, path, func() { check("missing", salvageKeys) })
+		}
+	}
+
+	if len(tables['k']) < 2 || nodetest.DescribeDir(t, m.dir) != before {
+		t.Errorf("the keys are in the tables %v, or the directory has changed", tables['k'])
+	}
+}
+
+// TestSalvageOfEveryBlock: whichever block of keys is damaged, no older version takes the place of one in it.
+func TestSalvageOfEveryBlock(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, true)
+	reported := 0
+	for _, path := range nodetest.Tables(t, m.dir)['k'] {
+		info, err := os.Stat(path)
+		nodetest.NoError(t, err)
+
+		const blockBytes = 4 << 10
+		for offset := int(info.Size()) - 1000; offset > 0; offset -= blockBytes {
+			nodetest.FlipBit(t, path, offset)
+			losses, _ := m.salvage(fmt.Sprint(path, " at ", offset))
+			reported += len(losses)
+			nodetest.FlipBit(t, path, offset)
+		}
+	}
+	if reported == 0 {
+		t.Error("nothing was lost")
+	}
+}
+
+// TestSalvageLosesNothingNeedlessly: other parts of the directory have what the damaged one had.
+func TestSalvageLosesNothingNeedlessly(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, false)
+	wantAll := func(what string) {
+		if losses, missing := m.salvage(what); len(losses) > 0 || missing > 0 {
+			t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+		}
+	}
+
+	wantAll("intact")
+	for _, path := range []string{nodetest.Tables(t, m.dir)['k'][0], m.dir + "/identity", m.dir + "/store/current"} {
+		nodetest.FlipBit(t, path, -1)
+		wantAll(path)
+		nodetest.FlipBit(t, path, -1)
+		whileMissing(t, path, func() { wantAll("no " + path) })
+	}
+
+	// Pebble would take this for a torn write, and delete the tables of the last flush.
+	manifests, err := filepath.Glob(filepath.Join(m.dir, "store", "*", "MANIFEST-*"))
+	nodetest.NoError(t, err)
+	nodetest.FlipBit(t, slices.Max(manifests), -1)
+	if _, err := kv.Open(filepath.Join(m.dir, "store"), kv.Options{}); !errors.Is(err, kv.ErrCorrupt) {
+		t.Fatalf("a store with a damaged manifest: %v", err)
+	}
+	wantAll("manifest")
+
+	markers, err := filepath.Glob(filepath.Join(m.dir, "store", "*", "marker.manifest.*"))
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Remove(markers[0]))
+	wantAll("no marker of the manifest")
+
+	// The start of a member leaves the earlier manifest beside an equal new one.
+	newer := slices.Max(manifests) + "0"
+	nodetest.WriteFile(t, newer, nil)
+	wantAll("an empty manifest after a readable one")
+
+	nodetest.NoError(t, os.Rename(filepath.Join(m.dir, "store"), filepath.Join(m.dir, "aside-store")))
+	wantAll("quarantined")
+}
+
+func TestSalvageOfTheLog(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, true)
+	wantReport := func(what, text string) {
+		if losses, missing := m.salvage(what); !strings.Contains(fmt.Sprint(losses), text) || missing > 1 {
+			t.Errorf("%s: %d keys are missing: %v", what, missing, losses)
+		}
+	}
+
+	whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no log", "lost: the log") })
+	nodetest.FlipText(t, m.dir, nodetest.LogFiles, "unflushed")
+	wantReport("a lost entry", "lost: entries")
+}
+
+// TestStoreWithoutItsLog: a backup and a new cluster have the state of the store, and warn.
+func TestStoreWithoutItsLog(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.PutLeased("a", "k", 7)
+	want := cluster.LeaderState()
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "log")))
+	cluster.CheckReportsCorrupt("a", "new-cluster")
+
+	stopped, state := readStopped(t, cfg.DataDir)
+	if state != want || len(stopped.Warnings) != 1 || stopped.LastWrite.IsZero() {
+		t.Errorf("%+v has the state\n     %s\nwant %s", stopped, state, want)
+	}
+
+	var warning string
+	survivor := newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}
+	survivor.Warn = func(text string) { warning = text }
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(survivor))
+	cluster.Restart("a")
+	if got := cluster.LeaderState(); got != want || !strings.Contains(warning, "after a crash") {
+		t.Errorf("the warning is %q, and the state\n     %s\nwant %s", warning, got, want)
+	}
+}
+
+// TestNewClusterRefusesADamagedStore: it could never add a member.
+func TestNewClusterRefusesADamagedStore(t *testing.T) {
+	t.Parallel()
+	m := newCrashedMember(t, true)
+	nodetest.FlipBit(t, nodetest.Tables(t, m.dir)['v'][0], 0)
+
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: m.dir, PeerAddress: "h:1"})
+	if !errors.Is(err, kv.ErrCorrupt) || !strings.Contains(err.Error(), "--salvage") {
+		t.Error(err)
+	}
+}

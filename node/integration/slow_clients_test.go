@@ -1,0 +1,123 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"net"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/nodetest"
+)
+
+// slowClient is a client that sends requests and does not read the responses.
+type slowClient struct {
+	name   string
+	method string
+	// request is sent that many times, each time on a new stream.
+	request proto.Message
+	times   int
+}
+
+// TestUnreadFragments: a watcher does not read a deletion with too many events for its queue. Besides two messages, its
+// stream holds a fragment and the next event, each with a large previous value.
+func TestUnreadFragments(t *testing.T) {
+	t.Parallel()
+	const valueBytes = 1400_000
+	cluster := nodetest.StartCluster(t, nil, "a")
+	kv := cluster.KV("a")
+	for i := range 6 {
+		nodetest.Put(t, kv, fmt.Sprint("k/large", i), strings.Repeat("x", valueBytes))
+	}
+	for batch := range 6 {
+		puts := nodetest.Ops(100, func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprint("k/small", batch, i), "")
+		})
+		_, err := kv.Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts})
+		nodetest.NoError(t, err)
+	}
+
+	deleted, err := kv.DeleteRange(nodetest.Context(t), &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	nodetest.NoError(t, err)
+
+	create := &pb.WatchCreateRequest{
+		Key:           []byte("k"),
+		RangeEnd:      []byte("l"),
+		StartRevision: deleted.Header.Revision,
+		PrevKv:        true,
+		Fragment:      true,
+	}
+	watcher := slowClient{
+		method:  pb.Watch_Watch_FullMethodName,
+		request: &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}},
+		times:   1,
+	}
+	conn, err := grpc.NewClient(cluster.Member("a").ClientAddress(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(1<<16))
+	nodetest.NoError(t, err)
+	defer conn.Close()
+
+	watcher.send(t, conn)
+	awaitCharge(t, cluster, 4*valueBytes, math.MaxInt32)
+	conn.Close()
+	awaitCharge(t, cluster, 0, valueBytes)
+}
+
+// TestUnfinishedHeaders: short fields of an HTTP header take about 100 bytes each before any handler sees them.
+func TestUnfinishedHeaders(t *testing.T) {
+	t.Parallel()
+	const fields = 3000
+	cluster := nodetest.StartCluster(t, nil, "a")
+	c, err := net.Dial("tcp", cluster.Member("a").ClientAddress())
+	nodetest.NoError(t, err)
+	defer c.Close()
+
+	request := []byte("GET /version HTTP/1.1\r\nHost: localhost\r\n")
+	for i := range fields {
+		request = fmt.Appendf(request, "%x:\n", i)
+	}
+	_, err = c.Write(request)
+	nodetest.NoError(t, err)
+	awaitCharge(t, cluster, 100*fields, math.MaxInt32)
+
+	_, err = io.WriteString(c, "\r\n")
+	nodetest.NoError(t, err)
+	awaitCharge(t, cluster, 0, 50*fields)
+}
+
+// awaitCharge waits until the clients of member a are charged between least and most bytes.
+func awaitCharge(t *testing.T, cluster *nodetest.Cluster, least, most float64) {
+	t.Helper()
+	nodetest.Eventually(t, fmt.Sprintf("a charge of %.0f to %.0f bytes", least, most), func() error {
+		if charged := cluster.Metric("a", "raftsman_request_memory_bytes"); charged < least || charged > most {
+			return fmt.Errorf("it is %.0f", charged)
+		}
+		return nil
+	})
+}
+
+func (client slowClient) send(t *testing.T, c *grpc.ClientConn) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(cancel)
+	for i := range client.times {
+		s, err := c.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, client.method)
+		if err == nil {
+			err = s.SendMsg(client.request)
+		}
+		if err != nil && !errors.Is(err, io.EOF) { // the member may have rejected the stream already
+			t.Fatalf("request %d: %v", i, err)
+		}
+		if client.method != pb.Watch_Watch_FullMethodName {
+			nodetest.NoError(t, s.CloseSend())
+		}
+	}
+}

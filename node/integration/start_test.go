@@ -1,0 +1,262 @@
+package integration
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/membership"
+)
+
+// TestGroupOfThree: a cluster is created with the client API alone. Every member accepts writes and linearizable reads.
+// All data is there after a restart of all members.
+func TestGroupOfThree(t *testing.T) {
+	t.Parallel()
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	for i, name := range names {
+		kv := cluster.KV(name)
+		for j := range 20 {
+			nodetest.Put(t, kv, fmt.Sprintf("%s/%d", name, j), fmt.Sprint(i, j))
+			if got := nodetest.Get(t, kv, fmt.Sprintf("%s/%d", name, j)); got != fmt.Sprint(i, j) {
+				t.Fatalf("%s reads %q after its own write", name, got)
+			}
+		}
+	}
+
+	leader := cluster.Leader()
+	for _, name := range names {
+		s := cluster.Status(name)
+		if (name == leader && s.Role != admin.RoleLeader) || (name != leader && s.Forwarded < 20) {
+			t.Errorf("%s: role %s, forwarded %d; the leader is %s", name, s.Role, s.Forwarded, leader)
+		}
+	}
+
+	cluster.AwaitEqual()
+	cluster.Stop(names...)
+	for _, name := range names {
+		cluster.Restart(name)
+	}
+
+	cluster.AwaitKeyCount("b", 60)
+	cluster.AwaitEqual()
+}
+
+// TestInvalidStart: a start with invalid settings fails with an error that names the setting and the remedy. The disk
+// is unchanged.
+func TestInvalidStart(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	usedPort, err := net.Listen("tcp", "127.0.0.1:0")
+	nodetest.NoError(t, err)
+	defer usedPort.Close()
+
+	foreign := t.TempDir()
+	nodetest.WriteFile(t, filepath.Join(foreign, "thesis.txt"), []byte("mine"))
+
+	other := cluster.NewConfig("other")
+	other.InitialCluster = config.Alone(other.Name)
+	cluster.Start(other)
+	cluster.Stop("other")
+
+	for _, c := range []struct {
+		name   string
+		change func(*node.Config)
+		want   []string
+	}{
+		{"no name", func(cfg *node.Config) { cfg.Name = "" }, []string{"--name"}},
+		{"no directory", func(cfg *node.Config) { cfg.DataDir = "" }, []string{"--data-dir"}},
+		{"a list under an operator", func(cfg *node.Config) {
+			cfg.InitialCluster = config.Alone(cfg.Name)
+			cfg.Managed = true
+		}, []string{"--initial-cluster", "--managed", "contradict"}},
+		{
+			"heartbeat too long",
+			func(cfg *node.Config) { cfg.HeartbeatInterval = cfg.ElectionTimeout },
+			[]string{"--election-timeout", "three heartbeat"},
+		},
+		{
+			"address without port",
+			func(cfg *node.Config) { cfg.ListenPeer = "127.0.0.1" },
+			[]string{"--listen-peer-urls", "host:port"},
+		},
+		{
+			"unspecified peer address",
+			func(cfg *node.Config) { cfg.AdvertisePeer = "0.0.0.0:2380" },
+			[]string{"--initial-advertise-peer-urls"},
+		},
+		{
+			"client URL",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"ftp://x"} },
+			[]string{"--advertise-client-urls", "http://host:port"},
+		},
+		{
+			"client URL without port",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://10.0.0.1"} },
+			[]string{"--advertise-client-urls", "http://host:port"},
+		},
+		{
+			"unspecified client URL",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://0.0.0.0:2379"} },
+			[]string{"--advertise-client-urls", "http://HOST:2379"},
+		},
+		{
+			"listening on all addresses without a client URL",
+			func(cfg *node.Config) { cfg.ListenClient = ":0" },
+			[]string{"--listen-client-urls", "--advertise-client-urls=http://HOST:PORT"},
+		},
+		{"loopback client URL", func(cfg *node.Config) {
+			cfg.AdvertisePeer = "10.0.0.1:2380"
+			cfg.AdvertiseClient = []string{"http://localhost:2379"}
+		}, []string{"--advertise-client-urls", "only this machine", "10.0.0.1"}},
+		{
+			"client URL with an unknown host",
+			func(cfg *node.Config) { cfg.AdvertiseClient = []string{"http://nowhere.invalid:2379"} },
+			[]string{"--advertise-client-urls", "nowhere.invalid", "resolve"},
+		},
+		{
+			"port in use",
+			func(cfg *node.Config) { cfg.ListenClient = usedPort.Addr().String() },
+			[]string{"--listen-client-urls", usedPort.Addr().String(), "another address"},
+		},
+		{
+			"directory with other files",
+			func(cfg *node.Config) { cfg.DataDir = foreign },
+			[]string{foreign, "thesis.txt"},
+		},
+		{
+			"another member's directory",
+			func(cfg *node.Config) { cfg.DataDir = cluster.Config("other").DataDir },
+			[]string{`"other"`},
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			cfg := cluster.NewConfig("x")
+			cfg.LookupHost = func(_ context.Context, host string) ([]string, error) {
+				return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
+			}
+			c.change(&cfg)
+
+			before := nodetest.DescribeDir(t, cfg.DataDir)
+			m, err := node.Start(cfg)
+			if err == nil {
+				t.Error("started", m.Stop(context.Background()))
+			}
+
+			for _, word := range c.want {
+				if !strings.Contains(fmt.Sprint(err), word) {
+					t.Errorf("the error does not say %q: %v", word, err)
+				}
+			}
+
+			if after := nodetest.DescribeDir(t, cfg.DataDir); after != before {
+				t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
+			}
+		})
+	}
+}
+
+// TestDamagedLog: if the log is damaged, a member without an operator does not start and changes neither log nor
+// identity. Under an operator it serves only its admin and metrics ports, and reports there what is damaged.
+func TestDamagedLog(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	cfg.InitialCluster = config.Alone(cfg.Name)
+	cluster.Start(cfg)
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.Stop("a")
+
+	cfg = cluster.Config("a")
+	damageLog(t, cfg.DataDir)
+
+	// The log may lack entries that the store holds.
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
+
+	// The store opens before the log, so the start may create a new store.
+	kept := func() string {
+		return nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "log")) +
+			nodetest.DescribeDir(t, filepath.Join(cfg.DataDir, "identity"))
+	}
+	before := kept()
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "log") {
+		t.Fatalf("a damaged log was accepted: %v", err)
+	}
+	if after := kept(); after != before {
+		t.Errorf("the disk has changed from\n%s\nto\n%s", before, after)
+	}
+
+	cfg.Managed = true
+	cluster.Start(cfg)
+	if s := cluster.Status("a"); s.State != admin.StateCorrupt || !strings.Contains(s.Problem, "log") {
+		t.Errorf("state %s, problem %q", s.State, s.Problem)
+	}
+
+	ready := cluster.MetricsPage("a", "/readyz")
+	if ready.Code != http.StatusServiceUnavailable || !strings.Contains(ready.Text, "log") {
+		t.Errorf("/readyz: %d %s", ready.Code, ready.Text)
+	}
+}
+
+// damageLog overwrites the first half of what the log's first segment holds with zeros, except the first 40 bytes.
+func damageLog(t *testing.T, dir string) {
+	t.Helper()
+	names, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
+	if err != nil || len(names) == 0 {
+		t.Fatalf("no segments: %v", err)
+	}
+	content, err := os.ReadFile(names[0])
+	nodetest.NoError(t, err)
+
+	clear(content[40 : len(bytes.TrimRight(content, "\x00"))/2]) // too much to be repaired from the rest
+	nodetest.WriteFile(t, names[0], content)
+}
+
+// TestDamagedIdentity: a member that cannot read its identity still reports its name. The operator ignores a report
+// without it, and would never replace the member.
+func TestDamagedIdentity(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Stop("a")
+
+	nodetest.WriteFile(t, filepath.Join(cluster.Config("a").DataDir, "identity"), []byte("damaged"))
+	cluster.CheckReportsCorrupt("a", "identity")
+}
+
+// TestRestartWithoutDNS: a member that has joined starts although the names of a peer and of its own client URL do not
+// resolve, or DNS does not respond.
+func TestRestartWithoutDNS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	notFound := func(context.Context, string) ([]string, error) { return nil, &net.DNSError{IsNotFound: true} }
+	silent := func(ctx context.Context, _ string) ([]string, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+
+	peers := membership.InitialCluster{{Name: "a", Address: "a.invalid:2380"}, {Name: "b", Address: "b.invalid:2380"}}
+	for _, change := range []func(*node.Config){
+		func(cfg *node.Config) {
+			cfg.AdvertiseClient, cfg.LookupHost = []string{"http://a.invalid:2379"}, notFound
+		},
+		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, notFound },
+		func(cfg *node.Config) { cfg.InitialCluster, cfg.LookupHost = peers, silent },
+	} {
+		cluster.Stop("a")
+		cfg := cluster.Config("a")
+		change(&cfg)
+		cluster.Start(cfg)
+		cluster.AwaitReady("a")
+		nodetest.Put(t, cluster.KV("a"), "k", "v")
+	}
+}

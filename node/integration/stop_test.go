@@ -1,0 +1,46 @@
+package integration
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes
+// afterwards.
+func TestStopTransfersLeadership(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	old := cluster.Leader()
+	term := cluster.Status(old).Term
+
+	cluster.Stop(old)
+	next := cluster.Leader()
+	if got := cluster.Status(next).Term; got != term+1 {
+		t.Errorf("term %d follows %d: there was more than one election, so leadership was not transferred", got, term)
+	}
+
+	nodetest.Put(t, cluster.KV(next), "k", "v")
+}
+
+// TestStoreFailureStopsMember: if the store's disk fails, the member stops and reports the reason. The stop does not
+// hang.
+func TestStoreFailureStopsMember(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	cfg := cluster.NewConfig("a")
+	cfg.InitialCluster = config.Alone(cfg.Name)
+	m := cluster.Start(cfg)
+	nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, "store")))
+
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	go func() { _ = m.Disk.Store.Flush() }() // it may never return: Pebble retries forever
+	err := nodetest.AwaitFailure(t, m)
+	if !strings.Contains(err.Error(), "store") {
+		t.Errorf("the reason does not name the store: %v", err)
+	}
+}

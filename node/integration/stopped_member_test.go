@@ -1,0 +1,164 @@
+package integration
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/kv"
+)
+
+// readStopped returns the closed result of OpenStopped and its state. It checks that no file has changed or remains.
+func readStopped(t *testing.T, dataDir string) (*newcluster.Stopped, string) {
+	t.Helper()
+	before := nodetest.DescribeDir(t, dataDir)
+	scratch := t.TempDir()
+
+	stopped, err := newcluster.OpenStopped(dataDir, scratch)
+	nodetest.NoError(t, err)
+	state := nodetest.DescribeStore(t, stopped.Store)
+	nodetest.NoError(t, stopped.Close())
+
+	if after := nodetest.DescribeDir(t, dataDir); after != before {
+		t.Errorf("the data directory has changed from\n%sto\n%s", before, after)
+	}
+	wantNoFiles(t, scratch)
+	return stopped, state
+}
+
+func wantNoFiles(t *testing.T, dir string) {
+	t.Helper()
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+		t.Errorf("%s still has %v: %v", dir, left, err)
+	}
+}
+
+// TestStoppedAfterACrash: a part of the state is in the tables of the store, and the rest only in the log.
+func TestStoppedAfterACrash(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "flushed", "v")
+	cluster.Stop("a")
+	cluster.Restart("a")
+	cluster.AwaitReady("a")
+
+	earliest := time.Now().Add(-time.Second) // the clock of a file system may lag
+	cluster.PutLeased("a", "only in the log", 7)
+	want := cluster.LeaderState()
+	identity := cluster.Member("a").Identity
+	cluster.Crash("a")
+
+	dataDir := cluster.Config("a").DataDir
+	stopped, state := readStopped(t, dataDir)
+	if state != want || stopped.Identity != identity || stopped.Uncommitted != 0 {
+		t.Errorf("%+v has the state\n     %s\nwant %s", stopped, state, want)
+	}
+	if stopped.LastWrite.Before(earliest) || stopped.LastWrite.After(time.Now()) {
+		t.Errorf("the last write was after %v, not at %v", earliest, stopped.LastWrite)
+	}
+
+	copied := nodetest.CopyDir(t, dataDir)
+	nodetest.NoError(t, os.Remove(filepath.Join(copied, "lock")))
+	appendUncommitted(t, copied, "tail")
+	if stopped, state := readStopped(t, copied); !strings.Contains(state, "tail=") || stopped.Uncommitted != 0 {
+		t.Errorf("the copy %+v has the state %s", stopped, state)
+	}
+
+	cluster.Restart("a")
+	cluster.AwaitKeyCount("a", 2)
+}
+
+func TestStoppedWithUncommittedEntries(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.AwaitEqual()
+	cluster.StopLeaderLast()
+	dataDir := cluster.Config("a").DataDir
+	appendUncommitted(t, dataDir, "first", "second")
+
+	stopped, state := readStopped(t, dataDir)
+	if stopped.Uncommitted != 2 || !strings.Contains(state, "k=v") || !strings.Contains(state, "second=") {
+		t.Errorf("%d commands are uncommitted in the state %s", stopped.Uncommitted, state)
+	}
+}
+
+// TestStoppedAfterASnapshot: the store has switched to a snapshot that replaces the entries in the log.
+func TestStoppedAfterASnapshot(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	want := cluster.LeaderState()
+	cluster.Stop("a")
+	dataDir := cluster.Config("a").DataDir
+	first := appendUncommitted(t, dataDir, "replaced", "also replaced")
+
+	store, err := kv.Open(filepath.Join(dataDir, "store"), kv.Options{CacheSlots: 16})
+	nodetest.NoError(t, err)
+	at := store.Applied()
+	at.Index = uint64(first.Index)
+	at.Term = uint64(first.Term) + 1
+	nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
+
+	if _, state := readStopped(t, dataDir); state != want {
+		t.Errorf("\n have %s\n want %s", state, want)
+	}
+}
+
+func TestOpenStoppedRefuses(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.Start(cluster.NewConfig("unjoined"))
+	cluster.Stop("unjoined", "a")
+
+	changed := func(change func(dir string)) string {
+		dir := nodetest.CopyDir(t, cluster.Config("a").DataDir)
+		change(dir)
+		return dir
+	}
+	with := func(file string) string {
+		return changed(func(dir string) { nodetest.WriteFile(t, filepath.Join(dir, file), []byte("junk")) })
+	}
+	withoutBoth := changed(func(dir string) {
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "log")))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+	})
+	withoutStore := changed(func(dir string) {
+		nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{DataDir: dir, PeerAddress: "h:1"}))
+		nodetest.NoError(t, os.RemoveAll(filepath.Join(dir, "store")))
+	})
+
+	tests := map[string]struct {
+		dataDir string
+		err     error
+		remedy  string
+	}{
+		"running":       {cluster.Config("a").DataDir, vfs.ErrLocked, "stop the member"},
+		"empty":         {t.TempDir(), datadir.ErrForeign, "of a stopped member"},
+		"unjoined":      {cluster.Config("unjoined").DataDir, datadir.ErrForeign, "of another member"},
+		"marked store":  {with("store-damaged"), kv.ErrCorrupt, "--salvage"},
+		"missing store": {withoutStore, kv.ErrCorrupt, "of another member"},
+		"missing both":  {withoutBoth, wal.ErrMissing, "of another member"},
+		"unfinished":    {with("new-cluster-unfinished"), nil, "run it again"},
+	}
+	cluster.Restart("a")
+
+	for name, test := range tests {
+		scratch := t.TempDir()
+		_, err := newcluster.OpenStopped(test.dataDir, scratch)
+		matches := test.err == nil || errors.Is(err, test.err)
+		if err == nil || !matches || !strings.Contains(err.Error(), test.remedy) {
+			t.Errorf("%s: %v, want %v and %q", name, err, test.err, test.remedy)
+		}
+		wantNoFiles(t, scratch)
+	}
+}

@@ -1,0 +1,304 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/wal"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
+)
+
+// appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.
+func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Position {
+	t.Helper()
+	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{})
+	nodetest.NoError(t, err)
+	var entries []raft.Entry
+
+	for i, key := range keys {
+		c := command.Command{
+			ID:  command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)},
+			Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte(key)}}}},
+		}
+
+		e := raft.Entry{
+			Index:   restored.LogStart.Position.Index + raft.Index(len(restored.Entries)+i+1),
+			Term:    restored.Hard.Term,
+			Kind:    raft.EntryCommand,
+			Payload: c.AppendTo(nil),
+		}
+
+		e.Seal()
+		entries = append(entries, e)
+	}
+
+	nodetest.NoError(t, errors.Join(log.Append([]raft.Batch{{Seq: 1, Entries: entries}}), log.Close()))
+	return entries[0].Position()
+}
+
+// TestLostQuorum: a survivor keeps its whole log. Old members cannot join or vote, unless they abandon their data.
+func TestLostQuorum(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.AwaitEqual()
+	old := cluster.Member("a").Identity.Member
+	oldCluster := cluster.Member("a").Membership.Local.Cluster()
+
+	cluster.StopLeaderLast()
+	cfg := cluster.Config("a")
+	appendUncommitted(t, cfg.DataDir, "tail")
+
+	s := newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Member:      old,
+		Cluster:     9,
+		Bump:        1000,
+	}
+	for want, wrong := range map[string]newcluster.Survivor{
+		"the right volume": {Member: old + 1},
+		"the old cluster":  {Member: old, Cluster: oldCluster},
+	} {
+		wrong.DataDir = s.DataDir
+		wrong.PeerAddress = s.PeerAddress
+		if _, err := newcluster.FromSurvivor(wrong); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v, want %q", err, want)
+		}
+	}
+
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(s))
+	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
+	cluster.Start(cfg)
+	cluster.AwaitKeyCount("a", 2)
+	cluster.CheckCompactedAt("a", 1003)
+
+	// With the survivor's vote the old member would have a quorum.
+	term := cluster.Member("a").Runner.Status().Term
+	stale := cluster.Restart("b")
+	nodetest.Eventually(t, "a campaign of the old member", func() error {
+		if role := cluster.Status("b").Role; !strings.Contains(strings.ToLower(string(role)), "candidate") {
+			return fmt.Errorf("its role is %s", role)
+		}
+		return nil
+	})
+
+	nodetest.Put(t, cluster.KV("a"), "new", "v")
+	now := cluster.Member("a").Runner.Status()
+	if now.Term != term || len(now.Membership.Members) != 1 || stale.Runner.Status().Leader != 0 ||
+		stale.Disk.Store.Revision() != 2 {
+		t.Errorf("the survivor has %+v, and the old member %+v", now, stale.Runner.Status())
+	}
+	cluster.Stop("b")
+
+	cfg = cluster.Config("b")
+	cfg.AbandonedClusters = []raft.ClusterID{oldCluster}
+	if m := cluster.Start(cfg); m.Identity.Cluster != 0 || m.Disk.Store.Revision() != 1 {
+		t.Errorf("member %+v has kept its data", m.Identity)
+	}
+	nodetest.Expect(t, nil)(os.Stat(filepath.Join(cfg.DataDir, "aside-"+stale.Identity.Member.String(), "store")))
+
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "b")
+	cluster.AwaitSnapshots("b", 1)
+	cluster.CheckWrites("joined")
+	if got, want := nodetest.DescribeStore(t, cluster.Member("b").Disk.Store), cluster.LeaderState(); got != want {
+		t.Errorf("\n have %s\n want %s", got, want)
+	}
+}
+
+// TestInterruptedNewCluster builds the data directory as it is after each step, from the parts that the step has
+// changed.
+func TestInterruptedNewCluster(t *testing.T) {
+	t.Parallel()
+	old := nodetest.StartCluster(t, nil, "a")
+	member := old.Member("a").Identity.Member
+	old.Stop("a")
+	before := old.Config("a").DataDir
+	appendUncommitted(t, before, "tail")
+	after := nodetest.CopyDir(t, before)
+
+	nodetest.Expect(t, nil)(newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     after,
+		PeerAddress: "localhost:1",
+		Cluster:     9,
+		Bump:        1000,
+	}))
+
+	parts := []string{"identity", "store", "log"}
+	for step := range 2 * (len(parts) + 1) {
+		cluster := nodetest.NewCluster(t)
+		changed := parts[:step/2]
+		cfg := cluster.NewConfig("a")
+		ok := nodetest.Expect(t, nil)
+		cfg.DataDir = nodetest.CopyDir(t, before)
+		nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "new-cluster-unfinished"), nil)
+		newer := nodetest.CopyDir(t, after)
+
+		for _, part := range changed {
+			nodetest.NoError(t, os.RemoveAll(filepath.Join(cfg.DataDir, part)))
+			nodetest.NoError(t, os.Rename(filepath.Join(newer, part), filepath.Join(cfg.DataDir, part)))
+		}
+
+		if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "run it again") {
+			t.Fatalf("start after %v: %v", changed, err)
+		}
+
+		ok(newcluster.FromSurvivor(newcluster.Survivor{
+			DataDir:     cfg.DataDir,
+			PeerAddress: cfg.ListenPeer,
+			Member:      member,
+			Cluster:     raft.ClusterID(step % 2 * 9),
+			Bump:        1000,
+		}))
+
+		store := cluster.Start(cfg).Disk.Store
+		cluster.AwaitKeyCount("a", 1)
+		if store.Revision() < 1002 || store.Compacted() != store.Revision() {
+			t.Errorf("after %v: revision %d, compacted at %d", changed, store.Revision(), store.Compacted())
+		}
+
+		cluster.Stop("a")
+	}
+}
+
+// TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was
+// restarted. The log is shorter than the snapshot, or has entries that another leader has replaced.
+func TestNewClusterAfterASnapshot(t *testing.T) {
+	t.Parallel()
+	for _, ahead := range []uint64{0, 10} {
+		cluster := nodetest.StartCluster(t, nil, "a")
+		client := cluster.KV("a")
+		nodetest.Put(t, client, "k", "v")
+		cluster.Stop("a")
+		cfg := cluster.Config("a")
+		ok := nodetest.Expect(t, nil)
+		first := appendUncommitted(t, cfg.DataDir, "replaced", "also replaced")
+
+		store, err := kv.Open(filepath.Join(cfg.DataDir, "store"), kv.Options{CacheSlots: 16})
+		nodetest.NoError(t, err)
+		at := store.Applied()
+		at.Index = uint64(first.Index) + ahead
+		at.Term = uint64(first.Term) + 1
+		nodetest.NoError(t, errors.Join(store.Detach(at, 0), store.Close()))
+
+		ok(newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer}))
+		if now := cluster.Start(cfg).Disk.Store.Applied(); now.Index <= at.Index || now.Term <= at.Term {
+			t.Errorf("the store has moved from %+v to %+v", at, now)
+		}
+
+		cluster.AwaitKeyCount("a", 1)
+	}
+}
+
+// TestNewClusterOfACopy: a copy becomes a separate cluster with all data, new IDs and new members, while the original
+// runs.
+func TestNewClusterOfACopy(t *testing.T) {
+	t.Parallel()
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	nodetest.Put(t, cluster.KV("a"), "before", "v")
+	cfg := cluster.CopyMembers(names...)["b"]
+
+	id, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Bump:        1000,
+	})
+	nodetest.NoError(t, err)
+
+	original := cluster.Member("b").Identity
+	if id.Member == original.Member || id.Cluster == original.Cluster || id.Cluster == 0 {
+		t.Errorf("the copy is member %v of cluster %v, and the original %v of %v",
+			id.Member, id.Cluster, original.Member, original.Cluster)
+	}
+
+	other := nodetest.NewCluster(t)
+	other.Start(cfg)
+	other.AwaitReady("b")
+	if got := nodetest.Get(t, other.KV("b"), "before"); got != "v" {
+		t.Errorf("the copy has %q", got)
+	}
+
+	members := pb.NewClusterClient(other.Dial("b"))
+	for _, name := range []string{"x", "y"} {
+		other.Start(other.NewConfig(name))
+		other.Join(members, name)
+	}
+
+	cluster.CheckWrites("original")
+	other.CheckWrites("copy")
+	if got := nodetest.Get(t, other.KV("x"), "original/a"); got != "" {
+		t.Error("the new cluster has a write of the old one")
+	}
+
+	_, err = newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer, Bump: 1000})
+	if err == nil || !strings.Contains(err.Error(), "in use") {
+		t.Errorf("a running member: %v", err)
+	}
+
+	for address, want := range map[string]string{
+		"":      "--initial-advertise-peer-urls",
+		":2380": "--initial-advertise-peer-urls",
+		"h:1":   "holds no member",
+	} {
+		_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: t.TempDir(), PeerAddress: address, Bump: 1000})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("address %q: %v, want %q", address, err, want)
+		}
+	}
+}
+
+// TestNewClusterOfANewMember: in a copy of a new member all entries are in the log, and the store has not flushed any
+// of them.
+func TestNewClusterOfANewMember(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cfg := cluster.NewConfig("a")
+	cfg.DataDir = nodetest.CopyDir(t, cluster.Config("a").DataDir)
+	cfg.ListenPeer = nodetest.FreeAddress(t)
+
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{
+		DataDir:     cfg.DataDir,
+		PeerAddress: cfg.ListenPeer,
+		Bump:        1000,
+	})
+	nodetest.NoError(t, err)
+
+	other := nodetest.NewCluster(t)
+	other.Start(cfg)
+	other.AwaitReady("a")
+	if got := nodetest.Get(t, other.KV("a"), "k"); got != "v" {
+		t.Errorf("the copy has %q", got)
+	}
+}
+
+// TestSurvivorOfLaterRelease: only the log shows that the upgrade is finalized. The member must stay what it was.
+func TestSurvivorOfLaterRelease(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nodetest.Release(version.Highest+1), "a")
+	cluster.Crash("a")
+
+	cfg := cluster.Config("a")
+	_, err := newcluster.FromSurvivor(newcluster.Survivor{DataDir: cfg.DataDir, PeerAddress: cfg.ListenPeer})
+	if !version.IsUnsupported(err) || !strings.Contains(err.Error(), "of the log") {
+		t.Fatal(err)
+	}
+
+	cluster.Restart("a")
+	cluster.AwaitReady("a")
+}

@@ -1,0 +1,364 @@
+package integration
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/listen"
+)
+
+func peerChecksum(parts ...[]byte) []byte {
+	return binary.LittleEndian.AppendUint32(nil,
+		crc32.Checksum(slices.Concat(parts...), crc32.MakeTable(crc32.Castagnoli)))
+}
+
+// helloOf returns a hello in the name of a member (see package transport).
+func helloOf(m, to *nodetest.Member, kind byte) []byte {
+	b := append([]byte("RAFTPEER"), kind, 0, 0, 0xff, 0xff)
+	for _, v := range []uint64{
+		uint64(m.Membership.Local.Cluster()), uint64(m.Identity.Member), uint64(to.Identity.Member),
+		uint64(m.Identity.Boot),
+	} {
+		b = binary.LittleEndian.AppendUint64(b, v)
+	}
+	b = append(b, 0, 0, 0, 0)
+	return append(b, peerChecksum(b)...)
+}
+
+// peerRecordOf returns the peer record of a member that has seen nothing of the receiver.
+func peerRecordOf(m *nodetest.Member) []byte {
+	b := make([]byte, 49)
+	binary.LittleEndian.PutUint64(b, m.PeerIdentity().RunID)
+	return append(b, peerChecksum(b)...)
+}
+
+// sendToPeerPort reports whether the member answers with any data. Otherwise it has closed the connection.
+func sendToPeerPort(t *testing.T, m *nodetest.Member, config *tls.Config, data []byte) bool {
+	t.Helper()
+	c := nodetest.DialFrom(t, "127.0.0.1", m.PeerAddress())
+	_ = c.SetDeadline(time.Now().Add(nodetest.Timeout))
+	if config != nil {
+		c = tls.Client(c, config)
+	}
+
+	_, _ = c.Write(data) // the read reports a failure
+	_, err := io.ReadFull(c, make([]byte, 1))
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatal("the peer port neither answers nor closes the connection")
+	}
+	return err == nil
+}
+
+// wantPorts checks which ports of member a serve a caller.
+func wantPorts(t *testing.T, cluster *nodetest.TLSCluster, who string, config *tls.Config, want ...string) {
+	t.Helper()
+	m := cluster.Member("a")
+	serves := func(address, path string) bool {
+		r, err := nodetest.HTTPClient(config).Get(nodetest.BaseURL(config, address) + path)
+		return err == nil && r.Body.Close() == nil && r.StatusCode == http.StatusOK
+	}
+
+	for port, served := range map[string]bool{
+		"peer":    sendToPeerPort(t, m, config, helloOf(m, m, 3)),
+		"admin":   serves(m.AdminAddress(), "/v1/status"),
+		"client":  cluster.TryRead("a", config) == nil || serves(m.ClientAddress(), "/version"),
+		"metrics": serves(m.MetricsAddress(), "/metrics"),
+	} {
+		if served != slices.Contains(want, port) {
+			t.Errorf("%s: served on the %s port: %v", who, port, served)
+		}
+	}
+}
+
+// TestEachPortAcceptsOnlyItsIdentity tries every kind of certificate on every port.
+func TestEachPortAcceptsOnlyItsIdentity(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	for _, x := range []struct {
+		leaf        pki.Leaf
+		ca, otherCA *nodetest.Authority
+		ports       []string
+	}{
+		{nodetest.MemberLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"peer"}},
+		{nodetest.OperatorLeaf(), cluster.MemberCA, cluster.ClientCA, []string{"admin"}},
+		{nodetest.ClientLeaf(), cluster.ClientCA, cluster.MemberCA, []string{"client", "metrics"}},
+	} {
+		who := x.leaf.CommonName
+		old := x.ca.Presenting(x.leaf)
+		old.MaxVersion = tls.VersionTLS12
+		wantPorts(t, cluster, who, x.ca.Presenting(x.leaf), x.ports...)
+		wantPorts(t, cluster, who+" with TLS 1.2", old)
+		wantPorts(t, cluster, "expired "+who, x.ca.Expired().Presenting(x.leaf))
+		wantPorts(t, cluster, who+" of the cluster's other CA", x.otherCA.Presenting(x.leaf))
+		wantPorts(t, cluster, who+" of a foreign CA with the same name",
+			nodetest.NewAuthority(t, x.ca.Certificate.Subject.CommonName).Presenting(x.leaf))
+	}
+
+	wantPorts(t, cluster, "member of another cluster",
+		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleMember)))
+	wantPorts(t, cluster, "operator of another cluster",
+		cluster.MemberCA.Presenting(nodetest.RoleLeaf("other", pki.RoleOperator)))
+	wantPorts(t, cluster, "server", cluster.ClientCA.Presenting(nodetest.ServerLeaf()))
+	wantPorts(t, cluster, "no certificate", &tls.Config{InsecureSkipVerify: true})
+}
+
+// TestOrdinaryPeerCertificates: members with certificates as for etcd form a cluster, and accept only their like.
+func TestOrdinaryPeerCertificates(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	ca := cluster.MemberCA
+	leaf := func(name, host string) pki.Leaf {
+		return pki.Leaf{CommonName: name, Hosts: []string{host}, Server: true, Client: true}
+	}
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cert, key := ca.Sign(leaf(cfg.Name, "peer.example"))
+		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, ca)
+		cfg.PeerNames.CommonNames = []string{"a", "b"}
+		cfg.PeerNames.Hosts = []string{"peer.example"}
+
+		cert, key = cluster.ClientCA.Sign(nodetest.ServerLeaf())
+		cfg.ClientTLS = cluster.WriteTLSFiles(cfg.Name+"-client", cert, key, cluster.ClientCA)
+		cfg.MetricsOnlyTLS = true
+	}, "a", "b")
+	nodetest.Put(t, cluster.KV("b"), "k", "v")
+
+	peer := leaf("b", "peer.example")
+	onlyClient := peer
+	onlyClient.Server = false
+	onlyServer := peer
+	onlyServer.Client = false
+
+	wantPorts(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
+	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
+	wantPorts(t, cluster, "expired peer", ca.Expired().Presenting(peer))
+	wantPorts(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
+	wantPorts(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
+	wantPorts(t, cluster, "server of the peer CA", ca.Presenting(onlyServer))
+	wantPorts(t, cluster, "another name", ca.Presenting(leaf("c", "peer.example")))
+	wantPorts(t, cluster, "another host", ca.Presenting(leaf("b", "other.example")))
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not name a member") {
+		t.Errorf("a start under the operator: %v", err)
+	}
+}
+
+// TestOperatorRequiresIdentities: a member with an identity accepts an ordinary peer only without the operator.
+func TestOperatorRequiresIdentities(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	ordinary := cluster.MemberCA.Presenting(pki.Leaf{CommonName: "b", Server: true, Client: true})
+	wantPorts(t, cluster, "without the operator", ordinary, "peer")
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	cluster.Start(cfg)
+	wantPorts(t, cluster, "under the operator", ordinary)
+	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
+}
+
+// TestForgedFramesNeedAMemberCertificate: a heartbeat with a higher term, in the name of another member, has no effect.
+// The same bytes with a member's certificate show that they are well-formed.
+func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a", "b")
+	target := cluster.Member("a")
+	sender := cluster.Member("b")
+	before := cluster.Status("a")
+
+	const forgedTerm = 100
+	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.Identity.Boot)) // msgpack
+	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
+	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
+	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
+		peerChecksum(header, body), body)
+
+	for who, config := range map[string]*tls.Config{
+		"plain text":     nil,
+		"no certificate": {InsecureSkipVerify: true},
+		"client":         cluster.ClientCA.Presenting(nodetest.ClientLeaf()),
+		"operator":       cluster.OperatorTLS,
+	} {
+		if sendToPeerPort(t, target, config, forged) {
+			t.Errorf("%s: the peer port answers", who)
+		}
+	}
+
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	s := cluster.Status("a")
+	if s.Term >= forgedTerm || s.State != before.State || len(s.Membership.Members) != 2 || len(target.Failed()) > 0 {
+		t.Fatalf("the status was %+v and is %+v", before, s)
+	}
+
+	nodetest.Eventually(t, "the effect of the frame with a member's certificate", func() error {
+		sendToPeerPort(t, target, cluster.MemberCA.Presenting(nodetest.MemberLeaf()), forged)
+		if term := cluster.Status("a").Term; term < forgedTerm {
+			return fmt.Errorf("term %d", term)
+		}
+		return nil
+	})
+}
+
+// TestPeersNeedNoDNSNames: members accept each other although no name resolves, and their certificates name no host
+// (etcd-io/etcd#8268).
+func TestPeersNeedNoDNSNames(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.ListenPeer = "127.0.0.9:0"
+		cfg.LookupHost = func(context.Context, string) ([]string, error) { return nil, &net.DNSError{IsNotFound: true} }
+	}, "a", "b")
+	nodetest.Put(t, cluster.KV("b"), "k", "v")
+}
+
+func TestPeerURLsShowTLS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+
+	list, err := pb.NewClusterClient(cluster.Dial("a")).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
+	nodetest.NoError(t, err)
+	if got := list.GetMembers()[0].GetPeerURLs()[0]; !strings.HasPrefix(got, "https://") {
+		t.Errorf("the peer URL is %s", got)
+	}
+}
+
+// TestServerCertificateNeedsNoClientUsage: the JSON gateway and forwarding work with a certificate that is only for
+// servers (etcd-io/etcd#9785).
+func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a", "b")
+	_, err := pb.NewLeaseClient(cluster.Dial("a")).LeaseGrant(nodetest.Context(t),
+		&pb.LeaseGrantRequest{ID: 7, TTL: 600})
+	nodetest.NoError(t, err)
+
+	for name, m := range cluster.Members() {
+		p := nodetest.Fetch(t, nodetest.HTTPClient(cluster.ClientTLS),
+			"https://"+m.ClientAddress()+"/v3/lease/timetolive", `{"ID":7}`)
+		if !strings.Contains(p.Text, `"grantedTTL":"600"`) {
+			t.Errorf("%s: %d %s", name, p.Code, p.Text)
+		}
+	}
+}
+
+// wantProbe requests a page of member a's metrics port as the kubelet does.
+func wantProbe(t *testing.T, cluster *nodetest.TLSCluster, path string, code int, text string) {
+	t.Helper()
+	p := nodetest.Fetch(t, nodetest.HTTPClient(&tls.Config{InsecureSkipVerify: true}),
+		"https://"+cluster.Member("a").MetricsAddress()+path, "")
+	if p.Code != code || p.Text != text+"\n" {
+		t.Errorf("%s: %d %q, want %d %q", path, p.Code, p.Text, code, text)
+	}
+}
+
+// TestProbesNeedNoCertificate: the kubelet gets the verdict and nothing else, also from a member that cannot use its
+// data directory (etcd-io/etcd#18477).
+func TestProbesNeedNoCertificate(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.Pprof = true
+	}, "a")
+	wantProbe(t, cluster, "/livez", 200, "ok")
+	wantProbe(t, cluster, "/readyz?verbose", 200, "ok")
+
+	for _, path := range []string{
+		"/metrics", "/health", "/version", "/readyz/data_corruption", "/livez/../metrics", "/debug/pprof/",
+		"/v1/status", "/v1/activity",
+	} {
+		wantProbe(t, cluster, path, 403, "this page requires a client certificate")
+	}
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.Managed = true
+	nodetest.WriteFile(t, filepath.Join(cfg.DataDir, "identity"), []byte("damaged"))
+	cluster.Start(cfg)
+	wantProbe(t, cluster, "/livez", 200, "ok")
+	wantProbe(t, cluster, "/readyz?exclude=data_corruption", 503, "failed")
+	if s := cluster.Status("a"); s.State != admin.StateCorrupt || s.TLS.Digest != pki.Digest(cluster.Files) {
+		t.Errorf("state %s, TLS %+v", s.State, s.TLS)
+	}
+}
+
+// TestTLSNeverFallsBackToPlainText: without its files a member does not start. If they vanish later, it still requires
+// TLS (etcd-io/etcd-operator#372).
+func TestTLSNeverFallsBackToPlainText(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	wantPorts(t, cluster, "plain text", nil)
+
+	cfg := cluster.Config("a")
+	nodetest.NoError(t, os.RemoveAll(cfg.TLSDir))
+
+	cluster.Member("a").Certs.Reload()
+	wantPorts(t, cluster, "plain text, without files", nil)
+	wantMetric(t, cluster, "a", "raftsman_tls_reload_failed", 1)
+
+	cluster.Stop("a")
+	cfg.Managed = true
+	cfg.Insecure = true
+	if _, err := node.Start(cfg); !errors.Is(err, os.ErrNotExist) || !strings.Contains(err.Error(), "--tls-dir") {
+		t.Errorf("a start without files: %v", err)
+	}
+}
+
+// TestPortsServeDuringFlood: all ports serve their users while unauthenticated clients hold more connections than the
+// ports have slots.
+func TestPortsServeDuringFlood(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.Default()
+		cfg.Sizes.ClientBytes = 1 << 20 // 16 slots
+	}, "a")
+	m := cluster.Member("a")
+	d, err := listen.ProcessDescriptors()
+	nodetest.NoError(t, err)
+
+	for address, slots := range map[string]int{
+		m.ClientAddress():  16,
+		m.PeerAddress():    d.Peer,
+		m.AdminAddress():   d.Admin,
+		m.MetricsAddress(): d.Metrics,
+	} {
+		for range 5 * slots { // waiting for their deadlines would exceed nodetest.Timeout
+			_, _ = nodetest.DialFrom(t, "127.0.0.2", address).Write([]byte{0x16}) // begins a TLS handshake
+		}
+	}
+
+	wantProbe(t, cluster, "/livez", 200, "ok")
+	wantPorts(t, cluster, "member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()), "peer")
+	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
+	wantPorts(t, cluster, "client", cluster.ClientTLS, "client", "metrics")
+}

@@ -1,0 +1,193 @@
+package integration
+
+import (
+	"crypto"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"math/big"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+// revocationList returns a list in DER that revokes the certificates of clients.
+func revocationList(t *testing.T, a *nodetest.Authority, clients ...*tls.Config) []byte {
+	t.Helper()
+	ca, err := tls.X509KeyPair(a.Cert, a.Key)
+	nodetest.NoError(t, err)
+	ca.Leaf.KeyUsage |= x509.KeyUsageCRLSign
+
+	list := &x509.RevocationList{Number: big.NewInt(1), NextUpdate: time.Now()}
+	for _, client := range clients {
+		serial := client.Certificates[0].Leaf.SerialNumber
+		entry := x509.RevocationListEntry{SerialNumber: serial, RevocationTime: time.Now()}
+		list.RevokedCertificateEntries = append(list.RevokedCertificateEntries, entry)
+	}
+
+	der, err := x509.CreateRevocationList(rand.Reader, list, ca.Leaf, ca.PrivateKey.(crypto.Signer))
+	nodetest.NoError(t, err)
+	return der
+}
+
+func clientOf(t *testing.T, a *nodetest.Authority) *tls.Config {
+	t.Helper()
+	return clientWithGrant(t, a, "")
+}
+
+func clientWithGrant(t *testing.T, a *nodetest.Authority, grant string) *tls.Config {
+	t.Helper()
+	leaf := nodetest.ClientLeaf()
+	leaf.Grant = grant
+	pair, err := tls.X509KeyPair(a.Sign(leaf))
+	nodetest.NoError(t, err)
+
+	client := a.Client(nil)
+	client.Certificates = []tls.Certificate{pair}
+	client.GetClientCertificate = nil
+	return client
+}
+
+// TestRevocation: a member rejects revoked certificates. A new list also closes their open connections, and an invalid
+// one changes nothing.
+func TestRevocation(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	good := clientOf(t, one)
+	stolen := clientOf(t, one)
+	stolenLater := clientOf(t, one)
+
+	cert, key := one.SignLoopback("a")
+	cfg := cluster.NewConfig("a")
+	cfg.InitialCluster = config.Alone(cfg.Name)
+	cfg.ClientTLS = cluster.WriteTLSFiles("a", cert, key, one)
+	cfg.ClientCRL = filepath.Join(t.TempDir(), "clients.crl")
+	nodetest.WriteFile(t, cfg.ClientCRL, revocationList(t, one, stolen))
+	member := cluster.Start(cfg)
+
+	nodetest.Eventually(t, "a valid certificate", func() error { return cluster.TryRead("a", good) })
+	checkHandshakeRejected(t, cluster, "a revoked certificate", "a", stolen)
+
+	watches := map[*tls.Config]pb.Watch_WatchClient{}
+	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
+	useWatch := func(client *tls.Config) error {
+		_ = watches[client].Send(create) // Recv returns the reason
+		_, err := watches[client].Recv()
+		return err
+	}
+	for _, client := range []*tls.Config{good, stolenLater} {
+		stream, err := pb.NewWatchClient(cluster.DialTLS("a", client)).Watch(nodetest.Context(t))
+		nodetest.NoError(t, err)
+		watches[client] = stream
+		nodetest.NoError(t, useWatch(client))
+	}
+
+	inPEM := func(client *tls.Config) []byte {
+		return pem.EncodeToMemory(&pem.Block{Type: "X509 CRL", Bytes: revocationList(t, one, client)})
+	}
+	nodetest.WriteFile(t, cfg.ClientCRL, slices.Concat(inPEM(stolen), inPEM(stolenLater)))
+	member.Certs.Reload()
+
+	nodetest.NoError(t, useWatch(good))
+	if err := useWatch(stolenLater); status.Code(err) != codes.Unavailable {
+		t.Errorf("the open connection of a revoked certificate: %v", err)
+	}
+
+	nodetest.WriteFile(t, cfg.ClientCRL, nil)
+	member.Certs.Reload()
+	checkHandshakeRejected(t, cluster, "after an invalid list", "a", stolenLater)
+	if problem := member.Certs.Status().Problem; !strings.Contains(problem, "--client-crl-file") {
+		t.Errorf("the reported problem is %q", problem)
+	}
+}
+
+// TestRevocationInDirectory: a list in the TLS directory takes effect without a restart, and an empty file ends it.
+func TestRevocationInDirectory(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+	stolen := clientOf(t, cluster.ClientCA)
+
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: revocationList(t, cluster.ClientCA, stolen)}, func() {
+		checkHandshakeRejected(t, cluster.Cluster, "a revoked certificate", "a", stolen)
+		nodetest.NoError(t, cluster.TryRead("a", cluster.ClientTLS))
+	})
+	cluster.RollOut(map[string][]byte{pki.FileClientCRL: nil}, func() {
+		nodetest.NoError(t, cluster.TryRead("a", stolen))
+	})
+}
+
+// TestGrantsInCertificates: the end of a grant and the withdrawal of a CA reject new connections and close open ones.
+// Other certificates of the same user keep working.
+func TestGrantsInCertificates(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	own, company := cluster.ClientCA, nodetest.NewAuthority(t, "company")
+	cluster.Files[pki.FileClientCA] = slices.Concat(own.Cert, company.Cert)
+	cluster.Bootstrap(cluster.WithTLS, "a")
+
+	issued := pki.Grants{Series: "own", Holders: map[string]uint64{"removed": 1, "kept": 2, "new": 3}}
+	foreign := issued
+	foreign.Series = "other"
+	clients := map[string]*tls.Config{
+		"removed":            clientWithGrant(t, own, issued.Of("removed")),
+		"withdrawn":          clientOf(t, company),
+		"kept":               clientWithGrant(t, own, issued.Of("kept")),
+		"newer than a file":  clientWithGrant(t, own, issued.Of("new")),
+		"of another cluster": clientWithGrant(t, own, foreign.Of("removed")),
+		"without a grant":    clientOf(t, own),
+	}
+	clients["withdrawn"].RootCAs = clients["kept"].RootCAs
+
+	watches := map[string]pb.Watch_WatchClient{}
+	create := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{}}}
+	useWatch := func(name string) error {
+		_ = watches[name].Send(create) // Recv returns the reason
+		_, err := watches[name].Recv()
+		return err
+	}
+	for name, client := range clients {
+		stream, err := pb.NewWatchClient(cluster.DialTLS("a", client)).Watch(nodetest.Context(t))
+		nodetest.NoError(t, err)
+		watches[name] = stream
+		nodetest.NoError(t, useWatch(name))
+	}
+
+	grants := pki.Grants{
+		Series:       "own",
+		Last:         2,
+		Holders:      map[string]uint64{"kept": 2},
+		WithdrawnCAs: []string{pki.Fingerprint(company.Certificate)},
+	}
+	cluster.RollOut(map[string][]byte{pki.FileClientGrants: grants.Encode()}, func() {})
+
+	for name, client := range clients {
+		revoked := name == "removed" || name == "withdrawn"
+		open, dialed := useWatch(name), cluster.TryRead("a", client)
+		if (open != nil) != revoked || (dialed != nil) != revoked {
+			t.Errorf("%s: the open watch returns %v, a new connection %v", name, open, dialed)
+		}
+	}
+}
+
+func TestRevocationNeedsCAs(t *testing.T) {
+	t.Parallel()
+	cfg := nodetest.NewCluster(t).NewConfig("a")
+	cfg.ClientCRL = "clients.crl"
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--trusted-ca-file") {
+		t.Errorf("a list without CAs: %v", err)
+	}
+}

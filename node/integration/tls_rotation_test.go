@@ -1,0 +1,231 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// startTLSLoad writes, reads, and queries and renews a lease through every member until the test ends, without retries.
+// The result waits until each member has completed two more rounds.
+func startTLSLoad(t *testing.T, cluster *nodetest.TLSCluster) (awaitProgress func()) {
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	ctx := t.Context()
+	rounds := map[string]*atomic.Int64{}
+	for name := range cluster.Members() {
+		conn := cluster.Dial(name)
+		done := new(atomic.Int64)
+		rounds[name] = done
+		renewals, err := pb.NewLeaseClient(conn).LeaseKeepAlive(ctx)
+		nodetest.NoError(t, err)
+
+		running.Go(func() {
+			for ; ctx.Err() == nil; done.Add(1) {
+				err := tlsLoadRound(ctx, conn, renewals, []byte(name), done.Load()+1)
+				if err != nil && ctx.Err() == nil {
+					t.Errorf("a request through %s failed: %v", name, err)
+					return
+				}
+			}
+		})
+	}
+
+	awaitProgress = func() {
+		for name, done := range rounds {
+			want := done.Load() + 2
+			nodetest.Eventually(t, "requests through "+name, func() error {
+				if done.Load() < want {
+					return fmt.Errorf("%d rounds", done.Load())
+				}
+				return nil
+			})
+		}
+	}
+
+	awaitProgress()
+	return awaitProgress
+}
+
+func tlsLoadRound(
+	ctx context.Context,
+	conn *grpc.ClientConn,
+	renewals pb.Lease_LeaseKeepAliveClient,
+	key []byte,
+	version int64,
+) error {
+	kv := pb.NewKVClient(conn)
+	if _, err := kv.Put(ctx, &pb.PutRequest{Key: key}); err != nil {
+		return err
+	}
+	if r, err := kv.Range(ctx, &pb.RangeRequest{Key: key}); err != nil || r.Kvs[0].Version != version {
+		return fmt.Errorf("read after write %d: %v, %w", version, r, err)
+	}
+	if err := renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}); err != nil {
+		return err
+	}
+
+	if _, err := renewals.Recv(); err != nil {
+		return err
+	}
+
+	_, err := pb.NewLeaseClient(conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: 1})
+	return err
+}
+
+func wantMetric(t *testing.T, cluster *nodetest.TLSCluster, name, metric string, value int64) {
+	t.Helper()
+	if got := cluster.Metric(name, metric); got != float64(value) {
+		t.Errorf("%s of %s is %g, want %d", metric, name, got, value)
+	}
+}
+
+func wantScheme(t *testing.T, cluster *nodetest.TLSCluster, conn *grpc.ClientConn, scheme string) {
+	t.Helper()
+	r, err := pb.NewClusterClient(conn).MemberList(nodetest.Context(t), &pb.MemberListRequest{})
+	nodetest.NoError(t, err)
+	for _, m := range r.Members {
+		want := scheme + "://" + cluster.Member(m.Name).ClientAddress()
+		if !slices.Equal(m.ClientURLs, []string{want}) {
+			t.Errorf("%s is listed with %q, want %s", m.Name, m.ClientURLs, want)
+		}
+	}
+}
+
+// TestMoveToTLSUnderLoad: a plain-text cluster restarts with TLS directories, and then passes through all client modes
+// without a failed request (gardener/etcd-druid#886).
+func TestMoveToTLSUnderLoad(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	names := []string{"a", "b", "c"}
+	secure := cluster.ClientTLS
+	cluster.ClientTLS = nil
+	cluster.Bootstrap(nil, names...)
+
+	cluster.Files[pki.FileClientMode] = []byte("Disable")
+	cluster.Stop(names...)
+	for _, name := range names {
+		cfg := cluster.Config(name)
+		cfg.TLSDir = cluster.Publish(name)
+		cfg.AdvertiseClient = []string{"http://" + cfg.ListenClient}
+		cluster.Start(cfg)
+	}
+	for _, name := range names {
+		cluster.AwaitKeyCount(name, 0)
+	}
+
+	plain := cluster.Dial("a")
+	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, func() {
+		wantScheme(t, cluster, plain, "http")
+	})
+	if listed := cluster.Status("a").TLS.PlainClients; len(listed) != 1 || listed[0].Address != "127.0.0.1" {
+		t.Errorf("the plain-text clients are %+v", listed)
+	}
+
+	cluster.ClientTLS = secure
+	encrypted := cluster.Dial("a")
+	progress := startTLSLoad(t, cluster)
+	wantScheme(t, cluster, encrypted, "https")
+
+	wantPorts(t, cluster, "plain text under Allow", nil, "client", "metrics")
+	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Require")}, progress)
+	wantPorts(t, cluster, "plain text under Require", nil)
+	wantScheme(t, cluster, encrypted, "https")
+	for _, name := range names {
+		wantMetric(t, cluster, name, `raftsman_tls_plain_connections{port="peer"}`, 0)
+		wantMetric(t, cluster, name, `raftsman_tls_plain_connections{port="client"}`, 0)
+	}
+
+	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Allow")}, progress)
+	cluster.RollOut(map[string][]byte{pki.FileClientMode: []byte("Disable")}, progress)
+	wantPorts(t, cluster, "plain text under Disable", nil, "client", "metrics")
+	wantScheme(t, cluster, encrypted, "http")
+}
+
+// TestNewCAsNeedNoRestart: both CAs are replaced without a failed request (etcd-io/etcd#11555).
+func TestNewCAsNeedNoRestart(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	members := nodetest.NewAuthority(t, "members")
+	clients := nodetest.NewAuthority(t, "clients")
+	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
+	progress := startTLSLoad(t, cluster)
+
+	cluster.RollOut(map[string][]byte{
+		pki.FileMemberCA: slices.Concat(cluster.MemberCA.Cert, members.Cert),
+		pki.FileClientCA: slices.Concat(cluster.ClientCA.Cert, clients.Cert),
+	}, progress)
+	cluster.Renew(members, clients)
+	cluster.RollOut(nil, progress)
+	cluster.RollOut(map[string][]byte{pki.FileMemberCA: members.Cert, pki.FileClientCA: clients.Cert}, progress)
+
+	wantPorts(t, cluster, "old member", cluster.MemberCA.Presenting(nodetest.MemberLeaf()))
+	wantPorts(t, cluster, "old operator", cluster.MemberCA.Presenting(nodetest.OperatorLeaf()))
+	wantPorts(t, cluster, "old client", cluster.ClientCA.Presenting(nodetest.ClientLeaf()))
+	wantPorts(t, cluster, "new client", cluster.ClientTLS, "client", "metrics")
+	wantMetric(t, cluster, "a", `raftsman_tls_root_expiry_timestamp_seconds{port="peer"}`,
+		members.Certificate.NotAfter.Unix())
+	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
+		clients.IssueTime.Add(time.Hour).Unix())
+}
+
+// TestStartWithExpiredCertificates: the members stay alive, and recover by themselves once their files are renewed.
+func TestStartWithExpiredCertificates(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(cluster.WithTLS, "a", "b")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	cluster.Stop("b", "a")
+
+	cluster.Renew(cluster.MemberCA.Expired(), cluster.ClientCA.Expired())
+	for _, name := range []string{"a", "b"} {
+		cluster.Publish(name)
+		cluster.Restart(name)
+	}
+
+	wantProbe(t, cluster, "/livez", 200, "ok")
+	wantProbe(t, cluster, "/readyz", 503, "failed")
+
+	cluster.Renew(cluster.MemberCA, cluster.ClientCA)
+	cluster.Publish("a")
+	cluster.Publish("b")
+	cluster.AwaitKeyCount("a", 1)
+}
+
+// TestSnapshotOverTLS: a new member catches up from a snapshot that spans many TLS records.
+func TestSnapshotOverTLS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cluster.WithTLS(cfg)
+		cfg.KeepEntries = 8
+	}, "a")
+	conn := cluster.Dial("a")
+
+	nodetest.Eventually(t, "a compacted log", func() error {
+		nodetest.Put(t, pb.NewKVClient(conn), "k", strings.Repeat("v", 32<<10))
+		if first := cluster.Status("a").First; first <= 1 {
+			return fmt.Errorf("it begins at %d", first)
+		}
+		return nil
+	})
+
+	cfg := cluster.NewConfig("b")
+	cluster.WithTLS(&cfg)
+	cluster.Start(cfg)
+	cluster.Join(pb.NewClusterClient(conn), "b")
+	cluster.AwaitSnapshots("b", 1)
+	cluster.AwaitEqual()
+}

@@ -1,0 +1,311 @@
+package integration
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/certs"
+)
+
+func checkHandshakeRejected(t *testing.T, cluster *nodetest.Cluster, what, name string, client *tls.Config) {
+	t.Helper()
+	if err := cluster.TryRead(name, client); status.Code(err) != codes.Unavailable {
+		t.Fatalf("%s: not rejected: %v", what, err)
+	}
+}
+
+// TestTLS: with a certificate the client port accepts only TLS connections. Clients need no certificate.
+func TestTLS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	two := nodetest.NewAuthority(t, "two")
+	cert, key := one.SignLoopback("a")
+	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
+
+	checkHandshakeRejected(t, cluster, "plain text", "a", nil)
+	checkHandshakeRejected(t, cluster, "a client that trusts another authority", "a", two.Client(nil))
+
+	urls := cluster.Member("a").Membership.Members().Members[0].ClientURLs
+	if len(urls) != 1 || urls[0] != "https://"+cluster.Member("a").ClientAddress() {
+		t.Fatalf("the client URLs are %q", urls)
+	}
+}
+
+// TestTLSOfClients: with a CA file, clients need a certificate of that authority. The running member reloads the CA
+// file, the certificate and the key when they change. It does not load a certificate without its matching key.
+func TestTLSOfClients(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	two := nodetest.NewAuthority(t, "two")
+	cert, key := one.SignLoopback("a")
+	files := cluster.WriteTLSFiles("a", cert, key, one)
+	ofOne := one.Client(one)
+	ofTwo := one.Client(two)
+	cluster.BootstrapWithTLS("a", files, one.Client(one))
+	checkHandshakeRejected(t, cluster, "plain text", "a", nil)
+	checkHandshakeRejected(t, cluster, "no certificate", "a", one.Client(nil))
+	checkHandshakeRejected(t, cluster, "a certificate of another authority", "a", ofTwo)
+
+	nodetest.WriteFile(t, files.CA, two.Cert)
+	nodetest.Eventually(t, "clients of the new authority", func() error { return cluster.TryRead("a", ofTwo) })
+	checkHandshakeRejected(t, cluster, "a certificate of the previous authority", "a", ofOne)
+
+	cert, key = two.SignLoopback("a")
+	nodetest.WriteFile(t, files.Cert, cert)
+	nodetest.WriteFile(t, files.CA, one.Cert)
+	cluster.Member("a").Certs.Reload()
+	err, problem := cluster.TryRead("a", ofTwo), cluster.Status("a").TLS.Problem
+	if err != nil || !strings.Contains(problem, files.Key) {
+		t.Fatalf("with half a pair: %v; reported problem: %q", err, problem)
+	}
+
+	nodetest.WriteFile(t, files.Key, key)
+	nodetest.Eventually(t, "the new certificate", func() error { return cluster.TryRead("a", two.Client(one)) })
+	checkHandshakeRejected(t, cluster,
+		"a client that trusts only the authority of the previous server certificate", "a", ofOne)
+}
+
+// TestTLSBetweenMembers: with TLS, followers forward membership changes to the leader, also after a change of the
+// leader. This works with mutual TLS, and with one certificate that all members share.
+func TestTLSBetweenMembers(t *testing.T) {
+	t.Parallel()
+	for _, shared := range []bool{false, true} {
+		t.Run(fmt.Sprintf("shared=%v", shared), func(t *testing.T) {
+			t.Parallel()
+			cluster := nodetest.NewCluster(t)
+			one := nodetest.NewAuthority(t, "one")
+			cert, key := one.SignLoopback("all")
+			issue := func(name string) certs.Files {
+				if shared {
+					return cluster.WriteTLSFiles(name, cert, key, nil)
+				}
+				cert, key := one.SignLoopback(name)
+				return cluster.WriteTLSFiles(name, cert, key, one)
+			}
+			checkMembersOverTLS(t, cluster, issue, one.Client(one))
+		})
+	}
+}
+
+func checkMembersOverTLS(
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	issue func(name string) certs.Files,
+	client *tls.Config,
+) {
+	t.Helper()
+	clusters := map[string]pb.ClusterClient{}
+	for i, name := range []string{"a", "b", "c", "d", "e"} {
+		cfg := cluster.NewConfig(name)
+		if i == 0 {
+			cfg.InitialCluster = config.Alone(name)
+		}
+		cfg.ClientTLS = issue(name)
+		cluster.Start(cfg)
+		clusters[name] = pb.NewClusterClient(cluster.DialTLS(name, client))
+	}
+
+	cluster.Join(clusters["a"], "b")
+	cluster.Join(clusters["a"], "c")
+
+	follower := func() string {
+		leader := cluster.Leader()
+		for _, name := range []string{"a", "b", "c"} {
+			if name != leader && cluster.Members()[name] != nil {
+				return name
+			}
+		}
+		return ""
+	}
+
+	cluster.Join(clusters[follower()], "d")
+	cluster.Stop(cluster.Leader())
+
+	nodetest.Eventually(t, "a change through a follower of the new leader", func() error {
+		ctx := nodetest.Context(t)
+		_, err := clusters[follower()].MemberAdd(ctx, &pb.MemberAddRequest{
+			PeerURLs:  []string{"http://" + cluster.Member("e").Config.AdvertisePeer},
+			IsLearner: true,
+		})
+		if status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "exists") {
+			return nil // an earlier try has added it
+		}
+		return err
+	})
+}
+
+// TestInvalidTLSFlags: invalid TLS settings are rejected before the data directory is created. The error names the
+// flag, the file and the remedy.
+func TestInvalidTLSFlags(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	cert, key := one.SignLoopback("x")
+	good := cluster.WriteTLSFiles("good", cert, key, nil)
+	other, _ := one.SignLoopback("y")
+	mixed := cluster.WriteTLSFiles("mixed", other, key, nil)
+
+	for _, c := range []struct {
+		files     certs.Files
+		advertise string
+		want      []string
+	}{
+		{certs.Files{Cert: good.Cert}, "", []string{"--cert-file", "--key-file", "private key"}},
+		{certs.Files{Key: good.Key}, "", []string{"--key-file", "--cert-file"}},
+		{certs.Files{CA: good.Cert}, "", []string{"--trusted-ca-file", "--cert-file"}},
+		{mixed, "", []string{"--key-file " + mixed.Key, "does not match", mixed.Cert}},
+		{good, "http://x:1", []string{"--advertise-client-urls", "https://host:port"}},
+		{certs.Files{}, "https://x:1", []string{"--advertise-client-urls", "--cert-file"}},
+	} {
+		cfg := cluster.NewConfig("x")
+		cfg.ClientTLS = c.files
+		cfg.AdvertiseClient = config.SplitList(c.advertise)
+		m, err := node.Start(cfg)
+		if err == nil {
+			t.Error("started", m.Stop(context.Background()))
+		}
+
+		for _, word := range c.want {
+			if !strings.Contains(fmt.Sprint(err), word) {
+				t.Errorf("the error does not say %q: %v", word, err)
+			}
+		}
+
+		if _, err := os.Stat(cfg.DataDir); !errors.Is(err, os.ErrNotExist) {
+			t.Error("the data directory was touched:", err)
+		}
+	}
+}
+
+func TestVersionsAndCiphers(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	cert, key := one.SignLoopback("a")
+	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, nil), one.Client(nil))
+
+	// HTTP/1.1, because a client of HTTP/2 would itself refuse CBC.
+	handshake := func(version uint16, suites ...uint16) error {
+		client := one.Client(nil)
+		client.MinVersion = version
+		client.MaxVersion = version
+		client.CipherSuites = suites
+
+		conn, err := tls.Dial("tcp", cluster.Member("a").ClientAddress(), client)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	}
+
+	nodetest.NoError(t, handshake(tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256))
+	if handshake(tls.VersionTLS12, tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA) == nil {
+		t.Error("a CBC cipher was accepted")
+	}
+
+	cluster.Stop("a")
+	cfg := cluster.Config("a")
+	cfg.TLSMinVersion = certs.TLS13
+	cluster.Start(cfg)
+
+	nodetest.NoError(t, handshake(tls.VersionTLS13))
+	if handshake(tls.VersionTLS12) == nil {
+		t.Error("TLS 1.2 was accepted")
+	}
+
+	cfg = cluster.NewConfig("b")
+	cfg.TLSMinVersion = "TLS1.1"
+	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "--tls-min-version") {
+		t.Errorf("an unknown version: %v", err)
+	}
+}
+
+// TestOfferedProtocols: whatever a client offers besides h2, it can open more streams than the HTTP server allows, and
+// its certificate identifies it. So does the certificate of an HTTP/2 client of the JSON gateway.
+func TestOfferedProtocols(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	certificateOf := cluster.RequireCertificates()
+
+	for _, protocol := range []string{"grpc-exp", "http/1.1"} {
+		secure := certificateOf("u")
+		secure.NextProtos = []string{protocol} // and h2, which gRPC adds
+		conn := cluster.DialTLS("a", secure)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		for i := range 300 {
+			if _, err := pb.NewWatchClient(conn).Watch(ctx); err != nil {
+				t.Fatalf("%s: stream %d: %v", protocol, i+1, err)
+			}
+		}
+		if _, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("a")}); err != nil {
+			t.Errorf("%s: put: %v", protocol, err)
+		}
+		cancel()
+	}
+
+	browser := &http.Client{Transport: &http.Transport{TLSClientConfig: certificateOf("u"), ForceAttemptHTTP2: true}}
+	defer browser.CloseIdleConnections()
+	for path, body := range map[string]string{"/health": "", "/v3/kv/put": `{"key":"YQ=="}`} {
+		p := nodetest.Fetch(t, browser, "https://"+cluster.Member("a").ClientAddress()+path, body)
+		if p.Code != http.StatusOK || p.Proto != "HTTP/2.0" {
+			t.Errorf("%s: %d %s %s", path, p.Code, p.Proto, p.Text)
+		}
+	}
+}
+
+// TestPagesOverTLS: with TLS the client port also serves HTTP/1.1 and HTTP/2, with the same rules for certificates.
+// gRPC works for clients that offer HTTP/1.1 too, as proxies do.
+func TestPagesOverTLS(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	one := nodetest.NewAuthority(t, "one")
+	cert, key := one.SignLoopback("a")
+	cluster.BootstrapWithTLS("a", cluster.WriteTLSFiles("a", cert, key, one), one.Client(one))
+	address := cluster.Member("a").ClientAddress()
+
+	for _, protocols := range [][]string{nil, {"http/1.1"}, {"h2", "http/1.1"}} {
+		secure := one.Client(one)
+		secure.NextProtos = protocols
+		c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: len(protocols) == 2}}
+		p := nodetest.Fetch(t, c, "https://"+address+"/v3/kv/range", `{"key":"YQ=="}`)
+		if p.Code != 200 || (p.Proto == "HTTP/2.0") != (len(protocols) == 2) {
+			t.Errorf("%q: %d %s %s", protocols, p.Code, p.Proto, p.Text)
+		}
+		c.CloseIdleConnections()
+	}
+
+	plain := &http.Client{Transport: &http.Transport{}}
+	p := nodetest.Fetch(t, plain, "http://"+address+"/health", "")
+	if p.Code != 400 || !strings.Contains(p.Text, "https://") {
+		t.Errorf("plain text: %d %s", p.Code, p.Text)
+	}
+
+	withoutCert := &http.Client{Transport: &http.Transport{TLSClientConfig: one.Client(nil)}}
+	if resp, err := withoutCert.Get("https://" + address + "/health"); err == nil {
+		resp.Body.Close()
+		t.Errorf("a client without a certificate is accepted: %d", resp.StatusCode)
+	}
+
+	proxied := one.Client(one)
+	proxied.NextProtos = []string{"http/1.1"} // and h2, which gRPC adds
+	if err := cluster.TryRead("a", proxied); err != nil {
+		t.Errorf("gRPC from a client that offers HTTP/1.1 too: %v", err)
+	}
+}

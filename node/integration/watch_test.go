@@ -1,0 +1,196 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestWatchHistory: old revisions can be read, watched and compacted through every member.
+func TestWatchHistory(t *testing.T) {
+	t.Parallel()
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, nil, names...)
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
+	nodetest.Put(t, kv, "k", "1")
+	nodetest.Put(t, kv, "k", "2")
+	if _, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k")}); err != nil {
+		t.Fatal(err)
+	}
+
+	nodetest.Put(t, kv, "k", "3")
+	want := []string{"PUT k=1@2", "PUT k=2@3 was 1@2", "DELETE k=@4 was 2@3", "PUT k=3@5"}
+	for _, name := range names {
+		w := nodetest.OpenWatch(ctx, t, cluster.Dial(name))
+		created := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2, PrevKv: true})
+		if !created.Created || created.Canceled {
+			t.Fatalf("%s: created %v", name, created)
+		}
+		if got := w.Events(4); !slices.Equal(got, want) {
+			t.Errorf("%s: %q, want %q", name, got, want)
+		}
+
+		r, err := cluster.KV(name).Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
+		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "2" || r.Header.Revision != 5 {
+			t.Errorf("%s: at revision 3: %v, %v", name, r, err)
+		}
+	}
+
+	if _, err := cluster.KV("c").Compact(ctx, &pb.CompactionRequest{Revision: 4, Physical: true}); err != nil {
+		t.Fatal(err)
+	}
+
+	_, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), Revision: 3})
+	if !errors.Is(err, rpctypes.ErrGRPCCompacted) {
+		t.Errorf("read of a compacted revision: %v", err)
+	}
+
+	w := nodetest.OpenWatch(ctx, t, cluster.Dial("b"))
+	nodetest.Eventually(t, "the compaction at b", func() error {
+		r, err := pb.NewMaintenanceClient(cluster.Dial("b")).HashKV(ctx, &pb.HashKVRequest{})
+		if err != nil || r.CompactRevision != 4 {
+			return fmt.Errorf("%v, %v", r, err)
+		}
+		return nil
+	})
+
+	w.Create(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 3})
+	if r := w.Next(); !r.Canceled || r.CompactRevision != 4 {
+		t.Errorf("a watch from a compacted revision: %v", r)
+	}
+
+	cluster.AwaitEqual()
+}
+
+// TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured
+// interval.
+func TestWatchProgressInterval(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
+	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
+
+	r := w.Create(&pb.WatchCreateRequest{Key: []byte("k"), ProgressNotify: true})
+	for i := range 3 {
+		if i > 0 {
+			r = w.Next()
+		}
+		if r.Created != (i == 0) || r.Canceled || len(r.Events) != 0 || r.Header.GetRevision() != 1 {
+			t.Errorf("response %d: %v", i, r)
+		}
+	}
+}
+
+// TestWatchManyDeletions: a member with the least memory deletes many keys in one revision. A watcher receives them in
+// one response or in fragments, or is canceled if its one response would be too large.
+func TestWatchManyDeletions(t *testing.T) {
+	t.Parallel()
+	const keys, perTxn = 25_600, 128
+	const largeValues = 1024
+	cluster := nodetest.StartCluster(t, func(c *node.Config) {
+		c.Sizes = config.SizesFor(config.MinMemory)
+		c.Sizes.ClientBytes = 10 << 20 // less than the values
+	}, "a")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute) // the race detector makes it twenty times slower
+	defer cancel()
+	kv := cluster.KV("a")
+	for i := 0; i < keys; {
+		txn := &pb.TxnRequest{}
+		for ; len(txn.Success) < perTxn; i++ {
+			put := &pb.PutRequest{Key: fmt.Appendf(nil, "k%05d", i)}
+			if i < largeValues {
+				put.Value = make([]byte, 10_000)
+			}
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
+		}
+		nodetest.Expect(t, nil)(kv.Txn(ctx, txn))
+	}
+
+	open := func(fragment, prevKV bool) *nodetest.Watch {
+		w := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), Fragment: fragment, PrevKv: prevKV})
+		return w
+	}
+	whole := open(false, false)
+	fragments := open(true, false)
+	tooLarge := open(false, true)
+
+	deleted, err := kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")})
+	if err != nil || deleted.Deleted != keys {
+		t.Fatalf("deleted %d keys: %v", deleted.GetDeleted(), err)
+	}
+
+	receive := func(w *nodetest.Watch) (messages int) {
+		next := 0
+		for more := true; more; messages++ {
+			r := w.Next()
+			for _, e := range r.Events {
+				if string(e.Kv.Key) != fmt.Sprintf("k%05d", next) || e.Kv.ModRevision != deleted.Header.Revision {
+					t.Fatalf("event %d is %v", next, e)
+				}
+				next++
+			}
+			more = r.Fragment
+		}
+		if next != keys {
+			t.Errorf("received %d events, want %d", next, keys)
+		}
+		return messages
+	}
+	if one, several := receive(whole), receive(fragments); one != 1 || several < 2 {
+		t.Errorf("%d messages without fragments, and %d with them", one, several)
+	}
+	if r := tooLarge.Next(); !r.Canceled || !strings.Contains(r.CancelReason, "fragment") {
+		t.Errorf("canceled is %v, with the reason %q and %d events", r.Canceled, r.CancelReason, len(r.Events))
+	}
+}
+
+// TestCompactionAfterLargeDeletion: the watchers of a stream receive a deletion with its previous versions, although
+// the store has purged it before their client reads.
+func TestCompactionAfterLargeDeletion(t *testing.T) {
+	t.Parallel()
+	const keys, perTxn = 600, 100
+	watchers := 40
+	if nodetest.RaceDetector {
+		watchers = 8 // more may not be served in the 10 s for which the history is kept
+	}
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	ctx := nodetest.Context(t)
+	ok := nodetest.Expect(t, nil)
+	kv := cluster.KV("a")
+	value := strings.Repeat("v", 1000)
+	for first := 0; first < keys; first += perTxn {
+		put := func(i int) *pb.RequestOp { return nodetest.OpPut(fmt.Sprint("k", first+i), value) }
+		ok(kv.Txn(ctx, &pb.TxnRequest{Success: nodetest.Ops(perTxn, put)}))
+	}
+
+	w := nodetest.OpenWatch(ctx, t, cluster.Dial("a"))
+	for range watchers {
+		w.Create(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
+	}
+
+	ok(kv.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	last, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("other")})
+	nodetest.NoError(t, err)
+	ok(kv.Compact(ctx, &pb.CompactionRequest{Revision: last.Header.Revision, Physical: true}))
+
+	for range watchers {
+		r := w.Next()
+		if len(r.Events) != keys || string(r.Events[keys-1].PrevKv.GetValue()) != value {
+			t.Fatalf("%d events, want %d with previous versions; compacted: %d", len(r.Events), keys, r.CompactRevision)
+		}
+	}
+}

@@ -1,0 +1,231 @@
+package integration
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// TestScansAreBounded: a writing transaction that would scan the same keys again and again is rejected, because no
+// other write is applied meanwhile.
+func TestScansAreBounded(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	client := cluster.KV("a")
+	for batch := range 400 {
+		puts := nodetest.Ops(128, func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprintf("k/%d/%d", batch, i), "v")
+		})
+		if _, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: puts}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	compares := &pb.TxnRequest{}
+	for range 60 {
+		compares.Compare = append(compares.Compare, &pb.Compare{
+			Key:      []byte("k/"),
+			RangeEnd: []byte("k0"),
+			Result:   pb.Compare_GREATER,
+		})
+	}
+
+	nested := nodetest.Ops(60, func(int) *pb.RequestOp {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: compares}}
+	})
+	write := nodetest.OpPut("a", "1")
+	_, err := client.Txn(nodetest.Context(t), &pb.TxnRequest{Success: append(nested, write)})
+	if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), "limit on its work") {
+		t.Errorf("3600 scans: %v", err)
+	}
+
+	_, err = client.Txn(nodetest.Context(t), &pb.TxnRequest{
+		Compare: compares.Compare[:2],
+		Success: []*pb.RequestOp{write},
+	})
+	if err != nil {
+		t.Errorf("2 scans: %v", err)
+	}
+}
+
+// TestRangesAreBounded: a range that needs more than the request memory is rejected, and its memory is released.
+// The same range succeeds as a stream.
+func TestRangesAreBounded(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, withRequestMemory(2<<20), "a")
+	kv := cluster.KV("a")
+	ctx := nodetest.Context(t)
+	for i := range 100 {
+		nodetest.Put(t, kv, fmt.Sprintf("k%03d", i), fmt.Sprintf("%020000d", i))
+	}
+
+	all := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
+	for range 3 {
+		const want = "needs more than the 1.8 MiB of memory that this member allows for one: read fewer keys"
+		_, err := kv.Range(ctx, all)
+		if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), want) {
+			t.Errorf("a range of 2 MB: %v", err)
+		}
+		r, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), Limit: 30})
+		if err != nil || len(r.Kvs) != 30 || r.Count != 100 {
+			t.Errorf("a range of 600 kB: %v", err)
+		}
+	}
+
+	stream, err := kv.RangeStream(ctx, all)
+	nodetest.NoError(t, err)
+	keys := 0
+	for {
+		part, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		nodetest.NoError(t, err)
+		keys += len(part.RangeResponse.Kvs)
+	}
+
+	if keys != 100 {
+		t.Errorf("%d keys were streamed", keys)
+	}
+}
+
+// largeResponseTxn returns a transaction of a few hundred bytes that puts one key and reads all keys as often as reads
+// says.
+func largeResponseTxn(reads int) command.Txn {
+	t := command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte("small"), Value: []byte("v")}}}}
+	for range reads {
+		t.Success = append(t.Success, command.Op{Range: &command.RangeRequest{Key: []byte{0}, End: []byte{0}}})
+	}
+	return t
+}
+
+// TestOnlyProposerBuildsResponse: a transaction with a response of 80 MiB allocates that memory on one of three
+// members, not on all of them.
+func TestOnlyProposerBuildsResponse(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const data, reads = 4 << 20, 20
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	follower := cluster.Member(cluster.Follower())
+	putBytes(t, follower, data)
+
+	took := allocated(func() {
+		res, err := follower.Runner.Propose(t.Context(), command.Command{Txn: largeResponseTxn(reads)})
+		if err != nil || len(res.Responses) != reads+1 {
+			t.Fatalf("%d responses, %v", len(res.Responses), err)
+		}
+		awaitRevision(t, cluster, res.Revision)
+	})
+
+	t.Logf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
+	if took > reads*data*3/2 {
+		t.Errorf("three members have allocated %d MiB for a response of %d MiB", took>>20, reads*data>>20)
+	}
+}
+
+// TestReplayBuildsNoResponses: after a crash a member applies the transactions again that its store had not flushed.
+// It does not build their responses again.
+func TestReplayBuildsNoResponses(t *testing.T) {
+	nodetest.SkipUnderRace(t)
+
+	const data, reads = 4 << 20, 20
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Member("a")
+	putBytes(t, m, data)
+	_, err := m.Runner.Propose(t.Context(), command.Command{Txn: largeResponseTxn(reads)})
+	nodetest.NoError(t, err)
+
+	revision := m.Disk.Store.Revision()
+	last := m.Disk.Store.Applied().Index
+	if durable, err := m.Disk.Store.DurableIndex(); err != nil || durable >= last {
+		t.Fatalf("entry %d of %d is flushed, so nothing is replayed: %v", durable, last, err)
+	}
+
+	crashed := nodetest.CopyDir(t, cluster.Config("a").DataDir)
+	cluster.Stop("a")
+	nodetest.ReplaceDir(t, cluster.Config("a").DataDir, crashed)
+
+	took := allocated(func() {
+		cluster.Restart("a")
+		cluster.Leader()
+		awaitRevision(t, cluster, revision)
+	})
+
+	t.Logf("the member has allocated %d MiB for its restart", took>>20)
+	if took >= reads*data {
+		t.Errorf("the member has allocated %d MiB to replay a transaction with a response of %d MiB",
+			took>>20, reads*data>>20)
+	}
+}
+
+// putBytes puts 64 keys, whose values have that many bytes together.
+func putBytes(t *testing.T, m *nodetest.Member, bytes int) {
+	t.Helper()
+	for i := range 64 {
+		op := command.Op{Put: &command.PutRequest{Key: fmt.Appendf(nil, "%02d", i), Value: make([]byte, bytes/64)}}
+		_, err := m.Runner.Propose(t.Context(), command.Command{Txn: command.Txn{Success: []command.Op{op}}})
+		nodetest.NoError(t, err)
+	}
+}
+
+// awaitRevision waits until the store of every member has reached a revision.
+func awaitRevision(t *testing.T, cluster *nodetest.Cluster, at kv.Revision) {
+	t.Helper()
+	nodetest.Eventually(t, fmt.Sprintf("revision %d on every member", at), func() error {
+		for name, m := range cluster.Members() {
+			if now := m.Disk.Store.Revision(); now < at {
+				return fmt.Errorf("%s is at revision %d", name, now)
+			}
+		}
+		return nil
+	})
+}
+
+// TestLimitsOfWritesGrow: a write is executed once, however many attempts its response and its work need. Beyond the
+// largest response it is refused, and changes nothing. The branch that is not taken does not count.
+func TestLimitsOfWritesGrow(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Sizes = config.SizesFor(128 << 20) }, "a")
+	m := cluster.Member("a")
+	putBytes(t, m, 8<<20)
+
+	everything := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	putAndRead := func(reads int) []*pb.RequestOp {
+		return append(nodetest.Ops(reads, func(int) *pb.RequestOp {
+			return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything}}
+		}), nodetest.OpPut("k", "v"))
+	}
+
+	for name, test := range map[string]struct {
+		txn    *pb.TxnRequest
+		writes kv.Revision
+	}{
+		"40 MiB":                     {&pb.TxnRequest{Success: putAndRead(5)}, 1},
+		"80 MiB":                     {&pb.TxnRequest{Success: putAndRead(10)}, 0},
+		"80 MiB in the other branch": {&pb.TxnRequest{Success: putAndRead(0), Failure: putAndRead(10)}, 1},
+	} {
+		before := m.Disk.Store.Revision()
+		_, err := cluster.KV("a").Txn(nodetest.Context(t), test.txn, grpc.MaxCallRecvMsgSize(1<<30))
+		writes := m.Disk.Store.Revision() - before
+
+		namesLimit := strings.Contains(fmt.Sprint(err), "44.8 MiB of memory")
+		if writes != test.writes || (writes == 0 && !namesLimit) || (writes > 0 && err != nil) {
+			t.Errorf("%s: %d writes, %v", name, writes, err)
+		}
+	}
+}
