@@ -118,8 +118,8 @@ func newCheck(o *options) *cobra.Command {
 		Use:   "check",
 		Short: "Check that this machine can run a cluster, and show what up would download and build",
 		Long: `Check does the first step of up: it checks the machine and installs the Debian packages that are
-missing. Then it lists the programs that are not in the cache. It exits with status 3 if this machine cannot run a
-cluster.`,
+missing. Then it lists the programs of a node that are not in the cache. It exits with status 3 if this machine cannot
+run a cluster.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := o.openForStart(cmd.Context())
@@ -176,7 +176,7 @@ repository, or taken from --raftsman. See the commands members, stop-member and 
 			plan.APIServerFlags = c.State.APIServerFlags
 		}
 
-		if err := c.Cache.Need(cmd.Context(), programs.Node()...); err != nil {
+		if err := c.Cache.Need(cmd.Context(), plan.Programs()...); err != nil {
 			return err
 		}
 		return c.Up(cmd.Context(), plan)

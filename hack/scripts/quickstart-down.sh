@@ -6,8 +6,6 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . hack/scripts/quickstart-names.sh
 
-export CGO_ENABLED=0
-
 main() {
   case $previous_mode in
     loopback) remove_loopback ;;
@@ -46,7 +44,7 @@ remove_devcluster() {
   is_linux_root || fail "only root can remove the development cluster: run $make_down as root"
 
   say "removing the development cluster; the Debian packages that it has installed remain"
-  build_devcluster
+  build_devcluster > /dev/null
   devcluster down
 }
 

@@ -37,7 +37,43 @@ make_down="make quickstart-down"
 
 is_linux_root() { [ "$(uname -s)" = Linux ] && [ "$(id -u)" = 0 ]; }
 
-build_devcluster() { go build -C hack/devcluster -o "$PWD/bin/devcluster" .; }
+# build WHAT MODULE OUTPUT PACKAGE... builds programs of the module in a directory, and shows its progress.
+build() {
+  local what=$1 module=$2 output=$PWD/$3 stale
+  shift 3
+  say "building $what"
+
+  download_modules "$module" "$@" 2>&1 | count_lines "modules downloaded"
+  stale=$(go list -C "$module" -deps -f '{{if .Stale}}x{{end}}' "$@" | wc -l)
+
+  # With fewer garbage collections the compiler takes a sixth less time, and about 200 MiB more memory.
+  GOGC=400 go build -C "$module" -v -ldflags '-s -w' -o "$output" "$@" 2>&1 |
+    count_lines "of $((stale)) packages compiled"
+}
+
+# download_modules MODULE PACKAGE... downloads what the packages need. By itself the go command downloads only one
+# module for each core at a time.
+download_modules() { GOMAXPROCS=16 go list -C "$1" -deps "${@:2}" > /dev/null; }
+
+# count_lines TEXT reads what the go command prints for each module or package, and prints the count every 15 seconds.
+# It passes on all other lines, such as errors.
+count_lines() {
+  local line count=0 printed=$SECONDS
+  while IFS= read -r line; do
+    case $line in
+      "go: downloading "*) ;;
+      *[[:space:]]*) echo "$line" >&2 && continue ;;
+    esac
+
+    count=$((count + 1))
+    if ((SECONDS - printed >= 15)); then
+      echo "   $count $1"
+      printed=$SECONDS
+    fi
+  done
+}
+
+build_devcluster() { build "devcluster, which runs Kubernetes on this machine" hack/devcluster bin/devcluster .; }
 
 devcluster() { bin/devcluster --name "$cluster" "$@"; }
 

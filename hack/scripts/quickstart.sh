@@ -12,7 +12,6 @@ cd "$(dirname "$0")/../.."
 
 image=${IMG:?run make quickstart}
 operator_log="kubectl -n $system logs deployment/$release"
-export CGO_ENABLED=0
 
 main() {
   if [ -n "${KUBECONFIG:-}" ]; then
@@ -47,18 +46,10 @@ quote() {
   done
 }
 
-# download_modules downloads what the first build needs. By itself the go command downloads only one module for each
-# core at a time. Errors are left to the build, which reports them.
-download_modules() {
-  GOMAXPROCS=16 go list -deps ./cmd/raftsman > /dev/null 2>&1 || true
-  GOMAXPROCS=16 go list -C hack/devcluster/programs -deps go.etcd.io/etcd/etcdctl/v3 > /dev/null 2>&1 || true
-}
+build_etcdctl() { build etcdctl hack/devcluster/programs bin/etcdctl go.etcd.io/etcd/etcdctl/v3; }
 
-# provide_etcdctl builds etcdctl, and writes a command of that name that runs the given command line.
+# provide_etcdctl writes a command etcdctl that runs the given command line.
 provide_etcdctl() {
-  say "building etcdctl"
-  go build -C hack/devcluster/programs -ldflags '-s -w' -o "$PWD/bin/etcdctl" go.etcd.io/etcd/etcdctl/v3
-
   cat > "$dir/bin/etcdctl" << SCRIPT
 #!/bin/sh
 # A caller that names its own endpoints, such as kubectl raft etcdctl, means another cluster.
@@ -71,9 +62,8 @@ SCRIPT
 
 start_on_loopback() {
   set_mode loopback
-  say "building Raftsman (the first build takes about 3 minutes on two cores)"
-  download_modules
-  make --no-print-directory --silent build
+  build "the store" . bin/ ./cmd/raftsman
+  build_etcdctl
 
   say "starting three members on loopback"
   stop_loopback
@@ -125,8 +115,8 @@ announce_installation() {
    Debian packages, with apt-get:  runc nftables containernetworking-plugins
    in ${XDG_CACHE_HOME:-~/.cache}/raftsman:
      downloaded or built:          Kubernetes with kubelet and kubectl, helm, containerd
-     built from Go modules:        etcd etcdctl coredns provisioner pause
-   in bin/ and dist/:              raftsman devcluster etcdctl, and the image
+     built from Go modules:        etcdctl coredns provisioner pause
+   in bin/ and dist/:              raftsman raftsman-operator devcluster etcdctl, and the image
    These stay, as do Go's caches. $make_down removes the cluster in /var/lib/raftsman-devcluster/$cluster.
 TEXT
 }
@@ -134,8 +124,7 @@ TEXT
 start_on_devcluster() {
   check_image
   announce_installation
-  say "building the tools (the first run takes up to 15 minutes on two cores, if Kubernetes is prebuilt)"
-  download_modules &
+  download_modules . ./cmd/raftsman ./cmd/raftsman-operator 2> /dev/null & # the build reports an error
   build_devcluster
   wait
 
@@ -149,17 +138,27 @@ start_on_devcluster() {
   [ $status = 0 ] || exit $status
   set_mode devcluster
 
-  say "building the image $image"
-  make --no-print-directory --silent image IMG="$image"
+  # Downloads hardly need the processors, so they run beside the builds. devcluster up waits for them, and repeats and
+  # reports what has failed.
+  bin/devcluster --name "$cluster" tool kubelet containerd helm > /dev/null 2>&1 &
+  downloads=$!
+  trap 'kill "$downloads" 2> /dev/null || true' EXIT
 
-  say "starting Kubernetes on this machine"
-  devcluster up
+  build "the store and the operator" . bin/ ./cmd/raftsman ./cmd/raftsman-operator
+  build_etcdctl
+
+  say "starting Kubernetes on this machine; it keeps its own state in three members of Raftsman, and needs no etcd"
+  devcluster up --store raftsman --raftsman bin/raftsman
+  wait
+  trap - EXIT
+
   link_tools kubectl helm
   ln -sf "$(devcluster kubeconfig)" "$dir/kubeconfig"
   export KUBECONFIG=$dir/kubeconfig
   PATH=$dir/bin:$PATH
 
-  say "loading the image on all nodes"
+  say "writing the image $image, and loading it on all nodes"
+  make --no-print-directory --silent image IMG="$image"
   devcluster load dist/image.tar
 
   install_demo
@@ -184,6 +183,7 @@ start_on_kubeconfig() {
   set_mode kubeconfig
   printf '%s\n' "$KUBECONFIG" "$(kubectl config current-context)" "$namespace" > "$dir/target"
 
+  build_etcdctl
   install_demo
   provide_etcdctl "$PWD/hack/scripts/quickstart-forward.sh" "$namespace" "$PWD/bin/etcdctl" "${tls[@]}"
 }

@@ -21,6 +21,7 @@ import (
 	"raftsman.dev/hack/devcluster/internal/layout"
 	"raftsman.dev/hack/devcluster/internal/netns"
 	"raftsman.dev/hack/devcluster/internal/process"
+	"raftsman.dev/hack/devcluster/internal/programs"
 )
 
 const (
@@ -43,6 +44,14 @@ type Plan struct {
 // Check returns an error if the plan is invalid.
 func (p Plan) Check() error {
 	return errors.Join(layout.CheckNodes(p.Nodes), CheckStore(p.Store))
+}
+
+// Programs lists the programs that must be in the cache for the plan.
+func (p Plan) Programs() []string {
+	if p.Store == StoreEtcd {
+		return append(programs.Node(), "etcd")
+	}
+	return programs.Node()
 }
 
 // Up starts the cluster as planned and returns when it is ready. The plan must be valid and the programs in the cache.

@@ -123,9 +123,9 @@ func (c Cache) find(program string) (bundle, error) {
 	return bundle{}, fmt.Errorf("unknown program %q; choose one of %s", program, strings.Join(Tools(), ", "))
 }
 
-// Node lists one program of each bundle that every cluster needs.
+// Node lists one program of each bundle that every cluster needs, whatever its store is.
 func Node() []string {
-	return []string{"kubelet", "containerd", "etcd", "coredns", "provisioner", "pause"}
+	return []string{"kubelet", "containerd", "coredns", "provisioner", "pause"}
 }
 
 // Tools lists the names of all programs.

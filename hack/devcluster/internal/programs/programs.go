@@ -58,7 +58,7 @@ func (c Cache) For(version string) (Cache, error) {
 	return c, err
 }
 
-// findSource searches the working directory and its parents, then the directory in which this tool was compiled.
+// findSource searches the working directory and its parents, then the repository whose folder bin has this tool.
 func findSource() (string, error) {
 	var tried []string
 	if dir, err := os.Getwd(); err == nil {
@@ -70,8 +70,8 @@ func findSource() (string, error) {
 		}
 	}
 
-	if _, file, _, ok := runtime.Caller(0); ok {
-		tried = append(tried, filepath.Join(filepath.Dir(file), "..", "..", "programs"))
+	if self, err := os.Executable(); err == nil {
+		tried = append(tried, filepath.Join(filepath.Dir(self), "..", "hack", "devcluster", "programs"))
 	}
 
 	for _, dir := range tried {
@@ -94,11 +94,11 @@ func (c Cache) Path(name string) (string, error) {
 	return filepath.Join(dir, name), err
 }
 
-// SearchPath returns a PATH with the programs of a node, followed by the programs of the system, even if the caller's
-// PATH is short. It returns the errors of Path.
+// SearchPath returns a PATH with the programs of a node and etcd, followed by the programs of the system, even if the
+// caller's PATH is short. It returns the errors of Path.
 func (c Cache) SearchPath() (string, error) {
 	var dirs []string
-	for _, name := range Node() {
+	for _, name := range append(Node(), "etcd") {
 		path, err := c.Path(name)
 		if err != nil {
 			return "", err

@@ -219,10 +219,15 @@ const (
 	parallelDownloads = "GOMAXPROCS=16"
 )
 
-// goEnv returns the environment of the go command. Like the Makefile it disables cgo and does not use -trimpath, so
-// that programs share compiled packages with Raftsman.
+// goEnv returns the environment of the go command. It has the build settings of the Makefile, so that programs
+// share compiled packages with Raftsman.
 func goEnv(work string) []string {
-	return []string{"CGO_ENABLED=0", "GOBIN=" + filepath.Join(work, "bin"), "GOFLAGS=-buildvcs=false", "GOWORK=off"}
+	return []string{
+		"CGO_ENABLED=0",
+		"GOFLAGS=-buildvcs=false -trimpath",
+		"GOBIN=" + filepath.Join(work, "bin"),
+		"GOWORK=off",
+	}
 }
 
 func fromSource(takes string) string {
