@@ -289,12 +289,6 @@ bench: build $(BIN)/devcluster ## compare throughput, latency and CPU time with 
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/bench --raftsman $(BIN)/raftsman --etcd $$etcd $(if $(SMOKE),--quick) $(BENCH_FLAGS)
 
-.PHONY: bench-leases
-bench-leases: build $(BIN)/devcluster
-	cd hack/stress && go build -o $(BIN)/bench ./bench
-	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(BIN)/bench leases --raftsman $(BIN)/raftsman --etcd $$etcd $(LEASES_FLAGS)
-
 .PHONY: bench-kube
 bench-kube: build $(BIN)/devcluster
 	cd hack/stress && go build -o $(BIN)/bench ./bench

@@ -76,7 +76,7 @@ func (c cluster) load(t *testing.T) running {
 	t.Cleanup(func() { c.stopAbandonedLoad(t) })
 	r := running{s: c.suite, t: t, spans: &[]span{}}
 	var err error
-	if r.disk, err = load.WatchDisk(t.Context(), c.dir, time.Now().Add(-r.now()), load.DiskStall); err != nil {
+	if r.disk, err = load.WatchDisk(t.Context(), c.dir, time.Now().Add(-r.now())); err != nil {
 		t.Fatal(err)
 	}
 

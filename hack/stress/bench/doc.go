@@ -12,7 +12,6 @@
 //	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench BENCH_FLAGS='--parts mutex,list --pairs 1 --measure 2s'
 //	make bench BENCH_FLAGS='--json figures.json'
-//	make bench BENCH_FLAGS=--observed           with the requests of an open live page and of Prometheus
 //	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
 //	make bench BENCH_FLAGS='--tls --plain'      adds a table of Raftsman with TLS against Raftsman in plain text
 //
@@ -113,20 +112,4 @@
 // pages of 500 keys from a random key on, updates of a random key with compactions of their history, the time from the
 // start of the killed member to its first read, and its first page then. The bar for each cost is twice that at the
 // smallest size.
-//
-// # Leases that expire together
-//
-//	make bench-leases                                Raftsman five times, etcd once; about a quarter of an hour
-//	make bench-leases LEASES_FLAGS='--runs 1 --leases 2000 --baseline 3s --capacity 2s --etcd='
-//
-// This measures the capacity in puts per second and grants 100,000 leases with one key each. Their TTLs are chosen so
-// that all expire within the same second, apart from the delays of the grants, which are reported. It continues with
-// 30 % of the capacity and counts the remaining keys every half second. It reports how long after the first expiry
-// all keys and leases were gone, and the p99 of the puts before and during that time. The latency of a put is measured
-// from the time at which it was scheduled. The command fails if a lease expires early. For Raftsman it also fails if a
-// put fails, or if the leases are not gone within 10 s in every run. The p99 of a single run says little: if the disk
-// hangs for 100 ms within those ten seconds, that determines it. The longest fsync of a separate file is therefore
-// reported too. If the leader changes before the leases expire, the run is repeated, because a new leader restarts the
-// leases with their different TTLs. etcd's figures are only for comparison. --profiles DIR writes CPU profiles that
-// start when the leases expire.
 package main

@@ -32,8 +32,6 @@ type system struct {
 	profiled string
 	// syncs and entries are the metrics that count fsyncs of the log and the entries in it.
 	syncs, entries string
-	// observed is set if the members are asked what a live page and Prometheus ask.
-	observed bool
 }
 
 func raftsman(program []string) system {

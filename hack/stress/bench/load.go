@@ -19,9 +19,9 @@ const batch = 64
 // loaders is the number of such transactions in flight.
 const loaders = 16
 
-// fill puts the keys first to k-1 once, in transactions, with values of the given size. change changes the value for
-// each key. In the result, an operation is a key, and a latency is the duration of a transaction.
-func (g *group) fill(ctx context.Context, first, k keys, size int, seed uint64, change func(*worker)) (tally, error) {
+// fill puts the keys first to k-1 once, in transactions, with values of valueBytes. In the result, an operation is a
+// key, and a latency is the duration of a transaction.
+func (g *group) fill(ctx context.Context, first, k keys, seed uint64) (tally, error) {
 	t, start := tally{counted: int(k - first)}, time.Now()
 	var mu sync.Mutex // guards t
 	all, ctx := errgroup.WithContext(ctx)
@@ -29,10 +29,10 @@ func (g *group) fill(ctx context.Context, first, k keys, size int, seed uint64, 
 
 	for from := int(first); from < int(k); from += batch {
 		all.Go(func() error {
-			begun, w := time.Now(), newWorker(seed, from, size)
+			begun, w := time.Now(), newWorker(seed, from, valueBytes)
 			var ops []clientv3.Op
 			for at := from; at < min(from+batch, int(k)); at++ {
-				change(w)
+				w.refresh()
 				ops = append(ops, clientv3.OpPut(k.key(at), string(w.value)))
 			}
 

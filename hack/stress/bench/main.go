@@ -27,8 +27,6 @@ func main() {
 			what, args = kube, args[1:]
 		case "growth":
 			what, args = growth, args[1:]
-		case "leases":
-			what, args = leases, args[1:]
 		}
 	}
 
@@ -49,7 +47,6 @@ func timedProgress(format string, args ...any) {
 // options are the flags of `bench`.
 type options struct {
 	raftsman, etcd, before, system string
-	observed                       bool
 	pairs                          int
 	quick, list, tls, plain        bool
 	json                           string
@@ -65,8 +62,6 @@ func parse(args []string) (options, error) {
 	f.StringVar(&o.etcd, "etcd", "",
 		"the etcd program; (cd hack/devcluster && go run . tool etcd) builds one and prints its path")
 	f.StringVar(&o.before, "before", "", beforeUsage)
-	f.BoolVar(&o.observed, "observed", false,
-		"ask Raftsman's members what an open live page and Prometheus ask, during the whole run")
 	f.BoolVar(&o.tls, "tls", false, "use mutual TLS on the peer and client ports of all systems")
 	f.BoolVar(&o.plain, "plain", false, "with --tls: also compare with the same raftsman program in plain text")
 	f.StringVar(&o.system, "system", "both", "systems to run: both, raftsman or etcd")
@@ -280,7 +275,6 @@ func (o *options) systems() ([]system, error) {
 		s := x.make(program)
 		s.Name, s.TLS = x.name, o.tls && x.name != "plain"
 		s.program = x.command
-		s.observed = o.observed && x.name == "raftsman"
 		all = append(all, s)
 	}
 

@@ -111,11 +111,6 @@ func (p *plan) measurePart(ctx context.Context, s system, seed uint64, pt part, 
 	}
 	defer func() { err = g.stop(ctx, err) }()
 
-	if s.observed {
-		stop := g.observe(ctx)
-		defer func() { err = errors.Join(err, stop()) }()
-	}
-
 	t := trial{
 		plan:        p,
 		measurement: m,
@@ -228,7 +223,7 @@ func (k keys) steps() []keys {
 func (t *trial) fill(ctx context.Context) (sum tally, err error) {
 	first := keys(0)
 	for _, k := range t.keys.steps() {
-		part, err := t.group.fill(ctx, first, k, valueBytes, t.seed, (*worker).refresh)
+		part, err := t.group.fill(ctx, first, k, t.seed)
 		if err != nil {
 			return sum, err
 		}

@@ -118,13 +118,6 @@ func (w *worker) refresh() {
 	}
 }
 
-// randomize fills half of the value with random bytes, so that it does not compress to nothing.
-func (w *worker) randomize() {
-	for i := 0; i < len(w.value); i += 2 {
-		w.value[i] = byte(w.rng.Uint32())
-	}
-}
-
 func newWorker(seed uint64, i, size int) *worker {
 	w := &worker{
 		i:     i,

@@ -18,19 +18,18 @@ const DiskStall = 500 * time.Millisecond
 type Disk struct {
 	cancel context.CancelFunc
 	done   chan error
-	least  time.Duration
 	syncs  []history.Gap
 }
 
-// WatchDisk measures the disk of dir until Stop or the end of ctx. It records the fsyncs that take at least the
-// duration least. Times are relative to began, such as the start of the load.
-func WatchDisk(ctx context.Context, dir string, began time.Time, least time.Duration) (*Disk, error) {
+// WatchDisk measures the disk of dir until Stop or the end of ctx. It records the fsyncs that take at least
+// DiskStall. Times are relative to began, such as the start of the load.
+func WatchDisk(ctx context.Context, dir string, began time.Time) (*Disk, error) {
 	file, err := os.CreateTemp(dir, "disk-")
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	d := &Disk{cancel: cancel, done: make(chan error, 1), least: least}
+	d := &Disk{cancel: cancel, done: make(chan error, 1)}
 	go func() { d.done <- errors.Join(d.run(ctx, file, began), file.Close(), os.Remove(file.Name())) }()
 	return d, nil
 }
@@ -60,7 +59,7 @@ func (d *Disk) run(ctx context.Context, file *os.File, began time.Time) error {
 
 // took records an fsync if it was long enough.
 func (d *Disk) took(sync history.Gap) {
-	if sync.Length() >= d.least {
+	if sync.Length() >= DiskStall {
 		d.syncs = append(d.syncs, sync)
 	}
 }

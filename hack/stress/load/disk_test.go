@@ -12,7 +12,7 @@ import (
 func TestDisk(t *testing.T) {
 	const ms = time.Millisecond
 	dir := t.TempDir()
-	d, err := WatchDisk(t.Context(), dir, time.Now(), DiskStall)
+	d, err := WatchDisk(t.Context(), dir, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,8 +20,8 @@
 //
 // A leader holds new proposals back while its Writer is busy, so that they share one append to each peer and one fsync
 // (batcher.go). With 256 clients, puts reached 1.22 times the rate at 0.79 of the CPU time and 0.66 of the p99, and the
-// leader sent 0.04 messages per put instead of 0.8. These figures include two smaller changes, see
-// hack/stress/bench/findings.md.
+// leader sent 0.04 messages per put instead of 0.8. These figures include two smaller changes: one
+// acknowledgement for each fsync, and fewer forced flushes of the store.
 //
 // Safety does not depend on batching. To remove it, let Replica.Propose and Replica.Receive call the core directly, and
 // delete proposalBatcher.
