@@ -1,4 +1,4 @@
-# Build, test and measurement commands. `make help` lists the everyday ones; CONTRIBUTING.md has the others, and options.
+# Build, test and measurement commands. `make help` lists them all.
 SHELL       := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
@@ -11,16 +11,21 @@ IMG     ?= localhost/raftsman:$(VERSION)
 GIVEN_IMG := $(if $(filter file,$(origin IMG)),,$(IMG))
 BIN     := $(CURDIR)/bin
 DIST    := $(CURDIR)/dist
-FUZZTIME ?= 10s
 # The name of quickstart's development cluster. Several clusters with different names can exist at the same time.
 CLUSTER ?= raftsman
 
-# Go compiles a package again for each set of settings. The tests of the main module use those of a plain `go test`, and
-# so share its compiled packages. Everything else is built without cgo, as the image needs it.
-GO_TEST_MAIN := CGO_ENABLED=$(shell go env CGO_ENABLED) go test
+# Go compiles a package again for each set of settings. So the quickstart, the tests and the image all use the settings
+# that the image needs: no cgo, and no paths of this machine. Only the race detector turns cgo on.
 export CGO_ENABLED := 0
+# The variable replaces the flags of `go env -w`, so it repeats them. A sub-make must not add -trimpath a second time.
+export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath
 # `make verify` runs vet. Running it with the tests would analyse all dependencies again.
 GO_TEST := go test -vet=off
+
+# RUN selects a variant or some tests of the target that the user has named, and means something else to each target.
+# So it must not reach a sub-make: `make e2e RUN=release:` runs `make release`. Other options do, in the environment.
+unexport RUN
+MAKEOVERRIDES :=
 
 # The packages of the main module that have tests with a build tag: `integration` for other programs, or `root`.
 tagged = $(sort $(dir $(shell grep -rlx --include='*_test.go' '//go:build $1' ./api ./charts ./cmd ./controllers ./node)))
@@ -32,10 +37,13 @@ concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.g
 SIGNER_TESTS  := TestSigner|TestTwoSigners
 EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython
 
+# "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help
 help:
-	@awk -F ':.*## ' '/^##@ / {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / {printf "  %-20s %s\n", $$1, $$2}' Makefile
-	@printf '\nCONTRIBUTING.md lists the other targets, and the options of all.\n'
+	@awk -F ':.*## ' '/^##@ / {printf "\n%s\n", substr($$0, 5)} \
+		/^## / {options = options sprintf("%22s%s\n", "", substr($$0, 4))} \
+		/^[a-z0-9-]+:.*## / {printf "  %-17s %s\n%s", $$1, $$2, options; options = ""}' Makefile
+	@printf '\n(root) needs root on Linux. RUN=help describes the variants of verify, suite, kubestore and bench.\n'
 
 ##@ Build
 
@@ -44,11 +52,7 @@ build: ## build the store into bin/raftsman
 	@mkdir -p $(BIN)
 	go build -ldflags "-s -w" -o $(BIN)/raftsman ./cmd/raftsman
 
-.PHONY: plugin
-plugin: ## build the kubectl plugin into bin/
-	@mkdir -p $(BIN)
-	go build -ldflags "-s -w" -o $(BIN)/kubectl-raft ./cmd/kubectl-raft
-
+## IMG=REPOSITORY:TAG
 .PHONY: image
 image: $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
 	@mkdir -p $(DIST)
@@ -63,29 +67,28 @@ $(BIN)/devcluster:
 	@mkdir -p $(BIN)
 	go build -C hack/devcluster -o $@ .
 
-.PHONY: chart
-chart:
-	hack/scripts/chart.sh $(DIST)
-
-.PHONY: install-manifest
-install-manifest:
-	hack/scripts/manifest.sh "$(GIVEN_IMG)" $(DIST)/install.yaml
-
+## IMG=REGISTRY/REPOSITORY:TAG  REPOSITORY_URL=URL  SIGNING_KEY=FILE
+## RUN=manifest: only dist/install.yaml, for IMG;  RUN=chart: only the charts
 .PHONY: release
-release:
+release: ## write the files of a release into dist/VERSION
+ifeq ($(RUN),)
 	hack/scripts/release.sh $(VERSION) "$(GIVEN_IMG)" "$(REPOSITORY_URL)" $(DIST)/$(VERSION)
+else ifeq ($(RUN),manifest)
+	hack/scripts/manifest.sh "$(GIVEN_IMG)" $(DIST)/install.yaml
+else ifeq ($(RUN),chart)
+	hack/scripts/chart.sh $(DIST)
+else
+	@echo 'unknown RUN=$(RUN): use RUN=manifest or RUN=chart, or no RUN for a whole release' >&2; exit 2
+endif
 
 .PHONY: generate
 generate: ## regenerate deepcopy code, CRDs, roles, dashboards and the references in docs/
 	hack/scripts/generate.sh
 
+## SERVE=1  REPOSITORY_URL=URL  DOCS_BASE=/raftsman/
 .PHONY: docs
 docs: ## check the links in docs/, and build the site into dist/docs; needs npm
 	hack/scripts/docs.sh $(if $(SERVE),--serve)
-
-.PHONY: screenshots
-screenshots: build
-	hack/scripts/page.sh screenshots
 
 .PHONY: clean
 clean: ## remove bin/ and dist/
@@ -94,218 +97,148 @@ clean: ## remove bin/ and dist/
 
 ##@ Try
 
+## CLUSTER=NAME  NAMESPACE=NAME  KUBERNETES=1.37
+## KUBECONFIG=FILE IMG=REPOSITORY:TAG: use your own Kubernetes
 .PHONY: quickstart
 quickstart: ## start a cluster on this machine, and write and read a key
 	@CLUSTER=$(CLUSTER) IMG=$(IMG) IMG_GIVEN=$(GIVEN_IMG) hack/scripts/quickstart.sh
 
+## with the options of the quickstart
 .PHONY: quickstart-down
 quickstart-down: ## remove everything that quickstart has created
 	@CLUSTER=$(CLUSTER) IMG=$(IMG) hack/scripts/quickstart-down.sh
 
-##@ Check
-
-.PHONY: verify
-verify: ## run all static checks: lint, import rules, go.mod files, generated files
-	hack/scripts/verify.sh
-
-.PHONY: lint
-lint:
-	hack/scripts/lint.sh
-
-.PHONY: vulncheck
-vulncheck:
-	go tool -modfile=hack/tools/govulncheck/go.mod govulncheck ./...
-
-.PHONY: cross
-cross:
-	hack/scripts/cross.sh
-
 ##@ Test
+
+## RUN=lint|vulncheck|cross
+.PHONY: verify
+verify: ## run the static checks: lint, import rules, go.mod files, generated files
+	hack/scripts/verify.sh '$(RUN)'
 
 # Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
 .PHONY: test
 test: ## run the tests that need only Go
-	$(GO_TEST_MAIN) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
+	$(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
 
+## KUBERNETES=1.37
 .PHONY: test-integration
-test-integration: build programs ## run the tests that need other programs: Kubernetes, Helm, etcd, S3
-	$(GO_TEST_MAIN) -tags integration -timeout 30m -skip '^($(SIGNER_TESTS))$$' $(call tagged,integration)
+test-integration: build $(BIN)/devcluster ## run the tests that need other programs: Kubernetes, Helm, etcd, S3
+	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
+	$(GO_TEST) -tags integration -timeout 30m -skip '^($(SIGNER_TESTS))$$' $(call tagged,integration)
 	cd hack/devcluster && $(GO_TEST) ./...
 	cd hack/stress && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
 	cd hack/e2e && $(GO_TEST) -count=1 ./...
-	$(MAKE) clients
+	$(MAKE) suite RUN=clients
 
+## with the options of e2e
 .PHONY: test-e2e
 test-e2e: ## run the tests that need root: full disks, the image, a Kubernetes cluster
 	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make test-e2e" >&2; exit 1; }
-	$(GO_TEST_MAIN) -tags root $(call tagged,root)
+	$(GO_TEST) -tags root $(call tagged,root)
 	cd hack/devcluster && DEVCLUSTER_REAL=1 $(GO_TEST) -count=1 -timeout 20m -skip TestReal ./...
-	$(MAKE) e2e
+	$(MAKE) e2e RUN='$(value RUN)'
 
 .PHONY: test-all
 test-all: export RAFTSMAN_ALL_SEEDS := 1
 test-all: ## run all tests in full length, with all seeds; needs root and about 3 hours
 	$(MAKE) test test-integration
 	RAFTSMAN_ALL_SEEDS= $(MAKE) race ALL=yes
-	$(MAKE) docs clients-extra page-test monitoring devcluster-test signer-test
+	$(MAKE) docs
+	$(MAKE) suite RUN=clients-extra
+	$(MAKE) suite RUN=page
+	$(MAKE) suite RUN=monitoring
+	$(MAKE) suite RUN=devcluster
+	$(MAKE) suite RUN=signer
 	hack/upgrade/test.sh
 	$(MAKE) torture ALL=yes
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes
 
+## ALL=yes: all of node and controllers, with their integration tests
 .PHONY: race
 race: ## run the race detector on the packages that start goroutines
 	CGO_ENABLED=1 $(GO_TEST) -race -timeout 45m \
 		$(if $(ALL),-tags integration ./node/... ./controllers/...,$(concurrent))
 
-.PHONY: clients
-clients: build
-	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman $(GO_TEST) ./clients -count=1 -v -timeout 15m \
-		-run 'Test$(RUN)' -skip '^($(EXTRA_CLIENTS)$(if $(PERF),,|TestPerf))$$' $(if $(PERF),-clients.perf)
-
-.PHONY: programs
-programs: $(BIN)/devcluster
-	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
-
-.PHONY: clients-extra
-clients-extra: build
-	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman $(GO_TEST) ./clients -count=1 -v -timeout 15m \
-		-run '$(if $(RUN),Test$(RUN),^($(EXTRA_CLIENTS))$$)'
-
-.PHONY: page-test
-page-test: build
-	hack/scripts/page.sh test
-
-.PHONY: torture
-torture: build
-	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 60m -run 'TestTorture/$(RUN)' \
-		-torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
-		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
-
-.PHONY: partial-failures
-partial-failures: build $(BIN)/devcluster
-	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
-	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
-		RAFTSMAN_TORTURE=$(BIN)/raftsman go test ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
-		-partial.etcd "$$etcd" -partial.rows '$(value RUN)' -partial.system '$(SYSTEM)' \
-		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
-
-.PHONY: monitoring
-monitoring: build
-	cd hack/e2e && RAFTSMAN_MONITORING=$(BIN)/raftsman $(GO_TEST) ./monitoring -count=1 -v -timeout 15m -run 'Test$(RUN)'
-
-.PHONY: devcluster-test
-devcluster-test:
-	cd hack/devcluster && DEVCLUSTER_REAL=1 go test -count=1 -v -timeout 40m -run TestReal .
-	cd hack/e2e && RAFTSMAN_E2E=1 go test -count=1 -v -timeout 20m -run TestQuickstart .
-
-.PHONY: signer-test
-signer-test: $(BIN)/devcluster
-	KUBERNETES=1.37 $(BIN)/devcluster tool kube-apiserver > /dev/null
-	KUBERNETES=1.37 $(GO_TEST_MAIN) -tags integration ./controllers/integration -count=1 -v -timeout 20m \
-		-run '^($(SIGNER_TESTS)|TestAccessWithSecrets)$$'
-
+## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/doc.go
 .PHONY: e2e
-e2e:
+e2e: ## run the short end-to-end scenarios on a development cluster (root)
 	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) \
 		RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) \
-		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) \
+		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(value RUN)' \
 		$(if $(ALL),KUBERNETES=$(or $(KUBERNETES),1.37)) \
-		go test -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(RUN)))' .
+		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(value RUN)))' .
 
-##@ Longer runs
+## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
+## RUN=devcluster|signer|upgrade|fuzz
+.PHONY: suite
+suite: ## run one further suite of tests
+	SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(RUN)'
 
+## RUN=migration|start|tenants  FOR=5m
+.PHONY: kubestore
+kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
+	hack/scripts/kubestore.sh '$(RUN)'
+
+##@ Search for bugs (SEED=N repeats a run)
+
+## FOR=10m  HOURS=1
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
-	$(GO_TEST_MAIN) ./node/sim -count=1 -run TestSim -v -timeout 0 \
+	$(GO_TEST) ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
 
-.PHONY: upgrade-test
-upgrade-test:
-	hack/upgrade/test.sh
-	$(MAKE) e2e RUN=upgrade:
-
+## SEEDS=1000
 .PHONY: backup-model
-backup-model:
-	$(GO_TEST_MAIN) ./node/backup -count=1 -run TestModel -timeout 0 \
+backup-model: ## compare backups, the archive and restores with a model, for 10,000 seeds
+	$(GO_TEST) ./node/integration -count=1 -run '^TestModel$$' -timeout 0 \
 		$(if $(SEED),-v -model.seed $(SEED),-model.seeds $(or $(SEEDS),10000))
 
-.PHONY: fuzz
-fuzz:
-	hack/scripts/fuzz.sh $(FUZZTIME)
-
+## N=10000
 .PHONY: fuzz-planner
-fuzz-planner:
-	$(GO_TEST_MAIN) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 60m \
+fuzz-planner: ## test the operator's planner with a million random clusters and faults
+	$(GO_TEST) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 60m \
 		-plan.worlds $(or $(N),1000000) $(if $(SEED),-plan.seed $(SEED))
 
-.PHONY: mutants
-mutants:
-	KUBERNETES=1.37 go run ./hack/mutants $(MUTANTS_FLAGS)
-
+## OPS=100000  FLAGS=--help
 .PHONY: diff
 diff: build $(BIN)/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
 	cd hack/stress && go build -o $(BIN)/diff ./diff
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
-		$(if $(SEED),--seed $(SEED)) $(if $(OPS),--ops $(OPS)) $(DIFF_FLAGS)
+		$(if $(SEED),--seed $(SEED)) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
-.PHONY: snapshots
-snapshots: build
-	cd hack/e2e && RAFTSMAN_CLIENTS=$(BIN)/raftsman go test ./clients -count=1 -v -timeout 60m -run TestSnapshots \
-		-clients.keys $(or $(KEYS),1000000) $(if $(SEED),-clients.seed $(SEED))
+## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
+.PHONY: torture
+torture: build ## kill real members, damage their files, hang and fill their disks (root)
+	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 60m \
+		-run 'TestTorture/$(value RUN)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
+		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
 
-.PHONY: kubestore
-kubestore:
-	cd hack/e2e && RAFTSMAN_KUBESTORE=1 go test ./kubestore -count=1 -v -timeout 0 -run TestKubeStore \
-		-kubestore.for $(or $(FOR),$(if $(OBJECTS),0s,20m)) $(if $(OBJECTS),-kubestore.objects $(OBJECTS))
-
-.PHONY: kubestore-migration
-kubestore-migration: build
-	cd hack/e2e && RAFTSMAN_KUBESTORE_MIGRATION=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 20m -run TestMigration
-
-.PHONY: kubestore-start
-kubestore-start: build
-	cd hack/e2e && RAFTSMAN_KUBESTORE_START=$(BIN)/raftsman go test ./kubestore -count=1 -v -timeout 30m -run TestLargeStart
-
-.PHONY: kubestore-tenants
-kubestore-tenants: build
-	cd hack/e2e && RAFTSMAN_KUBESTORE_TENANTS=$(BIN)/raftsman $(GO_TEST) ./kubestore -count=1 -v -run TestTenants
-
+## RUN=PATTERN  FOR=1m
 .PHONY: hostile
-hostile: build
+hostile: build ## attack small members with generated requests for 20 minutes (root)
 	cd hack/stress && go build -o $(BIN)/hostile ./hostile
 	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
-		$(if $(RUN),--verbose --only '$(RUN)')
+		$(if $(RUN),--verbose --only '$(value RUN)')
 
-.PHONY: capacity
-capacity: build
-	cd hack/stress && go build -o $(BIN)/capacity ./capacity
-	$(BIN)/capacity --raftsman $(BIN)/raftsman --rows '$(RUN)' $(CAPACITY_FLAGS)
+##@ Measure
 
+## RUN=kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
 .PHONY: bench
-bench: build $(BIN)/devcluster ## compare throughput, latency and CPU time with etcd
-	cd hack/stress && go build -o $(BIN)/bench ./bench
-	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(BIN)/bench --raftsman $(BIN)/raftsman --etcd $$etcd $(if $(SMOKE),--quick) $(BENCH_FLAGS)
+bench: ## compare throughput, latency and CPU time with etcd
+	hack/scripts/bench.sh '$(RUN)' $(FLAGS)
 
-.PHONY: bench-kube
-bench-kube: build $(BIN)/devcluster
-	cd hack/stress && go build -o $(BIN)/bench ./bench
-	programs=$$(for p in etcd etcdctl etcdutl; do echo --$$p=$$($(BIN)/devcluster tool $$p); done) && \
-		$(BIN)/bench kube --raftsman $(BIN)/raftsman $$programs --plots $(BIN)/plots \
-			--size $(or $(SIZE),full) $(if $(ENCRYPTED),--encrypted) $(KUBE_FLAGS)
+## RUN=PATTERN  SYSTEM=raftsman  PARALLEL=4
+.PHONY: partial-failures
+partial-failures: build $(BIN)/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
+	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
+		RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
+		-partial.etcd "$$etcd" -partial.rows '$(value RUN)' -partial.system '$(SYSTEM)' \
+		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
 
-.PHONY: bench-growth
-bench-growth: build
-	cd hack/stress && go build -o $(BIN)/bench ./bench
-	$(BIN)/bench growth --raftsman $(BIN)/raftsman $(GROWTH_FLAGS)
-
-.PHONY: bench-keys
-bench-keys:
-	go test ./node -run '^$$' -bench ManyKeys -benchtime 1x -timeout 0 -args -keys 500000,$(or $(KEYS),10000000)
-
-.PHONY: scale-test
-scale-test:
-	$(GO_TEST_MAIN) -tags integration ./controllers/integration -count=1 -v -timeout 0 -run 'TestManyClusters$$' \
-		-scale.p99 1s -scale.pod-monitors -scale.clusters $(or $(CLUSTERS),100) -scale.idle $(or $(IDLE),10m)
+## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
+.PHONY: mutants
+mutants: ## check that the tests detect known bugs, planted one at a time
+	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(value RUN)') $(FLAGS)

@@ -22,4 +22,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: make vulncheck
+      - run: make verify RUN=vulncheck

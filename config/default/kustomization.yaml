@@ -1,5 +1,5 @@
 # The operator with its CRD and roles. It names no image, so kustomize rejects it as it is. To render it with yours:
-#   make install-manifest IMG=REGISTRY/REPOSITORY:TAG
+#   make release RUN=manifest IMG=REGISTRY/REPOSITORY:TAG
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

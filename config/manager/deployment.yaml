@@ -28,7 +28,7 @@ spec:
       terminationGracePeriodSeconds: 15
       containers:
         - name: operator
-          # make install-manifest adds the image.
+          # make release RUN=manifest adds the image.
           imagePullPolicy: IfNotPresent
           command: [/raftsman-operator]
           args:

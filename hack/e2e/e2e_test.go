@@ -138,6 +138,10 @@ func TestEndToEnd(t *testing.T) {
 			"`make e2e` runs them")
 	}
 
+	if err := checkPattern(os.Getenv("RAFTSMAN_E2E_RUN")); err != nil {
+		t.Fatal(err)
+	}
+
 	s := begin(t)
 	began := time.Now()
 	scenarios := s.scenarios()

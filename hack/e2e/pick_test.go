@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -54,6 +55,26 @@ func newPick(all, shard, run string, passed []string) (pick, error) {
 			shard)
 	}
 	return p, nil
+}
+
+// checkPattern returns an error if the RUN of `make e2e` matches no scenario. Such a run would pass after the
+// installation alone.
+func checkPattern(run string) error {
+	// go test replaces spaces in this way, in names and in patterns.
+	underscores := strings.NewReplacer(" ", "_")
+	pattern, err := regexp.Compile(underscores.Replace(run))
+	if err != nil {
+		return fmt.Errorf("invalid RUN=%s: %w", run, err)
+	}
+
+	var names []string
+	for _, x := range (&suite{}).scenarios() {
+		if pattern.MatchString(underscores.Replace(x.name)) {
+			return nil
+		}
+		names = append(names, x.name)
+	}
+	return fmt.Errorf("RUN=%s matches none of these scenarios:\n  %s", run, strings.Join(names, "\n  "))
 }
 
 // takes reports whether scenario i runs. Vital ones always do.
@@ -251,6 +272,20 @@ func TestScenarios(t *testing.T) {
 	for _, b := range brief() {
 		if !heads[b] {
 			t.Errorf("no scenario %q, which is in brief", b)
+		}
+	}
+}
+
+func TestCheckPattern(t *testing.T) {
+	for run, valid := range map[string]bool{
+		"":                      true,
+		"leader killed":         true,
+		"scale:|leader.killed:": true,
+		"no such scenario":      false,
+		"(":                     false,
+	} {
+		if err := checkPattern(run); (err == nil) != valid {
+			t.Errorf("RUN=%s: got the error %v, want valid=%v", run, err, valid)
 		}
 	}
 }

@@ -23,10 +23,10 @@ import (
 func TestQuickstartLeavesNothing(t *testing.T) {
 	if os.Getenv("RAFTSMAN_E2E") == "" {
 		t.Skip("NOT RUN: this test starts a Kubernetes cluster on this machine, as root on Linux: " +
-			"run `make devcluster-test`")
+			"run `make suite RUN=devcluster`")
 	}
 	if runtime.GOOS != "linux" || os.Geteuid() != 0 {
-		t.Fatal("this needs Linux and root: run `sudo make devcluster-test`")
+		t.Fatal("this needs Linux and root: run `sudo make suite RUN=devcluster`")
 	}
 	before := machineNow(t, nil)
 	down := func(ctx context.Context) (string, error) { return makeTarget(ctx, "quickstart-down") }

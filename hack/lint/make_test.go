@@ -14,33 +14,41 @@ import (
 // Limits of `make help`.
 const (
 	helpColumns = 100
-	helpTargets = 18
+	helpTargets = 27
 )
 
-// runMake returns what make prints. It does not pass on the flags and variables of a make that runs this test.
-func runMake(t *testing.T, args ...string) string {
-	t.Helper()
+// makeCommand does not pass on the flags and variables of a make that runs this test.
+func makeCommand(t *testing.T, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), "make", args...)
 	cmd.Dir = root
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
-	out, err := cmd.CombinedOutput()
+	return cmd
+}
+
+// runMake returns what make prints.
+func runMake(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := makeCommand(t, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("make %v: %v\n%s", args, err, out)
 	}
 	return string(out)
 }
 
-// TestMakeHelp: `make help` lists the everyday targets below the headings of groups, and fits a terminal.
-// CONTRIBUTING.md lists the others.
+// TestMakeHelp: `make help` lists all targets below the headings of groups, and fits a terminal.
 func TestMakeHelp(t *testing.T) {
 	listed := map[string]bool{"help": true}
 	inGroup := false
 	for line := range strings.SplitSeq(runMake(t, "help"), "\n") {
 		if n := utf8.RuneCountInString(line); n > helpColumns {
-			t.Errorf("%q has %d columns, the limit is %d: move options to CONTRIBUTING.md", line, n, helpColumns)
+			t.Errorf("%q has %d columns, the limit is %d: move options to the tool's doc.go", line, n, helpColumns)
 		}
 		if !strings.HasPrefix(line, "  ") {
 			inGroup = line != ""
+			continue
+		}
+
+		if strings.HasPrefix(line, "   ") { // the options of a target
 			continue
 		}
 
@@ -52,15 +60,37 @@ func TestMakeHelp(t *testing.T) {
 	}
 
 	if len(listed) > helpTargets {
-		t.Errorf("make help lists %d targets, the limit is %d: move one to CONTRIBUTING.md", len(listed), helpTargets)
+		t.Errorf("make has %d targets, the limit is %d: make one a variant of another", len(listed), helpTargets)
 	}
 
-	contributing := readRootFile(t, "CONTRIBUTING.md")
-	targets := regexp.MustCompile(`(?m)^([a-z0-9-]+):`)
-	for _, m := range targets.FindAllStringSubmatch(readRootFile(t, "Makefile"), -1) {
-		if !listed[m[1]] && !strings.Contains(contributing, "\n| `make "+m[1]+"` |") {
-			t.Errorf("target %s is not described: add it to \"Other targets\" in CONTRIBUTING.md", m[1])
+	for _, target := range makeTargets(t) {
+		if !listed[target] {
+			t.Errorf("make help does not list %s: add ## and a description to its line", target)
 		}
+	}
+}
+
+// TestMakeRejectsUnknownVariant: a mistyped RUN fails and names the choices, instead of running something else.
+func TestMakeRejectsUnknownVariant(t *testing.T) {
+	for target, choice := range map[string]string{
+		"bench":     "growth",
+		"kubestore": "tenants",
+		"release":   "RUN=manifest",
+		"suite":     "snapshots",
+		"verify":    "vulncheck",
+	} {
+		out, err := makeCommand(t, target, "RUN=mistyped").CombinedOutput()
+		if err == nil || !strings.Contains(string(out), choice) {
+			t.Errorf("make %s RUN=mistyped: err %v, want an error that names %s:\n%s", target, err, choice, out)
+		}
+	}
+}
+
+// TestMakeKeepsRunFromSubMakes: the end-to-end tests run `make release`, which must not get their RUN.
+func TestMakeKeepsRunFromSubMakes(t *testing.T) {
+	env := runMake(t, "--eval=print-env: ; @env", "print-env", "RUN=release:", "SEED=7")
+	if strings.Contains(env, "RUN=") || !strings.Contains(env, "SEED=7") {
+		t.Errorf("want SEED but not RUN in the environment of a recipe:\n%s", env)
 	}
 }
 

@@ -20,17 +20,52 @@ func readRootFile(t *testing.T, name string) string {
 	return string(text)
 }
 
-// TestMakeOptionsAreDocumented: CONTRIBUTING.md names every variable that the Makefile reads but does not set.
+// makeTargets returns the names of the Makefile's targets.
+func makeTargets(t *testing.T) []string {
+	t.Helper()
+	var names []string
+	for _, m := range regexp.MustCompile(`(?m)^([a-z0-9-]+):`).FindAllStringSubmatch(readRootFile(t, "Makefile"), -1) {
+		names = append(names, m[1])
+	}
+	return names
+}
+
+// TestNamedTargetsExist: the documentation, comments and messages name only targets that the Makefile has.
+func TestNamedTargetsExist(t *testing.T) {
+	texts := documents(t)
+	for _, file := range sources(t) {
+		texts[file.path] = string(file.text)
+	}
+
+	targets := makeTargets(t)
+	named := regexp.MustCompile("(?:`|`sudo |run |replay: )make ([a-z][a-z0-9-]*)")
+	for file, text := range texts {
+		for _, m := range named.FindAllStringSubmatch(text, -1) {
+			if !slices.Contains(targets, m[1]) {
+				t.Errorf("%s names the target %s, which the Makefile does not have", file, m[1])
+			}
+		}
+	}
+}
+
+// TestMakeOptionsAreDocumented: every variable that the Makefile reads but does not set is named in the help, or in
+// the doc.go of a tool.
 func TestMakeOptionsAreDocumented(t *testing.T) {
 	makefile := readRootFile(t, "Makefile")
-	contributing := readRootFile(t, "CONTRIBUTING.md")
+	texts := regexp.MustCompile(`(?m)^##.*$`).FindAllString(makefile, -1)
+	for _, file := range sources(t) {
+		if within(file.path, "hack") && path.Base(file.path) == "doc.go" {
+			texts = append(texts, string(file.text))
+		}
+	}
+	documented := strings.Join(texts, "\n")
 
 	for _, m := range regexp.MustCompile(`\$\(([A-Z][A-Z0-9_]*)\)`).FindAllStringSubmatch(makefile, -1) {
 		name := m[1]
 		builtIn := name == "MAKE" || name == "CURDIR"
 		fixed := regexp.MustCompile(`(?m)^` + name + ` *:=`).MatchString(makefile)
-		if !builtIn && !fixed && !strings.Contains(contributing, "`"+name+"=") {
-			t.Errorf("the Makefile reads %s: add it to the table of options in CONTRIBUTING.md", name)
+		if !builtIn && !fixed && !regexp.MustCompile(`\b`+name+`=`).MatchString(documented) {
+			t.Errorf("the Makefile reads %s: name it in a line with ## above its target, or in the tool's doc.go", name)
 		}
 	}
 }

@@ -6,7 +6,7 @@ time=${1:-10s}
 count=0
 while IFS=: read -r file target; do
   echo "== fuzz $target in $(dirname "$file") for $time"
-  go test -run '^$' -fuzz "^$target\$" -fuzztime "$time" "./$(dirname "$file")"
+  go test -vet=off -run '^$' -fuzz "^$target\$" -fuzztime "$time" "./$(dirname "$file")"
   count=$((count + 1))
 done < <(git grep -nE '^func Fuzz[A-Za-z]+\(' -- '*_test.go' | sed -E 's/^([^:]+):[0-9]+:func (Fuzz[A-Za-z]+)\(.*/\1:\2/')
 echo "$count targets"

@@ -1,8 +1,8 @@
 // Package clients compares etcd and Raftsman from the perspective of real clients. It runs a script of etcdctl
 // commands, whose outputs must be equal, and sessions of the official Go client and of a client for Node, with restarts
-// of members and changes of the leader. The package has only tests. `make clients` runs those that need only Go. `make
-// clients-extra` runs the session for Node, whose client comes from npm as locked in testdata/node, and Patroni and
-// RabbitMQ, which it installs as root on Debian.
+// of members and changes of the leader. The package has only tests. `make suite RUN=clients` runs those that need only
+// Go. `make suite RUN=clients-extra` runs the session for Node, whose client comes from npm as locked in testdata/node,
+// and Patroni and RabbitMQ, which it installs as root on Debian. `make suite RUN=help` lists the options.
 //
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //

@@ -4,12 +4,14 @@
 // features of etcd 3.7 that older versions lack: streamed ranges and progress requests. The package has only tests. Run
 // them with `make kubestore`, as root on Linux.
 //
-// `make kubestore-migration` moves an API server from etcd to Raftsman under the same load, and back, with the commands
-// of docs/guides/standalone-migration.md.
+// `make kubestore RUN=migration` moves an API server from etcd to Raftsman under the same load, and back, with the
+// commands of docs/guides/standalone-migration.md.
 //
-// `make kubestore-start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs, and
-// checks that it fills its caches.
+// `make kubestore RUN=start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs,
+// and checks that it fills its caches.
 //
-// `make kubestore-tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji. It
-// does not need root.
+// `make kubestore RUN=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji.
+// It does not need root.
+//
+// `make kubestore RUN=help` lists the options.
 package kubestore

@@ -51,7 +51,7 @@ type largeStart struct {
 func TestLargeStart(t *testing.T) {
 	binary := os.Getenv(envStart)
 	if binary == "" {
-		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore-start`")
+		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore RUN=start`")
 	}
 
 	s := &largeStart{stage: stage{out: os.Stderr}, t: t}

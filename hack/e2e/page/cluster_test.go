@@ -46,7 +46,7 @@ func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	binary := os.Getenv(envBinary)
 	if binary == "" {
-		t.Skip("needs Chromium: run make page-test")
+		t.Skip("needs Chromium: run make suite RUN=page")
 	}
 
 	dir := t.TempDir()

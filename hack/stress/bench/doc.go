@@ -7,13 +7,13 @@
 //
 // # How to run
 //
-//	make bench                                  builds everything; five pairs of all rows, about 45 minutes
-//	make bench SMOKE=1                          one short pair with few keys, about 90 s: checks that it works
-//	make bench BENCH_FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
-//	make bench BENCH_FLAGS='--parts mutex,list --pairs 1 --measure 2s'
-//	make bench BENCH_FLAGS='--json figures.json'
-//	make bench BENCH_FLAGS=--tls                mutual TLS on the peer and client ports of both systems
-//	make bench BENCH_FLAGS='--tls --plain'      adds a table of Raftsman with TLS against Raftsman in plain text
+//	make bench                          builds everything; five pairs of all rows, about 45 minutes
+//	make bench SMOKE=1                  one short pair with few keys, about 90 s: checks that it works
+//	make bench FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
+//	make bench FLAGS='--parts mutex,list --pairs 1 --measure 2s'
+//	make bench FLAGS='--json figures.json'
+//	make bench FLAGS=--tls              mutual TLS on the peer and client ports of both systems
+//	make bench FLAGS='--tls --plain'    adds a table of Raftsman with TLS against Raftsman in plain text
 //
 // or by hand, in this directory, after `make build`:
 //
@@ -88,12 +88,12 @@
 //
 // # The work of a kube-apiserver
 //
-//	make bench-kube                  three pairs with ten minutes at the highest rate; about 90 minutes
-//	make bench-kube SIZE=short       one pair with one minute at the highest rate; about 9 minutes
-//	make bench-kube SIZE=smoke       1,000 Pods and a few seconds for each part: checks that it works
-//	make bench-kube ENCRYPTED=yes    values that do not compress; the bars stay the same
-//	make bench-kube SIZE=short KUBE_FLAGS='--before FILE --etcd='
-//	make bench-kube SIZE=short KUBE_FLAGS='--system raftsman --parts highest --profiles DIR'
+//	make bench RUN=kube                  three pairs with ten minutes at the highest rate; about 90 minutes
+//	make bench RUN=kube SIZE=short       one pair with one minute at the highest rate; about 9 minutes
+//	make bench RUN=kube SIZE=smoke       1,000 Pods and a few seconds for each part: checks that it works
+//	make bench RUN=kube ENCRYPTED=yes    values that do not compress; the bars stay the same
+//	make bench RUN=kube SIZE=short FLAGS='--before FILE --etcd='
+//	make bench RUN=kube SIZE=short FLAGS='--system raftsman --parts highest --profiles DIR'
 //
 // docs/concepts/performance.md describes the workload, the parts and the figures; `bench kube --help` lists the flags.
 // --parts selects parts, of which all but "small" share one cluster that is loaded once. If a part fails, the others
@@ -104,8 +104,8 @@
 //
 // # Growth
 //
-//	make bench-growth                needs root and 27 GB of disk; about 20 minutes
-//	make bench-growth GROWTH_FLAGS='--gigabytes 2 --keys 1000000'
+//	make bench RUN=growth                needs root and 27 GB of disk; about 20 minutes
+//	make bench RUN=growth FLAGS='--gigabytes 2 --keys 1000000'
 //
 // This fills one member of Raftsman that is limited to 2 GiB, including its page cache, with 1, 5 and 20 GB of Pods,
 // and then another with 0.5, 2.5 and 10 million keys of 256 bytes. At each size it measures reads of a random key,

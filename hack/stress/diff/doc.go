@@ -40,4 +40,7 @@
 //
 // A sequence waits for each response before its next request, so two sequences run in parallel. At the end, diff prints
 // a matrix of requests and outcomes. It fails if a reachable outcome occurred too rarely.
+//
+// Run it with `make diff`. OPS=100000 sets the number of requests, SEED=N repeats a run, and FLAGS passes other flags,
+// which FLAGS=--help lists.
 package main

@@ -32,7 +32,7 @@ func raftsman(t *testing.T) string {
 	return out
 }
 
-// etcd returns the program that `make programs` builds, and builds it if necessary.
+// etcd returns the path of the etcd program, and builds it if necessary.
 func etcd(t *testing.T) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "run", "-C", "../../devcluster", ".", "tool", "etcd")

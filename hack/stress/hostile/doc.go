@@ -35,5 +35,9 @@
 //
 // The attackers share the processors with the members, so latencies need an otherwise idle machine.
 //
-// To examine a failure, pass the seed, select attacks by name with --only, and print each with --verbose.
+// # Options of make hostile
+//
+//	FOR=1m      duration (default 20m)
+//	SEED=N      repeat the attacks of this seed
+//	RUN=KV/Txn  only the attacks whose names match this regular expression, and print each (--only, --verbose)
 package main

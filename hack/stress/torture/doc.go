@@ -7,4 +7,21 @@
 // `make partial-failures` runs TestPartialFailures. It measures what clients notice of one slow or broken link, disk or
 // CPU, on Raftsman and on etcd, and prints a table. partial_rows_test.go lists the faults, partial_trial_test.go runs
 // one of them, and partial_table_test.go defines the figures and their bounds.
+//
+// The table and the logs of failed rows are written below hack/stress/out.
+//
+// # Options of make torture
+//
+//	ALL=yes     all scenarios, not only the short ones
+//	RUN=log     the scenarios whose names match this regular expression
+//	CYCLES=200  number of cycles in which all members are killed, or a leader is stopped (default 10)
+//	SOAK=10m    run greedy clients for this long
+//	SEED=N      repeat the run with this seed
+//
+// # Options of make partial-failures
+//
+//	RUN=fsync        the rows whose names match this regular expression
+//	SYSTEM=raftsman  only raftsman, or only etcd
+//	PARALLEL=4       number of clusters that run at the same time (default 12), each with up to 600 MB of memory;
+//	                 rows with a heavy load run alone
 package torture

@@ -97,19 +97,25 @@ func TestTorture(t *testing.T) {
 		t.Fatalf("set %s to the binary: %v", envBinary, err)
 	}
 
-	var left []string
+	var names, left []string
+	ran := false
 	for _, x := range scenarios {
+		names = append(names, x.name)
 		if !x.short && !*asked.all {
 			left = append(left, x.name)
 			continue
 		}
 		t.Run(x.name, func(t *testing.T) {
+			ran = true
 			began := time.Now()
 			x.run(t)
 			say("torture: %s: failed=%v after %v", x.name, t.Failed(), time.Since(began).Round(100*time.Millisecond))
 		})
 	}
 
+	if !ran {
+		t.Fatalf("RUN matches none of these scenarios:\n  %s", strings.Join(names, "\n  "))
+	}
 	if len(left) > 0 {
 		say("torture: skipped because they are not short (set -torture.all):\n  %s", strings.Join(left, "\n  "))
 	}

@@ -1,0 +1,86 @@
+#!/usr/bin/env bash
+# Runs one measurement: hack/scripts/bench.sh NAME [FLAG ...]. The flags go to the program that measures.
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+
+usage() {
+  cat << 'END'
+usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
+
+  (no RUN)  compare throughput, latency and CPU time with etcd, for small values
+              SMOKE=1        90 seconds instead of 45 minutes: a check that it works
+  kube      compare with etcd on the work of a kube-apiserver, with plots
+              SIZE=short     one pair with shorter loads; SIZE=smoke is a check that it works
+              ENCRYPTED=yes  values that do not compress, as with encryption at rest
+  growth    measure one member with up to 20 GB and 10 million keys (root)
+  capacity  check that responses of a third of the memory are served (root)
+  keys      measure start, backup and restore with 500,000 and 10 million keys
+              KEYS=2000000   the larger number of keys; the default needs 5 GB in TMPDIR
+  operator  measure one operator with many RaftClusters and simulated members
+              CLUSTERS=20    number of RaftClusters (default 100)
+              IDLE=1m        duration of the idle phase (default 10m)
+
+FLAGS=--help lists the flags of the first four. See also doc.go in hack/stress/bench and hack/stress/capacity.
+END
+}
+
+bin=$PWD/bin
+
+# build PROGRAM builds raftsman and a program of hack/stress.
+build() {
+  make --no-print-directory build
+  go build -C hack/stress -o "$bin/$1" "./$1"
+}
+
+# tool NAME prints the path of another project's program, and builds it if necessary.
+tool() { go run -C hack/devcluster . tool "$1"; }
+
+name=${1:-}
+shift || true
+
+case $name in
+  "")
+    build bench
+    etcd=$(tool etcd)
+    "$bin/bench" --raftsman "$bin/raftsman" --etcd "$etcd" ${SMOKE:+--quick} "$@"
+    ;;
+
+  kube)
+    build bench
+    programs=()
+    for program in etcd etcdctl etcdutl; do
+      path=$(tool "$program")
+      programs+=("--$program=$path")
+    done
+    "$bin/bench" kube --raftsman "$bin/raftsman" "${programs[@]}" --plots "$bin/plots" \
+      --size "${SIZE:-full}" ${ENCRYPTED:+--encrypted} "$@"
+    ;;
+
+  growth)
+    build bench
+    "$bin/bench" growth --raftsman "$bin/raftsman" "$@"
+    ;;
+
+  capacity)
+    build capacity
+    "$bin/capacity" --raftsman "$bin/raftsman" "$@"
+    ;;
+
+  keys)
+    go test ./node/integration -vet=off -tags integration -run '^$' -bench ManyKeys -benchtime 1x -timeout 0 "$@" \
+      -args -keys "500000,${KEYS:-10000000}"
+    ;;
+
+  operator)
+    go test ./controllers/integration -vet=off -tags integration -count=1 -v -timeout 0 -run 'TestManyClusters$' \
+      -scale.p99 1s -scale.pod-monitors -scale.clusters "${CLUSTERS:-100}" -scale.idle "${IDLE:-10m}" "$@"
+    ;;
+
+  help) usage ;;
+
+  *)
+    echo "unknown RUN=$name" >&2
+    usage >&2
+    exit 2
+    ;;
+esac
