@@ -5,6 +5,25 @@
 // A planted bug consists of snippets of source and their replacements (see parseBugs). Each snippet must occur exactly
 // once. If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs
 // and compiles them.
+//
+// All bugs take about 90 minutes, so select those of the code that you have changed: `make mutants RUN=node/raft`.
+//
+// # Add a planted bug
+//
+// Add it to a file in the directory bugs:
+//
+//	bug: a vote for a candidate with an outdated log
+//	test: node/raft TestSection361UpToDate
+//	in: node/raft/election.go
+//	-	upToDate := req.Last.AtLeast(c.log.last)
+//	+	upToDate := true
+//
+// The line "test:" is optional, and saves time: the whole suites run only if that test passes. If you change the code
+// of a snippet, `go test ./hack/mutants` fails until you have adapted the bug. To try a bug:
+//
+//	make mutants RUN='outdated log' FLAGS=-check      checks that it applies and compiles
+//	make mutants RUN='outdated log'                   prints which suite catches it
+//	make mutants RUN='outdated log' FLAGS=-sim-only   runs only the simulator
 package main
 
 import (

@@ -5,7 +5,8 @@ cd "$(dirname "$0")/../.."
 export CGO_ENABLED=0
 
 # tool NAME runs the version that hack/tools/NAME/go.mod pins. Each tool has its own module, so that it is built with
-# the dependencies of its release.
+# the dependencies of its release. To change a version:
+#   go get -C hack/tools/golangci-lint -tool github.com/golangci/golangci-lint/v2/cmd/golangci-lint@VERSION
 tools=$PWD/hack/tools
 tool() { go tool -modfile="$tools/$1/go.mod" "$@"; }
 step() { echo "== lint: $*"; }

@@ -2,6 +2,24 @@
 # Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE URL DIRECTORY.
 # IMAGE is where the image will be published. URL is the repository that will have the tag vVERSION and its release.
 # SIGNING_KEY is the file of an SSH key that signs the checksums.
+#
+# The project does not own the domain in its module path and API group. So the tree names no registry and no site, and
+# this script fills them in: IMAGE in the charts and the manifest, and URL in the charts' home, the alerts' links to
+# their runbooks, and krew's downloads. The paths below URL are those of GitHub.
+#
+# It uploads nothing. It writes:
+#
+#   raftsman-VERSION-linux-ARCH                     the binaries
+#   *.cdx.json                                      a CycloneDX SBOM for each program in the images
+#   raftsman-VERSION.oci.tar                        one OCI image index with the images for both architectures
+#   raftcluster-VERSION.tgz                         the Helm chart of a cluster
+#   raftsman-VERSION.tgz, install.yaml              the operator's Helm chart, and its manifest for kubectl
+#   kubectl-raft-VERSION-OS-ARCH.tar.gz, raft.yaml  the kubectl plugin, and its manifest for krew
+#   SHA256SUMS, SHA256SUMS.sig                      checksums and their signature; SECURITY.md shows how to verify them
+#
+# To upload the image index with its digests unchanged:
+#
+#   skopeo copy --all --preserve-digests oci-archive:raftsman-VERSION.oci.tar docker://IMAGE
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/release.sh: $*" >&2; exit 2; }

@@ -24,5 +24,38 @@
 // Compressed bytes are read but never compared, because they depend on the library and on the processor.
 //
 // The bytes of the log's records, the identity, the frames between peers and the snapshot stream are pinned in their
-// own packages, by the tests named TestGolden. CONTRIBUTING.md says what to do if one of all these tests fails.
+// own packages, by the tests named TestGolden.
+//
+// # Change a rule or a format
+//
+// What a command does, and what a member writes or sends, may change only with the cluster version. That also holds for
+// a bug fix. If a test fails with "this needs a new version", do not change the recorded data, or the expected bytes of
+// a TestGolden. Take these four steps instead.
+//
+// First, check the version. If version.Highest is released, begin the next minor version, as in the last step of
+// "Release" in CONTRIBUTING.md. A patch release cannot have the change.
+//
+// Second, add a constant for your change beside Highest, and keep the old behaviour below it. Do not compare with
+// Highest itself, which moves on.
+//
+//	if b.meta.version >= version.MinimumTTL { // 0x00_03
+//		granted.TTL = max(granted.TTL, 60)
+//	}
+//
+// The version to compare depends on the change:
+//
+//	a rule of apply, a row of the store            meta.version in node/store/kv
+//	the encoding of a command, a new kind or flag  Command.Version, both to encode and to decode
+//	a backup, the archive                          Manifest.Version, Draft.version and Segment.Version
+//	                                               in node/backup/format
+//	any other file, a message between members      Store.Version; the reader accepts both forms
+//
+// Third, add commands that show the change to one of the scripts in script_test.go. For a limit, add a command at the
+// limit and a command beyond it.
+//
+// Fourth, record the data. The recorder overwrites nothing, so first delete the data of the version that is not
+// released yet. Then read the differences from the previous release in the text files.
+//
+//	rm -rf node/compatibility/testdata/VERSION
+//	go test ./node/compatibility -run 'TestRecord$' -args -record
 package compatibility

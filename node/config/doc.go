@@ -24,4 +24,28 @@
 // A start needs no more memory than normal operation. The log is read through a window of 256 KiB, and at most
 // RecentBytes of its committed entries are kept in memory (package wal, KeepBytes). The other entries are applied in
 // batches of 4 MiB, two at a time (package raft, Restored.OnDisk). Snapshots are sent and received in chunks.
+//
+// # Add a configuration field
+//
+// These are the steps from the member's flag to the documentation. For an example, search for
+// watchProgressNotifyInterval.
+//
+//  1. Flag. Add the field to Config, its default to Config.Default, its bounds to Config.Validate, and the flag to
+//     nodeOptions.register in cmd/raftsman/node.go.
+//  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, in the styles of that package's doc. Its comment
+//     is what `kubectl explain` and docs/reference/api.md show, and its markers define the validation. Each validation
+//     message says how to fix the spec. Run `make generate`.
+//  3. Pod. Add the flag to args in controllers/resource/statefulset.go, but only if the field is set. A new flag in
+//     every Pod would restart the members of all clusters when the operator is upgraded, and members of an older image
+//     do not support it. List the flag in controllers/resource/testdata/member-contract.txt.
+//  4. Golden files. Add the field to controllers/resource/testdata/full.cr.yaml, run
+//     `go test ./controllers/resource -args -rewrite`, and read the diff: demo.golden.yaml must not change.
+//  5. Validation. Add an invalid value to refusals in controllers/integration/validation_test.go.
+//  6. Documentation. Add a line to CHANGELOG.md, and to the page in docs that a user would look in. Add the field to
+//     config/samples/production.yaml if most clusters should set it, and its name to
+//     charts/raftcluster/values.schema.json.
+//
+// A setting of the operator itself is a flag in cmd/raftsman-operator and, if needed, a value in values.yaml and
+// values.schema.json of charts/raftsman. `go test -tags integration ./charts -args -rewrite` updates the chart's golden
+// files.
 package config

@@ -6,4 +6,26 @@
 //
 // A metric that etcd has too is exported under etcd's name, with etcd's labels and unit, so that dashboards and alerts
 // for etcd work. All other names begin with raftsman_.
+//
+// # Add a metric
+//
+//  1. If the value does not exist yet, add an atomic counter or a histogram to the package in which the event happens,
+//     like the type counters in node/replication/runner. Check the other callers of the function in which you count:
+//     probes and the member's own start use many paths of client requests.
+//  2. Declare it in that package's RegisterMetrics. If etcd has the metric, use etcd's name, labels and unit. Otherwise
+//     the name of a counter ends in _total.
+//  3. Test it in node/integration, as below. TestReadMetric is such a test, and TestPagesWithoutQuorum loses a quorum.
+//  4. Run `make generate` for docs/reference/metrics.md, and add a line to CHANGELOG.md.
+//
+// The test:
+//
+//	cluster := nodetest.StartCluster(t, nil, "a")
+//	nodetest.Get(t, cluster.KV("a"), "k") // what is counted
+//	if got := cluster.Metric("a", "raftsman_NAME_total"); got != 1 {
+//
+// The operator's metrics are in controllers/metrics.go, with their test beside them.
+//
+// An alert is a rule in charts/raftsman/monitoring/alerts.yaml, a section in docs/guides/runbooks.md, and a case in
+// hack/e2e/monitoring/rules_test.go; tests demand all three. The dashboards are written in Go, in hack/dashboards.
+// `make suite RUN=monitoring` tests alerts and dashboards with Prometheus.
 package metrics

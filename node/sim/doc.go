@@ -119,4 +119,13 @@
 // own goroutines decide when it flushes, so that a run with power losses does not always replay exactly.
 //
 // Only the tests of this package import it.
+//
+// # Replay a seed
+//
+// `make sim` runs random seeds for two minutes, or for FOR=10m or HOURS=1. A failure ends with a command such as
+// `make sim SEED=6`, which repeats the run and prints every event. Use the same commit: after any change of the code,
+// a seed may lead to another run.
+//
+// When you have fixed a bug that the simulator found, add a line to BUGS.md. All seeds there run with every
+// `go test ./node/sim`.
 package sim

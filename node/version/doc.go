@@ -20,5 +20,5 @@
 //     UnsupportedError, which is never taken for damage.
 //  3. Every build has the rules of all versions from First on, because the log of a quiet cluster may begin there.
 //
-// CONTRIBUTING.md says how to make a change that needs a new version.
+// The doc of package compatibility says how to make a change that needs a new version.
 package version
