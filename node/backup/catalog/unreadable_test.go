@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/objectstore"
@@ -270,4 +271,26 @@ func TestPruneGoesOnAfterARefusal(t *testing.T) {
 	f.wantBackups("b c")
 	_, err = os.Stat(f.file(held.DataPath()))
 	must(t, err)
+}
+
+// TestBackupWithALowerRevision: it shows a rollback only if it has followed the segments. The last writes of a segment
+// are later than its last mark, so a backup between the two has a later time and a lower revision without any fault.
+func TestBackupWithALowerRevision(t *testing.T) {
+	for _, test := range []struct {
+		name     string
+		age      time.Duration
+		rollback bool
+	}{
+		{"stored before the segment", day, false},
+		{"stored after the segment", -day, true},
+	} {
+		f := newFixture(t)
+		f.add("first", "", 10, 2*day)
+		f.segment(11, 20, at(11, 11))
+		f.add("second", "", 15, test.age)
+
+		if notes := f.unused(Point{}); strings.Contains(notes, "as after a rollback") != test.rollback {
+			t.Errorf("%s: the notes are %q", test.name, notes)
+		}
+	}
 }

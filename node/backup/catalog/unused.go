@@ -22,8 +22,13 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 			fmt.Sprintf("branch %s has later users and roles, of %s", way.Branch.ID, format.Time(end.Time)))
 	}
 
-	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch.
-	isLater := func(m format.Manifest) bool { return m.Revision < way.Revision && m.Started.After(end.Time) }
+	// A writer that cannot read the newest backup does not notice a rollback, and continues the branch. The time alone
+	// does not show that: the last writes of a segment follow its last mark, and a backup may begin between the two.
+	segments := way.Branch.OwnSegments()
+	isLater := func(m format.Manifest) bool {
+		storedLater := func(s format.Segment) bool { return s.Stored.After(m.Stored) }
+		return m.Revision < way.Revision && m.Started.After(end.Time) && !slices.ContainsFunc(segments, storedLater)
+	}
 	if i := slices.IndexFunc(way.Branch.Backups, isLater); i >= 0 {
 		m := way.Branch.Backups[i]
 		notes = append(notes, fmt.Sprintf("backup %s is of %s, but has the lower revision %d, as after a rollback",
