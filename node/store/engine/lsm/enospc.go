@@ -70,6 +70,9 @@ func isTable(name string) bool {
 
 func (f *retryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if isTable(name) {
+		if err := f.waitAfterFailedTable(); err != nil {
+			return nil, err
+		}
 		file, err := f.createTable(name, category)
 		return file, f.saveTableErr(err)
 	}
@@ -82,12 +85,22 @@ func (f *retryFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File,
 	}
 }
 
-func (f *retryFS) createTable(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := f.tableErr.Swap(nil); err != nil {
-		if err := f.policy.Wait(*err); err != nil {
-			return nil, err
-		}
+// waitAfterFailedTable calls Wait if the previous table has failed, and returns the error of Wait.
+func (f *retryFS) waitAfterFailedTable() error {
+	failure := f.tableErr.Swap(nil)
+	if failure == nil {
+		return nil
 	}
+
+	err := f.policy.Wait(*failure)
+	if err != nil {
+		// The next table waits again. Saving err instead would wrap the failure once more with every retry.
+		f.tableErr.Store(failure)
+	}
+	return err
+}
+
+func (f *retryFS) createTable(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := f.checkFree(name, f.policy.ReserveBytes/manifestShare); err != nil {
 		return nil, err
 	}

@@ -1,0 +1,28 @@
+package lsm
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestRetriesKeepTheFirstError: while the store should be closed, each table waits and then fails with the same error.
+func TestRetriesKeepTheFirstError(t *testing.T) {
+	policy := DiskFullPolicy{Wait: func(err error) error { return fmt.Errorf("stopped: %w", err) }}
+	files := newRetryFS(vfs.NewMem(), policy, new(atomic.Uint64))
+
+	_, first := files.Create("missing/1.sst", compacting)
+	if !errors.Is(first, fs.ErrNotExist) {
+		t.Fatalf("a table in a missing directory: %v", first)
+	}
+
+	for retry := range 3 {
+		if _, err := files.Create("2.sst", compacting); fmt.Sprint(err) != "stopped: "+first.Error() {
+			t.Errorf("retry %d: %v", retry, err)
+		}
+	}
+}
