@@ -170,7 +170,11 @@ func TestPatternsMatchTheirExamples(t *testing.T) {
 	`
 
 	for _, shown := range patterns {
-		file := parse(t, "example.go", []byte("package p\nfunc _() {"+fine+shown.example+"\n}"))
+		file, err := parse("example.go", []byte("package p\nfunc _() {"+fine+shown.example+"\n}"))
+		if err != nil {
+			t.Fatal(err)
+		}
+
 		for _, p := range patterns {
 			want := 0
 			if p.name == shown.name {

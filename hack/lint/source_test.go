@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -22,16 +24,10 @@ type source struct {
 	syntax *ast.File
 }
 
-func parse(t *testing.T, path string, text []byte) source {
-	t.Helper()
-
+func parse(path string, text []byte) (source, error) {
 	set := token.NewFileSet()
 	syntax, err := parser.ParseFile(set, path, text, parser.ParseComments|parser.SkipObjectResolution)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	return source{path: path, text: text, set: set, syntax: syntax}
+	return source{path: path, text: text, set: set, syntax: syntax}, err
 }
 
 // folder returns the folder of the file's package.
@@ -42,7 +38,17 @@ func (s source) isTest() bool { return strings.HasSuffix(s.path, "_test.go") }
 // sources returns the Go files of all modules of the repository, without generated files.
 func sources(t *testing.T) []source {
 	t.Helper()
+	all, err := parseOnce()
+	if err != nil || len(all) == 0 {
+		t.Fatalf("found %d Go files: %v", len(all), err)
+	}
+	return slices.Clone(all)
+}
 
+// parseOnce lets all tests share the parsed files, because parsing takes longer than any of the checks.
+var parseOnce = sync.OnceValues(parseRepository)
+
+func parseRepository() ([]source, error) {
 	var all []source
 	tree := os.DirFS(root)
 	err := fs.WalkDir(tree, ".", func(path string, entry fs.DirEntry, err error) error {
@@ -62,16 +68,13 @@ func sources(t *testing.T) []source {
 		if err != nil {
 			return err
 		}
-		if file := parse(t, path, text); !ast.IsGenerated(file.syntax) {
+		file, err := parse(path, text)
+		if err == nil && !ast.IsGenerated(file.syntax) {
 			all = append(all, file)
 		}
-		return nil
+		return err
 	})
-	if err != nil || len(all) == 0 {
-		t.Fatalf("found %d Go files: %v", len(all), err)
-	}
-
-	return all
+	return all, err
 }
 
 // within reports whether a path is one of the folders, or below one.
