@@ -5,6 +5,7 @@ import (
 	"net"
 	"strconv"
 	"testing"
+	"time"
 )
 
 // A restarted member listens on its previous ports. They lie below the ephemeral ports, because the system may give one
@@ -13,6 +14,11 @@ const (
 	firstPort = 10_000
 	portCount = 10_000
 )
+
+// releaseDelay is how long a port stays reserved after its test. The ports of a test are released before its members
+// have stopped. If one of them then dialed a new member of another test, that member would take it for its own cluster,
+// and refuse to bootstrap.
+const releaseDelay = 10 * time.Second
 
 // FreePort returns a TCP port of the loopback device that no other test gets, in any process, until this test ends.
 func FreePort(t testing.TB) string {
@@ -51,6 +57,6 @@ func reserve(t testing.TB, address string) bool {
 		return false
 	}
 
-	t.Cleanup(func() { lock.Close() })
+	t.Cleanup(func() { time.AfterFunc(releaseDelay, func() { lock.Close() }) })
 	return true
 }
