@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"slices"
+	"sync"
 	"time"
 
 	"raftsman.dev/hack/devcluster/internal/layout"
@@ -18,16 +19,22 @@ import (
 
 // Load imports an image archive on every running node.
 func (c *Cluster) Load(ctx context.Context, file string) error {
+	var imports sync.WaitGroup
+	errs := make([]error, c.State.Nodes)
 	for n := range c.State.Nodes {
 		if slices.Contains(c.State.Stopped, n) {
 			fmt.Fprintf(c.Out, "%s is stopped: load the image again after start-node\n", layout.NodeName(n))
 			continue
 		}
-		if err := c.importImage(ctx, n, file); err != nil {
-			return err
-		}
-		fmt.Fprintf(c.Out, "loaded %s on %s\n", file, layout.NodeName(n))
+		imports.Go(func() { errs[n] = c.importImage(ctx, n, file) })
 	}
+
+	imports.Wait()
+	if err := errors.Join(errs...); err != nil {
+		return err
+	}
+
+	fmt.Fprintf(c.Out, "loaded %s on all running nodes\n", file)
 	return nil
 }
 
