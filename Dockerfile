@@ -3,6 +3,8 @@
 # Go compiles for the target platform, so `docker buildx build --platform linux/amd64,linux/arm64` needs no emulator.
 FROM --platform=$BUILDPLATFORM golang:1.26.8@sha256:6c2a5538f964f1c82f97ad14988bf05de100d922d159d0e398b54c7b0ca0c6c9 AS build
 ARG TARGETARCH
+# The settings of the Makefile.
+ENV CGO_ENABLED=0 GOFLAGS="-trimpath -gcflags=all=-dwarf=false"
 
 # A scratch image has no program that could create directories. `devcluster image` reads these two lines as well.
 RUN install -d -m 1777 -o 0 -g 0 /out/directories/tmp
@@ -10,13 +12,13 @@ RUN install -d -m 0700 -o 65532 -g 65532 /out/directories/var/lib/raftsman
 
 WORKDIR /etcdctl
 COPY hack/devcluster/programs/go.mod hack/devcluster/programs/go.sum ./
-RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/etcdctl go.etcd.io/etcd/etcdctl/v3
+RUN GOARCH=$TARGETARCH go build -ldflags "-s -w" -o /out/etcdctl go.etcd.io/etcd/etcdctl/v3
 
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -ldflags "-s -w" -o /out/ ./cmd/raftsman ./cmd/raftsman-operator
+RUN GOARCH=$TARGETARCH go build -ldflags "-s -w" -o /out/ ./cmd/raftsman ./cmd/raftsman-operator
 
 FROM scratch
 LABEL org.opencontainers.image.description="Raftsman, with etcdctl by the etcd Authors (go.etcd.io/etcd/etcdctl)"

@@ -15,10 +15,12 @@ DIST    := $(CURDIR)/dist
 CLUSTER ?= raftsman
 
 # Go compiles a package again for each set of settings. So the quickstart, the tests and the image all use the settings
-# that the image needs: no cgo, and no paths of this machine. Only the race detector turns cgo on.
+# of the Dockerfile: no cgo, no paths of this machine, and no debugging information, which takes an eighth of the
+# compiler's time and which the linker would drop. Only the race detector turns cgo on.
 export CGO_ENABLED := 0
-# The variable replaces the flags of `go env -w`, so it repeats them. A sub-make must not add -trimpath a second time.
-export GOFLAGS := $(filter-out -trimpath,$(shell go env GOFLAGS)) -trimpath
+BUILD_FLAGS := -trimpath -gcflags=all=-dwarf=false
+# The variable replaces the flags of `go env -w`, so it repeats them. A sub-make must not add ours a second time.
+export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
 # `make verify` runs vet. Running it with the tests would analyse all dependencies again.
 GO_TEST := go test -vet=off
 
@@ -27,8 +29,6 @@ GO_TEST := go test -vet=off
 unexport RUN
 MAKEOVERRIDES :=
 
-# The packages of the main module that have tests with a build tag: `integration` for other programs, or `root`.
-tagged = $(sort $(dir $(shell grep -rlx --include='*_test.go' '//go:build $1' ./api ./charts ./cmd ./controllers ./node)))
 # The packages of the member and the operator that start goroutines.
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
 	'^[[:space:]]*go [a-z]|\.Go\b' ./node ./controllers)))
@@ -116,15 +116,16 @@ verify: ## run the static checks: lint, import rules, go.mod files, generated fi
 	hack/scripts/verify.sh '$(RUN)'
 
 # Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
+# With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
 .PHONY: test
 test: ## run the tests that need only Go
-	$(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
+	GOGC=400 $(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
 
 ## KUBERNETES=1.37
 .PHONY: test-integration
-test-integration: build $(BIN)/devcluster ## run the tests that need other programs: Kubernetes, Helm, etcd, S3
+test-integration: build $(BIN)/devcluster ## run the tests of large volumes, and with Kubernetes, Helm, etcd and S3
 	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
-	$(GO_TEST) -tags integration -timeout 30m -skip '^($(SIGNER_TESTS))$$' $(call tagged,integration)
+	hack/scripts/test-tagged.sh integration -timeout 30m -skip '^($(SIGNER_TESTS))$$'
 	cd hack/devcluster && $(GO_TEST) ./...
 	cd hack/stress && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
 	cd hack/e2e && $(GO_TEST) -count=1 ./...
@@ -134,7 +135,7 @@ test-integration: build $(BIN)/devcluster ## run the tests that need other progr
 .PHONY: test-e2e
 test-e2e: ## run the tests that need root: full disks, the image, a Kubernetes cluster
 	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make test-e2e" >&2; exit 1; }
-	$(GO_TEST) -tags root $(call tagged,root)
+	hack/scripts/test-tagged.sh root
 	cd hack/devcluster && DEVCLUSTER_REAL=1 $(GO_TEST) -count=1 -timeout 20m -skip TestReal ./...
 	$(MAKE) e2e RUN='$(value RUN)'
 
@@ -156,9 +157,9 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 
 ## ALL=yes: all of node and controllers, with their integration tests
 .PHONY: race
-race: ## run the race detector on the packages that start goroutines
+race: ## run the race detector on members and the packages that start goroutines
 	CGO_ENABLED=1 $(GO_TEST) -race -timeout 45m \
-		$(if $(ALL),-tags integration ./node/... ./controllers/...,$(concurrent))
+		$(if $(ALL),-tags integration ./node/... ./controllers/...,./node/integration $(concurrent))
 
 ## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/doc.go
 .PHONY: e2e
@@ -191,7 +192,7 @@ sim: ## simulate whole clusters with random faults for two minutes
 ## SEEDS=1000
 .PHONY: backup-model
 backup-model: ## compare backups, the archive and restores with a model, for 10,000 seeds
-	$(GO_TEST) ./node/integration -count=1 -run '^TestModel$$' -timeout 0 \
+	$(GO_TEST) ./node/backup -count=1 -run '^TestModel$$' -timeout 0 \
 		$(if $(SEED),-v -model.seed $(SEED),-model.seeds $(or $(SEEDS),10000))
 
 ## N=10000

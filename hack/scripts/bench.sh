@@ -67,7 +67,7 @@ case $name in
     ;;
 
   keys)
-    go test ./node/integration -vet=off -tags integration -run '^$' -bench ManyKeys -benchtime 1x -timeout 0 "$@" \
+    go test ./node/integration -vet=off -run '^$' -bench ManyKeys -benchtime 1x -timeout 0 "$@" \
       -args -keys "500000,${KEYS:-10000000}"
     ;;
 

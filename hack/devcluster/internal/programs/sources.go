@@ -224,7 +224,8 @@ const (
 func goEnv(work string) []string {
 	return []string{
 		"CGO_ENABLED=0",
-		"GOFLAGS=-buildvcs=false -trimpath",
+		"GOFLAGS=-buildvcs=false -trimpath -gcflags=all=-dwarf=false",
+		"GOGC=400", // the compiler is faster, for a little more memory
 		"GOBIN=" + filepath.Join(work, "bin"),
 		"GOWORK=off",
 	}
