@@ -139,9 +139,6 @@ var importers = map[string][]string{
 	"node/store/engine/lsm": {"node/store/kv", "node/replication/replica"},
 
 	"node/server/admission/grpclimit": {"node/server/admission"},
-	"node/server/admission/grpcmeter": {"node/server/admission/grpclimit", "node/server/admission"},
-	"node/server/intercept":           {"node/server/etcdapi", "node/server/admission"},
-	"node/server/etcdapi":             {"node/server/admission"},
 }
 
 func run(o options) error {
