@@ -134,7 +134,7 @@ func TestLeasesAreListedSoonestFirst(t *testing.T) {
 // TestRenewalsOfAStreamShareRounds: a client sends many requests without waiting. Each gets its own answer, in order.
 // One round for each request would need several messages of the leader for each.
 func TestRenewalsOfAStreamShareRounds(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the renewals keep the processors busy.
 	const requests = 10_000
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)

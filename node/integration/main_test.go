@@ -12,10 +12,10 @@ import (
 
 // parallelTests returns how many tests run at the same time, unless -parallel says otherwise. Go's default of one for
 // each core would leave the cores idle, because most tests wait for elections, timeouts and fsync. Under the race
-// detector they wait less and compute more.
+// detector they mostly compute, and more of them would starve members until those report themselves unhealthy.
 func parallelTests() int {
 	if nodetest.RaceDetector {
-		return 2 * runtime.GOMAXPROCS(0)
+		return runtime.GOMAXPROCS(0)
 	}
 	return 4 * runtime.GOMAXPROCS(0)
 }

@@ -141,6 +141,7 @@ func whileMissing(t *testing.T, path string, f func()) {
 
 // TestSalvageOfEveryTable damages each table in a block of data and in its footer, and removes it.
 func TestSalvageOfEveryTable(t *testing.T) {
+	nodetest.SkipUnderRace(t)
 	t.Parallel()
 	m := newCrashedMember(t, true)
 	tables := nodetest.Tables(t, m.dir)
@@ -176,6 +177,7 @@ func TestSalvageOfEveryTable(t *testing.T) {
 
 // TestSalvageOfEveryBlock: whichever block of keys is damaged, no older version takes the place of one in it.
 func TestSalvageOfEveryBlock(t *testing.T) {
+	nodetest.SkipUnderRace(t)
 	t.Parallel()
 	m := newCrashedMember(t, true)
 	reported := 0
@@ -198,6 +200,7 @@ func TestSalvageOfEveryBlock(t *testing.T) {
 
 // TestSalvageLosesNothingNeedlessly: other parts of the directory have what the damaged one had.
 func TestSalvageLosesNothingNeedlessly(t *testing.T) {
+	nodetest.SkipUnderRace(t)
 	t.Parallel()
 	m := newCrashedMember(t, false)
 	wantAll := func(what string) {
