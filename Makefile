@@ -20,12 +20,13 @@ CLUSTER ?= raftsman
 export CGO_ENABLED := 0
 BUILD_FLAGS := -trimpath -gcflags=all=-dwarf=false
 # The variable replaces the flags of `go env -w`, so it repeats them. A sub-make must not add ours a second time.
-export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(shell go env GOFLAGS)) $(BUILD_FLAGS)
+override export GOFLAGS := $(filter-out $(BUILD_FLAGS),$(or $(GOFLAGS),$(shell go env GOFLAGS))) $(BUILD_FLAGS)
 # `make verify` runs vet. Running it with the tests would analyse all dependencies again.
 GO_TEST := go test -vet=off
 
 # RUN selects a variant or some tests of the target that the user has named, and means something else to each target.
-# So it must not reach a sub-make: `make e2e RUN=release:` runs `make release`. Other options do, in the environment.
+# So it must not reach a sub-make: `make e2e RUN=release:` runs `make release`. The options of `make help` do,
+# in the environment.
 unexport RUN
 MAKEOVERRIDES :=
 
@@ -49,23 +50,23 @@ help:
 
 .PHONY: build
 build: ## build the store into bin/raftsman
-	@mkdir -p $(BIN)
-	go build -ldflags "-s -w" -o $(BIN)/raftsman ./cmd/raftsman
+	@mkdir -p bin
+	go build -ldflags "-s -w" -o bin/raftsman ./cmd/raftsman
 
 ## IMG=REPOSITORY:TAG
 .PHONY: image
-image: $(BIN)/devcluster ## write the image to dist/image.tar, without a container engine
-	@mkdir -p $(DIST)
-	go build -ldflags "-s -w" -o $(BIN)/ ./cmd/raftsman ./cmd/raftsman-operator
-	etcdctl=$$($(BIN)/devcluster tool etcdctl) && \
-		$(BIN)/devcluster image --dockerfile Dockerfile --tag $(IMG) --out $(DIST)/image.tar \
-			--binary /out/raftsman=$(BIN)/raftsman --binary /out/raftsman-operator=$(BIN)/raftsman-operator \
+image: bin/devcluster ## write the image to dist/image.tar, without a container engine
+	@mkdir -p "$(DIST)"
+	go build -ldflags "-s -w" -o bin/ ./cmd/raftsman ./cmd/raftsman-operator
+	etcdctl=$$(bin/devcluster tool etcdctl) && \
+		bin/devcluster image --dockerfile Dockerfile --tag $(IMG) --out "$(DIST)/image.tar" \
+			--binary /out/raftsman=bin/raftsman --binary /out/raftsman-operator=bin/raftsman-operator \
 			--binary /out/etcdctl="$$etcdctl"
 
-.PHONY: $(BIN)/devcluster
-$(BIN)/devcluster:
-	@mkdir -p $(BIN)
-	go build -C hack/devcluster -o $@ .
+.PHONY: bin/devcluster
+bin/devcluster:
+	@mkdir -p bin
+	go build -C hack/devcluster -o ../../$@ .
 
 ## IMG=REGISTRY/REPOSITORY:TAG  REPOSITORY_URL=URL  SIGNING_KEY=FILE
 ## RUN=manifest: only dist/install.yaml, for IMG;  RUN=chart: only the charts
@@ -113,17 +114,18 @@ quickstart-down: ## remove everything that quickstart has created
 ## RUN=lint|vulncheck|cross
 .PHONY: verify
 verify: ## run the static checks: lint, import rules, go.mod files, generated files
-	hack/scripts/verify.sh '$(RUN)'
+	@hack/scripts/verify.sh '$(RUN)'
 
 # Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
 # With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
+## GOFLAGS=-count=1: also repeat the tests whose results Go has cached
 .PHONY: test
 test: ## run the tests that need only Go
 	GOGC=400 $(GO_TEST) -p $$(($$(getconf _NPROCESSORS_ONLN) + 1)) ./...
 
 ## KUBERNETES=1.37
 .PHONY: test-integration
-test-integration: build $(BIN)/devcluster ## run the tests of large volumes, and with Kubernetes, Helm, etcd and S3
+test-integration: build bin/devcluster ## run the tests of large volumes, and with Kubernetes, Helm, etcd and S3
 	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
 	hack/scripts/test-tagged.sh integration -timeout 30m -skip '^($(SIGNER_TESTS))$$'
 	cd hack/devcluster && $(GO_TEST) ./...
@@ -174,12 +176,12 @@ e2e: ## run the short end-to-end scenarios on a development cluster (root)
 ## RUN=devcluster|signer|upgrade|fuzz
 .PHONY: suite
 suite: ## run one further suite of tests
-	SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(RUN)'
+	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(RUN)'
 
 ## RUN=migration|start|tenants  FOR=5m
 .PHONY: kubestore
 kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
-	hack/scripts/kubestore.sh '$(RUN)'
+	@hack/scripts/kubestore.sh '$(RUN)'
 
 ##@ Search for bugs (SEED=N repeats a run)
 
@@ -203,7 +205,7 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 
 ## OPS=100000  FLAGS=--help
 .PHONY: diff
-diff: build $(BIN)/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
+diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
 	cd hack/stress && go build -o $(BIN)/diff ./diff
 	etcd=$$($(BIN)/devcluster tool etcd) && \
 		$(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
@@ -228,11 +230,11 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 ## RUN=kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
 .PHONY: bench
 bench: ## compare throughput, latency and CPU time with etcd
-	hack/scripts/bench.sh '$(RUN)' $(FLAGS)
+	@hack/scripts/bench.sh '$(RUN)' $(FLAGS)
 
 ## RUN=PATTERN  SYSTEM=raftsman  PARALLEL=4
 .PHONY: partial-failures
-partial-failures: build $(BIN)/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
+partial-failures: build bin/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
 	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
 	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \

@@ -49,7 +49,7 @@ func newRootCommand() *cobra.Command {
 	for _, name := range []string{"get", "put", "del", "watch", "member", "endpoint"} {
 		help.Instead(root, name, "use `etcdctl "+name+"`")
 	}
-	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image")
+	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")
 	help.Install(root)
 	return root
 }

@@ -73,6 +73,7 @@ start_on_loopback() {
       echo "$port" > "$dir/port"
       endpoints=127.0.0.1:$port,127.0.0.1:$((port + 10)),127.0.0.1:$((port + 20))
       echo "   they serve clients at $endpoints"
+      sed -n 's/^page: */   their live page is /p' "$dir/local.log"
       provide_etcdctl "$PWD/bin/etcdctl" --endpoints="$endpoints"
       return
     fi

@@ -11,12 +11,12 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
                    ONLY=Backup  only the tests whose names begin with TestBackup
                    PERF=yes     also run etcdctl check perf, for two minutes
   clients-extra  clients for Node (needs npm) and Python; Patroni and RabbitMQ (root)
-                   ONLY=Node    as above
+                   ONLY=Node    only the tests whose names begin with TestNode
   snapshots      move keys between etcd and Raftsman by snapshots
                    KEYS=10000   number of keys (default 1000000)
                    SEED=N       repeat the run with this seed
   monitoring     alerts and dashboards, with Prometheus and real members (root)
-                   ONLY=Rules   as above
+                   ONLY=Rules   only the tests whose names begin with TestRules
   page           the live page in Chromium; as root it installs Chromium and npm
   screenshots    take the pictures of the live page in docs/images, and more in dist/screenshots
   devcluster     the development cluster and the quickstart (root)
