@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup/archive"
-	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/fair"
@@ -26,7 +25,7 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
 		Cluster:      func() string { return local.Cluster().String() },
 		Clock:        time.Now,
-		OpenLocation: objectstore.Open,
+		OpenLocation: m.cfg.OpenLocation,
 		Log:          m.cfg.Log,
 	})
 }

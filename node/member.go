@@ -168,7 +168,7 @@ func (m *Member) openPorts() (err error) {
 		Metrics: m.cfg.ListenAddresses(certs.Metrics),
 		Admin:   m.cfg.ListenAddresses(certs.Admin),
 	}
-	m.ports, err = listen.OpenPorts(addresses, m.servers.handshakes(), m.servers.descriptors, clients)
+	m.ports, err = listen.OpenPorts(m.cfg.Bind, addresses, m.servers.handshakes(), m.servers.descriptors, clients)
 	return err
 }
 
@@ -270,7 +270,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 
 	m.disk, restored, err = storage.Open(storage.Config{
 		Dir:          m.dir,
-		FS:           vfs.OS(),
+		FS:           m.cfg.FS,
 		Path:         m.cfg.DataDir,
 		Home:         datadir.Home{Address: m.cfg.AdvertisePeer, DirID: dirID},
 		Managed:      m.cfg.Managed,
@@ -386,7 +386,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		Self:         m.peerIdentity,
 		Versions:     m.peerVersions,
 		Listener:     m.ports.Peer,
-		Dial:         m.servers.certs.DialPeer,
+		Dial:         m.dialPeer,
 		Handler:      handler{runner.Peers{Runner: m.runner}, local, m.reports(), m.repair},
 		Discover:     m.cfg.FindPeers,
 		Describe:     m.bootstrap.Describe,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"strings"
 
 	"raftsman.dev/node/raft"
@@ -33,6 +34,11 @@ func (m *Member) peerIdentity() transport.Identity {
 // peerVersions is transport.Config.Versions.
 func (m *Member) peerVersions() version.Range {
 	return version.Range{Lowest: m.disk.Store.Version(), Highest: m.cfg.ClusterVersions.Highest}
+}
+
+// dialPeer is transport.Config.Dial.
+func (m *Member) dialPeer(ctx context.Context, address string) (net.Conn, error) {
+	return m.servers.certs.DialPeer(ctx, m.cfg.Dial, address)
 }
 
 // handler is the transport.Handler. The runner receives messages and snapshots, and Local joins a cluster.

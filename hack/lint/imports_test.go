@@ -101,6 +101,8 @@ func forbidden(folder, path string) string {
 	switch {
 	case within(own, "hack", "node/sim", "node/nodetest") && !within(folder, "node/sim", "node/nodetest"):
 		return "it is only for tests"
+	case own == "hack/memnet": // it is in no layer
+		return ""
 	case within(folder, "node/store") && within(own, "node/raft") && own != "node/raft/codec":
 		return "the store does not depend on Raft"
 	case !within(folder, "cmd") && !runsDownwards(folder, own):

@@ -2,7 +2,6 @@ package config
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -62,8 +61,7 @@ type Config struct {
 	// again for every search for a peer.
 	Discover string
 
-	// LookupHost resolves the host names of peers, of Discover and of client URLs. Default: the system's resolver.
-	LookupHost func(ctx context.Context, host string) ([]string, error)
+	Machine
 
 	// Managed says that an operator bootstraps the cluster and changes its membership. It excludes InitialCluster.
 	Managed bool
@@ -142,9 +140,7 @@ func (c *Config) Default() {
 	c.Program = cmp.Or(c.Program, "raftsman")
 	c.Version = cmp.Or(c.Version, "dev")
 	c.ClusterVersions = cmp.Or(c.ClusterVersions, version.Supported())
-	if c.LookupHost == nil {
-		c.LookupHost = net.DefaultResolver.LookupHost
-	}
+	c.Machine.setDefaults()
 
 	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
 	c.Limits.Default()

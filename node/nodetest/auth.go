@@ -69,7 +69,7 @@ func (c *Cluster) SetAccess(name string, enabled bool, users ...admin.User) erro
 		ClusterID: c.Status(name).ClusterID,
 		Access:    admin.Access{Enabled: enabled, Users: users},
 	}
-	client := admin.Client{HTTP: HTTPClient(c.OperatorTLS)}
+	client := admin.Client{HTTP: c.HTTPClient(c.OperatorTLS)}
 	url := BaseURL(c.OperatorTLS, c.Member(name).AdminAddress())
 	if err := client.SetAccess(Context(c.t), url, request); err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/version"
@@ -25,6 +26,8 @@ type Cluster struct {
 	// OperatorTLS is what Status connects with, and ClientTLS what Dial connects with. nil stands for plain text.
 	OperatorTLS *tls.Config
 	ClientTLS   *tls.Config
+	// Network connects the members in virtual time, each as the host of its name. In real time it is nil.
+	Network *memnet.Network
 
 	t       testing.TB
 	dir     string
@@ -47,6 +50,9 @@ func NewCluster(t testing.TB) *Cluster {
 		dir:     t.TempDir(),
 		members: map[string]*Member{},
 		configs: map[string]node.Config{},
+	}
+	if inBubble() {
+		c.Network = memnet.New()
 	}
 
 	t.Cleanup(func() {
@@ -116,19 +122,24 @@ const segmentBytes = 4 << 20
 
 // NewConfig returns the settings of a new member, with new ports, short timeouts and small segments.
 func (c *Cluster) NewConfig(name string) node.Config {
-	return node.Config{
+	cfg := node.Config{
 		Name:              name,
 		DataDir:           filepath.Join(c.dir, name),
-		ListenClient:      FreeAddress(c.t),
-		ListenPeer:        FreeAddress(c.t),
-		ListenMetrics:     FreeAddress(c.t),
-		ListenAdmin:       FreeAddress(c.t),
+		ListenClient:      c.NewAddress(),
+		ListenPeer:        c.NewAddress(),
+		ListenMetrics:     c.NewAddress(),
+		ListenAdmin:       c.NewAddress(),
 		ElectionTimeout:   400 * time.Millisecond,
 		HeartbeatInterval: 40 * time.Millisecond,
 		SegmentBytes:      segmentBytes,
 		Program:           "/raftsman",
 		Log:               testr.NewWithInterface(c.t, testr.Options{}),
 	}
+	if c.Network != nil {
+		cfg.Bind = c.Network.Host(name).Listen
+		cfg.Dial = c.Network.Host(name).Dial
+	}
+	return cfg
 }
 
 // Config returns the settings for the next start of a member: the settings of its last start, without config.Alone.
@@ -282,7 +293,7 @@ func (c *Cluster) Follower() string {
 // Status returns what a member reports on its admin port, with the hash of its state.
 func (c *Cluster) Status(name string) admin.Status {
 	c.t.Helper()
-	client := admin.Client{HTTP: HTTPClient(c.OperatorTLS)}
+	client := admin.Client{HTTP: c.HTTPClient(c.OperatorTLS)}
 	url := BaseURL(c.OperatorTLS, c.Member(name).AdminAddress())
 
 	status, err := client.Status(context.Background(), url, admin.StatusOptions{Hash: true})
@@ -301,7 +312,7 @@ func (c *Cluster) Dial(name string) *grpc.ClientConn {
 // DialTLS is Dial with other TLS settings than ClientTLS.
 func (c *Cluster) DialTLS(name string, config *tls.Config) *grpc.ClientConn {
 	c.t.Helper()
-	conn, err := grpc.NewClient(c.Member(name).ClientAddress(), withTLS(config))
+	conn, err := grpc.NewClient(c.Member(name).ClientAddress(), withTLS(config), c.Dialer())
 	NoError(c.t, err)
 
 	c.conns = append(c.conns, conn)

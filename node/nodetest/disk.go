@@ -153,7 +153,7 @@ func (c *Cluster) CopyMembers(names ...string) map[string]node.Config {
 
 	var peers membership.InitialCluster
 	for _, name := range names {
-		peers = append(peers, membership.InitialMember{Name: name, Address: FreeAddress(c.t)})
+		peers = append(peers, membership.InitialMember{Name: name, Address: c.NewAddress()})
 	}
 
 	copies := map[string]node.Config{}

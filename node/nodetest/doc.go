@@ -21,6 +21,7 @@
 //
 //	Cluster       starts, joins, stops and crashes members, and connects to them
 //	Member        a running member: its addresses, and its components for what the ports do not show
+//	InVirtualTime runs a test with a network in memory and a clock that skips all waiting
 //	Eventually    waits for a condition, as the Await methods of Cluster do; tests do not sleep
 //	Put, Get      requests that must succeed; Expect checks any other call, Fetch sends HTTP, Watch reads events
 //	AuthCluster   a cluster with users and tokens

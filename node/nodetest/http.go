@@ -47,7 +47,7 @@ func Fetch(t testing.TB, client *http.Client, url, body string, header ...string
 func (c *Cluster) MetricsPage(name, path string) Page {
 	c.t.Helper()
 	url := BaseURL(c.ClientTLS, c.Member(name).MetricsAddress()) + path
-	return Fetch(c.t, HTTPClient(c.ClientTLS), url, "")
+	return Fetch(c.t, c.HTTPClient(c.ClientTLS), url, "")
 }
 
 // HTTPClient returns a client that opens a new connection for every request. A nil config stands for plain text.

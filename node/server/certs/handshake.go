@@ -75,12 +75,17 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 	return k.completeTLS(context.Background(), c, server, p)
 }
 
+// Dial opens a connection, as net.Dialer.DialContext does.
+type Dial func(ctx context.Context, network, address string) (net.Conn, error)
+
 // DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
 // plain text. The error comes from the TCP connection or the TLS handshake.
-func (k *Keeper) DialPeer(ctx context.Context, address string) (net.Conn, error) {
+func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.Conn, error) {
 	// An address may be outdated, so TCP gets little time. Once a machine has answered, TLS may take what ctx allows.
-	dialer := net.Dialer{Timeout: 2 * time.Second, KeepAlive: 5 * time.Second}
-	raw, err := dialer.DialContext(ctx, "tcp", address)
+	connecting, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+
+	raw, err := dial(connecting, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

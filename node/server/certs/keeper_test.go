@@ -230,7 +230,7 @@ func TestDialPeerVerifies(t *testing.T) {
 			}
 		}()
 
-		c, err := f.DialPeer(t.Context(), l.Addr().String())
+		c, err := f.DialPeer(t.Context(), new(net.Dialer).DialContext, l.Addr().String())
 		if (err == nil) != (name == "member") {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -53,9 +53,18 @@ type Listener struct {
 	failed  chan error
 }
 
+// Bind opens the socket for an address, host:port.
+type Bind func(address string) (net.Listener, error)
+
+// TCP is the Bind of the operating system.
+func TCP(address string) (net.Listener, error) {
+	config := net.ListenConfig{Control: setUserTimeout}
+	return config.Listen(context.Background(), "tcp", address)
+}
+
 // Listen listens on one or more TCP addresses, host:port, or on none of them. They share the limits. The error is that
 // of package net.
-func Listen(addresses []string, o Options) (*Listener, error) {
+func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
 		options: o,
 		slots:   newSlots(o),
@@ -64,9 +73,8 @@ func Listen(addresses []string, o Options) (*Listener, error) {
 	}
 	l.closed, l.stop = context.WithCancel(context.Background())
 
-	config := net.ListenConfig{Control: setUserTimeout}
 	for _, address := range addresses {
-		socket, err := config.Listen(context.Background(), "tcp", address)
+		socket, err := bind(address)
 		if err != nil {
 			return nil, errors.Join(err, l.Close())
 		}

@@ -19,7 +19,7 @@ func open(t *testing.T, o Options) *Listener {
 	if o.Handshake == nil {
 		o.Handshake = func(c net.Conn) (net.Conn, bool, error) { return c, true, nil }
 	}
-	l, err := Listen([]string{"127.0.0.1:0"}, o)
+	l, err := Listen(TCP, []string{"127.0.0.1:0"}, o)
 	if err != nil {
 		t.Fatal(err)
 	}

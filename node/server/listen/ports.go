@@ -31,7 +31,7 @@ type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
 
 // OpenPorts opens all four ports, or none. The server of the client port must keep at most clients connections, a
 // result of d.Clients. The error names the flag of the address that cannot be used.
-func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
+func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, error) {
 	client := Options{
 		Handshake:      h.Client,
 		MaxConnections: clients + handshakeSlots(clients),
@@ -54,7 +54,7 @@ func OpenPorts(a Addresses, h Handshakes, d Descriptors, clients int) (*Ports, e
 	for _, port := range ports {
 		port.options.Idle = idleConnection
 		port.options.HandshakeTimeout = handshakeTimeout
-		listener, err := Listen(port.addresses, port.options)
+		listener, err := Listen(bind, port.addresses, port.options)
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
 				port.flag, strings.Join(port.addresses, ","), err)

@@ -1,0 +1,66 @@
+package memnet
+
+import (
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/net/nettest"
+)
+
+// connect returns both ends of a connection from the host a to the host b.
+func connect(t *testing.T, n *Network) (a, b net.Conn) {
+	l, err := n.Host("b").Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+
+	if a, err = n.Host("a").Dial(t.Context(), "tcp", l.Addr().String()); err != nil {
+		t.Fatal(err)
+	}
+	if b, err = l.Accept(); err != nil {
+		t.Fatal(err)
+	}
+	return a, b
+}
+
+func TestContractOfConn(t *testing.T) {
+	nettest.TestConn(t, func() (a, b net.Conn, stop func(), err error) {
+		a, b = connect(t, New())
+		stop = func() {
+			a.Close()
+			b.Close()
+		}
+		return a, b, stop, nil
+	})
+}
+
+// TestFaultsDelayBytes: each fault lasts for a second. Lost bytes are sent again after 0.2, 0.6 and 1.4 s.
+func TestFaultsDelayBytes(t *testing.T) {
+	for link, want := range map[Link]time.Duration{
+		{}:                       0,
+		{Delay: 3 * time.Second}: 3 * time.Second,
+		{Cut: true}:              1400 * time.Millisecond,
+		{Loss: 1}:                1400 * time.Millisecond,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := New()
+			a, b := connect(t, n)
+			n.SetLink("a", "b", link)
+			time.AfterFunc(time.Second, func() { n.SetLink("a", "b", Link{}) })
+
+			began := time.Now()
+			io.WriteString(a, "one ")
+			io.WriteString(a, "two")
+			a.Close()
+
+			got, err := io.ReadAll(b)
+			if took := time.Since(began); err != nil || string(got) != "one two" || took != want {
+				t.Errorf("%+v: %q after %v, want %v: %v", link, got, took, want, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,223 @@
+// Package memnet is TCP in memory, with links that can be cut, slow or lossy. It lets whole members run in the virtual
+// time of testing/synctest, which stands still while any goroutine waits for a real socket.
+//
+// All hosts share the address 127.0.0.1, as the members of other tests do. The name of a host only selects its links:
+//
+//	network := memnet.New()
+//	listener, _ := network.Host("a").Listen("127.0.0.1:0")
+//	conn, _ := network.Host("b").Dial(ctx, "tcp", listener.Addr().String())
+//	network.SetLink("b", "a", memnet.Link{Cut: true})
+//
+// As with TCP, a faulty link never drops or reorders bytes. It delays them: a lost write is sent again after a timeout
+// that doubles, and later writes wait behind it. There is no congestion control, and no TCP_USER_TIMEOUT.
+package memnet
+
+import (
+	"context"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+// Link describes one direction between two hosts. The zero value delivers everything at once.
+type Link struct {
+	Cut   bool
+	Delay time.Duration
+	Loss  float64 // the probability that one transmission is lost
+}
+
+// The first timeouts after which Linux sends data, and the request for a connection, again.
+const (
+	retransmitTimeout = 200 * time.Millisecond
+	connectTimeout    = time.Second
+)
+
+// backlog is how many connections may wait for Accept.
+const backlog = 1024
+
+// Network connects hosts. It is safe for concurrent use.
+type Network struct {
+	mu struct {
+		sync.Mutex
+		listeners map[string]*listener // by address
+		links     map[route]Link
+		dials     map[string]int // by the name of the host
+		lastPort  int
+	}
+}
+
+// route is one direction between two hosts.
+type route struct{ from, to string }
+
+// New returns a network without listeners and faults.
+func New() *Network {
+	n := &Network{}
+	n.mu.listeners = map[string]*listener{}
+	n.mu.links = map[route]Link{}
+	n.mu.dials = map[string]int{}
+	return n
+}
+
+// SetLink changes the link from one host to another, also for the connections that are open.
+func (n *Network) SetLink(from, to string, link Link) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.links[route{from, to}] = link
+}
+
+// transmit sends one packet. It returns how long the packet takes, unless it is lost.
+func (n *Network) transmit(r route) (delay time.Duration, lost bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	link := n.mu.links[r]
+	return link.Delay, link.Cut || rand.Float64() < link.Loss
+}
+
+// NewAddress returns an address with the next port.
+func (n *Network) NewAddress() *net.TCPAddr {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.lastPort = n.mu.lastPort%65535 + 1
+	return &net.TCPAddr{IP: net.IP{127, 0, 0, 1}, Port: n.mu.lastPort}
+}
+
+// Host is one machine of a Network.
+type Host struct {
+	network *Network
+	name    string
+}
+
+// Host returns the host with this name.
+func (n *Network) Host(name string) Host { return Host{network: n, name: name} }
+
+// Dials returns how often the host has tried to connect.
+func (h Host) Dials() int {
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	return h.network.mu.dials[h.name]
+}
+
+// Listen listens at IP:port, or at a new address if the port is 0. The error matches syscall.EADDRINUSE, unless the
+// address is malformed.
+func (h Host) Listen(address string) (net.Listener, error) {
+	parsed, err := netip.ParseAddrPort(address)
+	if err != nil {
+		return nil, err
+	}
+
+	l := &listener{
+		host:     h,
+		address:  net.TCPAddrFromAddrPort(parsed),
+		accepted: make(chan net.Conn, backlog),
+	}
+	if parsed.Port() == 0 {
+		l.address = h.network.NewAddress()
+	}
+
+	h.network.mu.Lock()
+	defer h.network.mu.Unlock()
+	if h.network.mu.listeners[l.address.String()] != nil {
+		return nil, &net.OpError{Op: "listen", Net: "tcp", Err: syscall.EADDRINUSE}
+	}
+	h.network.mu.listeners[l.address.String()] = l
+	return l, nil
+}
+
+// Dial is net.Dialer.DialContext. The error matches syscall.ECONNREFUSED, or is the context's.
+func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+	n := h.network
+	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+
+	n.mu.Lock()
+	n.mu.dials[h.name]++
+	l := n.mu.listeners[strings.Replace(address, "localhost", "127.0.0.1", 1)]
+	n.mu.Unlock()
+	if l == nil {
+		return nil, refused
+	}
+
+	out := newPipe(n, route{h.name, l.host.name})
+	in := newPipe(n, route{l.host.name, h.name})
+	if err := n.shakeHands(ctx, out.route, in.route); err != nil {
+		return nil, err
+	}
+
+	local := n.NewAddress()
+	if !l.offer(&conn{in: out, out: in, local: l.address, remote: local}) {
+		return nil, refused
+	}
+	return &conn{in: in, out: out, local: local, remote: l.address}, nil
+}
+
+// shakeHands returns once a packet has made the round trip.
+func (n *Network) shakeHands(ctx context.Context, out, in route) error {
+	for timeout := connectTimeout; ; timeout *= 2 {
+		there, requestLost := n.transmit(out)
+		back, answerLost := n.transmit(in)
+
+		var answered <-chan time.Time
+		retry := time.After(timeout)
+		if !requestLost && !answerLost {
+			answered = time.After(there + back)
+			retry = nil
+		}
+
+		select {
+		case <-answered:
+			return nil
+		case <-retry:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// listener implements net.Listener.
+type listener struct {
+	host     Host
+	address  *net.TCPAddr
+	accepted chan net.Conn
+	closed   bool // guarded by the lock of the network
+}
+
+// offer queues a connection for Accept, unless the listener is closed or full.
+func (l *listener) offer(c net.Conn) bool {
+	l.host.network.mu.Lock()
+	defer l.host.network.mu.Unlock()
+
+	if l.closed || len(l.accepted) == backlog {
+		return false
+	}
+	l.accepted <- c
+	return true
+}
+
+func (l *listener) Addr() net.Addr { return l.address }
+
+func (l *listener) Accept() (net.Conn, error) {
+	c, open := <-l.accepted
+	if !open {
+		return nil, net.ErrClosed
+	}
+	return c, nil
+}
+
+func (l *listener) Close() error {
+	n := l.host.network
+	n.mu.Lock()
+	if !l.closed {
+		l.closed = true
+		delete(n.mu.listeners, l.address.String())
+		close(l.accepted)
+	}
+	n.mu.Unlock()
+
+	for c := range l.accepted {
+		c.Close()
+	}
+	return nil
+}

@@ -1,0 +1,44 @@
+package config
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/listen"
+)
+
+// Machine is what a member uses of its surroundings. The defaults are the operating system's. Tests replace them to
+// cause faults, and to run in virtual time.
+type Machine struct {
+	// LookupHost resolves the host names of peers, of Discover and of client URLs.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
+	// Bind opens a port, and Dial connects to a peer.
+	Bind listen.Bind
+	Dial certs.Dial
+	// FS holds the log, and reports the free space of the volume.
+	FS vfs.FS
+	// OpenLocation opens the location of the archive.
+	OpenLocation func(location string) (objectstore.Store, error)
+}
+
+func (m *Machine) setDefaults() {
+	if m.LookupHost == nil {
+		m.LookupHost = net.DefaultResolver.LookupHost
+	}
+	if m.Bind == nil {
+		m.Bind = listen.TCP
+	}
+	if m.Dial == nil {
+		m.Dial = (&net.Dialer{KeepAlive: 5 * time.Second}).DialContext
+	}
+	if m.FS == nil {
+		m.FS = vfs.OS()
+	}
+	if m.OpenLocation == nil {
+		m.OpenLocation = objectstore.Open
+	}
+}
