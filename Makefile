@@ -29,6 +29,8 @@ GO_TEST := go test -vet=off
 # in the environment.
 unexport RUN
 MAKEOVERRIDES :=
+# RUN inside single quotes of the shell. Names of tests may have apostrophes.
+quoted_run = $(subst ','\'',$(value RUN))
 
 # The packages of the member and the operator that start goroutines.
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
@@ -79,7 +81,7 @@ else ifeq ($(RUN),manifest)
 else ifeq ($(RUN),chart)
 	hack/scripts/chart.sh $(DIST)
 else
-	@echo 'unknown RUN=$(RUN): use RUN=manifest or RUN=chart, or no RUN for a whole release' >&2; exit 2
+	@echo 'unknown RUN=$(quoted_run): use RUN=manifest or RUN=chart, or no RUN for a whole release' >&2; exit 2
 endif
 
 .PHONY: generate
@@ -114,7 +116,7 @@ quickstart-down: ## remove everything that quickstart has created
 ## RUN=lint|vulncheck|cross
 .PHONY: verify
 verify: ## run the static checks: lint, import rules, go.mod files, generated files
-	@hack/scripts/verify.sh '$(RUN)'
+	@hack/scripts/verify.sh '$(quoted_run)'
 
 # Go runs one package for each core, but many tests wait for elections and timeouts, and leave their core idle.
 # With fewer garbage collections the compiler and the linker take a sixth less time, and about 200 MiB more memory.
@@ -139,7 +141,7 @@ test-e2e: ## run the tests that need root: full disks, the image, a Kubernetes c
 	@[ "$$(id -u)" = 0 ] || { echo "these tests need root on Linux: run sudo make test-e2e" >&2; exit 1; }
 	hack/scripts/test-tagged.sh root
 	cd hack/devcluster && DEVCLUSTER_REAL=1 $(GO_TEST) -count=1 -timeout 20m -skip TestReal ./...
-	$(MAKE) e2e RUN='$(value RUN)'
+	$(MAKE) e2e RUN='$(quoted_run)'
 
 .PHONY: test-all
 test-all: export RAFTSMAN_ALL_SEEDS := 1
@@ -168,20 +170,20 @@ race: ## run the race detector on members and the packages that start goroutines
 e2e: ## run the short end-to-end scenarios on a development cluster (root)
 	cd hack/e2e && RAFTSMAN_E2E=1 RAFTSMAN_E2E_ALL=$(ALL) RAFTSMAN_E2E_SHARD=$(SHARD) RAFTSMAN_E2E_RESUME=$(RESUME) \
 		RAFTSMAN_E2E_STORE=$(STORE) RAFTSMAN_E2E_KILL=$(KILL) RAFTSMAN_E2E_ROTATE=$(ROTATE) \
-		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(value RUN)' \
+		RAFTSMAN_E2E_RECOVERIES=$(RECOVERIES) RAFTSMAN_E2E_BACKUP_P99=$(P99) RAFTSMAN_E2E_RUN='$(quoted_run)' \
 		$(if $(ALL),KUBERNETES=$(or $(KUBERNETES),1.37)) \
-		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(value RUN)))' .
+		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
 
 ## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
 ## RUN=devcluster|signer|upgrade|fuzz
 .PHONY: suite
 suite: ## run one further suite of tests
-	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(RUN)'
+	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(quoted_run)'
 
 ## RUN=migration|start|tenants  FOR=5m
 .PHONY: kubestore
 kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
-	@hack/scripts/kubestore.sh '$(RUN)'
+	@hack/scripts/kubestore.sh '$(quoted_run)'
 
 ##@ Search for bugs (SEED=N repeats a run)
 
@@ -215,7 +217,7 @@ diff: build bin/devcluster ## send the same random requests to etcd and Raftsman
 .PHONY: torture
 torture: build ## kill real members, damage their files, hang and fill their disks (root)
 	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 60m \
-		-run 'TestTorture/$(value RUN)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
+		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
@@ -223,14 +225,14 @@ torture: build ## kill real members, damage their files, hang and fill their dis
 hostile: build ## attack small members with generated requests for 20 minutes (root)
 	cd hack/stress && go build -o $(BIN)/hostile ./hostile
 	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
-		$(if $(RUN),--verbose --only '$(value RUN)')
+		$(if $(RUN),--verbose --only '$(quoted_run)')
 
 ##@ Measure
 
 ## RUN=kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
 .PHONY: bench
 bench: ## compare throughput, latency and CPU time with etcd
-	@hack/scripts/bench.sh '$(RUN)' $(FLAGS)
+	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)
 
 ## RUN=PATTERN  SYSTEM=raftsman  PARALLEL=4
 .PHONY: partial-failures
@@ -238,10 +240,10 @@ partial-failures: build bin/devcluster ## compare with etcd what clients notice 
 	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
 	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
-		-partial.etcd "$$etcd" -partial.rows '$(value RUN)' -partial.system '$(SYSTEM)' \
+		-partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
 
 ## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
 .PHONY: mutants
 mutants: ## check that the tests detect known bugs, planted one at a time
-	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(value RUN)') $(FLAGS)
+	KUBERNETES=1.37 go run ./hack/mutants $(if $(RUN),-only '$(quoted_run)') $(FLAGS)

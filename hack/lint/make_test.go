@@ -79,9 +79,9 @@ func TestMakeRejectsUnknownVariant(t *testing.T) {
 		"suite":     "snapshots",
 		"verify":    "vulncheck",
 	} {
-		out, err := makeCommand(t, target, "RUN=mistyped").CombinedOutput()
+		out, err := makeCommand(t, target, "RUN=isn't one").CombinedOutput()
 		if err == nil || !strings.Contains(string(out), choice) {
-			t.Errorf("make %s RUN=mistyped: err %v, want an error that names %s:\n%s", target, err, choice, out)
+			t.Errorf("make %s with an unknown RUN: err %v, want an error that names %s:\n%s", target, err, choice, out)
 		}
 	}
 }

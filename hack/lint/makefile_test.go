@@ -70,6 +70,20 @@ func TestMakeOptionsAreDocumented(t *testing.T) {
 	}
 }
 
+// TestOneSetOfBuildFlags: with other flags in one of these files, all dependencies would be compiled twice.
+func TestOneSetOfBuildFlags(t *testing.T) {
+	flags := regexp.MustCompile(`(?m)^BUILD_FLAGS := (.+)$`).FindStringSubmatch(readRootFile(t, "Makefile"))
+	if flags == nil {
+		t.Fatal("the Makefile has no BUILD_FLAGS")
+	}
+
+	for _, file := range []string{"Dockerfile", "hack/devcluster/internal/programs/sources.go"} {
+		if !strings.Contains(readRootFile(t, file), flags[1]+`"`) {
+			t.Errorf("GOFLAGS in %s does not end with the Makefile's %s", file, flags[1])
+		}
+	}
+}
+
 // TestSelectedTestsExist: each test that the Makefile selects by name exists in exactly one package. Otherwise a target
 // would pass without running a renamed test, or leave out another test of the same name.
 func TestSelectedTestsExist(t *testing.T) {
