@@ -332,7 +332,7 @@ func (m *Member) newLeaseManager() (*lease.Manager, error) {
 		Now:   func() time.Duration { return time.Since(start) },
 		After: time.After,
 	}
-	return lease.NewManager(runner.Commands{Runner: m.runner}, m.disk.Store, m.cfg.ElectionTimeout, clock)
+	return lease.NewManager(runner.Commands{Runner: m.runner}, m.disk.Store, m.cfg.ElectionTimeout, clock, m.cfg.Log)
 }
 
 func (m *Member) newWatchHub() *watch.Hub {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/go-logr/logr"
+
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/store/command"
@@ -32,7 +34,7 @@ type heldLease struct {
 func (h *host) openLeases() error {
 	w, start := h.w, h.w.now
 	clock := lease.Clock{Now: func() time.Duration { return time.Duration(w.now-start) * time.Microsecond }}
-	leases, err := lease.NewManager(leaseLog{h}, h.store, leaseElectionTimeout, clock)
+	leases, err := lease.NewManager(leaseLog{h}, h.store, leaseElectionTimeout, clock, logr.Discard())
 	h.leases = leases
 	return err
 }

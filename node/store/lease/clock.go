@@ -8,45 +8,39 @@ import (
 // never is later than any other time.
 const never = time.Duration(math.MaxInt64)
 
-// clock converts the caller's time to lease time, which excludes pauses: a gap of more than pause between two
-// readings does not count, and neither does the time until graceEnd.
+// clock holds the caller's time, and the latest pause of the process.
 type clock struct {
-	pause    time.Duration
-	now      time.Duration // newest reading, in the caller's time
-	graceEnd time.Duration // end of the grace period, in the caller's time
-	excluded time.Duration // part of now that does not count
+	now     time.Duration // newest reading
+	resumed time.Duration // end of the pause
+	paused  time.Duration // length of the pause
 }
 
-// newClock returns a clock that starts at now, with a grace period of one pause.
-func newClock(now, pause time.Duration) clock {
-	return clock{pause: pause, now: now, graceEnd: addSaturating(now, pause)}
-}
-
-// read sets the caller's time and returns lease time. A reading older than the newest one is ignored.
-func (c *clock) read(now time.Duration) time.Duration {
-	gap := now - c.now
-	switch {
-	case gap <= 0:
-		return c.leaseTime()
-	case gap > c.pause:
-		c.excluded += gap
-		c.graceEnd = addSaturating(now, c.pause)
-	case c.now < c.graceEnd:
-		c.excluded += min(now, c.graceEnd) - c.now
+// read returns the newest of all readings. A gap of more than Options.Pause between two readings is a pause.
+func (le *Lessor) read(now time.Duration) time.Duration {
+	c := &le.clock
+	if gap := now - c.now; gap > le.opt.Pause {
+		c.resumed = now
+		c.paused = gap
 	}
 
-	c.now = now
-	return c.leaseTime()
+	c.now = max(c.now, now)
+	return c.now
 }
 
-func (c *clock) leaseTime() time.Duration { return c.now - c.excluded }
+// deadline returns the time at which a lease expires, with its extension for the latest pause.
+func (le *Lessor) deadline(l *lease) time.Duration {
+	if l.is(extended) {
+		return l.expiry
+	}
 
-// inGracePeriod reports whether lease time is stopped by a grace period.
-func (c *clock) inGracePeriod() bool { return c.now < c.graceEnd }
+	extension := le.clock.paused
+	if !l.is(inherited) { // otherwise each change of leader could add more than a TTL
+		extension += le.opt.Pause
+	}
 
-// callerTime returns the caller's time at which lease time reaches t if there is no further pause.
-func (c *clock) callerTime(t time.Duration) time.Duration {
-	return addSaturating(max(c.now, c.graceEnd), max(t-c.leaseTime(), 0))
+	// A pause gives no more than a renewal at its end, and so nothing to a lease that was renewed after it.
+	ifRenewed := addSaturating(le.clock.resumed, seconds(l.TTL))
+	return max(l.expiry, min(addSaturating(l.expiry, extension), ifRenewed))
 }
 
 // addSaturating returns t+d, or never if that overflows: TTLs of up to 9e9 seconds are valid, which is only seven years

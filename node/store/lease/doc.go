@@ -21,9 +21,8 @@
 // Guarantee: if a lease was confirmed with its whole TTL for a request that arrived at real time q, or was granted by
 // an entry committed at q, no decision taken before q+TTL expires it.
 //
-// Within one leadership term, the lease expires TTL after its renewal in lease time, which never runs faster than real
-// time (see below). A renewal that is confirmed after the expiry was handed out would break the guarantee. Such a lease
-// returns ErrExpiring until the result of the expiry is known.
+// Within one leadership term, the lease expires no sooner than TTL after its renewal. A renewal that is confirmed after
+// the expiry was handed out would break the guarantee. Such a lease returns ErrExpiring until the result is known.
 //
 // Across terms, let the next leader start to count at s. By condition 2 the old leader still had a quorum after q, so
 // s > q. If RemainingTTL is 0 in the log before the new no-op, the lease lives until s+TTL. Otherwise RemainingTTL is
@@ -37,23 +36,20 @@
 // The guarantee also holds for a request that was confirmed in one term and renewed in a later term of the same member:
 // the later term began after q.
 //
-// # Lease time
+// # Pauses
 //
-// Leases are counted in lease time, which is the caller's time without pauses. If two calls are
-// more than Options.Pause apart, the process was suspended or far too slow, and unread keep-alives wait in its sockets.
-// That gap does not count. In addition, lease time stops for a grace period of one Pause, in which nothing expires, so
-// that the keep-alives of all clients are received. Each leadership term begins with the same grace period, because
-// clients first have to find the new leader.
+// If two calls are more than Options.Pause apart, the process was suspended or far too slow, and unread keep-alives
+// wait in its sockets. So a lease that runs out is extended by the latest pause since its renewal, and by one Pause in
+// which the keep-alives are read. It is extended only once, or repeated pauses would keep a dead client's lock forever.
+// For a lease of 10 s that was renewed at 0, with a Pause of 1 s:
 //
-// The alternative is to restart all leases after a pause, as after an election. That would extend every lease by up to
-// its whole TTL for each pause, and would keep a lessor with many leases busy just when it has to catch up. The
-// disadvantage of lease time is that a process which is always slower than Pause expires nothing. Such a process does
-// not stay leader either.
+//	paused from 3 to 60               expires at 68: the 7 s that were left, and 1 s
+//	paused for 1.2 s in every 2.2 s   expires at 12.2, or when the process next runs
 //
 // # Delay of expiry
 //
 // If the leader calls Work in time, a lease is handed out once it has expired and its Granularity is over, unless
 // Options.InFlight expiries are in flight or Options.BatchInterval limits the rate. A change of leader adds at most
-// Options.CheckpointInterval, the time to commit the checkpoint, and one Pause. A lease that is renewed more often than
+// the TTL, or Options.CheckpointInterval and the time to commit the checkpoint. A lease that is renewed more often than
 // Options.CheckpointInterval causes no checkpoints, unless they are delayed.
 package lease

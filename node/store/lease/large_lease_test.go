@@ -3,9 +3,10 @@ package lease
 import (
 	"context"
 	"slices"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/go-logr/logr"
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/store/command"
@@ -15,7 +16,6 @@ import (
 // tightLog has no disk space to revoke lease 3. It records the leases that it revokes.
 type tightLog struct {
 	Log
-	mu      sync.Mutex
 	revoked []int64
 }
 
@@ -24,8 +24,6 @@ func (l *tightLog) Propose(_ context.Context, c command.Command) (kv.Result, err
 		return kv.Result{}, &outcome.DeletionError{}
 	}
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	l.revoked = append(l.revoked, c.Revoke.Leases...)
 	return kv.Result{}, nil
 }
@@ -40,7 +38,7 @@ func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
 
 	log := &tightLog{}
 	clock := Clock{Now: func() time.Duration { return 0 }, After: time.After}
-	m, err := NewManager(log, store, time.Millisecond, clock)
+	m, err := NewManager(log, store, time.Millisecond, clock, logr.Discard())
 	if err != nil {
 		t.Fatal(err)
 	}

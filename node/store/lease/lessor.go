@@ -21,9 +21,8 @@ var (
 
 // Options tune speed and delays. They never influence data.
 type Options struct {
-	// Pause is the gap between two calls beyond which the process counts as paused. It is also the length of the grace
-	// period without expiries, after a pause and at the beginning of each leadership term. Use the election timeout:
-	// TTLs are at least 1.5 times as long, and clients renew three times per TTL.
+	// Pause is the gap between two calls beyond which the process counts as paused. It is also the time before
+	// rejected work is handed out again. Use the election timeout: TTLs are at least 1.5 times as long.
 	Pause time.Duration
 	// CheckpointInterval is the interval at which the remaining TTL of a lease is saved, if it is longer than
 	// CheckpointInterval.
@@ -58,10 +57,11 @@ type Lessor struct {
 	dueCheckpoints      []*lease      // leases whose remaining TTL must be saved
 	expiriesInFlight    int           // expiries in flight
 	checkpointsInFlight int           // checkpoints in flight
-	nextBatch           time.Duration // earliest time of the next batch of expiries, in the caller's time
+	nextBatch           time.Duration // earliest time of the next batch of expiries
+	checkpointRetry     time.Duration // earliest time of the next checkpoints, after a rejected reset
 }
 
-// lease is one lease. All times are in lease time. Only the first field is valid while the member does not lead.
+// lease is one lease. Only the first field is valid while the member does not lead.
 type lease struct {
 	kv.Lease
 	expiry         time.Duration
@@ -79,6 +79,8 @@ const (
 	queued                          // in resets or dueCheckpoints
 	renewed                         // a renewal waits for the reset of the checkpoint
 	removed                         // revoked, but possibly still in resets or dueCheckpoints
+	inherited                       // not granted or renewed in this term
+	extended                        // has run out since its last renewal, and was given more time
 )
 
 func (l *lease) is(s state) bool { return l.state&s != 0 }
@@ -197,11 +199,11 @@ func (le *Lessor) queueReset(l *lease) {
 func (le *Lessor) BeginTerm(term uint64, now time.Duration) {
 	le.EndTerm()
 	le.term = term
-	le.clock = newClock(now, le.opt.Pause)
+	le.clock = clock{now: now}
 	le.queue = make(queue, 0, len(le.leases))
 	for _, l := range le.leases { // in any order: the queue's order does not depend on it
-		l.begin(le.clock.leaseTime(), seconds(l.storedTTL()), le.opt.CheckpointInterval)
-		l.state, l.queueIndex = 0, int32(len(le.queue))
+		l.begin(now, seconds(l.storedTTL()), le.opt.CheckpointInterval)
+		l.state, l.queueIndex = inherited, int32(len(le.queue))
 		le.queue = append(le.queue, queueEntry{le.wake(l), l})
 	}
 	heap.Init(&le.queue)
@@ -216,12 +218,4 @@ func (le *Lessor) EndTerm() {
 		l.queueIndex, l.state = notQueued, 0
 	}
 	*le = Lessor{opt: le.opt, leases: le.leases}
-}
-
-// read updates the clock while the member leads, and returns lease time.
-func (le *Lessor) read(now time.Duration) time.Duration {
-	if le.term == 0 {
-		return 0
-	}
-	return le.clock.read(now)
 }

@@ -51,7 +51,7 @@ func TestMassExpiry(t *testing.T) {
 	const n = 100_000
 	k := leadingLessor(n, 10)
 	seen := map[int64]bool{}
-	now := 11 * time.Second // TTL and the initial grace period
+	now := 10 * time.Second
 
 	for at := time.Duration(0); at < now; at += k.opt.Pause / 2 {
 		if w, _ := k.Work(at); !w.Empty() {
@@ -88,7 +88,7 @@ func TestMassExpiry(t *testing.T) {
 		t.Fatalf("%d handed out, %d left, %d queued, at %v", len(seen), len(k.leases), len(k.queue), now)
 	}
 
-	t.Logf("gone after %v", now-11*time.Second)
+	t.Logf("gone after %v", now-10*time.Second)
 }
 
 // TestEvenRate: if many leases expire at once, one batch per BatchInterval is handed out after the initial catch-up,
@@ -147,11 +147,12 @@ func TestEvenRate(t *testing.T) {
 }
 
 // TestRenewAfterPause: a lease that would have expired during a pause of the process can still be renewed
-// afterwards. Without a renewal it expires after the grace period.
+// afterwards. Without a renewal it expires after its extension.
 func TestRenewAfterPause(t *testing.T) {
 	for _, alive := range []bool{true, false} {
-		k := leadingLessor(1, 2)
-		for at := time.Duration(0); at < 2900*time.Millisecond; at += 100 * time.Millisecond {
+		k := leadingLessor(0, 0)
+		k.ApplyChanges([]kv.LeaseChange{grant(1, 2)}, 0)
+		for at := time.Duration(0); at < 1900*time.Millisecond; at += 100 * time.Millisecond {
 			k.Work(at)
 		}
 
@@ -169,6 +170,9 @@ func TestRenewAfterPause(t *testing.T) {
 		k.Work(now + 600*time.Millisecond)
 		if w, _ = k.Work(now + 1300*time.Millisecond); (len(w.Expired) == 0) != alive {
 			t.Fatalf("alive %v, and expired %v", alive, w.Expired)
+		}
+		if w, _ = k.Work(now + 2200*time.Millisecond); !w.Empty() {
+			t.Fatalf("%+v within the TTL after the renewal", w)
 		}
 	}
 }
@@ -313,10 +317,11 @@ func BenchmarkWorkOfABatch(b *testing.B) {
 	k.Work(time.Second)
 	now := 2 * time.Second
 	for at := time.Second; at <= now; at += k.opt.Pause / 2 {
-		k.clock.read(at)
+		k.read(at)
 	}
 	for b.Loop() {
 		w, _ := k.Work(now)
-		k.Failed(w)
+		k.Failed(w, now)
+		now += time.Millisecond // all leases are due once in each Pause
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/go-logr/logr"
+
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
@@ -62,6 +65,7 @@ type Manager struct {
 	clock    Clock
 	log      Log
 	store    *kv.Store
+	logger   logr.Logger
 	wake     chan struct{} // Run has something to do
 
 	mu struct {
@@ -70,17 +74,19 @@ type Manager struct {
 		// appliedIndex and appliedTerm are of the newest entry that the lessor knows of.
 		appliedIndex, appliedTerm uint64
 		changed                   chan struct{} // closed when a retry may have another result
+		nextWarning               time.Duration // earliest time at which a rejected expiry is logged
 	}
 }
 
 // NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies.
 // election is the election timeout. An error means that the store cannot be read.
-func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock) (*Manager, error) {
+func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock, logger logr.Logger) (*Manager, error) {
 	m := &Manager{
 		election: election,
 		clock:    clock,
 		log:      log,
 		store:    store,
+		logger:   logger,
 		wake:     make(chan struct{}, 1),
 	}
 
@@ -148,12 +154,11 @@ func (m *Manager) signal() {
 // when ctx ends and its last proposals have been answered.
 func (m *Manager) Run(ctx context.Context) {
 	var proposals sync.WaitGroup
-	defer proposals.Wait()
-
 	next := m.clock.After(0)
 	for {
 		select {
 		case <-ctx.Done():
+			proposals.Wait()
 			return
 		case <-next:
 		case <-m.wake:
@@ -172,23 +177,12 @@ func (m *Manager) Run(ctx context.Context) {
 // leases, it proposes each half on its own, so that one large lease does not keep the others alive.
 func (m *Manager) propose(ctx context.Context, d Decision) {
 	_, err := m.log.Propose(ctx, d.Command)
-	if !errors.As(err, new(*outcome.DeletionError)) {
-		m.Proposed(d, err)
-		return
-	}
-
 	expired := d.Work.Expired
-	if len(expired) < 2 {
-		select { // each attempt reads the keys
-		case <-ctx.Done():
-		case <-m.clock.After(m.election):
-		}
+	if len(expired) < 2 || !errors.As(err, new(*outcome.DeletionError)) {
 		m.Proposed(d, err)
 		return
 	}
 
-	var halves sync.WaitGroup
-	defer halves.Wait()
 	for _, half := range [][]int64{expired[:len(expired)/2], expired[len(expired)/2:]} {
 		revocation := *d.Command.Revoke
 		revocation.Leases = half
@@ -196,7 +190,7 @@ func (m *Manager) propose(ctx context.Context, d Decision) {
 			Work:    Work{Term: d.Work.Term, Expired: half},
 			Command: command.Command{Revoke: &revocation},
 		}
-		halves.Go(func() { m.propose(ctx, part) })
+		m.propose(ctx, part)
 	}
 }
 
@@ -229,17 +223,31 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 }
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
+//
+// A decision that has timed out is not proposed again. The leader has appended it to its own log, so it is applied
+// unless the term ends, and then the next leader decides.
 func (m *Manager) Proposed(d Decision, err error) {
-	rejected := errors.Is(err, outcome.ErrNoLeader) ||
-		errors.Is(err, outcome.ErrBusy) ||
-		errors.Is(err, outcome.ErrNoSpace)
-	if !rejected {
+	stopping := errors.Is(err, outcome.ErrStopped) || errors.Is(err, context.Canceled)
+	timedOut := errors.Is(err, outcome.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
+	if err == nil || stopping || timedOut {
 		return
 	}
+
 	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mu.lessor.Failed(d.Work)
+	now := m.clock.Now()
+	m.mu.lessor.Failed(d.Work, now)
 	m.notifyLocked()
+
+	warn := len(d.Work.Expired) > 0 && d.Work.Term == m.mu.lessor.term && now >= m.mu.nextWarning
+	if warn {
+		m.mu.nextWarning = now + time.Minute
+	}
+	m.mu.Unlock()
+
+	if warn {
+		logging.Warn(m.logger, "cannot revoke an expired lease; its keys stay until a retry succeeds",
+			"lease", fmt.Sprintf("%016x", uint64(d.Work.Expired[0])), "error", err)
+	}
 }
 
 // decisions splits work into commands. seen is the newest entry that the work is based on.

@@ -8,6 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/go-logr/logr"
+	"github.com/go-logr/logr/funcr"
+
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/store/kv"
 )
@@ -38,7 +41,7 @@ func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 
 	l := &laggingLeader{term: 1}
 	clock := Clock{Now: func() time.Duration { return l.now }, After: time.After}
-	m, err := NewManager(l, store, time.Second, clock)
+	m, err := NewManager(l, store, time.Second, clock, logr.Discard())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,5 +175,52 @@ func TestRenewalAfterFailedExpiry(t *testing.T) {
 		if _, _, err := m.RenewConfirmed(1); !errors.Is(err, want) {
 			t.Errorf("after %q: %v, want %v", failure, err, want)
 		}
+	}
+}
+
+// rejectFor calls the manager as Run does, and fails all its proposals. It returns their number.
+func rejectFor(m *Manager, l *laggingLeader, d time.Duration, failure error) (proposals int) {
+	for end := l.now + d; l.now < end; {
+		decided, wait := m.Decisions()
+		for _, decision := range decided {
+			m.Proposed(decision, failure)
+			proposals++
+			wait = 0
+		}
+		l.now += max(wait, time.Millisecond)
+	}
+	return proposals
+}
+
+// Whatever keeps an expiry out of the log, it is proposed again once in each election timeout, and logged once.
+func TestRejectedExpiryIsRetriedAndLogged(t *testing.T) {
+	for _, failure := range []error{outcome.ErrNoSpace, outcome.ErrBusy, &outcome.DeletionError{}, kv.ErrCorrupt} {
+		m, l := newLeadingManager(t)
+		lines := 0
+		m.logger = funcr.New(func(_, _ string) { lines++ }, funcr.Options{})
+
+		if n := rejectFor(m, l, 15*time.Second, failure); n != 5 || lines != 1 {
+			t.Errorf("%v: %d proposals and %d log lines in 5 s, want 5 and 1", failure, n, lines)
+		}
+	}
+}
+
+// A rejected checkpoint is proposed again only if a renewal waits for it, and then after a pause.
+func TestRejectedCheckpoints(t *testing.T) {
+	m, l := newLeadingManager(t)
+	long := kv.LeaseChange{Lease: kv.Lease{ID: 3, TTL: 3600, RemainingTTL: 3300}}
+	if err := m.Applied(kv.Changes{Index: 2, Term: 1, Leases: append(revoke(1, 2), long)}); err != nil {
+		t.Fatal(err)
+	}
+
+	if n := rejectFor(m, l, 11*time.Minute, outcome.ErrNoSpace); n != 2 {
+		t.Errorf("%d checkpoints in 11 minutes, want 2", n)
+	}
+
+	if _, _, err := m.RenewConfirmed(3); !errors.Is(err, ErrPending) {
+		t.Fatalf("a renewal after a checkpoint: %v", err)
+	}
+	if n := rejectFor(m, l, 5*time.Second, outcome.ErrBusy); n != 5 {
+		t.Errorf("%d resets in 5 s, want 5", n)
 	}
 }

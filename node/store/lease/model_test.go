@@ -12,15 +12,15 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// model is the reference model of the keeper, without optimizations: it scans all leases and advances time in steps of
-// one millisecond.
+// model is the reference model of the keeper, without optimizations: it scans all leases.
 type model struct {
 	opt       Options
 	leases    map[int64]*modelLease
 	term      uint64
 	now       time.Duration
-	graceEnd  time.Duration
-	leaseTime time.Duration
+	pauseFrom time.Duration
+	pauseTo   time.Duration
+	retry     time.Duration // no checkpoint is handed out before this time
 	nextBatch time.Duration // no lease is handed out for expiry before this time
 }
 
@@ -28,8 +28,9 @@ type modelLease struct {
 	kv.Lease
 	expiry, counted           time.Duration
 	expiring                  bool
+	inherited, extended       bool
 	checkpointing, needsReset bool
-	checkpointDue             bool // a checkpoint was due or rejected; it may be handed out even after a renewal
+	checkpointDue             bool // a checkpoint was due; it may be handed out even after a renewal
 }
 
 func (w *model) read(now time.Duration) {
@@ -37,29 +38,59 @@ func (w *model) read(now time.Duration) {
 		return
 	}
 	if now-w.now > w.opt.Pause {
-		w.graceEnd = now + w.opt.Pause
-		w.now = now
+		w.pauseFrom, w.pauseTo = w.now, now
 	}
-	for ; w.now < now; w.now += time.Millisecond {
-		if w.now >= w.graceEnd {
-			w.leaseTime += time.Millisecond
-		}
-	}
+	w.now = now
 }
 
 func (w *model) count(l *modelLease, secs int64) {
-	l.expiry, l.counted = w.leaseTime+time.Duration(secs)*time.Second, w.leaseTime
+	l.expiry, l.counted = w.now+time.Duration(secs)*time.Second, w.now
+	l.inherited, l.extended = false, false
+}
+
+// deadline counts the time that was left before the latest pause from the end of that pause.
+func (w *model) deadline(l *modelLease) time.Duration {
+	if l.extended || l.counted >= w.pauseTo {
+		return l.expiry
+	}
+
+	left := l.expiry - w.pauseFrom
+	if !l.inherited {
+		left += w.opt.Pause
+	}
+	return w.pauseTo + min(left, seconds(l.TTL))
+}
+
+func (w *model) extend(l *modelLease, until time.Duration) {
+	l.expiry, l.counted = until, w.now
+	l.extended = true
+}
+
+// expire returns up to limit leases to hand out, and extends those that it passes on the way.
+func (w *model) expire(limit int) (ids []int64) {
+	for _, id := range w.overdue() {
+		l := w.leases[id]
+		switch {
+		case w.deadline(l) > w.now:
+			w.extend(l, w.deadline(l))
+		case len(ids) == limit || w.now < w.nextBatch:
+			return ids
+		default:
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 func (w *model) beginTerm(term uint64, now time.Duration) {
 	w.term = term
 	w.now = now
-	w.leaseTime = now
-	w.graceEnd = now + w.opt.Pause
+	w.retry = 0
 	w.nextBatch = 0
 	for _, l := range w.leases {
 		*l = modelLease{Lease: l.Lease}
 		w.count(l, cmp.Or(l.RemainingTTL, l.TTL))
+		l.inherited = true
 	}
 }
 
@@ -97,11 +128,11 @@ func (w *model) renew(id int64) error {
 	return nil
 }
 
-// overdue returns all expired leases that may be handed out, without a limit.
+// overdue returns all leases that have run out, in order.
 func (w *model) overdue() []int64 {
 	var ids []int64
 	for id, l := range w.leases {
-		if w.term != 0 && w.now >= max(w.graceEnd, w.nextBatch) && !l.expiring && w.roundUp(l.expiry) <= w.leaseTime {
+		if w.term != 0 && !l.expiring && w.roundUp(l.expiry) <= w.now {
 			ids = append(ids, id)
 		}
 	}
@@ -245,17 +276,16 @@ func (p *modelTest) left(id int64) {
 		if !errors.Is(err, kv.ErrLeaseNotFound) {
 			p.Errorf("lease %d, missing: %v", id, err)
 		}
-	case err != nil || granted != l.TTL || left != max(0, int64((l.expiry-p.model.leaseTime).Seconds())):
+	case err != nil || granted != l.TTL || left != max(0, int64((p.model.deadline(l)-p.now).Seconds())):
 		p.Errorf("lease %d: %d of %d left: %v, want %v of %d",
-			id, left, granted, err, l.expiry-p.model.leaseTime, l.TTL)
+			id, left, granted, err, p.model.deadline(l)-p.now, l.TTL)
 	}
 }
 
 func (p *modelTest) work() {
 	p.model.read(p.now)
-	overdue := p.model.overdue()
 	for _, l := range p.model.leases {
-		l.checkpointDue = l.checkpointDue || p.model.leaseTime-l.counted >= p.model.opt.CheckpointInterval
+		l.checkpointDue = l.checkpointDue || p.model.now-l.counted >= p.model.opt.CheckpointInterval
 	}
 
 	expiring, checkpoints := p.model.inFlight()
@@ -269,7 +299,7 @@ func (p *modelTest) work() {
 		return
 	}
 
-	if want := overdue[:min(len(overdue), 5, 7-expiring)]; !slices.Equal(w.Expired, want) {
+	if want := p.model.expire(min(5, 7-expiring)); !slices.Equal(w.Expired, want) {
 		p.Errorf("expired %v, want %v", w.Expired, want)
 	}
 	if nothingDue && !w.Empty() {
@@ -292,7 +322,8 @@ func (p *modelTest) work() {
 	}
 
 	for id, l := range p.model.leases {
-		if l.needsReset && !l.checkpointing && !l.expiring && len(w.Checkpoints) < min(5, 7-checkpoints) {
+		waits := l.needsReset && !l.checkpointing && !l.expiring
+		if waits && p.now >= p.model.retry && len(w.Checkpoints) < min(5, 7-checkpoints) {
 			p.Errorf("lease %d waits for its checkpoint to be undone", id)
 		}
 	}
@@ -304,11 +335,11 @@ func (p *modelTest) work() {
 
 func (p *modelTest) checkpoint(c kv.Lease) {
 	l := p.model.leases[c.ID]
-	if l == nil || l.checkpointing || l.expiring {
+	if l == nil || l.checkpointing || l.expiring || p.now < p.model.retry {
 		p.Fatalf("checkpoint %+v of %+v", c, l)
 	}
 
-	left := int64((l.expiry - p.model.leaseTime + time.Second - 1) / time.Second)
+	left := int64((p.model.deadline(l) - p.now + time.Second - 1) / time.Second)
 	switch {
 	case l.needsReset && c.RemainingTTL == 0 && l.RemainingTTL > 0:
 	case !l.needsReset && c.RemainingTTL == left && left > 0 && left < cmp.Or(l.RemainingTTL, l.TTL) && l.checkpointDue:
@@ -328,7 +359,8 @@ func (p *modelTest) resolve() {
 	w := p.handedOut[0]
 	p.handedOut = p.handedOut[1:]
 	if p.rng.IntN(3) == 0 {
-		p.k.Failed(w)
+		p.k.Failed(w, p.now)
+		p.model.read(p.now)
 		p.model.failed(w)
 		p.next = 0
 		return
@@ -349,13 +381,17 @@ func (p *modelTest) resolve() {
 
 func (w *model) failed(work Work) {
 	for _, id := range work.Expired {
-		if l := w.leases[id]; l != nil {
+		if l := w.leases[id]; l != nil && l.expiring {
 			l.expiring = false
+			w.extend(l, w.now+w.opt.Pause)
 		}
 	}
 	for _, c := range work.Checkpoints {
 		if l := w.leases[c.ID]; l != nil && l.checkpointing {
-			l.checkpointing, l.checkpointDue = false, true
+			if c.RemainingTTL == 0 {
+				w.retry = w.now + w.opt.Pause
+			}
+			l.checkpointing = false
 			l.needsReset = l.needsReset && l.RemainingTTL > 0
 		}
 	}

@@ -190,7 +190,7 @@ func (w *simulation) work(m int) {
 	work, _ := c.k.Work(c.now)
 	if w.rng.IntN(8) == 0 {
 		w.stats["refused"]++
-		c.k.Failed(work)
+		c.k.Failed(work, c.now)
 		return
 	}
 
@@ -271,7 +271,7 @@ func (w *simulation) expireAll() int {
 	w.commitSome(len(w.log))
 	w.apply(w.leader, len(w.log))
 
-	for range 120 { // 9 s of TTL, half a second of grace period, and the time to commit
+	for range 115 { // 9 s of TTL, and the time to commit
 		w.advance(100 * time.Millisecond)
 		w.work(w.leader)
 		w.proposeDecided(w.leader)
@@ -314,4 +314,69 @@ func TestNoLeaseExpiresEarly(t *testing.T) {
 			t.Errorf("%s: only %d times", what, total[what])
 		}
 	}
+}
+
+// The leases of TestNoLeaseExpiresLate.
+const (
+	abandonedLease = 1
+	renewedLease   = 2
+)
+
+// TestNoLeaseExpiresLate generates rhythms of pauses and changes of leader. An abandoned lease expires before leaders
+// have run for twice its TTL, plus one TTL for each change. A lease that is renewed in each third of its TTL is kept.
+func TestNoLeaseExpiresLate(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(seeds.Count(10_000)) {
+		if err := runWithPauses(rand.New(rand.NewPCG(seed, 3))); err != nil {
+			t.Fatalf("seed %d: %v", seed, err)
+		}
+	}
+}
+
+// runWithPauses runs one rhythm until the abandoned lease expires.
+func runWithPauses(rng *rand.Rand) error {
+	opt := options()
+	opt.Pause = 100 * time.Millisecond << rng.IntN(8)
+	step := opt.Pause / 10
+	ttl := int64(1.5*opt.Pause.Seconds()) + 1 + rng.Int64N(20)
+	pause := step * time.Duration(rng.IntN(20<<rng.IntN(6)))
+	stepsPerRun := 2 + rng.IntN(10<<rng.IntN(5))
+	stepsPerTerm := 2 + rng.IntN(int(3*seconds(ttl)/step))
+
+	k := New(opt)
+	k.BeginTerm(1, 0)
+	k.ApplyChanges([]kv.LeaseChange{grant(abandonedLease, ttl), grant(renewedLease, ttl)}, 0)
+
+	var now, nextRenewal time.Duration
+	bound := 2 * seconds(ttl)
+	for i := 1; now <= bound; i++ {
+		now += step
+		if now >= nextRenewal {
+			if _, err := k.Renew(renewedLease, now); err != nil {
+				return err
+			}
+			nextRenewal = now + seconds(ttl)/3
+		}
+
+		if i%stepsPerRun == 0 {
+			k.read(now)
+			now += pause
+			bound += pause
+		}
+
+		w, _ := k.Work(now) // after a pause, before any keep-alive is read
+		if slices.Contains(w.Expired, renewedLease) {
+			return fmt.Errorf("the renewed lease of %d s has expired at %v", ttl, now)
+		}
+		if len(w.Expired) > 0 {
+			return nil
+		}
+
+		if i%stepsPerTerm == 0 && k.term < 10 {
+			k.BeginTerm(k.term+1, now)
+			bound += seconds(ttl)
+		}
+	}
+	return fmt.Errorf("the abandoned lease of %d s is alive at %v in term %d, with a pause of %v after each %v",
+		ttl, now, k.term, pause, step*time.Duration(stepsPerRun))
 }

@@ -47,7 +47,12 @@ func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 	if again {
 		return w, le.clock.now
 	}
-	return w, min(le.nextDue(), addSaturating(le.clock.now, le.opt.Pause/2))
+
+	next = min(le.nextDue(), addSaturating(t, le.opt.Pause/2))
+	if t < le.checkpointRetry {
+		next = min(next, le.checkpointRetry)
+	}
+	return w, next
 }
 
 // nextDue returns the time at which the next change becomes due.
@@ -56,19 +61,16 @@ func (le *Lessor) nextDue() time.Duration {
 		return never
 	}
 	head := le.queue[0]
-	at := le.clock.callerTime(head.wake)
+	at := max(head.wake, le.clock.now)
 	// Not for checkpoints, whose rate is not limited.
 	if l := head.l; le.wake(l) == head.wake && l.nextCheckpoint >= l.expiry {
-		at = max(at, le.nextBatch, le.clock.now)
+		at = max(at, le.nextBatch)
 	}
 	return at
 }
 
 // expire hands out expired leases and queues due checkpoints. again is set if there is more to do now.
 func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
-	if le.clock.inGracePeriod() {
-		return false // also for leases that had expired before the pause: their keep-alives may be unread
-	}
 	for range examinedPerBatch * le.opt.Batch {
 		if len(le.queue) == 0 || le.queue[0].wake > t {
 			return false
@@ -84,6 +86,9 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 			}
 			l.scheduleCheckpoint(t, le.opt.CheckpointInterval)
 			le.queue.postpone(le.wake(l))
+		case le.deadline(l) > t:
+			le.extend(l, t, le.deadline(l)-t)
+			le.queue.postpone(le.wake(l))
 		case le.expiriesInFlight >= le.opt.InFlight || le.clock.now < le.nextBatch:
 			return false
 		case len(w.Expired) == le.opt.Batch:
@@ -98,8 +103,18 @@ func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 	return true
 }
 
+// extend gives a lease that has run out at t more time. No pause adds to that until the lease is renewed.
+func (le *Lessor) extend(l *lease, t, left time.Duration) {
+	l.begin(t, left, le.opt.CheckpointInterval)
+	l.state |= extended
+}
+
 // checkpoint hands out queued checkpoints, those that block a renewal first.
 func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
+	if t < le.checkpointRetry {
+		return false
+	}
+
 	for _, from := range []*[]*lease{&le.resets, &le.dueCheckpoints} {
 		taken := 0
 		for _, l := range *from {
@@ -108,7 +123,7 @@ func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 			}
 			taken++
 			l.state &^= queued
-			if left, ok := l.checkpointTTL(t); ok {
+			if left, ok := l.checkpointTTL(t, le.deadline(l)); ok {
 				l.state |= checkpointing
 				le.checkpointsInFlight++
 				w.Checkpoints = append(w.Checkpoints, kv.Lease{ID: l.ID, RemainingTTL: left})
@@ -124,28 +139,34 @@ func (le *Lessor) checkpoint(w *Work, t time.Duration) (again bool) {
 // checkpointTTL returns the value that a checkpoint at t would save. ok is false if it would change nothing or is too
 // late. A queued lease has no checkpoint in flight: there is at most one per lease, because the order of two in the log
 // would be unknown.
-func (l *lease) checkpointTTL(t time.Duration) (left int64, ok bool) {
+func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	switch {
 	case l.is(removed | expiring):
 		return 0, false
 	case l.is(renewed):
 		return 0, l.RemainingTTL > 0
 	}
-	left = int64((l.expiry-t-1)/time.Second) + 1
-	return left, l.expiry > t && left < l.storedTTL()
+	left = int64((deadline-t-1)/time.Second) + 1
+	return left, deadline > t && left < l.storedTTL()
 }
 
 // Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may
 // be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any
 // other term is ignored.
-func (le *Lessor) Failed(w Work) {
+//
+// Expiries and resets of checkpoints are handed out again after one Pause. Other checkpoints are dropped: no request
+// waits for them, and the next checkpoint of the lease replaces them.
+func (le *Lessor) Failed(w Work, now time.Duration) {
 	if w.Term != le.term || le.term == 0 {
 		return
 	}
+
+	t := le.read(now)
 	for _, id := range w.Expired {
 		if l := le.leases[id]; l != nil && l.is(expiring) {
 			l.state &^= expiring
 			le.expiriesInFlight--
+			le.extend(l, t, le.opt.Pause)
 			le.queue.push(l, le.wake(l))
 			if l.is(renewed) {
 				le.queueReset(l)
@@ -158,9 +179,8 @@ func (le *Lessor) Failed(w Work) {
 			continue
 		}
 		le.checkpointDone(l)
-		if !l.is(queued) {
-			l.state |= queued
-			le.dueCheckpoints = append(le.dueCheckpoints, l)
+		if c.RemainingTTL == 0 {
+			le.checkpointRetry = addSaturating(t, le.opt.Pause)
 		}
 	}
 }
