@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/wait"
+	"raftsman.dev/node/store/command"
 )
 
 // tenantCluster is a cluster with authentication on small volumes. The user u is the tenant.
@@ -273,6 +274,38 @@ func TestRootRepairsFullDisk(t *testing.T) {
 	nodetest.NoError(t, err)
 	c.compact(kv) // at the revision of the deletion, and no write follows
 	c.awaitFree(0.45)
+}
+
+// TestLeasesOnFullDisk: a lease with a checkpoint is renewed, and an abandoned lease expires with its key.
+func TestLeasesOnFullDisk(t *testing.T) {
+	t.Parallel()
+	c := startTenantCluster(t, 64)
+	ok := nodetest.Expect(t, nil)
+	kv, leases := c.KV("m0"), pb.NewLeaseClient(c.Dial("m0"))
+
+	ok(leases.LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 1, TTL: 3600}))
+	checkpoint := &command.Checkpoint{Leases: []command.Lease{{ID: 1, RemainingTTL: 3300}}}
+	ok(c.Member("m0").Runner.Propose(t.Context(), command.Command{Checkpoint: checkpoint}))
+	ok(leases.LeaseGrant(c.User, &pb.LeaseGrantRequest{ID: 2, TTL: 3}))
+	ok(kv.Put(c.User, &pb.PutRequest{Key: []byte("a"), Lease: 2}))
+
+	fillDisk(t, filepath.Join(c.volumes["m0"].Dir, "filler"))
+	nodetest.Eventually(t, "a full disk", func() error {
+		if space := c.Member("m0").Runner.Status().Space; !space.Out {
+			return errors.New(space.String())
+		}
+		return nil
+	})
+
+	if ttl := keepAlive(c.User, t, c.Cluster, "m0", 1); ttl != 3600 {
+		t.Errorf("renewed for %d s, want 3600", ttl)
+	}
+	nodetest.Eventually(t, "the expiry", func() error {
+		if r, err := kv.Range(c.User, &pb.RangeRequest{Key: []byte("a")}); err != nil || r.Count > 0 {
+			return fmt.Errorf("%v, %v", r, err)
+		}
+		return nil
+	})
 }
 
 // TestSlowReaderDoesNotKeepDiskFull: the tenant streams its keys, and reads just fast enough not to count as stalled.

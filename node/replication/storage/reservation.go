@@ -34,6 +34,10 @@ type Cluster struct {
 // commands cannot keep small ones out. Commands that repair the cluster never wait for others while space is low, and
 // their deletions may use all space above FlushBound.
 //
+// The expiry of leases has the room of a repair. But any user can cause many expiries, and no compaction follows them.
+// So they must fit together: those in flight, and all since the cluster is out of space. Otherwise a thousand small
+// expiries would take the space that root needs for a compaction.
+//
 // The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
 // fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
 // the context's.
@@ -48,8 +52,12 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	}
 	preferred := repairs && cluster.Space.Low && bytes <= smallCommand
 
+	if !cluster.Space.Out {
+		d.Space.expired.Store(0)
+	}
+
+	var deletion int64
 	if deletesMany {
-		var deletion int64
 		deletion, room, err = d.measureDeletion(ctx, c, repairs, cluster)
 		if err != nil {
 			return 0, err
@@ -58,12 +66,21 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	}
 
 	others := d.Space.reserved.Add(bytes) - bytes
+	if isExpiry(c) {
+		preferred = bytes <= room-others
+	}
 	if others > 0 && bytes > (room-others)/2 && !preferred {
 		d.Release(bytes)
 		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
 	}
+
+	if isExpiry(c) && cluster.Space.Out {
+		d.Space.expired.Add(deletion)
+	}
 	return bytes, nil
 }
+
+func isExpiry(c *command.Command) bool { return c.Kind() == command.KindRevoke && c.IsInternal() }
 
 // Release ends a reservation.
 func (d *Disk) Release(bytes int64) { d.Space.reserved.Add(-bytes) }
@@ -108,6 +125,10 @@ func (d *Disk) measureDeletion(
 	}
 
 	limit := max(room, smallDeletion)
+	if isExpiry(c) {
+		limit = max(limit-d.Space.expired.Load(), 0)
+	}
+
 	bytes, keys, err := d.Store.DeletionBytes(ctx, c, limit)
 	if err == nil && bytes > limit {
 		err = &outcome.DeletionError{Keys: keys}

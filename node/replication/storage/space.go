@@ -42,6 +42,7 @@ type Space struct {
 	logFull          atomic.Bool  // the log could not allocate its next segment
 	unwritten        atomic.Bool  // the log writer holds a batch for which there was no space
 	reserved         atomic.Int64 // bytes, see Disk.ReserveFor
+	expired          atomic.Int64 // bytes that expiries have reserved since the cluster is out of space
 	measureRequested chan struct{}
 	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
 	measuredAtBytes uint64

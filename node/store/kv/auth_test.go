@@ -180,3 +180,16 @@ func TestOnlyRootRepairs(t *testing.T) {
 		}
 	}
 }
+
+// TestOnlyResetsOfCheckpointsRepair: a renewal waits for a reset. Other checkpoints can wait for disk space.
+func TestOnlyResetsOfCheckpointsRepair(t *testing.T) {
+	s := mustOpen(t, "s", small(vfs.NewMem()))
+	defer s.Close()
+
+	for left, want := range map[int64]bool{0: true, 3300: false} {
+		c := &Command{Checkpoint: &command.Checkpoint{Term: 1, Leases: []Lease{{ID: 1, RemainingTTL: left}}}}
+		if got := s.Repairs(c); got != want {
+			t.Errorf("a checkpoint of %d s: repairs is %v, want %v", left, got, want)
+		}
+	}
+}

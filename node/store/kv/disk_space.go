@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"slices"
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
@@ -12,15 +13,17 @@ import (
 // maxAnonymousRepairBytes bounds the DiskBytes of a repair while authentication is disabled.
 const maxAnonymousRepairBytes = 4 << 10
 
-// Repairs reports whether a command may use the last disk space: it does not grow, and root or the operator has issued
-// it. The expiry of leases and their checkpoints do not count, because any user can cause them. While authentication is
-// disabled every client is root, so only small commands count.
+// Repairs reports whether a command may use the last disk space: it does not grow, and root, the operator or the leader
+// has issued it. A checkpoint counts only if it resets a lease, because a renewal waits for that. While authentication
+// is disabled every client is root, so only small commands count.
 func (s *Store) Repairs(c *command.Command) bool {
 	switch {
 	case c.Grows():
 		return false
+	case c.Kind() == command.KindCheckpoint:
+		return slices.ContainsFunc(c.Checkpoint.Leases, func(l Lease) bool { return l.RemainingTTL == 0 })
 	case c.IsInternal():
-		return c.Kind() == command.KindOpen || c.Kind() == command.KindAuth || c.Kind() == command.KindVersions
+		return true
 	}
 
 	state := s.Auth()

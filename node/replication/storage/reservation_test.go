@@ -1,0 +1,116 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// leasedDisk is the disk of one of three members. Its store has lease 1.
+type leasedDisk struct {
+	Disk
+	t        *testing.T
+	volume   *sharedVolume
+	deletion int64 // bytes that the revocation of the lease writes
+}
+
+func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
+	store, err := kv.Open(t.TempDir(), kv.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = store.Close() })
+
+	d := &leasedDisk{t: t, volume: &sharedVolume{FS: vfs.OS()}}
+	d.Store = store
+	d.Space = NewSpace(Config{FS: d.volume, Path: t.TempDir()})
+	d.volume.scratch = d.Space.Scratch()
+
+	var puts command.Txn
+	for i := range keys {
+		key := fmt.Appendf(nil, "%04000d", i)
+		puts.Success = append(puts.Success, command.Op{Put: &command.PutRequest{Key: key, Lease: 1}})
+		d.deletion += command.DeletionBytes(key)
+	}
+
+	for i, c := range []command.Command{{Grant: &kv.Lease{ID: 1, TTL: 10}}, {Txn: puts}} {
+		c.ID = command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}
+		results, err := store.Apply([]kv.Entry{{Index: c.ID.Seq, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
+		if err != nil || results[0].Err != nil {
+			t.Fatal(results, err)
+		}
+	}
+	return d
+}
+
+// The terms of a revocation.
+const (
+	byHand   = 0
+	byExpiry = 1
+)
+
+// reserve reserves the space to revoke the lease, while room bytes are left for repairs.
+func (d *leasedDisk) reserve(term uint64, room int64) (int64, error) {
+	d.volume.free = 32<<20 + d.Store.Unflushed() + room
+	space, err := d.Space.Measure()
+	if err != nil {
+		return 0, err
+	}
+
+	c := &command.Command{Revoke: &command.Revocation{Term: term, Leases: []int64{1}}}
+	return d.ReserveFor(d.t.Context(), c, Cluster{Members: 3, Space: space})
+}
+
+// fits reports whether reserve succeeds, and ends the reservation.
+func (d *leasedDisk) fits(term uint64, room int64) bool {
+	bytes, err := d.reserve(term, room)
+	d.Release(bytes)
+	return err == nil
+}
+
+func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
+	d := newLeasedDisk(t, 100)
+	for _, room := range []int64{0, d.deletion - 1, d.deletion, 33 << 20, 300 << 20} {
+		want := room >= d.deletion
+		if hand, expiry := d.fits(byHand, room), d.fits(byExpiry, room); hand != want || expiry != want {
+			t.Errorf("%d bytes in %d: by hand %v, expiry %v", d.deletion, room, hand, expiry)
+		}
+	}
+}
+
+// On a full disk small expiries continue, but not without a bound. Each time that the disk fills up, they begin anew.
+func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
+	d := newLeasedDisk(t, 1)
+	for range 2 {
+		for i := range smallDeletion / d.deletion {
+			if !d.fits(byExpiry, 0) {
+				t.Fatalf("expiry %d is refused", i)
+			}
+		}
+		if expiry, hand := d.fits(byExpiry, 0), d.fits(byHand, 0); expiry || !hand {
+			t.Fatalf("beyond the bound: expiry %v, by hand %v", expiry, hand)
+		}
+		if !d.fits(byExpiry, 300<<20) {
+			t.Fatal("an expiry is refused on a disk with space")
+		}
+	}
+}
+
+func TestExpiriesInFlightFitTogether(t *testing.T) {
+	d := newLeasedDisk(t, 100)
+	const room = 60 << 20 // low on space
+
+	for i := range room / d.deletion {
+		if _, err := d.reserve(byExpiry, room); err != nil {
+			t.Fatalf("expiry %d: %v", i, err)
+		}
+	}
+	if _, err := d.reserve(byExpiry, room); !errors.Is(err, outcome.ErrBusy) {
+		t.Errorf("an expiry beyond the room: %v", err)
+	}
+}
