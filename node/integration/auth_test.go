@@ -15,12 +15,16 @@ import (
 	"github.com/go-logr/logr/funcr"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"raftsman.dev/node"
+	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 )
@@ -228,8 +232,51 @@ func TestAuthOnEveryMember(t *testing.T) {
 
 	ok(cluster.Auth.UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
 	for _, w := range watches {
-		checkCanceled(t, w.Next(), 0, rpctypes.ErrGRPCPermissionDenied)
+		r, err := w.Stream.Recv()
+		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "permission denied") {
+			t.Errorf("after the revocation: %v, %v", r, err)
+		}
 	}
+}
+
+// TestWatchesAfterAccessChanges: a watch of etcd's Go client continues while its user may read the keys, and otherwise
+// reports why it ends.
+func TestWatchesAfterAccessChanges(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	ok := nodetest.Expect(t, nil)
+	ctx := nodetest.Context(t)
+	endpoint := clientEndpoint(cluster.Cluster, "a")
+	root := dialEtcdClient(t, etcdclient.Config{User: "root", Password: nodetest.Password}, endpoint)
+	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, endpoint)
+	ok(root.RoleGrantPermission(ctx, "r", "x", "", clientv3.PermissionType(clientv3.PermRead)))
+
+	watches := map[string]clientv3.WatchChan{}
+	for _, key := range []string{"a", "x"} {
+		watches[key] = user.Watch(ctx, key)
+	}
+	putAndReceive := func(key string, want error) {
+		t.Helper()
+		put, err := root.Put(ctx, key, "")
+		nodetest.NoError(t, err)
+
+		r := <-watches[key]
+		delivered := len(r.Events) == 1 && r.Events[0].Kv.ModRevision == put.Header.Revision
+		if delivered != (want == nil) || !strings.Contains(fmt.Sprint(r.Err()), fmt.Sprint(want)) {
+			t.Fatalf("watch of %s: events %v and error %v, want error %v", key, r.Events, r.Err(), want)
+		}
+	}
+
+	ok(root.UserChangePassword(ctx, "u", nodetest.Password))
+	putAndReceive("a", nil)
+	putAndReceive("x", nil)
+
+	ok(root.RoleRevokePermission(ctx, "r", "x", ""))
+	putAndReceive("x", rpctypes.ErrPermissionDenied)
+	putAndReceive("a", nil)
+
+	ok(root.UserChangePassword(ctx, "u", "another"))
+	putAndReceive("a", rpctypes.ErrAuthFailed)
 }
 
 func TestAuthAfterRestartAndSnapshot(t *testing.T) {

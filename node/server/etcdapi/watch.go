@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -186,6 +187,11 @@ func rejectsOnlyWatcher(err error) bool {
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
+	if auth.IsRefusal(r.Err) && !r.Created {
+		// etcd's Go client drops the reason for which an open watcher is canceled. After Unavailable it logs in again
+		// and resumes its watchers: those that are still permitted continue, and the others report their error.
+		return status.Errorf(codes.Unavailable, "raftsman: access has changed: log in and watch again: %v", r.Err)
+	}
 	if errors.Is(r.Err, watch.ErrTooLarge) {
 		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)
 	}
