@@ -2,158 +2,263 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
 
-// etcdFlags are the flags of etcd 3.4 to 3.7 that a member does not have, without the prefix "experimental-".
-var etcdFlags = []struct{ names, advice string }{
-	{"initial-cluster-state", "not needed: a member finds out by itself whether its cluster exists"},
-	{"initial-cluster-token", "not needed: every new cluster gets a random ID"},
+// sharedFlags are the flags that both etcd and a member have. A member's other flags have no ETCD_* variable: for
+// example, ETCD_INSECURE can only be meant for another program, and must not open a port.
+const sharedFlags = `name data-dir enable-pprof log-level
+	listen-client-urls listen-peer-urls listen-metrics-urls advertise-client-urls initial-advertise-peer-urls
+	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
+	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
+	auth-token auth-token-ttl bcrypt-cost
+	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version
+	peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
+	peer-cert-allowed-cn peer-cert-allowed-hostname`
+
+// etcdFlags are the flags of etcd up to 3.7 that a member does not have, without the prefix "experimental-".
+//
+// A harmless value gets a warning, and any other value stops the start. A value is harmless only if the user loses no
+// protection, data or service when it is ignored:
+//
+//	--snapshot-count=10000   harmless: it tunes a part that does not exist
+//	--auto-tls=false         harmless: it asks for nothing, and templates often contain it
+//	--auto-tls=true          refused: the user would take plain text for TLS
+var etcdFlags = []struct {
+	names    string
+	advice   string
+	harmless func(value string) bool
+}{
+	{"initial-cluster-token", "not needed: every new cluster gets a random ID", always},
 	{
 		`discovery discovery-cacert discovery-cert discovery-dial-timeout discovery-endpoints discovery-fallback
 		discovery-insecure-skip-tls-verify discovery-insecure-transport discovery-keepalive-time
 		discovery-keepalive-timeout discovery-key discovery-password discovery-proxy discovery-request-timeout
 		discovery-srv discovery-srv-name discovery-token discovery-user`,
 		"list the members in --initial-cluster",
+		never,
 	},
-	{"force-new-cluster", "stop the member, and run `raftsman new-cluster` once"},
-	{"config-file", "use flags or RAFTSMAN_* variables, for example in an EnvironmentFile of systemd"},
-	{"pre-vote strict-reconfig-check", "not needed: it is always on"},
+	{"force-new-cluster", "stop the member, and run `raftsman new-cluster` once", ifOff},
+	{"config-file", "use flags or RAFTSMAN_* variables, for example in an EnvironmentFile of systemd", never},
+	{"pre-vote strict-reconfig-check", "not needed: it is always on", always},
 	{
 		`initial-election-tick-advance raft-read-timeout raft-write-timeout`,
 		"not needed: --election-timeout and --heartbeat-interval are the only times to set",
+		always,
 	},
-	{"max-learners", "not needed: a cluster may have several learners"},
+	{"max-learners", "not needed: a cluster may have several learners", always},
 	{
 		`quota-backend-bytes`,
 		"not needed: the size of the volume is the quota; --low-space-bytes sets how much of it stays free",
+		always,
 	},
-	{"wal-dir", "the log is always in --data-dir: put that directory on the fast disk"},
+	{"wal-dir", "the log is always in --data-dir: put that directory on the fast disk", never},
 	{
 		`snapshot-count max-snapshots max-wals`,
 		"not needed: the log is truncated as the store becomes durable; see --snapshot-catchup-entries",
+		always,
 	},
 	{
 		`backend-batch-interval backend-batch-limit backend-bbolt-freelist-type memory-mlock`,
 		"not needed: the store is not bbolt, and sizes itself from the memory limit",
+		always,
 	},
 	{
 		`bootstrap-defrag-threshold-megabytes stop-grpc-service-on-defrag`,
 		"not needed: space is freed without a defragmentation",
+		always,
 	},
 	{
 		`compaction-batch-limit compaction-sleep-interval`,
 		"not needed: compactions keep pace with the writes by themselves",
+		always,
 	},
-	{"unsafe-no-fsync", "not supported: for tests, put --data-dir on a tmpfs"},
+	{"unsafe-no-fsync", "not supported: for tests, put --data-dir on a tmpfs", ifOff},
 	{
 		`initial-corrupt-check corrupt-check-time compact-hash-check-enabled compact-hash-check-time`,
-		"not supported: data on disk has checksums, and `etcdctl endpoint hashkv --cluster` compares the members",
+		"not needed: members always verify their checksums, and compare their states",
+		always,
 	},
-	{"enable-lease-checkpoint enable-lease-checkpoint-persist", "not needed: the handling of leases has no settings"},
+	{
+		"enable-lease-checkpoint enable-lease-checkpoint-persist",
+		"not needed: the handling of leases has no settings",
+		always,
+	},
 	{
 		`feature-gates txn-mode-write-with-shared-buffer downgrade-check-time wait-cluster-ready-timeout`,
 		"not needed: it controls a part of etcd that Raftsman does not have",
+		always,
 	},
-	{"enable-v2 enable-v2v3 v2-deprecation", "not needed: only the v3 API is served"},
+	{"enable-v2 enable-v2v3", "not supported: only the v3 API is served", ifOff},
+	{"v2-deprecation", "not needed: only the v3 API is served", always},
 	{
 		`proxy proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval proxy-write-timeout`,
 		"not supported: give clients the URLs of all members",
+		ifOff,
 	},
-	{
-		`listen-client-http-urls enable-grpc-gateway`,
-		"not needed: --listen-client-urls always serves both gRPC and HTTP",
-	},
-	{"max-concurrent-streams", "not needed: the limit follows from the member's memory"},
+	{"listen-client-http-urls", "add these URLs to --listen-client-urls, which serves both gRPC and HTTP", never},
+	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
+	{"max-concurrent-streams", "not needed: the limit follows from the member's memory", always},
 	{
 		`grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout`,
 		"not needed: the member always uses etcd's defaults",
+		always,
 	},
-	{"socket-reuse-address socket-reuse-port", "not needed: a member that restarts can listen on its ports at once"},
+	{
+		"socket-reuse-address socket-reuse-port",
+		"not needed: a member that restarts can listen on its ports at once",
+		always,
+	},
 	{
 		`cors host-whitelist`,
 		"not supported: protect the client port with --trusted-ca-file, or put a proxy before it",
+		never,
 	},
 	{
 		`auto-tls peer-auto-tls self-signed-cert-validity`,
 		"create certificates with `raftsman certs`, and pass --tls-dir",
+		ifOff,
 	},
 	{
 		`client-cert-file client-key-file`,
 		"not needed: a member is never its own client; --cert-file and --key-file secure the client port",
+		always,
 	},
 	{
 		`peer-client-cert-file peer-client-key-file`,
 		"use one certificate for both server and client authentication in --peer-cert-file",
+		never,
 	},
 	{
 		`client-cert-allowed-hostname`,
 		"not supported: give clients a CA of their own, or enable authentication with `etcdctl auth enable`",
+		never,
 	},
-	{"peer-crl-file", "not supported: replace the peer CA, or list the remaining members in --peer-cert-allowed-cn"},
-	{"peer-skip-client-san-verification", "not needed: the address of a peer is not compared with its certificate"},
+	{
+		"peer-crl-file",
+		"not supported: replace the peer CA, or list the remaining members in --peer-cert-allowed-cn",
+		never,
+	},
+	{
+		"peer-skip-client-san-verification",
+		"the address of a peer is never compared with its certificate; see --peer-cert-allowed-hostname",
+		ifOn,
+	},
+	{"ca-file peer-ca-file", "use --trusted-ca-file and --peer-trusted-ca-file", never},
 	{
 		`cipher-suites tls-max-version`,
 		"not supported: only ciphers with forward secrecy and AEAD are offered; see --tls-min-version",
+		never,
 	},
 	{
 		`logger log-format log-output log-outputs enable-log-rotation log-rotation-config-json`,
 		"not needed: the log is always JSON on standard error; let systemd or the container runtime store it",
+		always,
 	},
-	{"debug log-package-levels", "use --log-level"},
-	{"metrics", "not needed: all metrics are always served; see --listen-metrics-urls"},
+	{"debug log-package-levels", "use --log-level", ifOff},
+	{"metrics", "not needed: all metrics are always served; see --listen-metrics-urls", always},
 	{
 		`warning-apply-duration warning-unary-request-duration`,
 		"not supported: alert on the latency histograms in /metrics",
+		never,
 	},
 	{
 		`enable-distributed-tracing distributed-tracing-address distributed-tracing-instance-id
 		distributed-tracing-sampling-rate distributed-tracing-service-name`,
 		"not supported: use /metrics and --enable-pprof",
+		ifOff,
 	},
-	{"version", "run `raftsman version`"},
+	{"version", "run `raftsman version`", never},
 }
 
-// registerEtcdFlags adds etcd's other flags as hidden ones whose usage is the advice. The parser would stop at the
+// etcdSwitches are the boolean flags among etcdFlags. The other flags take the next argument as their value.
+const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-transport force-new-cluster pre-vote
+	strict-reconfig-check initial-election-tick-advance memory-mlock stop-grpc-service-on-defrag unsafe-no-fsync
+	initial-corrupt-check compact-hash-check-enabled enable-lease-checkpoint enable-lease-checkpoint-persist
+	txn-mode-write-with-shared-buffer enable-v2 enable-grpc-gateway socket-reuse-address socket-reuse-port auto-tls
+	peer-auto-tls peer-skip-client-san-verification enable-log-rotation debug enable-distributed-tracing version`
+
+func always(string) bool { return true }
+
+func never(string) bool { return false }
+
+func ifOn(value string) bool { return hasWord("true t 1", strings.ToLower(value)) }
+
+// ifOff also knows the "off" of --proxy, and the "no" of scripts.
+func ifOff(value string) bool { return hasWord("false f 0 off no", strings.ToLower(value)) }
+
+func hasWord(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
+
+// etcdValue is the value of a flag that only etcd has. No message may quote it: it can be a password.
+type etcdValue struct {
+	text     string
+	harmless func(value string) bool
+}
+
+func (v *etcdValue) Set(text string) error {
+	v.text = text
+	return nil
+}
+
+func (v *etcdValue) String() string { return v.text }
+
+func (*etcdValue) Type() string { return "string" }
+
+// registerEtcdFlags adds etcd's other flags as hidden flags whose usage is the advice. The parser would stop at the
 // first unknown flag, and the user would have to correct a command line flag by flag.
 func registerEtcdFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 
 	// Many flags had this prefix in some version of etcd.
-	const experimental = "experimental-"
-	for _, name := range []string{"snapshot-catchup-entries", "watch-progress-notify-interval"} {
-		addEtcdFlag(flags, experimental+name, "use --"+name)
-	}
-	for _, row := range etcdFlags {
-		for name := range strings.FieldsSeq(row.names) {
-			addEtcdFlag(flags, name, row.advice)
-			addEtcdFlag(flags, experimental+name, row.advice)
-		}
-	}
-}
-
-// addEtcdFlag adds a flag that rejectEtcdFlags answers with the advice.
-func addEtcdFlag(flags *pflag.FlagSet, name, advice string) {
-	flags.String(name, "", advice)
-	f := flags.Lookup(name)
-	f.Hidden = true
-	f.NoOptDefVal = "true" // a value after a space becomes an argument
-}
-
-// rejectEtcdFlags returns an error with one line of advice for each flag of addEtcdFlag that is set.
-func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
-	var lines strings.Builder
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		if f.Hidden {
-			fmt.Fprintf(&lines, "\n  --%s: %s", f.Name, f.Usage)
-		}
+	flags.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(strings.TrimPrefix(name, "experimental-"))
 	})
 
-	if lines.Len() > 0 {
-		return fmt.Errorf("remove these flags of etcd:%s", &lines)
+	for _, row := range etcdFlags {
+		for name := range strings.FieldsSeq(row.names) {
+			addEtcdFlag(flags, name, row.advice, row.harmless)
+		}
 	}
-	return nil
+}
+
+// addEtcdFlag adds a flag that rejectEtcdFlags answers with the advice, unless its value is harmless.
+func addEtcdFlag(flags *pflag.FlagSet, name, advice string, harmless func(string) bool) {
+	f := flags.VarPF(&etcdValue{harmless: harmless}, name, "", advice)
+	f.Hidden = true
+	if hasWord(etcdSwitches, name) {
+		f.NoOptDefVal = "true"
+	}
+}
+
+// usedEtcdFlags returns the flags of addEtcdFlag that have a value.
+func usedEtcdFlags(flags *pflag.FlagSet) (harmless, refused []*pflag.Flag) {
+	flags.Visit(func(f *pflag.Flag) {
+		value, ok := f.Value.(*etcdValue)
+		switch {
+		case !ok || value.text == "":
+		case value.harmless(value.text):
+			harmless = append(harmless, f)
+		default:
+			refused = append(refused, f)
+		}
+	})
+	return harmless, refused
+}
+
+// rejectEtcdFlags returns an error with one line of advice for each flag of addEtcdFlag that must not be ignored.
+func rejectEtcdFlags(cmd *cobra.Command, _ []string) error {
+	_, refused := usedEtcdFlags(cmd.Flags())
+	if len(refused) == 0 {
+		return nil
+	}
+
+	var lines strings.Builder
+	for _, f := range refused {
+		fmt.Fprintf(&lines, "\n  --%s: %s", f.Name, f.Usage)
+	}
+	return fmt.Errorf("remove these flags of etcd:%s", &lines)
 }

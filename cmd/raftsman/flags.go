@@ -131,8 +131,8 @@ func (t *targetFlags) register(cmd *cobra.Command) {
 	registerPeerURL(cmd, &t.PeerAddress)
 
 	for _, name := range []string{"initial-cluster", "initial-cluster-token"} {
-		addEtcdFlag(f, name, "not needed: run this command for one member only, and start the others with empty "+
-			"data directories")
+		addEtcdFlag(f, name, "run this command for one member only, and start the others with empty data directories",
+			never)
 	}
 }
 

@@ -9,10 +9,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"raftsman.dev/cmd/internal/help"
 )
+
+// TestMain keeps the settings of an etcd on this machine from the members that the tests run.
+func TestMain(m *testing.M) {
+	for _, name := range variablesWith(etcdPrefix) {
+		_ = os.Unsetenv(name)
+	}
+	m.Run()
+}
 
 // execute runs a command line, and returns its output.
 func execute(ctx context.Context, line string) (string, error) {
@@ -68,8 +74,8 @@ func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman snapshot import s.db --initial-cluster a=http://a:2380", "for one member only")
 	wantError(t, "raftsman restore --initial-cluster a=http://a:2380", "for one member only")
 	wantError(t, "raftsman local stop", `the argument "stop"`)
-	wantError(t, "raftsman node --initial-cluster-state new --auto-tls --name a --experimental-max-learners=2",
-		"\n  --initial-cluster-state: not needed", "\n  --auto-tls: create", "\n  --experimental-max-learners: ")
+	wantError(t, "raftsman node --wal-dir w --auto-tls --name a --experimental-enable-distributed-tracing",
+		"\n  --wal-dir: the log", "\n  --auto-tls: create", "\n  --enable-distributed-tracing: ")
 	wantError(t, "raftsman node --client-cert-auth --peer-client-cert-auth",
 		"needs --trusted-ca-file", "needs --peer-trusted-ca-file")
 	wantError(t, "raftsman node --client-cert-auth=false --cert-file=c --key-file=k --trusted-ca-file=a", "is false")
@@ -86,34 +92,6 @@ func TestInvalidVariablesAreNamed(t *testing.T) {
 	t.Setenv("RAFTSMAN_ELECTION_TIMEOUT", "soon")
 	t.Setenv("RAFTSMAN_INSECURE", "perhaps")
 	wantError(t, "raftsman node", "RAFTSMAN_ELECTION_TIMEOUT", "RAFTSMAN_INSECURE")
-}
-
-func TestIgnoredVariables(t *testing.T) {
-	flags := newNodeCommand().Flags()
-	for name, want := range map[string]string{
-		"RAFTSMAN_DATADIR":                 "no flag has this name: see raftsman node --help",
-		"ETCD_DATA_DIR":                    "use RAFTSMAN_DATA_DIR",
-		"ETCD_DEBUG":                       "use --log-level",
-		"RAFTSMAN_DEBUG":                   "use --log-level",
-		"RAFTSMAN_DATA_DIR":                "",
-		"RAFTSMAN_PASSWORD":                "",
-		"RAFTSMAN_PORT":                    "",
-		"RAFTSMAN_SERVICE_HOST":            "",
-		"RAFTSMAN_XYZ_SERVICE_PORT_CLIENT": "",
-		"RAFTSMAN_XYZ_PORT_2379_TCP_ADDR":  "",
-		"ETCD_SERVICE_HOST":                "",
-		"ETCDCTL_CACERT":                   "",
-	} {
-		if got := adviseOnVariable(flags, name); got != want {
-			t.Errorf("%s: %q, want %q", name, got, want)
-		}
-	}
-
-	flags.VisitAll(func(f *pflag.Flag) {
-		if hasVariable(f) && serviceVariable.MatchString(variableOf(f.Name)) {
-			t.Errorf("a Service in Kubernetes could set --%s", f.Name)
-		}
-	})
 }
 
 // TestStartAsUnit starts a member as systemd does: with variables, and with a socket for READY=1. It has no quorum.

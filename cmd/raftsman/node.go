@@ -18,6 +18,8 @@ import (
 	"raftsman.dev/cmd/internal/release"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/disk/datadir"
+	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/store/compactor"
@@ -31,7 +33,9 @@ const managedRetention = "1h"
 // nodeOptions holds the flags of `raftsman node`: the member's configuration, and flags that must be parsed first.
 type nodeOptions struct {
 	cfg            node.Config
+	env            environment
 	initialCluster string
+	initialState   string
 	advertise      string
 	level          string
 	mode           string // of the automatic compaction
@@ -47,6 +51,11 @@ type nodeOptions struct {
 // newNodeCommand is `raftsman node`: it runs one member.
 func newNodeCommand() *cobra.Command {
 	o := nodeOptions{cfg: node.Config{Program: os.Args[0], Version: release.Version}}
+	return o.command()
+}
+
+// command returns the command whose flags set o.
+func (o *nodeOptions) command() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
 		Short: "Run one member",
@@ -56,16 +65,15 @@ Without flags it is a cluster of one on loopback. For a larger cluster, give all
 --initial-cluster and start them in any order. Keep the command line for the member's whole life.
 An empty member beside an existing cluster waits, and logs the command that adds it.
 Under the operator (--managed) the operator does all of this.`,
-		Args: cobra.MatchAll(rejectEtcdFlags, noArguments),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			applied, err := applyVariables(cmd.Flags())
-			if err != nil {
-				return err
-			}
-			return nameVariables(o.run(cmd), applied)
-		},
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.env.explain(o.run(cmd)) },
 	}
-	cmd.Long += "\n\nEvery flag can be set as a variable, such as RAFTSMAN_DATA_DIR. A flag overrides its variable."
+	cmd.Long += `
+
+Every flag can be set as a variable, such as RAFTSMAN_DATA_DIR. A flag overrides its variable.
+A variable of etcd, such as ETCD_DATA_DIR, counts as its flag. A flag of etcd that is not listed
+here gets a warning if it is not needed, and stops the start otherwise.`
+	o.env = newEnvironment(cmd.Flags())
 
 	help.AddFlags(cmd, "Member", o.register)
 	help.AddFlags(cmd, "Address", o.registerAddresses)
@@ -112,6 +120,9 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	f.StringVar(&o.initialCluster, "initial-cluster", "",
 		"first members of a new cluster as NAME=URL,NAME=URL with their peer URLs, the same on all; later it only "+
 			"helps to find peers (default on loopback: this member alone)")
+	f.StringVar(&o.initialState, "initial-cluster-state", "new",
+		"new: empty members form a cluster unless they find that it exists; existing: an empty member always waits "+
+			"until it is added")
 	f.StringVar(&o.cfg.Discover, "discover", "",
 		"name:port that resolves to the addresses of all members, such as a headless service")
 }
@@ -233,7 +244,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	logIgnoredVariables(cfg.Log, cmd.Flags())
+	o.env.warn(cfg.Log)
 	cfg.Started = func() { notifySystemd(cfg.Log) }
 
 	memory, err := process.LimitMemory(cfg.Log)
@@ -262,8 +273,12 @@ func notifySystemd(log logr.Logger) {
 	}
 }
 
-// parse returns the member's configuration, completed by the flags that need parsing.
+// parse returns the member's configuration, completed by the variables and by the flags that need parsing.
 func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
+	if err := errors.Join(o.env.apply(), rejectEtcdFlags(cmd, nil)); err != nil {
+		return node.Config{}, err
+	}
+
 	cfg := o.cfg
 	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
@@ -302,7 +317,27 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 		}
 		cfg.AbandonedClusters = append(cfg.AbandonedClusters, id.id)
 	}
-	return cfg, nil
+
+	err = o.applyInitialState(&cfg)
+	return cfg, err
+}
+
+// applyInitialState keeps an empty member with --initial-cluster-state=existing out of a bootstrap. Otherwise members
+// that all have the wrong --data-dir would serve an empty cluster in place of the existing cluster.
+func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
+	if o.initialState != "new" && o.initialState != "existing" {
+		return fmt.Errorf("--initial-cluster-state is %q: it must be new or existing", o.initialState)
+	}
+	if o.initialState == "new" || datadir.HasJoined(vfs.OS(), cfg.DataDir) {
+		return nil
+	}
+
+	// The next start uses the list, so a mistake in it must be reported now.
+	withList := *cfg
+	withList.Default()
+
+	cfg.InitialCluster = nil
+	return withList.Validate()
 }
 
 // checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. The

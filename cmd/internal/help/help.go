@@ -3,6 +3,7 @@ package help
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -36,6 +37,11 @@ func Install(root *cobra.Command) {
 		takesArguments := strings.Contains(cmd.Use, "[") // such as "kubectl-raft [NAME]"
 		if args := cmd.Flags().Args(); len(args) > 0 && cmd.HasSubCommands() && !takesArguments {
 			return Unknown(cmd, args[0])
+		}
+
+		// etcd also accepts -data-dir, which here is a row of one-letter flags.
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok && len(unknown.GetSpecifiedShortnames()) > 1 {
+			err = fmt.Errorf("%w (long flags need two dashes)", err)
 		}
 		return fmt.Errorf("%w: see %s --help", err, cmd.CommandPath())
 	})

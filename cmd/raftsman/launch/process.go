@@ -99,6 +99,8 @@ type Process struct {
 // Start starts a program with its arguments, and appends its output to the file log. The program ends with the thread
 // that started it, so that it does not remain if this process is killed. It fails if it cannot open the log or
 // execute the program.
+//
+// The program inherits no ETCD_* variable: these describe another member on this machine.
 func Start(log string, command ...string) (*Process, error) {
 	out, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -107,6 +109,7 @@ func Start(log string, command ...string) (*Process, error) {
 	defer out.Close()
 
 	cmd := exec.Command(command[0], command[1:]...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "ETCD_") })
 	cmd.Stdout = out
 	cmd.Stderr = out
 	cmd.SysProcAttr = attributes()

@@ -90,3 +90,19 @@ func TestStop(t *testing.T) {
 		t.Errorf("a process that ignores the interrupt ended with %q, done=%v", state, done)
 	}
 }
+
+func TestSettingsOfEtcdAreNotInherited(t *testing.T) {
+	t.Setenv("ETCD_NAME", "other")
+	t.Setenv("ETCDCTL_API", "3")
+
+	m := Member{Log: filepath.Join(t.TempDir(), "m0.log")}
+	p, err := Start(m.Log, "/bin/sh", "-c", `echo "name=$ETCD_NAME api=$ETCDCTL_API"`)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	<-p.Ended()
+	if got := m.Tail(100); got != "name= api=3\n" {
+		t.Errorf("the program has printed %q", got)
+	}
+}

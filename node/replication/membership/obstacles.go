@@ -82,8 +82,9 @@ func (b *Bootstrapper) checkNew(seen survey) *obstacle {
 		return b.explainCluster(newest, seen)
 	}
 	if b.joinOnly() {
-		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster; "+
-			"to join an existing one, run the command with its endpoints, and then the second one",
+		return newObstacle("this member has no cluster yet: to create one, start its members with --initial-cluster "+
+			"and --initial-cluster-state=new; to join an existing one, run the command with its endpoints, and then "+
+			"the second one",
 			"command", "etcdctl "+b.addArguments(self, self.PeerAddress)+" --learner",
 			"then", "etcdctl member promote "+self.ID.String())
 	}

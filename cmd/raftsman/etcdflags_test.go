@@ -1,0 +1,166 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// correction is a refusal, and the change of the settings for which it asks.
+type correction struct{ says, remove, add string }
+
+var allowPlainText = correction{says: "allow plain text with --insecure", add: "--insecure"}
+
+const kubeadm = `--name=a --data-dir=d --snapshot-count=10000 --listen-metrics-urls=http://127.0.0.1:2381
+	--listen-client-urls=https://127.0.0.1:2379,https://192.0.2.1:2379 --advertise-client-urls=https://192.0.2.1:2379
+	--listen-peer-urls=https://192.0.2.1:2380 --initial-advertise-peer-urls=https://192.0.2.1:2380
+	--client-cert-auth=true --trusted-ca-file=ca --cert-file=c --key-file=k
+	--peer-client-cert-auth=true --peer-trusted-ca-file=ca --peer-cert-file=c --peer-key-file=k `
+
+// usersOfEtcd has the settings with which well-known projects start etcd, with other names, paths and addresses.
+var usersOfEtcd = []struct {
+	name        string
+	settings    string
+	corrections []correction
+	want        string // see summarize
+}{
+	{
+		name: "kubeadm",
+		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380
+			--feature-gates=InitialCorruptCheck=true --watch-progress-notify-interval=5s`,
+		want: "a in d founds 1, serves 192.0.2.1:2379, mTLS, progress 5s",
+	},
+	{
+		name: "kubeadm join, with etcd 3.5",
+		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380,b=https://192.0.2.2:2380
+			--initial-cluster-state=existing
+			--experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s`,
+		want: "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
+	},
+	{
+		name: "Kubespray",
+		settings: `ETCD_NAME=a ETCD_DATA_DIR=d ETCD_METRICS=basic ETCD_PROXY=off ETCD_SNAPSHOT_COUNT=100000
+			ETCD_ELECTION_TIMEOUT=5000 ETCD_HEARTBEAT_INTERVAL=250 ETCD_AUTO_COMPACTION_RETENTION=8
+			ETCD_LISTEN_CLIENT_URLS=https://192.0.2.1:2379,https://127.0.0.1:2379
+			ETCD_ADVERTISE_CLIENT_URLS=https://192.0.2.1:2379
+			ETCD_LISTEN_PEER_URLS=https://192.0.2.1:2380 ETCD_INITIAL_ADVERTISE_PEER_URLS=https://192.0.2.1:2380
+			ETCD_INITIAL_CLUSTER=a=https://192.0.2.1:2380,b=https://192.0.2.2:2380,c=https://192.0.2.3:2380
+			ETCD_INITIAL_CLUSTER_STATE=new ETCD_INITIAL_CLUSTER_TOKEN=t
+			ETCD_CLIENT_CERT_AUTH=true ETCD_TRUSTED_CA_FILE=ca ETCD_CERT_FILE=c ETCD_KEY_FILE=k
+			ETCD_PEER_CLIENT_CERT_AUTH=True ETCD_PEER_TRUSTED_CA_FILE=ca ETCD_PEER_CERT_FILE=c ETCD_PEER_KEY_FILE=k`,
+		want: "a in d founds 3, serves 192.0.2.1:2379, mTLS, compacts",
+	},
+	{
+		name:     "Debian",
+		settings: "ETCD_NAME=a ETCD_DATA_DIR=d",
+		want:     "a in d founds 1, serves 127.0.0.1:2379",
+	},
+	{
+		name: "Kubernetes the Hard Way",
+		settings: `--name a --data-dir=d
+			--listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379
+			--listen-peer-urls http://127.0.0.1:2380 --initial-advertise-peer-urls http://127.0.0.1:2380
+			--initial-cluster a=http://127.0.0.1:2380 --initial-cluster-state new --initial-cluster-token t`,
+		want: "a in d founds 1, serves 127.0.0.1:2379",
+	},
+	{
+		name:     "Vitess",
+		settings: "--data-dir d --listen-client-urls http://localhost:79 --advertise-client-urls http://localhost:79",
+		want:     "default in d founds 1, serves localhost:79",
+	},
+	{
+		name: "Bitnami",
+		settings: `ETCD_ROOT_PASSWORD=p ALLOW_NONE_AUTHENTICATION=no ETCD_NAME= ETCD_DATA_DIR=d ETCD_LOG_LEVEL=info
+			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379
+			ETCD_AUTO_TLS=false ETCD_PEER_AUTO_TLS=false ETCD_CLIENT_CERT_AUTH=false ETCD_INITIAL_CLUSTER=
+			ETCD_ON_K8S=no ETCD_START_FROM_SNAPSHOT=no ETCD_DISASTER_RECOVERY=no`,
+		corrections: []correction{{says: "`etcdctl auth enable`", remove: "ETCD_ROOT_PASSWORD=p"}, allowPlainText},
+		want:        "default in d founds 1, serves 0.0.0.0:2379",
+	},
+	{
+		name: "APISIX",
+		settings: `ETCD_ENABLE_V2=true ALLOW_NONE_AUTHENTICATION=yes
+			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://a:2379`,
+		corrections: []correction{{says: "ETCD_ENABLE_V2", remove: "ETCD_ENABLE_V2=true"}, allowPlainText},
+		want:        "default in default.raftsman founds 1, serves 0.0.0.0:2379",
+	},
+	{
+		name: "Patroni",
+		settings: `--name a --initial-advertise-peer-urls http://a:2380 ETCD_UNSUPPORTED_ARCH=arm64
+			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_LISTEN_PEER_URLS=http://0.0.0.0:2380
+			ETCD_INITIAL_CLUSTER=a=http://a:2380,b=http://b:2380,c=http://c:2380
+			ETCD_INITIAL_CLUSTER_STATE=new ETCD_INITIAL_CLUSTER_TOKEN=t`,
+		corrections: []correction{
+			{says: "add --advertise-client-urls", add: "--advertise-client-urls=http://a:2379"},
+			allowPlainText,
+		},
+		want: "a in a.raftsman founds 3, serves 0.0.0.0:2379",
+	},
+	{
+		name: "Milvus",
+		settings: `--data-dir d -listen-client-urls http://0.0.0.0:2379 -advertise-client-urls=http://127.0.0.1:2379
+			ETCD_AUTO_COMPACTION_MODE=revision ETCD_AUTO_COMPACTION_RETENTION=1000
+			ETCD_QUOTA_BACKEND_BYTES=4294967296 ETCD_SNAPSHOT_COUNT=50000`,
+		corrections: []correction{
+			{says: "two dashes", remove: "-listen", add: "--listen"},
+			{says: "two dashes", remove: "-advertise", add: "--advertise"},
+			allowPlainText,
+		},
+		want: "default in d founds 1, serves 0.0.0.0:2379, compacts",
+	},
+	{
+		name:        "RKE2",
+		settings:    "--config-file=f",
+		corrections: []correction{{says: "use flags", remove: "--config-file=f", add: "--name=a --data-dir=d"}},
+		want:        "a in d founds 1, serves 127.0.0.1:2379",
+	},
+}
+
+// summarize describes a member: its name, its directory, the size of the cluster that it may found, and its clients.
+func summarize(cfg node.Config) string {
+	progress := cfg.WatchProgressInterval
+	cfg.Default()
+
+	text := fmt.Sprintf("%s in %s founds %d, serves %s",
+		cfg.Name, cfg.DataDir, len(cfg.InitialCluster), cfg.ListenClient)
+	if cfg.ClientTLS.CA != "" && cfg.PeerTLS.CA != "" {
+		text += ", mTLS"
+	}
+	if cfg.AutoCompaction != (node.Config{}).AutoCompaction {
+		text += ", compacts"
+	}
+	if progress > 0 {
+		text += ", progress " + progress.String()
+	}
+	return text
+}
+
+// TestUsersOfEtcd: each configuration gives the member that was meant, or names what to change until it does.
+func TestUsersOfEtcd(t *testing.T) {
+	for _, user := range usersOfEtcd {
+		settings := user.settings
+		for _, c := range user.corrections {
+			if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.says) {
+				t.Errorf("%s: %v; want %s", user.name, err, c.says)
+			}
+			settings = strings.Replace(" "+settings, c.remove, c.add, 1)
+		}
+
+		if got := configure(settings); got.err != nil || summarize(got.cfg) != user.want {
+			t.Errorf("%s: %q, %v; want %q", user.name, summarize(got.cfg), got.err, user.want)
+		}
+	}
+}
+
+// TestExistingMemberKeepsItsList: a member with data needs the list to find its peers, and to detect a second cluster.
+func TestExistingMemberKeepsItsList(t *testing.T) {
+	dir := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
+
+	got := configure("--name=a --initial-cluster=a=http://[::1]:1 --initial-cluster-state=existing --data-dir=" + dir)
+	if got.err != nil || len(got.cfg.InitialCluster) != 1 {
+		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
+	}
+}

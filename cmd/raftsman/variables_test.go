@@ -1,0 +1,176 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
+	"testing"
+
+	"github.com/go-logr/logr"
+	"github.com/go-logr/logr/funcr"
+	"github.com/spf13/pflag"
+
+	"raftsman.dev/node"
+)
+
+// startup is what `raftsman node` makes of its settings before it opens a file or a port.
+type startup struct {
+	cfg      node.Config
+	warnings string
+	err      error
+}
+
+// configure parses and validates settings. Words such as NAME=value are variables, and the others are arguments.
+func configure(settings string) (s startup) {
+	var args []string
+	for word := range strings.FieldsSeq(settings) {
+		if name, value, ok := strings.Cut(word, "="); ok && name == strings.ToUpper(name) {
+			_ = os.Setenv(name, value)
+			defer os.Unsetenv(name)
+		} else {
+			args = append(args, word)
+		}
+	}
+
+	var o nodeOptions
+	cmd := o.command()
+	if err := cmd.ParseFlags(args); err != nil {
+		return startup{err: newRootCommand().FlagErrorFunc()(cmd, err)}
+	}
+	if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
+		return startup{err: err}
+	}
+
+	cfg, err := o.parse(cmd)
+	if err != nil {
+		return startup{err: o.env.explain(err)}
+	}
+	s.cfg = cfg
+	s.cfg.Log = logr.Logger{} // so that two configurations can be compared
+
+	o.env.warn(funcr.New(func(_, line string) { s.warnings += line + "\n" }, funcr.Options{}))
+	cfg.Default()
+	s.err = o.env.explain(cfg.Validate())
+	return s
+}
+
+func etcdVariableOf(flag string) string {
+	return etcdPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// TestVariableEqualsFlag: for every flag of etcd, and valid and invalid values, the variable gives the same
+// configuration, warning or refusal. A flag that a member lacks never passes in silence.
+func TestVariableEqualsFlag(t *testing.T) {
+	names := strings.Fields(sharedFlags)
+	for _, row := range etcdFlags {
+		names = append(names, strings.Fields(row.names)...)
+	}
+	names = append(names, "experimental-watch-progress-notify-interval", "experimental-max-learners")
+
+	flags := newNodeCommand().Flags()
+	values := []string{"true", "false", "5000", "2s", "existing", "http://[::1]:1", "default=http://[::1]:1"}
+
+	for _, name := range names {
+		if name == "version" { // see TestIgnoredSettings
+			continue
+		}
+
+		for _, value := range values {
+			variable := etcdVariableOf(name)
+			f := flags.Lookup(name)
+			byFlag := configure("--" + name + "=" + value)
+			byVariable := configure(variable + "=" + value)
+
+			sameError := strings.Contains(fmt.Sprint(byVariable.err),
+				strings.TrimSuffix(fmt.Sprint(byFlag.err), ": see node --help"))
+			sameWarnings := strings.Replace(byVariable.warnings, variable, "--"+f.Name, 1) == byFlag.warnings
+			if !sameError || !sameWarnings || !reflect.DeepEqual(byFlag.cfg, byVariable.cfg) {
+				t.Errorf("%s=%s:\nflag     %+v\nvariable %+v", name, value, byFlag, byVariable)
+			}
+			if f.Hidden && byFlag.err == nil && byFlag.warnings == "" {
+				t.Errorf("--%s=%s is dropped", name, value)
+			}
+		}
+	}
+}
+
+// TestRefusedSettings: a setting that protects something is never ignored. The error names it, but not its value.
+func TestRefusedSettings(t *testing.T) {
+	for _, settings := range []string{
+		"ETCD_AUTO_TLS=true",
+		"ETCD_PEER_AUTO_TLS=1",
+		"ETCD_CA_FILE=secret",
+		"ETCD_CIPHER_SUITES=secret",
+		"ETCD_PEER_CRL_FILE=secret",
+		"ETCD_CLIENT_CERT_AUTH=true",
+		"ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=secret",
+		"ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=false",
+		"ETCD_HOST_WHITELIST=secret",
+		"ETCD_ENABLE_GRPC_GATEWAY=false",
+		"ETCD_LISTEN_CLIENT_HTTP_URLS=secret",
+		"ETCD_DISCOVERY_SRV=secret",
+		"ETCD_DISCOVERY_PASSWORD=secret",
+		"ETCD_PROXY=on",
+		"ETCD_WAL_DIR=secret",
+		"ETCD_FORCE_NEW_CLUSTER=true",
+		"ETCD_INITIAL_CLUSTER_STATE=old",
+		"ETCD_INITIAL_CLUSTER=other=http://[::1]:1 --initial-cluster-state=existing",
+		"RAFTSMAN_AUTO_TLS=true",
+
+		"ETCD_ROOT_PASSWORD=secret",
+		"ETCD_ROOT_PASSWORD_FILE=secret",
+		"ETCD_START_FROM_SNAPSHOT=yes",
+		"ETCD_DISASTER_RECOVERY=yes",
+		"ETCD_INITIAL_CLUSTER_FILE=secret",
+		"ETCD_CFG_CLIENT_CERT_AUTH=true",
+		"ETCD_CONF_FILE=secret",
+
+		"ETCD_DATA_DIR=secret --data-dir=other",
+		"ETCD_DATA_DIR=secret RAFTSMAN_DATA_DIR=other",
+		"ETCD_AUTO_TLS=true --auto-tls=false",
+	} {
+		name, _, _ := strings.Cut(settings, "=")
+		got := fmt.Sprint(configure(settings).err)
+		if !strings.Contains(got, name) || strings.Contains(got, "secret") {
+			t.Errorf("%s: %s", settings, got)
+		}
+	}
+}
+
+// TestIgnoredSettings: harmless settings change nothing. The warning names them, but not their values.
+func TestIgnoredSettings(t *testing.T) {
+	for _, test := range []struct{ base, added, warning string }{
+		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
+		{"", "ETCD_INITIAL_CLUSTER_TOKEN=secret", "ETCD_INITIAL_CLUSTER_TOKEN"},
+		{"", "ETCD_AUTO_TLS=False ETCD_FORCE_NEW_CLUSTER=0 ETCD_START_FROM_SNAPSHOT=no", "ETCD_AUTO_TLS"},
+		{"", "ETCD_VERSION=3.7.3 ETCD_PASSWORD=secret", "ETCD_VERSION"},
+		{"", "ETCD_INSECURE=true ETCD_ARCHIVE=etcd.tar ETCD_MANAGED=true", "ETCD_INSECURE"},
+		{"", "RAFTSMAN_DATADIR=secret", "RAFTSMAN_DATADIR"},
+		{"--managed --name=a", "ETCD_NAME=b ETCD_CERT_FILE=secret ETCD_ROOT_PASSWORD=secret", "ETCD_CERT_FILE"},
+
+		{"", "ETCD_NAME= ETCD_ROOT_PASSWORD= ETCD_WAL_DIR= --discovery=", ""},
+		{"", "ETCD_SERVICE_HOST=x ETCD_PORT=x ETCD_PORT_2379_TCP=x ETCD_METRICS_SERVICE_PORT_HTTP=1", ""},
+		{"", "RAFTSMAN_PORT=x RAFTSMAN_SERVICE_HOST=x RAFTSMAN_XYZ_PORT_2379_TCP_ADDR=x", ""},
+		{"", "RAFTSMAN_PASSWORD=secret ETCDCTL_CACERT=x", ""},
+		{"--election-timeout=2s RAFTSMAN_NAME=a", "ETCD_ELECTION_TIMEOUT=2000 ETCD_NAME=a", ""},
+	} {
+		got := configure(test.base + " " + test.added)
+		if got.err != nil || !reflect.DeepEqual(got.cfg, configure(test.base).cfg) {
+			t.Errorf("%s has an effect: %v, %+v", test.added, got.err, got.cfg)
+		}
+
+		isRight := strings.Contains(got.warnings, test.warning) && (got.warnings == "") == (test.warning == "")
+		if !isRight || strings.Contains(got.warnings, "secret") {
+			t.Errorf("%s: the warnings are %q, want %q", test.added, got.warnings, test.warning)
+		}
+	}
+}
+
+func TestServicesSetNoFlag(t *testing.T) {
+	newNodeCommand().Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden && serviceVariable.MatchString(etcdVariableOf(f.Name)) {
+			t.Errorf("a Service in Kubernetes could set --%s", f.Name)
+		}
+	})
+}
