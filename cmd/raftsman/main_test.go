@@ -60,6 +60,7 @@ func TestEveryCommand(t *testing.T) {
 		if cmd.HasSubCommands() {
 			wantError(t, path+" nothing", `has no command "nothing"`)
 			wantError(t, path+" nothing --flag", `has no command "nothing"`)
+			wantError(t, path+" nothing --help", `has no command "nothing"`)
 		}
 	}
 }
@@ -69,6 +70,7 @@ func TestAdvice(t *testing.T) {
 	wantError(t, "raftsman backup restore --from x", "`raftsman restore`")
 	wantError(t, "raftsman operator", "`raftsman-operator`")
 	wantError(t, "raftsman operator --leader-elect", "`raftsman-operator`")
+	wantError(t, "raftsman operator --help", "`raftsman-operator`")
 	wantError(t, "raftsman backup lsit", "`raftsman backup list`")
 	wantError(t, "raftsman help backup nothing", `has no command "nothing"`)
 	wantError(t, "raftsman snapshot import s.db --initial-cluster a=http://a:2380", "for one member only")

@@ -59,6 +59,7 @@ func Install(root *cobra.Command) {
 		case !cmd.Runnable():
 			// Without an action, cobra prints the help and succeeds, whatever the arguments are.
 			cmd.Args = NoSubcommand
+			cmd.Flags().SetInterspersed(false) // in `raftsman operator --help`, the flag is not meant for cmd
 			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 		}
 	}
