@@ -214,8 +214,9 @@ func produce(write func(io.Writer) error) io.ReadCloser {
 	return readCloser{
 		Reader: in,
 		close: func() error {
-			defer writing.Wait()
-			return in.Close()
+			err := in.Close()
+			writing.Wait()
+			return err
 		},
 	}
 }

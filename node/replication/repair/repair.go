@@ -104,7 +104,6 @@ func New(cfg Config) *Service {
 // Run checks the store and acts on damage until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	var checks sync.WaitGroup
-	defer checks.Wait()
 	checks.Go(func() { s.checker.run(ctx, s.cfg.CheckInterval) })
 
 	for wait.Sleep(ctx, s.cfg.ElectionTimeout) == nil && s.decision.Load() == nil {
@@ -116,6 +115,7 @@ func (s *Service) Run(ctx context.Context) {
 			s.awaitTurn(ctx)
 		}
 	}
+	checks.Wait()
 }
 
 // awaitTurn restarts the member once it may replace its store. It returns earlier if a snapshot has replaced it.

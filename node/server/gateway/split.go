@@ -42,11 +42,11 @@ func (s *Splitter) HTTP() net.Listener { return s.http }
 // or closed.
 func (s *Splitter) Serve() {
 	var pending sync.WaitGroup
-	defer pending.Wait()
 	for {
 		conn, err := s.inner.Accept()
 		if errors.Is(err, net.ErrClosed) {
 			s.stop()
+			pending.Wait()
 			return
 		}
 		if err != nil {
