@@ -9,6 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"raftsman.dev/node/invariants"
 )
 
 // Type is the type of a metric, as Prometheus names it.
@@ -39,10 +41,8 @@ type Registry struct {
 // NewRegistry returns a registry with the metrics of the Go runtime and of the process.
 func NewRegistry() *Registry {
 	r := &Registry{prometheus: prometheus.NewRegistry()}
-	r.prometheus.MustRegister(
-		collectors.NewGoCollector(),
-		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
-	)
+	r.RegisterCollector(collectors.NewGoCollector())
+	r.RegisterCollector(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return r
 }
 
@@ -58,14 +58,13 @@ func (r *Registry) Declared() []Metric { return slices.Clone(r.declared) }
 
 // Register adds a metric that has labels, or that may be absent. Each scrape calls collect, on any goroutine.
 func (r *Registry) Register(m Metric, collect func(Series)) {
-	r.declared = append(r.declared, m)
-	r.prometheus.MustRegister(collector{m, prometheus.NewDesc(m.Name, m.Help, m.Labels, nil), collect})
+	r.RegisterCollector(collector{m, prometheus.NewDesc(m.Name, m.Help, m.Labels, nil), collect}, m)
 }
 
 // RegisterCollector adds the collector of a library. declared describes its metrics for Declared.
 func (r *Registry) RegisterCollector(c prometheus.Collector, declared ...Metric) {
 	r.declared = append(r.declared, declared...)
-	r.prometheus.MustRegister(c)
+	r.prometheus.MustRegister(exitOnPanic{c})
 }
 
 // Counter adds a counter without labels.
@@ -94,6 +93,14 @@ func BoolToFloat(b bool) float64 {
 		return 1
 	}
 	return 0
+}
+
+// exitOnPanic makes a panic of a collector end the process. Prometheus' registry would only fail the scrape.
+type exitOnPanic struct{ prometheus.Collector }
+
+func (c exitOnPanic) Collect(out chan<- prometheus.Metric) {
+	defer invariants.ExitOnPanic(nil)
+	c.Collector.Collect(out)
 }
 
 // collector is the prometheus.Collector of one metric.

@@ -28,6 +28,7 @@ import (
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/gateway"
 	"raftsman.dev/node/server/intercept"
+	"raftsman.dev/node/server/listen"
 )
 
 // The settings of the gRPC server. Stream workers are reused, so that requests need not grow a new stack. If no
@@ -187,7 +188,7 @@ func (p *Port) createHTTPServer() error {
 
 	// No ReadTimeout: a watch reads from its client until it ends. The gateway has a timeout for other requests.
 	p.http = &http.Server{
-		Handler:           admission.Handler(handler),
+		Handler:           listen.ExitOnPanic(admission.Handler(handler)),
 		ConnContext:       admission.ConnContext,
 		ReadHeaderTimeout: handshakeTimeout,
 		IdleTimeout:       2 * time.Minute,

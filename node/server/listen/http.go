@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"raftsman.dev/node/invariants"
 )
 
 // HTTPServers are the servers of ports that accept few connections. They close each connection after one request, so
@@ -24,7 +26,7 @@ type HTTPServers struct {
 func (s *HTTPServers) Serve(l net.Listener, h http.Handler) {
 	// The write timeout includes the handler, which may hash the whole store. A profile extends it by its own duration.
 	server := &http.Server{
-		Handler:           h,
+		Handler:           ExitOnPanic(h),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       30 * time.Second,
 		WriteTimeout:      5 * time.Minute,
@@ -51,4 +53,12 @@ func (s *HTTPServers) Close(ctx context.Context) error {
 	}
 	s.running.Wait()
 	return errors.Join(errs...)
+}
+
+// ExitOnPanic makes a panic of h end the process. net/http would only end the request.
+func ExitOnPanic(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer invariants.ExitOnPanic(http.ErrAbortHandler)
+		h.ServeHTTP(w, r)
+	})
 }
