@@ -21,7 +21,6 @@ func (m *Member) newArchiver(local *membership.Local) *archive.Archiver {
 		Reserve:      m.reserveForBackup,
 		Scratch:      m.disk.Space.Scratch(),
 		Barrier:      m.runner.Barrier,
-		Throttle:     m.runner.Throttle,
 		LeaderTerm:   func() uint64 { return uint64(m.runner.Status().LeaderTerm()) },
 		Cluster:      func() string { return local.Cluster().String() },
 		Clock:        time.Now,

@@ -409,7 +409,6 @@ func (m *Member) applied(c kv.Changes) {
 		return
 	}
 	m.watch.Publish(c)
-	m.archiver.Applied(c)
 }
 
 // run starts the goroutines and servers.

@@ -19,7 +19,7 @@ type Archive struct {
 	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
 	// NeedsBackup says that the leader is taking the backup that the archive needs. If that fails, Problem says why.
 	NeedsBackup bool `json:"needsBackup,omitempty"`
-	// Problem says why the last upload or backup has failed, and what to do.
+	// Problem says why the last upload or backup has failed, or that the uploads are too slow, and what to do.
 	Problem string `json:"problem,omitempty"`
 	// Notice is one sentence about something that this leader has done and that is not a failure: it began a new
 	// branch because the location held another history, or the archive had a gap.

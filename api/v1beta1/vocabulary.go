@@ -143,7 +143,7 @@ const ConditionArchiving = "Archiving"
 const (
 	// ReasonChangesArchived means that the archive is up to date and can be restored.
 	ReasonChangesArchived = "ChangesArchived"
-	// ReasonArchiveFailing means that the leader cannot upload to the archive.
+	// ReasonArchiveFailing means that the leader cannot upload to the archive, or not as fast as clients write.
 	ReasonArchiveFailing = "ArchiveFailing"
 	// ReasonBackupNeeded means that no backup reaches the beginning of the archive, or its last gap. The leader takes
 	// one.

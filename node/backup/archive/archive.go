@@ -2,16 +2,17 @@
 // to any second or revision. Package backup defines the format.
 //
 // Every member records a mark at the beginning of each second: the revision after a linearizable read. Only the leader
-// uploads. It reads the events from the store's history, and holds one segment in memory. Writes wait only if they are
-// faster than the uploads to a location that works (see pacer). A leader that stops or steps down uploads once more,
-// because it may have no successor.
+// uploads. It reads the events from the store's history, and holds one segment in memory. A leader that stops or steps
+// down uploads once more, because it may have no successor.
 //
 // A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
 // lost objects. Whenever its segments do not lead back to a backup, it takes one.
 //
-// Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a gap.
-// So it does at a revision that is too large for a segment (maxCompressedBytes).
+// Writes never wait for the archive. If the location fails, or is slower than the writes, the status and the log say
+// so. Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a
+// gap, and begins again from a new backup. So it does at a revision that is too large for a segment
+// (maxCompressedBytes).
 package archive
 
 import (
@@ -39,7 +40,7 @@ type Config struct {
 	Recipients []string
 	// SigningKeyFile has the private key with which they are signed; "" signs nothing.
 	SigningKeyFile string
-	// Interval is the time between two uploads, unless many MiB are written in it.
+	// Interval is the time between two uploads, unless the history is compacted meanwhile.
 	Interval time.Duration
 }
 
@@ -59,8 +60,6 @@ type Member struct {
 
 	// Barrier returns once the store has everything that was committed before the call.
 	Barrier func(context.Context) error
-	// Throttle makes the writes of the cluster wait while this member leads, or ends that. It must not block.
-	Throttle func(bool)
 	// LeaderTerm returns the term in which the member leads, or 0.
 	LeaderTerm func() uint64
 	// Cluster returns the cluster ID.
@@ -82,7 +81,6 @@ type Archiver struct {
 	member    Member
 	marks     markLog
 	retention retention
-	pacer     pacer
 
 	mu struct {
 		sync.Mutex
@@ -106,8 +104,7 @@ func New(cfg Config, m Member) *Archiver {
 	return &Archiver{
 		cfg:       cfg,
 		member:    m,
-		retention: retention{member: m},
-		pacer:     pacer{member: m, urgent: make(chan struct{}, 1)},
+		retention: retention{member: m, uploadWanted: make(chan struct{}, 1)},
 	}
 }
 
@@ -118,9 +115,8 @@ func (a *Archiver) Run(ctx context.Context) {
 	}
 
 	var background sync.WaitGroup
-	defer background.Wait()
 	background.Go(func() { a.recordMarks(ctx) })
-	background.Go(func() { a.retention.enforceBound(ctx, a.pacer.bound) })
+	background.Go(func() { a.retention.enforceBound(ctx) })
 
 	var nextLookup time.Time
 	for wait.Sleep(ctx, leadershipInterval) == nil {
@@ -133,12 +129,12 @@ func (a *Archiver) Run(ctx context.Context) {
 			nextLookup = a.lookUpArchived(ctx)
 		}
 	}
+
+	background.Wait() // not deferred: a panic would wait here until ctx ends
 }
 
 // lead uploads until the member's leadership in a term or ctx has ended, and then once more.
 func (a *Archiver) lead(ctx context.Context, term uint64) {
-	defer a.pacer.release()
-
 	u := &uploader{Archiver: a, term: term}
 	for ctx.Err() == nil && u.leads() {
 		next := time.NewTimer(a.cfg.Interval)
@@ -148,7 +144,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 		case err := <-u.base.result:
 			u.backupEnded(err)
 		case <-next.C:
-		case <-a.pacer.urgent:
+		case <-a.retention.uploadWanted:
 		case <-ctx.Done():
 		}
 		next.Stop()

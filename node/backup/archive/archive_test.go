@@ -20,7 +20,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/go-logr/logr/testr"
+	"github.com/go-logr/logr/funcr"
 	"github.com/klauspost/compress/zstd"
 
 	"raftsman.dev/node/backup/archive"
@@ -63,37 +63,40 @@ type soloMember struct {
 	hangs atomic.Bool
 	// uploadTime is how long an upload takes, as a time.Duration.
 	uploadTime atomic.Int64
-	throttled  atomic.Bool
+	// logged has all lines of the log as its keys.
+	logged sync.Map
 	// onBarrier replaces the barrier, which otherwise succeeds at once.
 	onBarrier atomic.Pointer[func() error]
 }
 
 // startSolo starts the archiver of a follower with an empty store.
 func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
+	return startSoloWithInterval(t, repository, uploadInterval)
+}
+
+func startSoloWithInterval(t *testing.T, repository nodetest.Repository, interval time.Duration) *soloMember {
 	m := &soloMember{t: t, repository: repository}
 	store, err := kv.Open("store", kv.Options{
 		Engine:        memory.New(),
 		CacheSlots:    16,
 		RetainHistory: true,
-		OnChange:      func(c kv.Changes) { m.archiver.Applied(c) },
 	})
 	nodetest.NoError(t, err)
 	m.store = store
 	m.retainBytes.Store(1 << 20)
 	m.apply(command.Command{Open: true})
 
-	m.archiver = archive.New(archive.Config{Location: repository.Dir, Interval: uploadInterval}, archive.Member{
+	m.archiver = archive.New(archive.Config{Location: repository.Dir, Interval: interval}, archive.Member{
 		Store:        store,
 		Purge:        m.purge,
 		RetainBytes:  m.retainBytes.Load,
 		Reserve:      m.reserve,
 		Barrier:      m.barrier,
-		Throttle:     m.throttled.Store,
 		LeaderTerm:   m.term.Load,
 		Cluster:      func() string { return clusterID },
 		Clock:        func() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) },
 		OpenLocation: m.openLocation,
-		Log:          testr.New(t),
+		Log:          funcr.New(m.log, funcr.Options{}),
 	})
 
 	var running sync.WaitGroup
@@ -103,6 +106,20 @@ func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
 		nodetest.NoError(t, store.Close())
 	})
 	return m
+}
+
+func (m *soloMember) log(_, line string) {
+	m.t.Log(line)
+	m.logged.Store(line, true)
+}
+
+func (m *soloMember) hasLogged(text string) bool {
+	for line := range m.logged.Range {
+		if strings.Contains(line.(string), text) {
+			return true
+		}
+	}
+	return false
 }
 
 func (m *soloMember) barrier(context.Context) error {
@@ -696,6 +713,29 @@ func TestRunningCopy(t *testing.T) {
 		if status := original.archiver.Status(); status.Problem != "" || status.Branch != clusterID+"-3" {
 			t.Errorf("without the copy the status is %+v", status)
 		}
+	})
+}
+
+// TestPanicLeavesRun: a panic does not wait for the archiver's other goroutines, which run until the member stops.
+func TestPanicLeavesRun(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startSolo(t, nodetest.NewRepository(t))
+		broken := archive.New(archive.Config{Location: m.repository.Dir}, archive.Member{
+			Store:      m.store,
+			Barrier:    m.barrier,
+			Clock:      time.Now,
+			LeaderTerm: func() uint64 { panic("a bug") },
+		})
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		defer func() {
+			if recover() == nil || ctx.Err() != nil {
+				t.Error("the panic has not left Run at once")
+			}
+		}()
+		broken.Run(ctx)
 	})
 }
 

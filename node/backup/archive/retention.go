@@ -20,6 +20,8 @@ const boundInterval = 5 * time.Second
 // each of them may be the next leader.
 type retention struct {
 	member Member
+	// uploadWanted has a value if the uploader must not wait for its interval.
+	uploadWanted chan struct{}
 
 	mu sync.Mutex
 	// archived is the newest revision that is known to be archived, and abandoned the one up to which the history was
@@ -59,10 +61,16 @@ type span struct {
 
 // enforceBound gives up the retained history whenever it exceeds the bound, until ctx ends. Keeping only a part would
 // not prevent the gap.
-func (r *retention) enforceBound(ctx context.Context, currentBound func() int64) {
+func (r *retention) enforceBound(ctx context.Context) {
 	var measured []span
 	for {
 		purgeable := r.member.Store.Compacted() - 1
+		if r.holdsHistory() { // the writes of a long interval may exceed the bound, however fast the location is
+			select {
+			case r.uploadWanted <- struct{}{}:
+			default:
+			}
+		}
 		if wait.Sleep(ctx, boundInterval) != nil {
 			return
 		}
@@ -73,7 +81,7 @@ func (r *retention) enforceBound(ctx context.Context, currentBound func() int64)
 			continue
 		}
 
-		bound := currentBound()
+		bound := r.member.RetainBytes()
 		room := bound
 		after := released
 		for _, s := range measured {

@@ -16,7 +16,7 @@ import (
 const (
 	// idleInterval is the time between two segments that have only marks.
 	idleInterval = time.Minute
-	// stallTime is how long a step may take before the archive counts as failing.
+	// stallTime is how long a step, or catching up with the writes, may take before the archive counts as failing.
 	stallTime = 30 * time.Second
 	// finishTimeout bounds the last upload of a term, which delays the stop of a member.
 	finishTimeout = 3 * time.Second
@@ -70,7 +70,6 @@ func (u *uploader) iterate(ctx context.Context) {
 		err = u.catchUp(ctx)
 	}
 	if err != nil {
-		u.pacer.release()
 		u.relist()
 	}
 	u.reportStatus(err)
@@ -88,14 +87,24 @@ func (u *uploader) reportStatus(uploadErr error) {
 	u.publish(u.term, u.status)
 }
 
+// errBehind is the problem of an archive whose uploads succeed, but have not caught up within stallTime.
+var errBehind = errors.New("the archive has fallen behind the writes: " +
+	"if it does not catch up, check the bandwidth to its location and the leader's CPU")
+
 // catchUp uploads segments until the archive has all changes, or the leadership has ended.
 func (u *uploader) catchUp(ctx context.Context) error {
+	began := time.Now()
 	for u.leads() {
 		more, err := u.step(ctx)
 		if err != nil || !more {
 			return err
 		}
-		u.reportStatus(nil)
+
+		var problem error
+		if time.Since(began) >= stallTime {
+			problem = errBehind
+		}
+		u.reportStatus(problem)
 	}
 	return nil
 }
@@ -106,10 +115,7 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	stalled := u.status
 	stalled.Problem = fmt.Sprintf("a request to the archive's location has not finished for %v: "+
 		"check that it is reachable, and that its server runs", stallTime)
-	defer time.AfterFunc(stallTime, func() {
-		u.pacer.release()
-		u.publish(u.term, stalled)
-	}).Stop()
+	defer time.AfterFunc(stallTime, func() { u.publish(u.term, stalled) }).Stop()
 
 	u.pollBackup()
 	if time.Now().After(u.nextListing) {
@@ -148,19 +154,16 @@ func (u *uploader) finish(ctx context.Context) error {
 
 // uploadNext uploads one segment, if there is a reason to. more is true if it could not take all events.
 func (u *uploader) uploadNext(ctx context.Context) (more bool, err error) {
-	u.pacer.beginSegment()
 	s, err := u.cut()
 	if err != nil {
 		return false, err
 	}
 
-	succeeded := u.pacer.beginUpload(s)
 	if u.due(s) {
 		if err := u.upload(ctx, s); err != nil {
 			return false, err
 		}
 	}
-	succeeded()
 
 	if s.beforeGap {
 		u.tooLarge = u.revision + 1

@@ -16,14 +16,7 @@ type proposalBatcher struct {
 	forwards  []raft.Message // proposals of other members
 	count     int            // of proposals in both
 	ticked    bool           // since the last iteration
-	throttled bool           // see Throttle
-	lastBusy  uint64         // last tick at which the log had entries to apply, or proposals passed
 }
-
-// Throttle slows down the writes of the cluster while this member leads, or ends that. Proposals then wait in their
-// order, and pass together once all earlier ones have been applied for half of RetryTicks. So other work gets that time
-// however expensive the writes are, and still no client starves.
-func (r *Replica) Throttle(is bool) { r.batcher.throttled = is }
 
 // Propose accepts registered proposals. They reach the core with one of the next calls of Pump.
 func (r *Replica) Propose(ps []*Proposal) {
@@ -56,7 +49,7 @@ func (r *Replica) releaseProposals() {
 	b := &r.batcher
 	overdue := b.ticked || b.count >= maxDelayedProposals
 	b.ticked = false
-	if r.throttlesProposals() || b.count == 0 {
+	if b.count == 0 {
 		return
 	}
 	if !overdue && r.delaysProposals(b.count) {
@@ -71,21 +64,6 @@ func (r *Replica) releaseProposals() {
 	b.forwards = Reuse(b.forwards)
 	b.proposals = Reuse(b.proposals)
 	b.count = 0
-	b.lastBusy = r.now
-}
-
-// throttlesProposals reports whether the waiting proposals must wait longer because of Throttle.
-func (r *Replica) throttlesProposals() bool {
-	b := &r.batcher
-	if !b.throttled {
-		return false
-	}
-
-	s := r.core.BasicStatus()
-	if r.applied < s.Last {
-		b.lastBusy = r.now
-	}
-	return s.Role == raft.RoleLeader && r.now < b.lastBusy+r.tuning.RetryTicks/2
 }
 
 // delaysProposals reports whether this member leads and should hold back the given number of waiting proposals: while

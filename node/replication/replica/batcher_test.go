@@ -35,33 +35,3 @@ func TestForwardedProposalsAreBatched(t *testing.T) {
 		t.Errorf("waiting are %v, counted %d; want 7 8 9", refs, r.batcher.count)
 	}
 }
-
-// TestThrottle: the writes of all members pass the leader only every ten ticks, and none fails. A throttled follower
-// delays nothing.
-func TestThrottle(t *testing.T) {
-	w := newCluster(t, 33, 3, Tuning{})
-	leader, follower := w.leader(), w.followers()[0]
-	const writes = 6
-	ticksForWrites := func() uint64 {
-		began := leader.replica.Now()
-		for i := range writes {
-			h := []*host{leader, follower}[i%2]
-			p, err := h.put("k", "v")
-			h.must(err)
-			h.must(w.outcome(p).Err)
-		}
-		return leader.replica.Now() - began
-	}
-
-	const least = (writes - 1) * 10
-	leader.replica.Throttle(true)
-	if ticks := ticksForWrites(); ticks < least || ticks > 2*least {
-		t.Errorf("throttled writes took %d ticks, want a little more than %d", ticks, least)
-	}
-
-	leader.replica.Throttle(false)
-	follower.replica.Throttle(true)
-	if ticks := ticksForWrites(); ticks >= least/2 {
-		t.Errorf("the writes still took %d ticks", ticks)
-	}
-}

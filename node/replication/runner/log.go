@@ -120,9 +120,6 @@ func (r *Runner) request(
 	return o.At, cmp.Or(err, o.Err)
 }
 
-// Throttle is replica.Replica.Throttle. It returns at once.
-func (r *Runner) Throttle(is bool) { r.inbox.call(func(x *replica.Replica) { x.Throttle(is) }) }
-
 // ReportDelay is raft.Core.ReportDelay for a duration. It returns at once.
 func (r *Runner) ReportDelay(delay time.Duration) {
 	ticks := int(delay.Round(r.cfg.TickInterval) / r.cfg.TickInterval)
