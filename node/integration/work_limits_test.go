@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -227,5 +228,84 @@ func TestLimitsOfWritesGrow(t *testing.T) {
 		if writes != test.writes || (writes == 0 && !namesLimit) || (writes > 0 && err != nil) {
 			t.Errorf("%s: %d writes, %v", name, writes, err)
 		}
+	}
+}
+
+// TestOneWriteIsOneEntry: a write takes one log entry, however much it returns or scans.
+func TestOneWriteIsOneEntry(t *testing.T) {
+	t.Parallel()
+	nodetest.SkipUnderRace(t)
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	m := cluster.Member("a")
+	client := cluster.KV("a")
+
+	large := strings.Repeat("v", 1200_000)
+	for i := range 10 {
+		nodetest.Put(t, client, fmt.Sprint("large", i), large)
+	}
+	var puts command.Txn
+	for i := range 60_000 {
+		puts.Success = append(puts.Success, command.Op{Put: &command.PutRequest{Key: fmt.Appendf(nil, "k%05d", i)}})
+	}
+	nodetest.Expect(t, nil)(m.Runner.Propose(t.Context(), command.Command{Txn: puts}))
+
+	wantOneEntry := func(name string, txn *pb.TxnRequest) {
+		t.Helper()
+		before := m.Disk.Store.Applied().Index
+		_, err := client.Txn(nodetest.Context(t), txn, grpc.MaxCallRecvMsgSize(1<<30))
+		if got := m.Disk.Store.Applied().Index - before; err != nil || got != 1 {
+			t.Errorf("%s: %d entries: %v", name, got, err)
+		}
+	}
+	txnOf := func(ops ...*pb.RequestOp) *pb.TxnRequest { return &pb.TxnRequest{Success: ops} }
+
+	replace := nodetest.OpPut("large0", "small")
+	replace.GetRequestPut().PrevKv = true
+	wantOneEntry("a put that returns 1.2 MB", txnOf(replace))
+	wantOneEntry("a put that returns a small value", txnOf(replace))
+
+	keep := nodetest.OpPut("large1", "")
+	keep.GetRequestPut().IgnoreValue = true
+	wantOneEntry("a put that keeps 1.2 MB", txnOf(keep))
+
+	create := txnOf(nodetest.OpPut("large1", "small"))
+	create.Compare = []*pb.Compare{{Key: []byte("large1")}}
+	create.Failure = []*pb.RequestOp{nodetest.OpGet("large1")}
+	wantOneEntry("a conflict that returns 1.2 MB", create)
+
+	remove := nodetest.OpDelete("large", "m")
+	remove.GetRequestDeleteRange().PrevKv = true
+	wantOneEntry("a deletion that returns 10 MB", txnOf(remove))
+	wantOneEntry("a deletion of 60,000 keys", txnOf(nodetest.OpDelete("k", "l")))
+}
+
+// TestConcurrentWritesWithLargeResponses: among many writes, a write is estimated only after a rejection. It then takes
+// two entries, and is executed once.
+func TestConcurrentWritesWithLargeResponses(t *testing.T) {
+	t.Parallel()
+	const writers, valueBytes = 40, 200_000
+
+	cluster := nodetest.StartCluster(t, nil, "a")
+	store := cluster.Member("a").Disk.Store
+	client := cluster.KV("a")
+	for i := range writers {
+		nodetest.Put(t, client, fmt.Sprint(i), strings.Repeat("v", valueBytes))
+	}
+
+	before := store.Applied().Index
+	var all sync.WaitGroup
+	for i := range writers {
+		all.Go(func() {
+			r, err := client.Put(nodetest.Context(t), &pb.PutRequest{Key: fmt.Append(nil, i), PrevKv: true})
+			if got := len(r.GetPrevKv().GetValue()); got != valueBytes {
+				t.Errorf("the old value has %d bytes: %v", got, err)
+			}
+		})
+	}
+	all.Wait()
+
+	if entries := store.Applied().Index - before; entries > 2*writers {
+		t.Errorf("%d writes took %d entries", writers, entries)
 	}
 }

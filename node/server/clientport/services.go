@@ -95,7 +95,26 @@ func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarr
 
 // Read implements etcdapi.KV.
 func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err error) {
-	err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(bytes int) error) (err error) {
+	err = readWithinBudget(ctx, &t, func(budget kv.Budget) (err error) {
+		res, err = b.Disk.Store.ReadWithin(ctx, t, budget)
+		return err
+	})
+	return res, err
+}
+
+// Estimate implements etcdapi.KV.
+func (b Backend) Estimate(ctx context.Context, t command.Txn, maxWork int) (needed command.Limits, err error) {
+	err = readWithinBudget(ctx, &t, func(budget kv.Budget) (err error) {
+		needed, err = b.Disk.Store.Estimate(ctx, &t, maxWork, budget)
+		return err
+	})
+	return needed, err
+}
+
+// readWithinBudget runs the reads of a transaction with memory for their response and, unless it is small, with a
+// processor. It may call read several times.
+func readWithinBudget(ctx context.Context, t *command.Txn, read func(kv.Budget) error) error {
+	return grpclimit.Reservation(ctx).Build(ctx, func(reserve func(bytes int) error) error {
 		budget := kv.Budget{Reserve: reserve}
 		if !t.IsSmall() {
 			slot := grpclimit.Account(ctx).Slot(ctx)
@@ -105,11 +124,8 @@ func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err er
 			}
 			budget.Step = slot.Step
 		}
-
-		res, err = b.Disk.Store.ReadWithin(ctx, t, budget)
-		return err
+		return read(budget)
 	})
-	return res, err
 }
 
 // View implements etcdapi.KV.

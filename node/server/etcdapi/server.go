@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -76,6 +77,7 @@ type kvServer struct {
 	pb.UnimplementedKVServer
 	services Services
 	limits   Limits
+	writes   atomic.Int64 // in progress
 }
 
 // header returns this member's response header with the given revision.
