@@ -423,6 +423,52 @@ func TestLongWorkSharesProcessors(t *testing.T) {
 	})
 }
 
+// TestShortScanPassesLongScans: a short read does not wait for the long reads of its own user. Each long read begins
+// twice at most, and few are open at a time. A long read that is alone begins once.
+func TestShortScanPassesLongScans(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newController(limit, 1)
+		a := open(t, c, alice)
+		processors := c.processors.Capacity()
+
+		var reading atomic.Int64
+		scan := func(steps, maxAttempts int) {
+			r := Reservation{Account: a, Copies: 1}
+			attempts := 0
+			err := r.Scan(t.Context(), func(_ func(int) error, step func() error) (err error) {
+				attempts++
+				defer reading.Add(-1)
+				if n := reading.Add(1); n > 2*processors {
+					t.Errorf("%d reads are open", n)
+				}
+
+				for i := 0; i < steps && err == nil; i++ {
+					<-time.After(time.Millisecond)
+					err = step()
+				}
+				return err
+			})
+			if err != nil || attempts > maxAttempts {
+				t.Errorf("a read of %d steps has begun %d times: %v", steps, attempts, err)
+			}
+		}
+		scan(30, 1)
+
+		var all sync.WaitGroup
+		for range 50 * processors {
+			all.Go(func() { scan(30, 2) })
+		}
+		<-time.After(300 * time.Millisecond) // a fifth of their work
+
+		began := time.Now()
+		scan(0, 1)
+		if took := time.Since(began); took > 2*timeSlice {
+			t.Errorf("the short read took %v", took)
+		}
+		all.Wait()
+	})
+}
+
 // TestSocketsAreNotPaced: a connection transfers its bytes without any pause, also while the applier lags so far that
 // the queue for writes is full.
 func TestSocketsAreNotPaced(t *testing.T) {

@@ -11,7 +11,8 @@
 //
 // # Three queues
 //
-// All three are a fair.Queue: the user with the least recent use is next, and each user's requests keep their order.
+// All three are a fair.Queue: the user with the least recent use is next. A user's requests of a similar size keep
+// their order, and its short work passes its long work.
 //
 //	queue       capacity                     a request holds                              it is refused after
 //	memory      two fifths of the member's   its bytes and its response, until sent       30 s

@@ -86,6 +86,32 @@ func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes i
 	}
 }
 
+// Scan is Build with a processor, for a read whose length is not known. The read calls step after each part of its
+// work, and returns the error of step like the error of reserve.
+//
+// Every read begins in its user's line for short work, and moves to the line for long work at its first step:
+//
+//	a list of 3 keys                    ends before its first step
+//	a list of 5 MB                      continues as long work
+//	the same, while long work waits     stops, and begins again behind that work
+//
+// The last list repeats less than a millisecond of work, once. If it paused instead, thousands of lists could each keep
+// an iterator open, and with it memtables for which no account is charged.
+func (r *Reservation) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
+	slot := r.Account.Slot(ctx)
+	build := func(reserve func(bytes int) error) error {
+		return slot.Run(func() error { return read(reserve, slot.stepOfScan) })
+	}
+
+	if err := r.Build(ctx, build); !errors.Is(err, errLongRead) {
+		return err
+	}
+	if r.waited == 0 { // otherwise it would wait twice for the same memory
+		r.Release()
+	}
+	return r.Build(ctx, build)
+}
+
 // MaxSize returns the size of the largest response, in bytes.
 func (r *Reservation) MaxSize() int { return int(r.Account.controller.MaxResponseBytes() / r.Copies) }
 

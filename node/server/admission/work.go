@@ -2,12 +2,13 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"raftsman.dev/node/server/admission/fair"
 )
 
-// timeSlice is how long work keeps a processor while other users wait for one.
+// timeSlice is how long work keeps a processor while other work waits for one.
 const timeSlice = 2 * time.Millisecond
 
 // LargeMessageBytes is the size above which a message is decoded or encoded in a slot.
@@ -21,6 +22,7 @@ type Slot struct {
 	owner      fair.User
 	ticket     *fair.Ticket
 	since      time.Time // the beginning of the time slice
+	long       bool      // see fair.Request.Long
 }
 
 func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
@@ -29,6 +31,13 @@ func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
 
 // Slot returns a slot that has no processor until its first Step. The caller must call Release.
 func (a *Account) Slot(ctx context.Context) *Slot { return a.controller.slot(ctx, a.User()) }
+
+// LongSlot is Slot for work that is known to be long. The other work of its user does not wait behind it.
+func (a *Account) LongSlot(ctx context.Context) *Slot {
+	s := a.Slot(ctx)
+	s.long = true
+	return s
+}
 
 // MessageSlot is Slot for decoding or encoding one message, which does not wait behind the scans of its user.
 func (a *Account) MessageSlot(ctx context.Context) *Slot {
@@ -69,7 +78,7 @@ func (c *Controller) SetApplying(working bool) {
 // Step precedes each part of the work. It waits for a processor if the slot has none, or if its time slice is over. The
 // error matches ErrFull, or is the context's.
 func (s *Slot) Step() (err error) {
-	r := fair.Request{Cost: 1, Timeout: ResponseTimeout}
+	r := s.request()
 	switch {
 	case s.ticket.Held() == 0:
 		err = s.ticket.Admit(s.ctx, r)
@@ -85,6 +94,23 @@ func (s *Slot) Step() (err error) {
 		return s.controller.logIfFull(s.owner, err)
 	}
 	return s.ctx.Err()
+}
+
+func (s *Slot) request() fair.Request {
+	return fair.Request{Cost: 1, Timeout: ResponseTimeout, Long: s.long}
+}
+
+// errLongRead stops the first attempt of Reservation.Scan.
+var errLongRead = errors.New("the read must wait behind other long work")
+
+// stepOfScan is Step within a read. Only a long read has such steps.
+func (s *Slot) stepOfScan() error {
+	wasShort := !s.long
+	s.long = true
+	if wasShort && s.controller.processors.HasLine(s.owner, s.request()) {
+		return errLongRead
+	}
+	return s.Step()
 }
 
 // Release returns the processor, if the slot has one. It must precede every wait for a client, for memory or for

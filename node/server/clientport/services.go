@@ -114,17 +114,13 @@ func (b Backend) Estimate(ctx context.Context, t command.Txn, maxWork int) (need
 // readWithinBudget runs the reads of a transaction with memory for their response and, unless it is small, with a
 // processor. It may call read several times.
 func readWithinBudget(ctx context.Context, t *command.Txn, read func(kv.Budget) error) error {
-	return grpclimit.Reservation(ctx).Build(ctx, func(reserve func(bytes int) error) error {
-		budget := kv.Budget{Reserve: reserve}
-		if !t.IsSmall() {
-			slot := grpclimit.Account(ctx).Slot(ctx)
-			defer slot.Release()
-			if err := slot.Step(); err != nil {
-				return err
-			}
-			budget.Step = slot.Step
-		}
-		return read(budget)
+	memory := grpclimit.Reservation(ctx)
+	if t.IsSmall() {
+		return memory.Build(ctx, func(reserve func(int) error) error { return read(kv.Budget{Reserve: reserve}) })
+	}
+
+	return memory.Scan(ctx, func(reserve func(int) error, step func() error) error {
+		return read(kv.Budget{Reserve: reserve, Step: step})
 	})
 }
 

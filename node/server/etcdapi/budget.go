@@ -145,6 +145,9 @@ func (s *kvServer) raiseLimits(ctx context.Context, c *command.Command, needed c
 // slotOf returns a slot for the work of a request.
 func slotOf(ctx context.Context) *admission.Slot { return grpclimit.Account(ctx).Slot(ctx) }
 
+// longSlotOf is slotOf for work that is known to be long.
+func longSlotOf(ctx context.Context) *admission.Slot { return grpclimit.Account(ctx).LongSlot(ctx) }
+
 // backgroundSlotOf is slotOf for work that may wait.
 func backgroundSlotOf(ctx context.Context) *admission.Slot {
 	account := grpclimit.Account(ctx)

@@ -82,7 +82,7 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	defer s.services.limitView(stream.Context())()
 
 	var events []byte
-	slot := slotOf(stream.Context())
+	slot := longSlotOf(stream.Context())
 	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 		event := toEvent(e, prev)
 		full := len(events) > 0 && len(events)+eventBytes(event) > min(largeFragmentBytes, s.limits.RequestBytes)
@@ -114,7 +114,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	}
 
 	size := 0
-	err = readLarge(slotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
+	err = readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
 		size += eventBytes(toEvent(e, prev))
 		return nil
 	})
@@ -127,7 +127,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 	return grpclimit.SendLarge(stream, bytes, func(short *admission.Slot) (proto.Message, error) {
 		short.Release() // this is long work
 		events := make([]byte, 0, size)
-		err := readLarge(slotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
+		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
 			events, err = appendEvent(events, toEvent(e, prev))
 			return err
 		})

@@ -1,7 +1,7 @@
 // Package fair divides a limited resource fairly between users. Package admission has one Queue each for memory,
 // processors and writes.
 //
-// A request that finds room is admitted at once. The others wait in the line of their user, in the order of their
+// A request that finds room is admitted at once. The others wait in a line of their user, in the order of their
 // arrival. Of the lines whose first request fits, the one with the least recent use is next. Use is counted on a
 // virtual clock, as in self-clocked fair queueing (Golestani, 1994): a request is due at the time of its predecessor in
 // the line plus its cost, and a new line begins at the time of the request that was admitted last.
@@ -11,6 +11,9 @@
 //	bob queues five requests of cost 1       they are due at 5, 6, 7, 8 and 9, so three pass her second one
 //
 // The clock advances with every admission, so each line becomes the first at some time.
+//
+// A user has a line for each kind of request, so that its short work does not wait behind its long work. These lines
+// divide the user's share: with two lines, each request counts twice.
 //
 // Invariants: the tickets of a user add up to what it holds, and all users to Used. Between calls, the first request of
 // no line fits.
@@ -61,6 +64,8 @@ type Request struct {
 	Spare int64
 	// Timeout bounds the wait.
 	Timeout time.Duration
+	// Long marks a part of work that has many parts, so that its cost does not show its size.
+	Long bool
 }
 
 // Queue is a resource with the requests that wait for it. Queues and tickets are safe for concurrent use.
@@ -77,8 +82,9 @@ type Queue struct {
 	mu struct {
 		sync.Mutex
 		held  map[User]int64
-		lines []*line // none is empty
-		clock int64   // it may overflow, so times are compared by their difference
+		kinds map[User]int64 // the number of its lines
+		lines []*line        // none is empty
+		clock int64          // it may overflow, so times are compared by their difference
 	}
 }
 
@@ -95,7 +101,22 @@ type line struct {
 // long before the first, and may have to end before that can begin.
 type kind struct {
 	spare int64
-	size  int // 0 below a sixteenth of the capacity, then one more for each doubling
+	size  int
+	long  bool
+}
+
+// kindOf returns the kind of a request. Small sizes are divided coarsely: where the capacity is strict, smaller kinds
+// can keep taking the room for which a request waits, and this way only hundreds of requests together can do that.
+//
+//	part of the capacity   1/4096 to 1/256   to 1/16   to 1/8   to 1/4   to 1/2
+//	size                   -2                -1        1        2        3
+func (q *Queue) kindOf(r Request) kind {
+	size := bits.Len64(uint64(16 * r.Cost / q.capacity))
+	if size == 0 {
+		halvings := bits.Len64(uint64(q.capacity/max(r.Cost, 1))) - 1
+		size = -halvings / 4
+	}
+	return kind{spare: r.Spare, size: size, long: r.Long}
 }
 
 type waiter struct {
@@ -107,7 +128,10 @@ type waiter struct {
 
 func (l *line) first() *waiter { return l.waiters.Front().Value.(*waiter) }
 
-func (l *line) due() int64 { return l.clock + l.user.Class.Weigh(l.first().Cost) }
+// dueLocked returns when the first request of a line is due.
+func (q *Queue) dueLocked(l *line) int64 {
+	return l.clock + l.user.Class.Weigh(l.first().Cost)*q.mu.kinds[l.user]
+}
 
 // WaitedKey is the context's key for an *atomic.Int64, to which every queue adds the nanoseconds that a request waits.
 type WaitedKey struct{}
@@ -121,6 +145,7 @@ func New(name string, capacity int64, unit string) *Queue {
 		waits:    metrics.NewHistogram(metrics.Doubling(time.Millisecond, 16)),
 	}
 	q.mu.held = map[User]int64{}
+	q.mu.kinds = map[User]int64{}
 	return q
 }
 
@@ -182,7 +207,7 @@ func (q *Queue) dispatchLocked() {
 	for q.Used() < q.capacity {
 		var next *line
 		for _, l := range q.mu.lines {
-			earlier := next == nil || l.due()-next.due() < 0
+			earlier := next == nil || q.dueLocked(l)-q.dueLocked(next) < 0
 			if earlier && q.missingLocked(l.user, l.first().Request) <= 0 {
 				next = l
 			}
@@ -191,7 +216,7 @@ func (q *Queue) dispatchLocked() {
 			return
 		}
 
-		q.mu.clock += max(0, next.due()-q.mu.clock)
+		q.mu.clock += max(0, q.dueLocked(next)-q.mu.clock)
 		next.clock = q.mu.clock
 		next.moved = time.Now()
 
@@ -202,20 +227,31 @@ func (q *Queue) dispatchLocked() {
 	}
 }
 
-// lineLocked returns a line to which the caller adds a request.
-func (q *Queue) lineLocked(user User, r Request) *line {
-	k := kind{spare: r.Spare}
-	if r.Spare > 0 {
-		k.size = bits.Len64(uint64(16 * r.Cost / q.capacity))
-	}
+// HasLine reports whether requests of the same user and kind wait.
+func (q *Queue) HasLine(user User, r Request) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.findLineLocked(user, q.kindOf(r)) != nil
+}
 
+func (q *Queue) findLineLocked(user User, k kind) *line {
 	for _, l := range q.mu.lines {
 		if l.user == user && l.kind == k {
 			return l
 		}
 	}
+	return nil
+}
+
+// lineLocked returns a line to which the caller adds a request.
+func (q *Queue) lineLocked(user User, r Request) *line {
+	k := q.kindOf(r)
+	if l := q.findLineLocked(user, k); l != nil {
+		return l
+	}
 
 	l := &line{user: user, kind: k, moved: time.Now(), clock: q.mu.clock}
+	q.mu.kinds[user]++
 	q.mu.lines = append(q.mu.lines, l)
 	return l
 }
@@ -223,8 +259,14 @@ func (q *Queue) lineLocked(user User, r Request) *line {
 func (q *Queue) removeLocked(l *line, place *list.Element) {
 	l.waiters.Remove(place)
 	q.waiting.Add(-1)
-	if l.waiters.Len() == 0 {
-		q.mu.lines = slices.DeleteFunc(q.mu.lines, func(other *line) bool { return other == l })
+	if l.waiters.Len() > 0 {
+		return
+	}
+
+	q.mu.lines = slices.DeleteFunc(q.mu.lines, func(other *line) bool { return other == l })
+	q.mu.kinds[l.user]--
+	if q.mu.kinds[l.user] == 0 {
+		delete(q.mu.kinds, l.user)
 	}
 }
 

@@ -59,6 +59,15 @@ func TestOrder(t *testing.T) {
 	}
 }
 
+// TestLinesDivideTheShare: a user gets no more by sending requests of several kinds.
+func TestLinesDivideTheShare(t *testing.T) {
+	a, b := User{"a", Normal}, User{"b", Normal}
+	got := order(t, batch{a, 40, 63}, batch{a, 40, 64}, batch{b, 40, 64})
+	if strings.Count(got[:40], "b") < 19 {
+		t.Errorf("the order is %s", got)
+	}
+}
+
 // TestLargeRequestBlocksNoSmallerOne: a request that does not fit waits alone, until its timeout.
 func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -67,11 +76,13 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 		holder.Add(1000)
 
 		refused := make(chan error)
-		go func() { refused <- q.Ticket(User{"a", Normal}).Admit(t.Context(), Request{600, 100, time.Minute}) }()
+		large := Request{Cost: 600, Spare: 100, Timeout: time.Minute}
+		go func() { refused <- q.Ticket(User{"a", Normal}).Admit(t.Context(), large) }()
 		synctest.Wait()
 		time.AfterFunc(time.Second, func() { holder.Add(-500) })
 
-		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), Request{400, 100, 2 * time.Second}); err != nil {
+		smaller := Request{Cost: 400, Spare: 100, Timeout: 2 * time.Second}
+		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), smaller); err != nil {
 			t.Error(err)
 		}
 		if err := <-refused; !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "900 of 1000") {
@@ -99,7 +110,7 @@ func TestInvariants(t *testing.T) {
 
 		for range 5000 {
 			i := random.IntN(len(tickets))
-			r := Request{random.Int64N(300), 8 << random.IntN(2), time.Duration(random.IntN(100))}
+			r := Request{Cost: random.Int64N(300), Spare: 8 << random.IntN(2), Timeout: time.Duration(random.IntN(100))}
 			switch random.IntN(6) {
 			case 0:
 				tickets[i].Done()

@@ -48,7 +48,7 @@ func (t *Ticket) Admit(ctx context.Context, r Request) error {
 	return t.queue.waitLocked(ctx, t, r, (*list.List).PushBack)
 }
 
-// Yield releases the cost of an admitted request, and queues it again before the other requests of its user. Work that
+// Yield releases the cost of an admitted request, and queues it again before the other requests of its line. Work that
 // has begun thus ends before more begins. It fails like Admit.
 func (t *Ticket) Yield(ctx context.Context, r Request) error {
 	t.queue.mu.Lock()

@@ -1,0 +1,124 @@
+package fair
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/hack/seeds"
+)
+
+// partTime is how long a job holds the resource for each of its parts.
+const partTime = time.Millisecond
+
+// job is work that yields between its parts.
+type job struct {
+	Request
+	parts int
+}
+
+func (j job) run(ctx context.Context, q *Queue, user User) error {
+	ticket := q.Ticket(user)
+	defer ticket.Done()
+
+	j.Timeout = time.Second
+	err := ticket.Admit(ctx, j.Request)
+	for left := j.parts; left > 0 && err == nil; left-- {
+		<-time.After(partTime)
+		if left > 1 {
+			err = ticket.Yield(ctx, j.Request)
+		}
+	}
+	return err
+}
+
+// resource is a queue as package admission uses it.
+type resource struct {
+	name        string
+	capacity    int64
+	short, long job
+}
+
+func randomResources(random *rand.Rand) []resource {
+	const bytes = 1 << 20
+	large := int64(bytes / (2 + random.IntN(23)))
+	small := large / int64(17+random.IntN(8))
+
+	return []resource{{
+		name:     "processors",
+		capacity: 1 + random.Int64N(4),
+		short:    job{Request{Cost: 1}, 1},
+		long:     job{Request{Cost: 1, Long: true}, 2 + random.IntN(20)},
+	}, {
+		name:     "memory",
+		capacity: bytes,
+		short:    job{Request{Cost: small, Spare: 16}, 1},
+		long:     job{Request{Cost: large, Spare: 16}, 1},
+	}, {
+		name:     "writes",
+		capacity: bytes,
+		short:    job{Request{Cost: small}, 1},
+		long:     job{Request{Cost: large}, 1},
+	}}
+}
+
+// timeBehind returns how long a job of the first user takes, while the clients of some users repeat another job. All
+// begin at a full queue, and the measured job arrives last.
+func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients int) (took time.Duration) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(r.name, r.capacity, "units")
+		blocker := q.Ticket(User{})
+		blocker.Add(r.capacity)
+
+		ctx, cancel := context.WithCancel(t.Context())
+		var all sync.WaitGroup
+		for i := range clients {
+			all.Go(func() {
+				for ctx.Err() == nil {
+					_ = repeated.run(ctx, q, User{fmt.Sprint(i % users), Normal})
+				}
+			})
+		}
+		synctest.Wait()
+
+		began := time.Now()
+		time.AfterFunc(partTime, blocker.Done)
+		if err := measured.run(ctx, q, User{"0", Normal}); err != nil {
+			t.Errorf("%+v: %v", r, err)
+		}
+		took = time.Since(began) - partTime
+
+		cancel()
+		all.Wait()
+	})
+	return took
+}
+
+// TestShortAndLongWork: short work does not wait for a backlog of long work, whoever has sent it, and a flood of short
+// work does not starve long work. The bounds depend on the number of users, but not on the number of their requests.
+func TestShortAndLongWork(t *testing.T) {
+	for _, seed := range seeds.Of(t, 100) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		for _, r := range randomResources(random) {
+			users := 1 + random.IntN(3)
+			clients := 200 + random.IntN(500)
+			round := time.Duration(2*users+1) * partTime // in which each line has a turn
+
+			if took := timeBehind(t, r, r.short, r.long, users, clients); took > round {
+				t.Errorf("seed %d, %+v: short work took %v", seed, r, took)
+			}
+
+			// A strict capacity keeps no room free for a waiting request, because short work would then wait for it.
+			if r.long.Spare > 0 {
+				clients = min(clients, int((r.capacity*7/8-r.long.Cost)/r.short.Cost))
+			}
+			if took := timeBehind(t, r, r.long, r.short, users, clients); took > time.Duration(r.long.parts)*round {
+				t.Errorf("seed %d, %+v: long work took %v", seed, r, took)
+			}
+		}
+	}
+}
