@@ -231,7 +231,7 @@ func TestLimitsOfWritesGrow(t *testing.T) {
 	}
 }
 
-// TestOneWriteIsOneEntry: a write takes one log entry, however much it returns or scans.
+// TestOneWriteIsOneEntry: on an idle member, a write takes one log entry unless it needs more than half of a queue.
 func TestOneWriteIsOneEntry(t *testing.T) {
 	t.Parallel()
 	nodetest.SkipUnderRace(t)
@@ -245,7 +245,7 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 		nodetest.Put(t, client, fmt.Sprint("large", i), large)
 	}
 	var puts command.Txn
-	for i := range 60_000 {
+	for i := range 40_000 {
 		puts.Success = append(puts.Success, command.Op{Put: &command.PutRequest{Key: fmt.Appendf(nil, "k%05d", i)}})
 	}
 	nodetest.Expect(t, nil)(m.Runner.Propose(t.Context(), command.Command{Txn: puts}))
@@ -277,11 +277,11 @@ func TestOneWriteIsOneEntry(t *testing.T) {
 	remove := nodetest.OpDelete("large", "m")
 	remove.GetRequestDeleteRange().PrevKv = true
 	wantOneEntry("a deletion that returns 10 MB", txnOf(remove))
-	wantOneEntry("a deletion of 60,000 keys", txnOf(nodetest.OpDelete("k", "l")))
+	wantOneEntry("a deletion of 40,000 keys", txnOf(nodetest.OpDelete("k", "l")))
 }
 
-// TestConcurrentWritesWithLargeResponses: among many writes, a write is estimated only after a rejection. It then takes
-// two entries, and is executed once.
+// TestConcurrentWritesWithLargeResponses: among many writes, a write begins with small limits. It takes up to three
+// entries, and is executed once.
 func TestConcurrentWritesWithLargeResponses(t *testing.T) {
 	t.Parallel()
 	const writers, valueBytes = 40, 200_000
@@ -305,7 +305,7 @@ func TestConcurrentWritesWithLargeResponses(t *testing.T) {
 	}
 	all.Wait()
 
-	if entries := store.Applied().Index - before; entries > 2*writers {
+	if entries := store.Applied().Index - before; entries > 3*writers {
 		t.Errorf("%d writes took %d entries", writers, entries)
 	}
 }

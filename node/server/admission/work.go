@@ -175,10 +175,10 @@ func (b *Burst) Step(a *Account) {
 const (
 	// writeTimeout is how long a write waits before it is proposed.
 	writeTimeout = 5 * time.Second
-	// The queue for writes is full with maxWrites of any size, or with writes that may visit maxWriteWork keys. Every
+	// The queue for writes is full with maxWrites of any size, or with writes that may visit MaxWriteWork keys. Every
 	// later write waits until they are applied.
 	maxWrites    = 1024
-	maxWriteWork = 100_000
+	MaxWriteWork = 100_000
 )
 
 // AdmitWrite waits until a write may be proposed that has some bytes, and may visit work keys. The caller ends the
@@ -186,7 +186,7 @@ const (
 // is the context's.
 func (a *Account) AdmitWrite(ctx context.Context, bytes, work int) (*fair.Ticket, error) {
 	writes := a.controller.writes
-	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/maxWriteWork)
+	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/MaxWriteWork)
 
 	ticket := writes.Ticket(a.User())
 	if err := ticket.Admit(ctx, fair.Request{Cost: cost, Timeout: writeTimeout}); err != nil {

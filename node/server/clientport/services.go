@@ -95,33 +95,17 @@ func (b Backend) Barrier(ctx context.Context) error { return b.Runner.ClientBarr
 
 // Read implements etcdapi.KV.
 func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err error) {
-	err = readWithinBudget(ctx, &t, func(budget kv.Budget) (err error) {
-		res, err = b.Disk.Store.ReadWithin(ctx, t, budget)
+	read := func(reserve func(bytes int) error, step func() error) (err error) {
+		res, err = b.Disk.Store.ReadWithin(ctx, t, kv.Budget{Reserve: reserve, Step: step})
 		return err
-	})
-	return res, err
-}
-
-// Estimate implements etcdapi.KV.
-func (b Backend) Estimate(ctx context.Context, t command.Txn, maxWork int) (needed command.Limits, err error) {
-	err = readWithinBudget(ctx, &t, func(budget kv.Budget) (err error) {
-		needed, err = b.Disk.Store.Estimate(ctx, &t, maxWork, budget)
-		return err
-	})
-	return needed, err
-}
-
-// readWithinBudget runs the reads of a transaction with memory for their response and, unless it is small, with a
-// processor. It may call read several times.
-func readWithinBudget(ctx context.Context, t *command.Txn, read func(kv.Budget) error) error {
-	memory := grpclimit.Reservation(ctx)
-	if t.IsSmall() {
-		return memory.Build(ctx, func(reserve func(int) error) error { return read(kv.Budget{Reserve: reserve}) })
 	}
 
-	return memory.Scan(ctx, func(reserve func(int) error, step func() error) error {
-		return read(kv.Budget{Reserve: reserve, Step: step})
-	})
+	if t.IsSmall() { // it needs no processor
+		err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
+	} else {
+		err = grpclimit.Reservation(ctx).Scan(ctx, read)
+	}
+	return res, err
 }
 
 // View implements etcdapi.KV.

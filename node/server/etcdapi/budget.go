@@ -6,27 +6,19 @@ import (
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
-	"raftsman.dev/node/server/intercept"
-	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/limit"
 )
 
-// The limits of a write exceed its estimate by a margin, for its own puts and for the writes that are applied first.
+// The lowest limits of a write, which are enough for nearly all. Each further attempt gets up to limitGrowth times as
+// much, so the rejected attempts together cost little more than the last one.
 const (
-	marginWork          = 2000 // keys
-	operationWork       = 10   // more for each operation
-	marginResponseBytes = 16 << 10
+	firstWork          = 2000 // keys
+	operationWork      = 10   // more for each operation
+	firstResponseBytes = 16 << 10
+	limitGrowth        = 8
 )
-
-// workGrowth is how much more work each further attempt of a write gets, so that the rejected attempts together cost
-// little more than the last attempt.
-const workGrowth = 8
-
-// fewWrites is the number of concurrent writes up to which they mostly wait for the disk. Beyond it processor time
-// begins to limit them, and an estimate would add 15 to 30 % to the processor time of a small write.
-const fewWrites = 8
 
 // streamWithinBudget is kv.View.Stream with memory for one chunk, and with a slot while a chunk is read.
 func streamWithinBudget(
@@ -63,83 +55,68 @@ func streamWithinBudget(
 	})
 }
 
-// writeWithinBudget proposes a transaction with the limits that it needs in this member's state. The queues charge a
-// write for its limits, so the largest limits for all writes would let only one run at a time.
+// writeWithinBudget proposes a transaction with the limits for which it has room. The queues charge a write for its
+// limits, so only one write at a time gets generous limits. A command that exceeds its limits changes nothing, and is
+// proposed again with larger limits:
 //
-// Another write may be applied first. A command that then exceeds its limits changes nothing, and is proposed again:
-//
-//	delete 500 KB with prev_kv                       516 KB: applied
-//	the same, while another client adds 100 KB       516 KB: rejected    1,032 KB: applied
+//	delete 500 KB with prev_kv     1.5 MiB: applied
+//	beside other such writes       16 KiB: rejected    128 KiB: rejected    1 MiB: applied
 func (s *kvServer) writeWithinBudget(ctx context.Context, t command.Txn) (kv.Result, error) {
 	c := command.Command{Txn: t}
-	memory := grpclimit.Reservation(ctx)
+	if !t.IsSmall() {
+		c.Limits.Work = min(firstWork+operationWork*t.Operations(), s.limits.TxnWork)
+	}
 
-	writes := s.writes.Add(1)
-	defer s.writes.Add(-1)
-	needsEstimate := worthEstimating(&t, writes)
+	memory := grpclimit.Reservation(ctx)
+	if t.ReturnsKeys() { // an old value is usually about as large as the new one
+		c.Limits.ResponseBytes = min(firstResponseBytes+grpclimit.RequestBytes(ctx), memory.MaxSize())
+	}
+
+	if c.Limits != (command.Limits{}) {
+		if s.limitedWrites.Add(1) == 1 {
+			s.raiseLimits(&c, memory)
+		}
+		defer s.limitedWrites.Add(-1)
+	}
 
 	for {
-		var needed command.Limits
-		if needsEstimate {
-			var err error
-			if needed, err = s.estimate(ctx, c); err != nil {
-				return kv.Result{}, err
-			}
-		}
-
-		s.raiseLimits(ctx, &c, needed)
 		if err := memory.Await(ctx, c.Limits.ResponseBytes); err != nil {
 			return kv.Result{}, err
 		}
 
+		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
 		res, err := s.services.propose(ctx, c)
 		switch {
 		case errors.Is(err, limit.ErrResponseBytes):
-			c.Limits.ResponseBytes = memory.NextSize(c.Limits.ResponseBytes + 1)
+			c.Limits.ResponseBytes = nextResponseBytes(memory, c.Limits.ResponseBytes)
 		case errors.Is(err, limit.ErrWork) && c.Limits.Work > 0 && !c.Limits.FreePass:
-			c.Limits.Work *= workGrowth
+			c.Limits.Work = min(limitGrowth*c.Limits.Work, s.limits.TxnWork)
 		default:
 			return res, err
 		}
-		needsEstimate = true
 	}
 }
 
-// worthEstimating reports whether a transaction is estimated before its first attempt, given the number of writes in
-// progress. Otherwise it begins with the margins alone, which are enough for nearly all writes.
-func worthEstimating(t *command.Txn, writes int64) bool {
-	hasLimits := !t.IsSmall() || t.ReturnsKeys()
-	deletesRange := !t.All(func(op *command.Op) bool { return op.Delete == nil || len(op.Delete.End) == 0 })
-	return deletesRange || (hasLimits && writes <= fewWrites)
+// raiseLimits gives a command as much as it may need, but leaves half of each queue to other requests.
+func (s *kvServer) raiseLimits(c *command.Command, memory *admission.Reservation) {
+	bytes := memory.MaxSize() / 2
+	if c.Txn.IsSmall() { // each operation returns at most one value
+		bytes = min(bytes, c.Txn.Operations()*s.limits.RequestBytes)
+	} else {
+		c.Limits.Work = min(max(c.Limits.Work, admission.MaxWriteWork/2), s.limits.TxnWork)
+	}
+
+	if c.Txn.ReturnsKeys() && memory.Try(bytes) {
+		c.Limits.ResponseBytes = max(c.Limits.ResponseBytes, bytes)
+	}
 }
 
-// estimate returns the limits that a write needs now. The error is a missing permission, admission.ErrFull or the
-// context's. This member's state may be stale, so only the log decides about all other errors.
-func (s *kvServer) estimate(ctx context.Context, c command.Command) (command.Limits, error) {
-	if err := s.services.authorize(ctx, func(r auth.Rights) error { return s.services.Authorize(r, c) }); err != nil {
-		return command.Limits{}, err
+// nextResponseBytes returns a limit above an exceeded one. It is generous only if there is room for that now.
+func nextResponseBytes(memory *admission.Reservation, exceeded int) int {
+	if generous := min(limitGrowth*exceeded, memory.MaxSize()); generous > exceeded && memory.Try(generous) {
+		return generous
 	}
-
-	needed, err := s.services.Estimate(ctx, c.Txn, s.limits.TxnWork)
-	intercept.EndStage(ctx, intercept.StageRead)
-	if errors.Is(err, admission.ErrFull) {
-		return command.Limits{}, err
-	}
-	return needed, ctx.Err()
-}
-
-// raiseLimits gives a command at least the needed limits and their margins, as far as this member allows.
-func (s *kvServer) raiseLimits(ctx context.Context, c *command.Command, needed command.Limits) {
-	if !c.Txn.IsSmall() {
-		work := needed.Work + marginWork + operationWork*c.Txn.Operations()
-		c.Limits.Work = min(max(c.Limits.Work, work), s.limits.TxnWork)
-		c.Limits.FreePass = c.Limits.Work == s.limits.TxnWork
-	}
-
-	if c.Txn.ReturnsKeys() {
-		bytes := needed.ResponseBytes + grpclimit.RequestBytes(ctx) + marginResponseBytes
-		c.Limits.ResponseBytes = max(c.Limits.ResponseBytes, min(bytes, grpclimit.Reservation(ctx).MaxSize()))
-	}
+	return memory.NextSize(exceeded + 1)
 }
 
 // slotOf returns a slot for the work of a request.

@@ -77,7 +77,8 @@ type kvServer struct {
 	pb.UnimplementedKVServer
 	services Services
 	limits   Limits
-	writes   atomic.Int64 // in progress
+
+	limitedWrites atomic.Int64 // in progress; see writeWithinBudget
 }
 
 // header returns this member's response header with the given revision.

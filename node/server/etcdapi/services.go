@@ -105,8 +105,6 @@ type KV interface {
 	// Read executes a read-only transaction on this member's current state. It waits for memory for the response and,
 	// unless the transaction is small, for a processor. It may fail like admission.Reservation.Build.
 	Read(ctx context.Context, txn command.Txn) (kv.Result, error)
-	// Estimate is kv.Store.Estimate. It waits like Read, and the memory for the response stays reserved.
-	Estimate(ctx context.Context, txn command.Txn, maxWork int) (command.Limits, error)
 	// View opens a snapshot of this member's current state. The caller closes it.
 	View() *kv.View
 	// Purges returns a number that rises whenever this member deletes compacted versions, and whether it is low on disk

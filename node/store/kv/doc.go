@@ -11,7 +11,6 @@
 //	dedup.go                   each command is applied at most once
 //	auth.go, alarm.go          whether permissions and alarms allow a command
 //	txn.go, plan.go, work.go   compares; all reads of a write before its first change; the counting of their work
-//	estimate.go                the limits that a write needs, before it is proposed
 //	removal.go                 deletion of ranges, and of the keys of a lease
 //	lease.go, lease_counts.go  grant, revocation and checkpoint; the limits on the number of leases
 //	version.go                 the cluster version, and the versions that the members support

@@ -67,7 +67,6 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 				counted++
 			}
 
-			wantExactEstimate(t, eager, txn)
 			applyToBoth(t, eager, lazy, Entry{Index: index, Term: 1, Command: c.AppendTo(nil)}, g.one(30))
 		}
 
@@ -79,27 +78,6 @@ func TestWorkIsEqualOnAllMembers(t *testing.T) {
 		mustClose(t, eager)
 		mustClose(t, lazy)
 	}
-}
-
-// wantExactEstimate compares Estimate with the plan, for the compares of a transaction with each of its operations.
-func wantExactEstimate(t *testing.T, s *Store, whole Txn) {
-	t.Helper()
-	whole.All(func(op *Op) bool {
-		txn := Txn{Compares: whole.Compares, Success: []Op{*op}}
-		want, err := costOf(&s.batch, &txn, Limits{Work: limit.DefaultWork}, true)
-		if err != nil {
-			return true
-		}
-
-		got, err := s.Estimate(t.Context(), &txn, limit.DefaultWork, Budget{})
-		readsPast := op.Range != nil && op.Range.Revision > 0
-		excess := got.Work - want.work // the plan does not seek in a deleted range that is empty by its bounds
-		workFits := readsPast || excess == 0 || excess == command.SeekWork
-		if err != nil || !workFits || got.ResponseBytes != want.responseBytes {
-			t.Fatalf("%+v: estimated %+v, planned %+v: %v", *op, got, want, err)
-		}
-		return true
-	})
 }
 
 // applyToBoth commits an entry on eager and purges its history. It adds the entry to the open batch of lazy.
