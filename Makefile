@@ -234,14 +234,15 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 bench: ## compare throughput, latency and CPU time with etcd
 	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)
 
-## RUN=PATTERN  SYSTEM=raftsman  PARALLEL=4
+## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200
 .PHONY: partial-failures
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
 	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
 	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
 		-partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
-		$(if $(PARALLEL),-partial.parallel $(PARALLEL))
+		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \
+		$(if $(TRIALS),-partial.trials $(TRIALS))
 
 ## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
 .PHONY: mutants

@@ -16,6 +16,9 @@ import (
 type Limits struct {
 	// Memory is the limit of the member's control group; 0 for no control group.
 	Memory int64
+	// GoMemory is the member's GOMEMLIMIT; 0 for none. Unlike Memory, it does not count the files of a tmpfs, and it
+	// can be combined with a CPULimit on every machine.
+	GoMemory int64
 	// Disk is the size of the member's own volume; 0 for none. A volume stays mounted if this process is killed, unless
 	// it runs in InNamespace.
 	Disk int64
@@ -49,9 +52,10 @@ func (h Host) command(command ...string) []string {
 // its own, as in a Pod; these need root on Linux.
 type Limited struct {
 	*Group
-	cgroups []*Cgroup // by member; nil without a memory limit
-	mounts  []string
-	hosts   []Host
+	cgroups  []*Cgroup // by member; nil without a memory limit
+	mounts   []string
+	hosts    []Host
+	goMemory int64
 }
 
 // StartLimited starts a group without data, in a new directory below root, and returns when it is ready. The names of
@@ -67,7 +71,7 @@ func StartLimited(ctx context.Context, s System, root string, limits Limits) (*L
 		return nil, errors.Join(err, ports.Release())
 	}
 
-	l := &Limited{hosts: limits.Hosts}
+	l := &Limited{hosts: limits.Hosts, goMemory: limits.GoMemory}
 	l.Group, err = ports.newGroup(s, dir, l.hosts)
 	// `raftsman local` runs only on loopback. Members on hosts form their cluster themselves.
 	if err == nil && s.separately != nil && l.hosts == nil {
@@ -197,6 +201,9 @@ func (l *Limited) launch(i int, flags ...string) (*launch.Process, error) {
 	}
 
 	command := append(commands(l.Group)[i], flags...)
+	if l.goMemory > 0 {
+		command = append([]string{"env", fmt.Sprint("GOMEMLIMIT=", l.goMemory)}, command...)
+	}
 	if l.hosts != nil {
 		command = l.hosts[i].command(command...)
 	}

@@ -7,6 +7,9 @@ import (
 	"time"
 )
 
+// MaxHosts is the largest number of members in a Network.
+const MaxHosts = 5
+
 // Link is what happens to the packets from one member to another. The zero value is a healthy link.
 type Link struct {
 	Delay time.Duration
@@ -24,9 +27,9 @@ type Link struct {
 
 // Faults is the state of all links between the members. The zero value is a healthy network.
 type Faults struct {
-	Links [Size][Size]Link // by sender and receiver
-	// BitsPerSecond limits what each member sends to both others together, and what it receives; 0 is no limit.
-	BitsPerSecond [Size]int
+	Links [MaxHosts][MaxHosts]Link // by sender and receiver
+	// BitsPerSecond limits what each member sends to all others together, and what it receives; 0 is no limit.
+	BitsPerSecond [MaxHosts]int
 }
 
 // The queue before a limited link holds the packets of queueTime, and at least queueBytes. It drops further ones.
@@ -42,8 +45,8 @@ type links struct {
 	affected int                // packets that were dropped or delayed
 	opened   map[flow]time.Time // when each connection was opened, by the flow of its SYN
 	// sending and receiving are the times at which the queues of each member will be empty.
-	sending   [Size]time.Time
-	receiving [Size]time.Time
+	sending   [MaxHosts]time.Time
+	receiving [MaxHosts]time.Time
 }
 
 // flow is one direction of a TCP connection between two members.
@@ -83,7 +86,7 @@ func parseSegment(from int, packet []byte) (s segment, ok bool) {
 	s.toPort = binary.BigEndian.Uint16(tcp[2:])
 	s.bytes = len(packet)
 	s.opens = tcp[13]&(syn|ack) == syn
-	return s, s.to >= 0 && s.to < Size
+	return s, s.to >= 0 && s.to < MaxHosts
 }
 
 // SetFaults replaces the state of all links. Packets that are on their way still arrive.

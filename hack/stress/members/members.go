@@ -47,7 +47,7 @@ type System struct {
 	separately func(*Group) [][]string
 }
 
-// WithSize returns the system with another number of members, from 1 to Size.
+// WithSize returns the system with another number of members, from 1 to Size, or to MaxHosts in a Network.
 func (s System) WithSize(size int) System {
 	s.size = size
 	return s
@@ -194,7 +194,7 @@ func (p *Ports) start(ctx context.Context, s System, dir string, memory *Cgroup)
 func (p *Ports) newGroup(s System, dir string, hosts []Host) (g *Group, err error) {
 	g = &Group{
 		System:      s,
-		Members:     p.Members(dir)[:s.size],
+		Members:     launch.Layout(dir, p.base, s.size),
 		Dir:         dir,
 		Credentials: insecure.NewCredentials(),
 		ports:       p,

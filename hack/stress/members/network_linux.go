@@ -40,9 +40,9 @@ type delivery struct {
 	arrival time.Time
 }
 
-// NewNetwork creates a network with its files in dir. Each network of a process needs a number of its own. The process
-// must run in InNetworkNamespace, and needs the program ip. The caller must call Close.
-func NewNetwork(dir string, number uint8) (*Network, error) {
+// NewNetwork creates a network of up to MaxHosts hosts, with its files in dir. Each network of a process needs a number
+// of its own. The process must run in InNetworkNamespace, and needs the program ip. The caller must call Close.
+func NewNetwork(dir string, number uint8, hosts int) (*Network, error) {
 	routes, err := output("ip", "route", "show", "default")
 	if err != nil {
 		return nil, err
@@ -53,13 +53,13 @@ func NewNetwork(dir string, number uint8) (*Network, error) {
 
 	n := &Network{number: number}
 	n.opened = map[flow]time.Time{}
-	for i := range Size {
+	for i := range hosts {
 		if err := n.addHost(dir, i); err != nil {
 			return nil, errors.Join(err, n.Close())
 		}
 	}
 
-	for i := range Size {
+	for i := range hosts {
 		n.work.Go(func() { n.carry(i) })
 	}
 	return n, nil
@@ -135,7 +135,7 @@ func openTUN(name string) (*os.File, error) {
 
 // carry passes on the packets that a member sends, until its device is closed.
 func (n *Network) carry(from int) {
-	var queues [Size]chan delivery
+	queues := make([]chan delivery, len(n.devices))
 	for to := range queues {
 		queues[to] = make(chan delivery, maxInFlight)
 		defer close(queues[to])
@@ -150,7 +150,7 @@ func (n *Network) carry(from int) {
 		}
 
 		s, ok := parseSegment(from, buffer[:length])
-		if !ok {
+		if !ok || s.to >= len(queues) {
 			continue
 		}
 		if arrival, ok := n.route(s, time.Now()); ok {

@@ -5,8 +5,17 @@
 // mount remains.
 //
 // `make partial-failures` runs TestPartialFailures. It measures what clients notice of one slow or broken link, disk or
-// CPU, on Raftsman and on etcd, and prints a table. partial_rows_test.go lists the faults, partial_trial_test.go runs
-// one of them, and partial_table_test.go defines the figures and their bounds.
+// CPU, on Raftsman and on etcd, and prints a table. partial_trial_test.go runs one row. The table has two halves:
+//
+//   - Severe faults last, so clients must move to healthy members. partial_rows_test.go lists them, and
+//     partial_table_test.go defines the figures and their bounds.
+//   - Mild faults are short or slow all members alike, so clients must notice only a delay. partial_generate_test.go
+//     draws them from seeds, and partial_mild_test.go has the checks. They are the faults that a test in virtual time
+//     cannot cause: a paused process, a frozen file system, and a shortage of CPU time.
+//
+// A seed repeats the settings, the fault and the work, but not the scheduling. If a mild row fails while the machine
+// is busy, it runs once more, alone, and the table says so. The machine counts as busy if the test's own timers were
+// late, or if puts were slow before the fault.
 //
 // The table and the logs of failed rows are written below hack/stress/out.
 //
@@ -20,7 +29,10 @@
 //
 // # Options of make partial-failures
 //
+//	RUN=severe       only the severe half; RUN=mild for the other
 //	RUN=fsync        the rows whose names match this regular expression
+//	SEED=N           only the mild row with this seed
+//	TRIALS=200       number of mild rows (default 40); with SEED, their seeds begin at N
 //	SYSTEM=raftsman  only raftsman, or only etcd
 //	PARALLEL=4       number of clusters that run at the same time (default 12), each with up to 600 MB of memory;
 //	                 rows with a heavy load run alone

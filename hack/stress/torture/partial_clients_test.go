@@ -17,6 +17,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/stats"
+
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // The light load of each client. Requests begin at a fixed rate, whether or not the earlier ones have ended. Otherwise
@@ -52,9 +54,9 @@ func (r request) failed() bool { return r.revision == 0 }
 // witness is a client that records the service that it gets: it puts, gets, watches the puts of all witnesses, and
 // renews a lease.
 type witness struct {
-	name        string
-	client      *clientv3.Client
-	connections connectionCounter
+	name   string
+	client *clientv3.Client
+	calls  callRecorder
 
 	mu      sync.Mutex
 	puts    []request // in the order of their ends
@@ -92,13 +94,13 @@ func (x *trial) connectTo(i int) (*clientv3.Client, error) {
 // addWitness starts a witness, which runs until ctx ends.
 func (x *trial) addWitness(ctx context.Context, name string, endpoints []string, options ...grpc.DialOption) error {
 	w := &witness{name: name, watched: map[int64]time.Time{}}
-	w.connections.opened = func(to fmt.Stringer) { x.events.add("%s: connected to %s", name, to) }
-	c, err := x.connect(endpoints, append(options, grpc.WithStatsHandler(&w.connections))...)
+	w.calls = callRecorder{name: name, events: &x.events}
+	c, err := x.connect(endpoints, append(options, grpc.WithStatsHandler(&w.calls))...)
 	if err != nil {
 		return err
 	}
 	w.client = c
-	if err := x.holdLease(ctx, c, witnessTTL); err != nil {
+	if err := x.holdLease(ctx, c, x.scaled(witnessTTL)); err != nil {
 		return err
 	}
 
@@ -116,7 +118,7 @@ func (x *trial) addWitness(ctx context.Context, name string, endpoints []string,
 
 // send sends a put or a get, and records it.
 func (x *trial) send(ctx context.Context, w *witness, op clientv3.Op) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, x.requestTimeout())
 	defer cancel()
 
 	acknowledged := x.acknowledged.Load()
@@ -232,23 +234,72 @@ func (l heldLease) givenUp() bool {
 	}
 }
 
-// connectionCounter is a stats.Handler that counts the connections that have completed their TLS handshake.
-type connectionCounter struct {
-	atomic.Int64
-	opened func(to fmt.Stringer)
+// callRecorder is a stats.Handler. It sees what etcd's client hides by retrying: closed connections, ended streams and
+// failed attempts.
+type callRecorder struct {
+	name   string
+	events *journal
+	opened atomic.Int64 // connections that have completed their TLS handshake
+	closed atomic.Int64
+
+	mu     sync.Mutex
+	failed []failedCall
 }
 
-func (c *connectionCounter) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
-	c.Add(1)
-	c.opened(info.RemoteAddr)
+// failedCall is an attempt of a request that has failed, or the end of a call that should last.
+type failedCall struct {
+	interval
+	method string
+	err    error
+}
+
+// lasts reports whether the witnesses keep their calls of a method open for the whole trial.
+func lasts(method string) bool {
+	return method == pb.Watch_Watch_FullMethodName ||
+		method == pb.Lease_LeaseKeepAlive_FullMethodName ||
+		method == v3lockpb.Lock_Lock_FullMethodName
+}
+
+type methodKey struct{}
+
+func (c *callRecorder) TagConn(ctx context.Context, info *stats.ConnTagInfo) context.Context {
+	c.opened.Add(1)
+	c.events.add("%s: connected to %s", c.name, info.RemoteAddr)
 	return ctx
 }
 
-func (*connectionCounter) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
-	return ctx
+func (c *callRecorder) HandleConn(_ context.Context, event stats.ConnStats) {
+	if _, ok := event.(*stats.ConnEnd); ok {
+		c.closed.Add(1)
+		c.events.add("%s: a connection has ended", c.name)
+	}
 }
-func (*connectionCounter) HandleConn(context.Context, stats.ConnStats) {}
-func (*connectionCounter) HandleRPC(context.Context, stats.RPCStats)   {}
+
+func (*callRecorder) TagRPC(ctx context.Context, info *stats.RPCTagInfo) context.Context {
+	return context.WithValue(ctx, methodKey{}, info.FullMethodName)
+}
+
+func (c *callRecorder) HandleRPC(ctx context.Context, event stats.RPCStats) {
+	method, _ := ctx.Value(methodKey{}).(string)
+	end, ok := event.(*stats.End)
+	if !ok || (end.Error == nil && !lasts(method)) {
+		return
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failed = append(c.failed, failedCall{
+		interval: interval{from: end.BeginTime, to: end.EndTime},
+		method:   method,
+		err:      end.Error,
+	})
+}
+
+func (c *callRecorder) failedCalls() []failedCall {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.failed)
+}
 
 // ticks yields at once and then at each interval, until ctx ends.
 func ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -39,7 +40,7 @@ func requireEffect(seen bool) error {
 // linkFault returns a fault that changes x.links for member i and each peer.
 func linkFault(change func(x *trial, i, peer int)) fault {
 	return fault{begin: func(_ context.Context, x *trial, i int) error {
-		for peer := range size {
+		for peer := range x.size() {
 			if peer != i {
 				change(x, i, peer)
 			}
@@ -110,7 +111,7 @@ func diskFault(change func(*disk) *fsyncState) fault {
 		x.heals.add(func() error {
 			x.disks[i].heal()
 			// If all disks hang, a follower may get nothing to write.
-			mayBeIdle := len(x.row.on) == size && i != x.index(roleL)
+			mayBeIdle := len(x.row.on) == x.size() && i != x.index(roleL)
 			return requireEffect(state.seen.Load() > 0 || mayBeIdle)
 		})
 		return nil
@@ -150,15 +151,30 @@ func contendedCPU(quota, period time.Duration) fault {
 }
 
 func (x *trial) limitCPU(i int, quota, period time.Duration) (*members.CPULimit, error) {
-	name := fmt.Sprintf("%s-cpu-%d-%d", filepath.Base(os.Getenv(envInner)), x.number, i)
+	// A repeated fault creates several groups for one member.
+	name := fmt.Sprintf("%s-cpu-%d-%d", filepath.Base(os.Getenv(envInner)), x.number, len(x.removals))
 	limit, err := members.NewCPULimit(name, quota, period)
 	if err != nil {
 		return nil, err
 	}
 
 	x.removals.add(limit.Remove)
-	x.heals.add(func() error { return errors.Join(requireEffect(limit.Throttled()), limit.Lift()) })
+	x.heals.add(func() error {
+		// If all have a limit, the work may go to only one of them.
+		x.throttled = x.throttled || limit.Throttled()
+		othersFollow := i != x.index(x.row.on[0]) // the steps run in reverse order
+		return errors.Join(requireEffect(x.throttled || othersFollow), limit.Lift())
+	})
 	return limit, limit.Add(x.group.Process(i).Pid)
+}
+
+// paused stops the process, as the migration of a virtual machine does.
+func paused() fault {
+	return fault{begin: func(_ context.Context, x *trial, i int) error {
+		process := x.group.Process(i)
+		x.heals.add(func() error { return process.Signal(syscall.SIGCONT) })
+		return process.Signal(syscall.SIGSTOP)
+	}}
 }
 
 func dead() fault {

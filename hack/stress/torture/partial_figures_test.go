@@ -6,6 +6,11 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // TestFiguresShowMisses: a client sends one request a second during a fault of 30 s. The bounds accept a short outage,
@@ -56,5 +61,79 @@ func TestHasWarning(t *testing.T) {
 		if hasWarning(line, "m1") != want {
 			t.Errorf("%s: want %v", line, want)
 		}
+	}
+}
+
+// TestUntimedRow: a long outage and the lease that it costs are only reported. The other bounds still hold.
+func TestUntimedRow(t *testing.T) {
+	slow := figures{outage: 2 * serviceBound, staleWatch: 2 * serviceBound, lostLeases: 1}
+	if got := slow.misses(row{untimed: true}); len(got) > 0 {
+		t.Errorf("a long outage misses %q", got)
+	}
+
+	broken := figures{lostLeases: 1, leaderChanges: maxLeaderChanges + 1}
+	want := []string{"leadership flaps", "lost leases"}
+	if got := broken.misses(row{untimed: true}); !slices.Equal(got, want) {
+		t.Errorf("misses %q, want %q", got, want)
+	}
+}
+
+// TestGeneratedRowsAreMild: a seed always gives the same row, whose fault is short or shared.
+func TestGeneratedRowsAreMild(t *testing.T) {
+	for seed := range uint64(1000) {
+		r := mildRow(seed)
+		if again := mildRow(seed); again.name != r.name || *again.mild != *r.mild {
+			t.Fatalf("%q became %q", r.name, again.name)
+		}
+		if len(r.on) < r.mild.size && r.mild.stall >= 5*r.mild.election {
+			t.Errorf("%q is not mild", r.name)
+		}
+	}
+}
+
+// TestOnlyElectionsAndStallsExcuseFailures: a stall lasts from second 10 to 20, and an election ends at second 40.
+func TestOnlyElectionsAndStallsExcuseFailures(t *testing.T) {
+	const (
+		get   = pb.KV_Range_FullMethodName
+		renew = pb.Lease_LeaseKeepAlive_FullMethodName
+	)
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+
+	h := mildHistory{stalls: []interval{{at(10), at(20)}}, lag: 3 * time.Second}
+	for second := range int64(60) {
+		h.puts = append(h.puts, request{began: at(second), ended: at(second), term: uint64(1 + second/40)})
+	}
+
+	for _, c := range []struct {
+		method   string
+		from, to int64
+		err      error
+		want     string
+	}{
+		{get, 10, 17, rpctypes.ErrGRPCTimeout, ""},
+		{get, 19, 26, rpctypes.ErrGRPCTimeout, "failed request"},
+		{get, 10, 17, rpctypes.ErrGRPCNoLeader, "no leader reported without an election"},
+		{get, 12, 12, rpctypes.ErrGRPCRequestTooManyRequests, "failed request"},
+		{get, 38, 39, rpctypes.ErrGRPCNoLeader, ""},
+		{get, 38, 39, rpctypes.ErrGRPCUnhealthy, "failed request"},
+		{get, 41, 42, rpctypes.ErrGRPCLeaderChanged, ""},
+		{get, 50, 51, rpctypes.ErrGRPCLeaderChanged, "failed request"},
+		{renew, 0, 39, rpctypes.ErrGRPCNoLeader, ""},
+		{renew, 0, 50, rpctypes.ErrGRPCNoLeader, "ended stream"},
+		{pb.Watch_Watch_FullMethodName, 0, 39, rpctypes.ErrGRPCNoLeader, "ended stream"},
+		{v3lockpb.Lock_Lock_FullMethodName, 0, 39, nil, "ended Lock call"},
+	} {
+		if got := h.judge(failedCall{interval{at(c.from), at(c.to)}, c.method, c.err}); got != c.want {
+			t.Errorf("%s from %d to %d with %v: %q, want %q", c.method, c.from, c.to, c.err, got, c.want)
+		}
+	}
+}
+
+func TestWaitsBehind(t *testing.T) {
+	if !waitsBehind(3*time.Second, 4*time.Second, time.Millisecond) {
+		t.Error("a small list that takes nearly as long as a large list is accepted")
+	}
+	if waitsBehind(3*time.Second, 4*time.Second, 3*time.Second) {
+		t.Error("a stall of all reads counts as waiting for large lists")
 	}
 }

@@ -23,14 +23,15 @@ type row struct {
 	sameLeader bool
 	// warns requires a warning or an error in a log, with the name of an affected member.
 	warns bool
+	// untimed lets clients wait for longer than serviceBound. A member that hardly runs, or whose packets arrive now
+	// and then, may take any time to send its clients away.
+	untimed bool
+	// mild is nil, except in a generated row.
+	mild *mildPlan
 }
 
-const (
-	// faultDuration is long enough to lose a lease that was renewed just before the fault, also after an election.
-	faultDuration = 25 * time.Second
-	// briefly is the mild form of a fault that has no degrees. It is longer than an election timeout.
-	briefly = 3 * time.Second
-)
+// faultDuration is long enough to lose a lease that was renewed just before the fault, also after an election.
+const faultDuration = 25 * time.Second
 
 // expectation selects the bounds that apply during a fault. After the fault, every client must be served again.
 type expectation int
@@ -164,43 +165,33 @@ func leaseRow(name string, leases int, through role, distance time.Duration) row
 	}
 }
 
-// systematicRows returns each fault of link, disk and CPU in a mild and a severe form, on L, on F and on all. Members
-// with a mild fault count as healthy.
+// systematicRows returns each fault of link, disk and CPU in a severe form, on L, on F and on all.
 func systematicRows() (rows []row) {
-	const mild, severe = served, calm
 	cut := bothWays(members.Link{Loss: 1})
 	blackHole := bothWays(members.Link{MTU: 1400})
 
 	for _, form := range []struct {
-		name     string
-		fault    fault
-		onAll    expectation
-		duration time.Duration
+		name    string
+		fault   fault
+		onAll   expectation
+		untimed bool
 	}{
-		{"round trip of 50 ms", roundTrip(50 * time.Millisecond), mild, 0},
-		{"round trip of 1.5 s", roundTrip(1500 * time.Millisecond), unstable, 0},
-		{"bandwidth of 1 Mbit/s", bandwidth(1_000_000), mild, 0},
-		{"bandwidth of 100 kbit/s", bandwidth(100_000), unstable, 0},
-		{"packet loss of 2%", bothWays(members.Link{Loss: 0.02}), mild, 0},
-		{"packet loss of 30%", bothWays(members.Link{Loss: 0.3}), unstable, 0},
-		{"cut for 3 s", cut, mild, briefly},
-		{"cut", cut, severe, 0},
-		{"MTU black hole for 3 s", blackHole, mild, briefly},
-		{"MTU black hole", blackHole, unstable, 0},
-		{"fsync takes 100 ms", slowFsync(100 * time.Millisecond), mild, 0},
-		{"fsync takes 3 s", slowFsync(3 * time.Second), severe, 0},
-		{"disk frozen for 3 s", frozenDisk(), mild, briefly},
-		{"disk frozen", frozenDisk(), severe, 0},
-		{"CPU for 10 ms in 100 ms", contendedCPU(10*time.Millisecond, 100*time.Millisecond), mild, 0},
-		{"CPU for 10 ms in 1 s", contendedCPU(10*time.Millisecond, time.Second), severe, 0},
+		{"round trip of 1.5 s", roundTrip(1500 * time.Millisecond), unstable, false},
+		{"bandwidth of 100 kbit/s", bandwidth(100_000), unstable, false},
+		{"packet loss of 30%", bothWays(members.Link{Loss: 0.3}), unstable, true},
+		{"cut", cut, calm, false},
+		{"MTU black hole", blackHole, unstable, false},
+		{"fsync takes 3 s", slowFsync(3 * time.Second), calm, false},
+		{"disk frozen", frozenDisk(), calm, false},
+		{"CPU for 10 ms in 1 s", contendedCPU(10*time.Millisecond, time.Second), calm, true},
 	} {
 		add := func(where string, on target, expect expectation) {
 			rows = append(rows, row{
-				name:     form.name + " on " + where,
-				fault:    form.fault,
-				on:       on,
-				duration: form.duration,
-				expect:   expect,
+				name:    form.name + " on " + where,
+				fault:   form.fault,
+				on:      on,
+				untimed: form.untimed,
+				expect:  expect,
 			})
 		}
 		add("L", onL, served)

@@ -25,7 +25,7 @@ const (
 // with its member, ready or not.
 type service struct {
 	members []launch.Member
-	unready [size]atomic.Bool
+	unready [members.MaxHosts]atomic.Bool
 }
 
 // probe probes member i as a kubelet does, until ctx ends.

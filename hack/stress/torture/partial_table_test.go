@@ -153,11 +153,15 @@ func medianLatency(requests []request) time.Duration {
 // misses returns the bounds of a row that the figures miss.
 func (f figures) misses(r row) []string {
 	stable := r.expect == served || r.expect == calm
+	timed := r.expect == served && !r.untimed
+	// A client that may wait for longer than serviceBound cannot renew its lease in time.
+	keepsLeases := timed || (r.expect == served && f.outage <= serviceBound)
+
 	return trueKeys(map[string]bool{
-		"too long without service":       r.expect == served && f.outage > serviceBound,
-		"requests keep failing":          r.expect == served && f.lateFailures > maxLateFailures,
-		"stale watch":                    r.expect == served && f.staleWatch > serviceBound,
-		"lost leases":                    r.expect == served && f.lostLeases > 0,
+		"too long without service":       timed && f.outage > serviceBound,
+		"requests keep failing":          timed && f.lateFailures > maxLateFailures,
+		"stale watch":                    timed && f.staleWatch > serviceBound,
+		"lost leases":                    keepsLeases && f.lostLeases > 0,
 		"connections flap":               r.expect.lacksMajority() && f.reconnections > maxReconnections,
 		"leadership flaps":               stable && f.leaderChanges > maxLeaderChanges,
 		"serves, but no member is ready": f.needlesslyUnready,
@@ -203,6 +207,9 @@ Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 - Lost leases: expired, or given up by the client because no renewal was confirmed within the TTL.
 - Leader changes: the terms after the first in which a put succeeded.
 - Reconnections: new connections of the four clients, which begin with six.
+
+A row with a seed is a generated mild fault. Its clients also list keys and wait for a lock. Their requests have a
+timeout of 15 s, and their leases grow with an election timeout above 1 s.
 `
 
 // markdownTable returns the table of finished trials. The trial of etcd follows the trial of Raftsman for the same row.
@@ -231,6 +238,9 @@ func (x *trial) tableLine(name string, behind []string) string {
 	remarks := slices.Clone(x.mu.notes)
 	if name != "" && x.row.expect.lacksMajority() {
 		remarks = append(remarks, "no healthy majority")
+	}
+	if name != "" && x.row.untimed {
+		remarks = append(remarks, "no bound on the times")
 	}
 	if len(x.mu.misses) > 0 {
 		remarks = append(remarks, "**misses:** "+strings.Join(x.mu.misses, ", "))

@@ -3,8 +3,10 @@
 package torture
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -24,16 +26,21 @@ var partialFlags = struct {
 	rows     *string
 	system   *string
 	parallel *int
+	trials   *int
 }{
 	enabled:  flag.Bool("partial", false, "run the table of partial failures"),
 	etcd:     flag.String("partial.etcd", "etcd", "the etcd binary"),
-	rows:     flag.String("partial.rows", "", "only the rows whose names match this regular expression"),
+	rows:     flag.String("partial.rows", "", "severe, mild, or a regular expression for the names of rows"),
 	system:   flag.String("partial.system", "", "only raftsman or only etcd"),
 	parallel: flag.Int("partial.parallel", 12, "number of clusters that run at the same time, except in heavy rows"),
+	trials:   flag.Int("partial.trials", 0, "number of generated mild rows; 0 means the default, or one with a seed"),
 }
 
 // startInterval separates the starts of two clusters. A start needs much more CPU time than the rest of a light row.
 const startInterval = time.Second
+
+// defaultTrials generated rows take about four minutes on each system.
+const defaultTrials = 40
 
 // TestPartialFailures runs each row on a new cluster of each system, and prints the table. It fails if Raftsman misses
 // a bound, or if a row cannot be measured.
@@ -76,6 +83,19 @@ func TestPartialFailures(t *testing.T) {
 		}
 	}
 
+	// A busy machine is a further fault, with which the generated fault may no longer be mild.
+	for i, x := range trials {
+		if x.failed() && x.disturbed.Load() {
+			trials[i] = x.repetition(uint8(len(trials) + i))
+			trials[i].report(t)
+		}
+	}
+	for _, x := range trials {
+		if x.failed() {
+			t.Errorf("%s: %s failed; the logs are in %s", x.row.name, x.system.Name, x.logDir)
+		}
+	}
+
 	table := markdownTable(trials)
 	file := filepath.Join(out, "partial-failures.md")
 	if err := os.WriteFile(file, []byte(table), 0o644); err != nil {
@@ -84,13 +104,36 @@ func TestPartialFailures(t *testing.T) {
 	fmt.Printf("\n%s\nThis table is in %s\n", table, file)
 }
 
-// selectTrials returns a trial for each row and system that the flags select.
-func selectTrials(t *testing.T, out string) (trials []*trial) {
+// selectRows returns the rows that the flags select. A seed selects only generated rows.
+func selectRows(t *testing.T) []row {
+	var severe, mild []row
+	first := *asked.seed
+	count := cmp.Or(*partialFlags.trials, 1)
+	if first == 0 {
+		severe = slices.Concat(namedRows(), systematicRows())
+		first = 1 + rand.Uint64N(1e9)
+		count = cmp.Or(*partialFlags.trials, defaultTrials)
+	}
+	for i := range count {
+		mild = append(mild, mildRow(first+uint64(i)))
+	}
+
+	switch *partialFlags.rows {
+	case "severe":
+		return severe
+	case "mild":
+		return mild
+	}
+
 	pattern, err := regexp.Compile(*partialFlags.rows)
 	if err != nil {
 		t.Fatal(err)
 	}
+	return slices.DeleteFunc(slices.Concat(severe, mild), func(r row) bool { return !pattern.MatchString(r.name) })
+}
 
+// selectTrials returns a trial for each row and system that the flags select.
+func selectTrials(t *testing.T, out string) (trials []*trial) {
 	systems := []members.System{
 		members.Raftsman([]string{os.Getenv(envBinary)}, "--insecure"), // only the metrics port is in plain text
 		members.Etcd(size, []string{*partialFlags.etcd}, "--log-level=warn"),
@@ -99,13 +142,15 @@ func selectTrials(t *testing.T, out string) (trials []*trial) {
 		systems = slices.DeleteFunc(systems, func(s members.System) bool { return s.Name != only })
 	}
 
-	for _, r := range slices.Concat(namedRows(), systematicRows()) {
-		if !pattern.MatchString(r.name) {
-			continue
-		}
+	for _, r := range selectRows(t) {
 		for _, system := range systems {
 			system.TLS = true
 			name := regexp.MustCompile(`\W+`).ReplaceAllString(system.Name+" "+r.name, "-")
+			if r.mild != nil {
+				system = r.mild.configure(system)
+				name = fmt.Sprintf("%s-seed-%d", system.Name, r.mild.seed)
+			}
+
 			trials = append(trials, &trial{
 				row:    r,
 				system: system,
@@ -121,15 +166,24 @@ func selectTrials(t *testing.T, out string) (trials []*trial) {
 	return trials
 }
 
+// repetition returns a new trial of the same row and system, with a remark on what this trial has missed.
+func (x *trial) repetition(number uint8) *trial {
+	again := &trial{
+		row:    x.row,
+		system: x.system,
+		number: number,
+		logDir: x.logDir + "-again",
+	}
+	again.note("repeated after %q on a busy machine", x.mu.misses)
+	return again
+}
+
 // report runs the trial and prints its figures.
 func (x *trial) report(t *testing.T) {
 	began := time.Now()
 	x.run(t.Context())
 	say("%s (%.0f s)", x.tableLine(x.row.name, nil), time.Since(began).Seconds())
-	if x.failed() {
-		t.Errorf("%s: %s failed; the logs are in %s", x.row.name, x.system.Name, x.logDir)
-	}
 	if x.err != nil {
-		t.Log(x.err)
+		t.Logf("%s: %v", x.row.name, x.err)
 	}
 }

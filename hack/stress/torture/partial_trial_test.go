@@ -39,14 +39,15 @@ type trial struct {
 	number uint8
 	logDir string // receives the logs if the trial fails
 
-	group    *members.Limited
-	network  *members.Network
-	links    members.Faults
-	disks    []*disk
-	ids      [size]uint64
-	leader   int   // the index of L
-	heals    steps // end the fault
-	removals steps // run after the members have exited
+	group     *members.Limited
+	network   *members.Network
+	links     members.Faults
+	disks     []*disk
+	ids       [members.MaxHosts]uint64
+	leader    int   // the index of L
+	heals     steps // end the fault
+	removals  steps // run after the members have exited
+	throttled bool  // a member has reached its CPU limit
 
 	service      service
 	firstClient  time.Time
@@ -59,6 +60,7 @@ type trial struct {
 	events       journal
 
 	period
+	mildRecord
 	figures figures
 	err     error // why the trial could not be measured
 
@@ -109,7 +111,29 @@ func (j *journal) save(file string) error {
 }
 
 // index returns the index of the member with a role.
-func (x *trial) index(r role) int { return (x.leader + int(r)) % size }
+func (x *trial) index(r role) int { return (x.leader + int(r)) % x.size() }
+
+func (x *trial) size() int {
+	if x.row.mild == nil {
+		return size
+	}
+	return x.row.mild.size
+}
+
+// scaled lets a TTL grow with an election timeout above the default.
+func (x *trial) scaled(ttl time.Duration) time.Duration {
+	if x.row.mild == nil {
+		return ttl
+	}
+	return max(ttl, times(x.row.mild.election.Seconds(), ttl))
+}
+
+func (x *trial) requestTimeout() time.Duration {
+	if x.row.mild == nil {
+		return requestTimeout
+	}
+	return mildRequestTimeout
+}
 
 // miss records that the system has missed a bound.
 func (x *trial) miss(what string) {
@@ -160,12 +184,15 @@ func (x *trial) run(ctx context.Context) {
 
 func (x *trial) startMembers(ctx context.Context) (err error) {
 	root := os.Getenv(envInner)
-	if x.network, err = members.NewNetwork(root, x.number); err != nil {
+	if x.network, err = members.NewNetwork(root, x.number, x.size()); err != nil {
 		return err
 	}
 	x.removals.add(x.network.Close)
 
 	limits := members.Limits{Memory: x.row.memory, Hosts: x.network.Hosts}
+	if x.row.mild != nil && !x.isEtcd() { // etcd does not adapt to its memory
+		limits.GoMemory = int64(x.row.mild.mebibytes) << 20
+	}
 	if x.row.fault.needsDisks {
 		limits.Prepare = x.addDisk
 	}
@@ -196,7 +223,11 @@ func (x *trial) measure(ctx context.Context) error {
 	}
 	before := x.connections()
 
-	if err := x.runFault(ctx, load); err != nil {
+	run := x.runFault
+	if x.row.mild != nil {
+		run = x.runMildFault
+	}
+	if err := run(ctx, load); err != nil {
 		return err
 	}
 
@@ -216,6 +247,10 @@ func (x *trial) measure(ctx context.Context) error {
 		return err
 	}
 
+	if x.row.mild != nil {
+		x.judgeMild(ctx)
+		return nil
+	}
 	for _, what := range x.figures.misses(x.row) {
 		x.miss(what)
 	}
@@ -233,7 +268,7 @@ func (x *trial) startClients(ctx context.Context) (load func(), err error) {
 		if err != nil {
 			return nil, err
 		}
-		pause(ctx, requestInterval/(size+1)) // spreads the requests
+		pause(ctx, requestInterval/time.Duration(x.size()+1)) // spreads the requests
 	}
 	if err := x.addWitness(ctx, allEndpoints, urls); err != nil {
 		return nil, err
@@ -249,7 +284,7 @@ func (x *trial) startClients(ctx context.Context) (load func(), err error) {
 // findLeader reads the ID of each member, and which one leads.
 func (x *trial) findLeader(ctx context.Context) error {
 	var leader uint64
-	for i := range size {
+	for i := range x.size() {
 		status, err := x.witnesses[i].status(ctx)
 		if err != nil {
 			return err
@@ -258,7 +293,7 @@ func (x *trial) findLeader(ctx context.Context) error {
 		leader = status.Leader
 	}
 
-	if x.leader = slices.Index(x.ids[:], leader); x.leader < 0 {
+	if x.leader = slices.Index(x.ids[:x.size()], leader); x.leader < 0 {
 		return errors.New("no leader")
 	}
 	return nil
@@ -268,11 +303,8 @@ func (x *trial) findLeader(ctx context.Context) error {
 func (x *trial) runFault(ctx context.Context, load func()) error {
 	logsBefore := x.logs()
 	x.began = time.Now()
-	x.events.add("the fault begins: L is m%d, F is m%d", x.index(roleL), x.index(roleF))
-	for _, r := range x.row.on {
-		if err := x.row.fault.begin(ctx, x, x.index(r)); err != nil {
-			return err
-		}
+	if err := x.beginFault(ctx); err != nil {
+		return err
 	}
 	if load != nil {
 		x.requests.Go(load)
@@ -289,6 +321,20 @@ func (x *trial) runFault(ctx context.Context, load func()) error {
 		x.miss("no warning names the member")
 	}
 
+	return x.endFault()
+}
+
+func (x *trial) beginFault(ctx context.Context) error {
+	x.events.add("the fault begins: L is m%d, F is m%d", x.index(roleL), x.index(roleF))
+	for _, r := range x.row.on {
+		if err := x.row.fault.begin(ctx, x, x.index(r)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x *trial) endFault() error {
 	x.healed = time.Now()
 	x.events.add("the fault ends")
 	return x.heals.run()
@@ -340,7 +386,7 @@ func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*wit
 // connections returns how many connections the witnesses have opened.
 func (x *trial) connections() (n int) {
 	for _, w := range x.witnesses {
-		n += int(w.connections.Load())
+		n += int(w.calls.opened.Load())
 	}
 	return n
 }
@@ -349,7 +395,7 @@ func (x *trial) connections() (n int) {
 func (x *trial) countLeases(ctx context.Context) error {
 	exists := map[clientv3.LeaseID]bool{}
 	err := members.Poll(ctx, requestTimeout, func(ctx context.Context) error {
-		list, err := x.witnesses[size].client.Leases(ctx)
+		list, err := x.witnesses[x.size()].client.Leases(ctx)
 		if err != nil {
 			return fmt.Errorf("list the leases: %w", err)
 		}
@@ -370,15 +416,15 @@ func (x *trial) countLeases(ctx context.Context) error {
 	return err
 }
 
-func (x *trial) logs() (all [size]string) {
-	for i, m := range x.group.Members {
-		all[i] = m.Tail(math.MaxInt)
+func (x *trial) logs() (all []string) {
+	for _, m := range x.group.Members {
+		all = append(all, m.Tail(math.MaxInt))
 	}
 	return all
 }
 
 // hasWarned reports whether a log has a new warning that names an affected member. etcd names members by their IDs.
-func (x *trial) hasWarned(before [size]string) bool {
+func (x *trial) hasWarned(before []string) bool {
 	for i, log := range x.logs() {
 		for _, r := range x.row.on {
 			name := x.group.Members[x.index(r)].Name
