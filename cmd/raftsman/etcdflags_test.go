@@ -77,8 +77,12 @@ var usersOfEtcd = []struct {
 			ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 ETCD_ADVERTISE_CLIENT_URLS=http://127.0.0.1:2379
 			ETCD_AUTO_TLS=false ETCD_PEER_AUTO_TLS=false ETCD_CLIENT_CERT_AUTH=false ETCD_INITIAL_CLUSTER=
 			ETCD_ON_K8S=no ETCD_START_FROM_SNAPSHOT=no ETCD_DISASTER_RECOVERY=no`,
-		corrections: []correction{{says: "`etcdctl auth enable`", remove: "ETCD_ROOT_PASSWORD=p"}, allowPlainText},
-		want:        "default in d founds 1, serves 0.0.0.0:2379",
+		corrections: []correction{
+			{says: "`etcdctl auth enable`", remove: "ETCD_ROOT_PASSWORD=p"},
+			{says: "remove ALLOW_NONE_AUTHENTICATION", remove: "ALLOW_NONE_AUTHENTICATION=no"},
+			allowPlainText,
+		},
+		want: "default in d founds 1, serves 0.0.0.0:2379",
 	},
 	{
 		name: "APISIX",
@@ -162,5 +166,20 @@ func TestExistingMemberKeepsItsList(t *testing.T) {
 	got := configure("--name=a --initial-cluster=a=http://[::1]:1 --initial-cluster-state=existing --data-dir=" + dir)
 	if got.err != nil || len(got.cfg.InitialCluster) != 1 {
 		t.Errorf("the list is %v: %v", got.cfg.InitialCluster, got.err)
+	}
+}
+
+func TestSettingsWithoutCommand(t *testing.T) {
+	t.Setenv("ETCD_NAME", "a")
+	for args, rejected := range map[string]bool{
+		"":                            true,
+		"--snapshot-count=1 --name a": true,
+		"--help":                      false,
+		"node --name a":               false,
+		"--data-dir=d inspect":        false,
+	} {
+		if err := rejectStartAsEtcd(newRootCommand(), strings.Fields(args)); (err != nil) != rejected {
+			t.Errorf("raftsman %s: %v", args, err)
+		}
 	}
 }

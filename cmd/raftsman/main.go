@@ -4,9 +4,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -18,7 +21,28 @@ import (
 )
 
 func main() {
-	os.Exit(output.Finish(os.Stderr, "raftsman", newRootCommand().Execute()))
+	root := newRootCommand()
+	err := rejectStartAsEtcd(root, os.Args[1:])
+	if err == nil {
+		err = root.Execute()
+	}
+	os.Exit(output.Finish(os.Stderr, "raftsman", err))
+}
+
+// rejectStartAsEtcd returns an error for the settings of a member without a command, as in a unit of systemd in which
+// only the program was replaced. Printing the help and exiting with 0 would look like a success there.
+func rejectStartAsEtcd(root *cobra.Command, args []string) error {
+	if cmd, _, err := root.Find(args); err != nil || cmd.HasParent() {
+		return nil
+	}
+
+	isFlag := func(arg string) bool { return strings.HasPrefix(arg, "--name") || strings.HasPrefix(arg, "--data-dir") }
+	hasFlags := slices.ContainsFunc(args, isFlag)
+	hasVariables := len(args) == 0 && os.Getenv("ETCD_NAME")+os.Getenv("ETCD_DATA_DIR") != ""
+	if hasFlags || hasVariables {
+		return errors.New("the command is missing: to start a member with these settings, run `raftsman node`")
+	}
+	return nil
 }
 
 func newRootCommand() *cobra.Command {

@@ -23,6 +23,9 @@ const variablePrefix = "RAFTSMAN_"
 // etcdPrefix begins the variables of etcd's flags. `raftsman node` treats such a variable as its flag.
 const etcdPrefix = "ETCD_"
 
+// noAuthVariable is a variable of Bitnami's image. With the value no, it demands authentication.
+const noAuthVariable = "ALLOW_NONE_AUTHENTICATION"
+
 // serviceVariable matches the variables that Kubernetes sets for a Service with a name such as raftsman or etcd-peers:
 // RAFTSMAN_PORT, ETCD_PEERS_SERVICE_HOST or RAFTSMAN_PORT_2379_TCP_ADDR. No flag of a member may have such a variable.
 var serviceVariable = regexp.MustCompile(`_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT(_\d+_(TCP|UDP|SCTP)(_\w+)?)?)$`)
@@ -76,6 +79,9 @@ func (e environment) apply() error {
 	// These come second, because they depend on RAFTSMAN_MANAGED, and are compared with all other settings.
 	for _, name := range variablesWith(etcdPrefix) {
 		errs = append(errs, e.applyEtcd(name))
+	}
+	if ifOff(os.Getenv(noAuthVariable)) {
+		errs = append(errs, e.rejectScriptVariable(noAuthVariable))
 	}
 	return errors.Join(errs...)
 }
@@ -149,7 +155,7 @@ func (e environment) rejectScriptVariable(name string) error {
 
 	var advice string
 	switch {
-	case plain == "ETCD_ROOT_PASSWORD":
+	case plain == "ETCD_ROOT_PASSWORD" || name == noAuthVariable:
 		advice = "it does not enable authentication; run `etcdctl user add root` and `etcdctl auth enable` " +
 			"before other clients can connect"
 	case restores && !ifOff(os.Getenv(name)):
