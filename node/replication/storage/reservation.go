@@ -65,11 +65,19 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 		bytes += deletion
 	}
 
+	if deletesMany && repairs { // it draws on the parts of all members, and must not use up this member's part
+		bytes /= int64(max(cluster.Members, 1))
+		room /= int64(max(cluster.Members, 1))
+	}
+
 	others := d.Space.reserved.Add(bytes) - bytes
 	if isExpiry(c) {
 		preferred = bytes <= room-others
 	}
-	if others > 0 && bytes > (room-others)/2 && !preferred {
+
+	// A follower that is low on space alone gains nothing by a refusal: it receives the writes of all other members.
+	isLowAlone := d.Space.State().Low && !cluster.Space.Low
+	if others > 0 && bytes > (room-others)/2 && !preferred && !isLowAlone {
 		d.Release(bytes)
 		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
 	}

@@ -114,3 +114,37 @@ func TestExpiriesInFlightFitTogether(t *testing.T) {
 		t.Errorf("an expiry beyond the room: %v", err)
 	}
 }
+
+// Whether a write may take space is the leader's decision. A follower with a full disk must not refuse it as busy.
+func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
+	d := newLeasedDisk(t, 1)
+	if _, err := d.reserve(byHand, 0); err != nil {
+		t.Fatal(err)
+	}
+
+	put := smallPut()
+	if _, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3}); err != nil {
+		t.Errorf("while the others have space: %v", err)
+	}
+	if _, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3, Space: d.Space.State()}); err == nil {
+		t.Error("a write gets space while all disks are full")
+	}
+}
+
+func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
+	d := newLeasedDisk(t, 100)
+	const room = 150 << 20
+	for range room / 2 / d.deletion {
+		if _, err := d.reserve(byExpiry, room); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if _, err := d.ReserveFor(t.Context(), smallPut(), Cluster{Members: 3}); err != nil {
+		t.Errorf("beside expiries that need half of the room: %v", err)
+	}
+}
+
+func smallPut() *command.Command {
+	return &command.Command{Txn: command.Txn{Success: []command.Op{{Put: &command.PutRequest{Key: []byte("k")}}}}}
+}
