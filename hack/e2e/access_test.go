@@ -150,7 +150,7 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 	removed := time.Now()
 	c.patch(t, `{"spec":{"access":null}}`)
 	for _, awaitOutput := range watches {
-		awaitOutput("watch is canceled by the server")
+		awaitOutput("watch is canceled by the server") // the Go client drops the reason for a watch that was open
 	}
 	took := time.Since(removed).Round(time.Millisecond)
 	c.say("  all watches had ended %v after the removal of the entry", took)

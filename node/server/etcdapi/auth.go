@@ -52,8 +52,8 @@ func (s *authServer) change(ctx context.Context, c auth.Change) (*pb.ResponseHea
 	return header(s.services, res.Revision), err
 }
 
-// hashIf hashes a password before it enters the log.
-func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (string, error) {
+// hashIf hashes a password before it enters the log. user is "" for a new user.
+func (s *authServer) hashIf(ctx context.Context, needed bool, user, password string) (string, error) {
 	if !needed {
 		return "", nil
 	}
@@ -63,7 +63,7 @@ func (s *authServer) hashIf(ctx context.Context, needed bool, password string) (
 	if err := slot.Step(); err != nil {
 		return "", err
 	}
-	return s.services.Logins.Hash(password)
+	return s.services.Logins.Hash(s.services.AuthState().User(user), password)
 }
 
 // Authenticate returns a token. Clients with a configured user call it first, and continue without a token if
@@ -74,7 +74,7 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	}
 
 	err := s.services.CatchUp(ctx)
-	if errors.Is(err, outcome.ErrNoLeader) {
+	if errors.Is(err, outcome.ErrNoLeader) || errors.Is(err, outcome.ErrUnknown) {
 		// etcd's client logs in before it opens a stream. After one of etcd's own errors it ends its watches for good.
 		return nil, fmt.Errorf("no leader has confirmed the login in time: %w", outcome.ErrUseOtherMember)
 	}
@@ -116,7 +116,7 @@ func (s *authServer) AuthDisable(ctx context.Context, _ *pb.AuthDisableRequest) 
 
 // UserAdd adds a user without roles.
 func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb.AuthUserAddResponse, error) {
-	hash, err := s.hashIf(ctx, !r.GetOptions().GetNoPassword(), r.GetPassword())
+	hash, err := s.hashIf(ctx, !r.GetOptions().GetNoPassword(), "", r.GetPassword())
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func (s *authServer) UserAdd(ctx context.Context, r *pb.AuthUserAddRequest) (*pb
 // base64.
 func (s *authServer) changedHash(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (string, error) {
 	if r.GetPassword() != "" || r.GetHashedPassword() == "" {
-		return s.hashIf(ctx, r.GetPassword() != "", r.GetPassword())
+		return s.hashIf(ctx, r.GetPassword() != "", r.GetName(), r.GetPassword())
 	}
 
 	hash, err := base64.StdEncoding.DecodeString(r.GetHashedPassword())

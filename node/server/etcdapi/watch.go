@@ -88,10 +88,19 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
-// watchAuthorizer returns the watch.Request.Authorize of a caller.
+// watchAuthorizer returns the watch.Request.Authorize of a caller. Setting a password invalidates the user's tokens.
+// But configuration tools set the same password at every run, so a stream continues while the hash stays the same.
 func (s *Services) watchAuthorizer(caller auth.Caller) func(keys auth.Range) error {
+	opened, _ := s.AuthState().RightsOf(caller) // after an error it has no hash
+
 	return func(keys auth.Range) error {
-		rights, err := s.AuthState().RightsOf(caller)
+		state := s.AuthState()
+		current := caller
+		if u := state.User(caller.Name); u != nil && u.Hash != "" && u.Hash == opened.User.Hash {
+			current.Number = u.Number
+		}
+
+		rights, err := state.RightsOf(current)
 		if err != nil {
 			return err
 		}
@@ -187,10 +196,9 @@ func rejectsOnlyWatcher(err error) bool {
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
-	if auth.IsRefusal(r.Err) && !r.Created {
-		// etcd's Go client drops the reason for which an open watcher is canceled. After Unavailable it logs in again
-		// and resumes its watchers: those that are still permitted continue, and the others report their error.
-		return status.Errorf(codes.Unavailable, "raftsman: access has changed: log in and watch again: %v", r.Err)
+	if errors.Is(r.Err, auth.ErrInvalidToken) && !r.Created {
+		// etcd's Go client would drop the reason of a cancellation. After Unavailable it logs in again.
+		return status.Error(codes.Unavailable, "raftsman: the token is no longer valid: log in and watch again")
 	}
 	if errors.Is(r.Err, watch.ErrTooLarge) {
 		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)

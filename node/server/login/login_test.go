@@ -41,7 +41,7 @@ func newFixture(token string) *fixture {
 	f := &fixture{state: auth.New(), clock: time.Unix(1e9, 0)}
 	f.start(token)
 	f.change(auth.Change{Op: auth.SetManaged, TokenKey: "k", Managed: auth.Managed{Prefix: "s:", Enabled: true}},
-		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash("p"))})
+		auth.Change{Op: auth.AddUser, User: "u", Hash: must(f.Hash(nil, "p"))})
 	return f
 }
 

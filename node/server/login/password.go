@@ -13,7 +13,12 @@ import (
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
 // Hash returns the hash of a new password. The error is ErrPasswordTooLong.
-func (s *Service) Hash(password string) (string, error) {
+// If u is not nil and has this password already, the result is its present hash.
+func (s *Service) Hash(u *auth.User, password string) (string, error) {
+	if u != nil && s.checkPassword(u, password) == nil {
+		return u.Hash, nil
+	}
+
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), s.cost)
 	return string(hash), err
 }
