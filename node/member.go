@@ -156,10 +156,11 @@ func (m *Member) openPorts() (err error) {
 	}
 	clients := m.servers.descriptors.Clients(admission.MaxConnections(m.cfg.Sizes.ClientBytes))
 	m.servers.admission = admission.New(admission.Config{
-		MemoryBytes: m.cfg.Sizes.ClientBytes,
-		WriteBytes:  int64(m.cfg.Sizes.PendingBytes / 3), // three members together stay below their leader's bound
-		Connections: clients,
-		Log:         m.cfg.Log,
+		MemoryBytes:  m.cfg.Sizes.ClientBytes,
+		WriteBytes:   int64(m.cfg.Sizes.PendingBytes / 3), // three members together stay below their leader's bound
+		WriteTimeout: m.cfg.RequestTimeout(),
+		Connections:  clients,
+		Log:          m.cfg.Log,
 	})
 
 	addresses := listen.Addresses{
@@ -293,9 +294,6 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 	return restored, err
 }
 
-// requestTimeout is how long a request waits for its outcome, in addition to two election timeouts. 5 s as in etcd.
-const requestTimeout = 5 * time.Second
-
 func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 	election := m.cfg.Ticks(m.cfg.ElectionTimeout)
 	sizes := m.cfg.Sizes
@@ -312,7 +310,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 			Rand:                newRand(),
 		},
 		Tuning: replica.Tuning{
-			RequestTicks:         uint64(m.cfg.Ticks(requestTimeout) + 2*election),
+			RequestTicks:         uint64(m.cfg.Ticks(m.cfg.RequestTimeout())),
 			RetryTicks:           uint64(2 * election),
 			MaxProposalBytes:     sizes.PendingBytes + m.cfg.Limits.RequestBytes, // small writes beside the largest one
 			MaxApplyBacklogBytes: sizes.PendingBytes,
@@ -332,7 +330,8 @@ func (m *Member) newLeaseManager() (*lease.Manager, error) {
 		Now:   func() time.Duration { return time.Since(start) },
 		After: time.After,
 	}
-	return lease.NewManager(runner.Commands{Runner: m.runner}, m.disk.Store, m.cfg.ElectionTimeout, clock, m.cfg.Log)
+	timeouts := lease.Timeouts{Election: m.cfg.ElectionTimeout, Request: m.cfg.RequestTimeout()}
+	return lease.NewManager(runner.Commands{Runner: m.runner}, m.disk.Store, timeouts, clock, m.cfg.Log)
 }
 
 func (m *Member) newWatchHub() *watch.Hub {

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 
 	"raftsman.dev/api/admin"
@@ -33,21 +32,10 @@ type servers struct {
 
 func (s *servers) handshakes() listen.Handshakes {
 	return listen.Handshakes{
-		Client:  s.clientHandshake(),
+		Client:  clientport.Handshake(s.certs, s.admission),
 		Peer:    s.certs.Handshake(certs.Peer),
 		Metrics: s.certs.Handshake(certs.Metrics),
 		Admin:   s.certs.Handshake(certs.Admin),
-	}
-}
-
-// clientHandshake returns the handshake of the client port. The redirector exists once that port is served.
-func (s *servers) clientHandshake() listen.Handshake {
-	handshake := clientport.Handshake(s.certs, s.admission)
-	return func(raw net.Conn) (net.Conn, bool, error) {
-		if err := s.redirector.CheckNewConnection(); err != nil {
-			return nil, false, err
-		}
-		return handshake(raw)
 	}
 }
 
@@ -90,6 +78,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 			Readiness:  m.readiness,
 			Certs:      m.servers.certs,
 			Logins:     m.servers.logins,
+			Timeout:    m.cfg.RequestTimeout(),
 		},
 		Limits:         m.cfg.Limits,
 		Admission:      m.servers.admission,

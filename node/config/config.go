@@ -254,6 +254,12 @@ func (c *Config) validateAddresses() error {
 	return nil
 }
 
+// RequestTimeout returns how long a request waits for its outcome. It outlasts a fault of five election timeouts, and
+// then an election. Up to an election timeout of 1 s, that is etcd's value.
+func (c *Config) RequestTimeout() time.Duration {
+	return 5*max(c.ElectionTimeout, time.Second) + 2*c.ElectionTimeout
+}
+
 // Ticks returns the length of a duration in ticks, rounded up and at least one.
 func (c *Config) Ticks(d time.Duration) int {
 	return int(max(1, (d+c.HeartbeatInterval-1)/c.HeartbeatInterval))

@@ -89,6 +89,7 @@ func (c *Cluster) Bootstrap(change func(*node.Config), names ...string) {
 		c.Start(cfg)
 	}
 
+	c.Leader() // it campaigns at its first tick, which may be many seconds away
 	first := pb.NewClusterClient(c.Dial(names[0]))
 	for _, name := range names[1:] {
 		c.Join(first, name)

@@ -21,7 +21,8 @@ const realTimeLimit = 5 * time.Minute
 // ahead whenever all goroutines wait. So timeouts cost nothing, and a busy machine causes no election.
 //
 // The test must connect only through its Cluster. The clock stands still while a goroutine computes, or waits for a
-// real socket or a mutex. If it stops for good, the process ends with the stacks of all goroutines.
+// real socket, a mutex or a global channel, as Watch of etcd's client does. If the clock stops for good, the process
+// ends with the stacks of all goroutines.
 func InVirtualTime(t *testing.T, test func(t *testing.T)) {
 	t.Helper()
 	watchdog := time.AfterFunc(realTimeLimit, func() {

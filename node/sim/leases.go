@@ -34,7 +34,8 @@ type heldLease struct {
 func (h *host) openLeases() error {
 	w, start := h.w, h.w.now
 	clock := lease.Clock{Now: func() time.Duration { return time.Duration(w.now-start) * time.Microsecond }}
-	leases, err := lease.NewManager(leaseLog{h}, h.store, leaseElectionTimeout, clock, logr.Discard())
+	timeouts := lease.Timeouts{Election: leaseElectionTimeout}
+	leases, err := lease.NewManager(leaseLog{h}, h.store, timeouts, clock, logr.Discard())
 	h.leases = leases
 	return err
 }

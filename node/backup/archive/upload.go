@@ -136,8 +136,13 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 func (u *uploader) finish(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
-	defer u.base.await(ctx)
 
+	err := u.uploadRest(ctx)
+	u.base.await(ctx)
+	return err
+}
+
+func (u *uploader) uploadRest(ctx context.Context) error {
 	u.uploaded = time.Time{} // the last marks are due too
 	for u.branch != 0 {
 		more, err := u.uploadNext(ctx)

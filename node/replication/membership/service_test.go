@@ -129,6 +129,7 @@ func startService(t *testing.T, name string) *testService {
 	s.Transport = transport.New(transport.Config{
 		Self:     s.identity,
 		Listener: listener,
+		Dial:     dialTCP,
 		Handler:  testHandler{Peers: runner.Peers{Runner: s.Runner}, Local: s.Local, service: s},
 	})
 	s.Runner.Start()
@@ -263,4 +264,8 @@ func inBackground(t *testing.T, f func(context.Context)) {
 	var running sync.WaitGroup
 	running.Go(func() { f(t.Context()) })
 	t.Cleanup(running.Wait)
+}
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }

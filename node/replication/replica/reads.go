@@ -23,7 +23,7 @@ func NewBarrier() *Barrier { return &Barrier{done: make(chan error, 1)} }
 // NewConfirmation returns a barrier that only waits until a quorum has confirmed the leader, and not for the store.
 func NewConfirmation() *Barrier { return &Barrier{done: make(chan error, 1), skipApply: true} }
 
-// Done delivers the result, once: nil, ErrNoLeader or ErrStopped.
+// Done delivers the result, once: nil, ErrStopped, or after the timeout ErrNoLeader or, with a leader, ErrUnknown.
 func (b *Barrier) Done() <-chan error { return b.done }
 
 // maxRounds bounds the read rounds in flight. Barriers that arrive meanwhile share the next round.
@@ -113,17 +113,27 @@ func answerSome(bs []*Barrier, result error, which func(*Barrier) bool) []*Barri
 	})
 }
 
-// tick retries rounds that have no answer, and fails barriers that are past their deadline.
-func (r *readRounds) tick(now, retryTicks uint64) {
+// abandon treats the rounds as refused that have had no answer for some ticks.
+func (r *readRounds) abandon(now, ticks uint64) {
 	for _, ref := range slices.Sorted(maps.Keys(r.rounds)) {
-		if now >= r.rounds[ref].started+retryTicks {
+		if now >= r.rounds[ref].started+ticks {
 			r.refuse(ref)
 		}
 	}
+}
+
+// tick retries rounds that have no answer, and fails barriers that are past their deadline.
+func (r *readRounds) tick(now, retryTicks uint64, hasLeader bool) {
+	r.abandon(now, retryTicks)
 	r.requeueRefused()
+
+	timeout := outcome.ErrNoLeader
+	if hasLeader {
+		timeout = outcome.ErrUnknown
+	}
 	expired := func(b *Barrier) bool { return now >= b.deadline }
-	r.waiting = answerSome(r.waiting, outcome.ErrNoLeader, expired)
-	r.granted = answerSome(r.granted, outcome.ErrNoLeader, expired)
+	r.waiting = answerSome(r.waiting, timeout, expired)
+	r.granted = answerSome(r.granted, timeout, expired)
 }
 
 // stop answers all waiting and later barriers with ErrStopped.

@@ -95,18 +95,18 @@ func TestReadsAreRetried(t *testing.T) {
 		t.Fatal("a refused round is asked again at once")
 	}
 
-	r.tick(11, 20)
+	r.tick(11, 20, true)
 	again, ok := r.begin(11)
 	if !ok || again == first || again == second {
 		t.Fatalf("asked again as %d (%v), the rounds before were %d and %d", again, ok, first, second)
 	}
 
-	r.tick(29, 20)
+	r.tick(29, 20, true)
 	if len(r.rounds) != 2 {
 		t.Fatal("a round is given up before its time")
 	}
 
-	r.tick(30, 20)
+	r.tick(30, 20, true)
 	if _, still := r.rounds[second]; still || len(r.waiting) != 1 {
 		t.Fatalf("round %d of 10 is still out at 30, %d barriers are waiting", second, len(r.waiting))
 	}
@@ -114,14 +114,14 @@ func TestReadsAreRetried(t *testing.T) {
 	r.grant(raft.ReadGrant{Ref: second, Index: 1}, 1) // an answer that comes too late
 	wantAnswer(t, "an answer to a round that was given up", silent, false, nil)
 	r.grant(raft.ReadGrant{Ref: again, Index: 9}, 1)
-	r.tick(49, 20)
+	r.tick(49, 20, true)
 	wantAnswer(t, "before the deadline", refused, false, nil)
-	r.tick(50, 20)
-	wantAnswer(t, "granted, but the store is not there at the deadline", refused, true, outcome.ErrNoLeader)
-	r.tick(59, 20)
+	r.tick(50, 20, true)
+	wantAnswer(t, "granted, but the store is not there at the deadline", refused, true, outcome.ErrUnknown)
+	r.tick(59, 20, false)
 	wantAnswer(t, "before its deadline", silent, false, nil)
-	r.tick(60, 20)
-	wantAnswer(t, "at its deadline", silent, true, outcome.ErrNoLeader)
+	r.tick(60, 20, false)
+	wantAnswer(t, "at its deadline, without a leader", silent, true, outcome.ErrNoLeader)
 	r.serve(100)
 	if ok, _ := answerOf(refused); ok {
 		t.Fatal("answered twice")

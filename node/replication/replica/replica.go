@@ -270,11 +270,10 @@ func (r *Replica) Tick() {
 	r.core.Tick()
 
 	resendAll := r.now == r.resendAt
-	retryTicks := r.tuning.RetryTicks
 	if resendAll {
-		retryTicks = 0
+		r.reads.abandon(r.now, 0)
 	}
-	r.reads.tick(r.now, retryTicks)
+	r.reads.tick(r.now, r.tuning.RetryTicks, r.seen.Leader != 0)
 	r.propose(r.proposals.due(r.now, resendAll))
 	r.batcher.ticked = true
 }
@@ -292,6 +291,14 @@ func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
 	r.core.RecordBoot(peer, boot)
 	if peer == r.seen.Leader {
 		r.resendAt = r.now + 2
+	}
+}
+
+// Accepted reports a new connection from a peer. The leader's answers to reads may have been lost with the previous
+// connection, as after a pause of this process. So the reads are requested again with the next tick.
+func (r *Replica) Accepted(peer raft.MemberID) {
+	if peer == r.seen.Leader {
+		r.reads.abandon(r.now, 0)
 	}
 }
 

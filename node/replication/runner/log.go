@@ -68,8 +68,8 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 
 // Barrier returns once this member has applied everything that was committed when it was called, so that a read of its
 // store is linearizable (ReadIndex, thesis §6.4). Clients' reads use it through ClientBarrier; the start of a member,
-// probes, leases and the admin endpoint use it as well. Errors: outcome.ErrNoLeader, outcome.ErrStopped, or the
-// context's.
+// probes, leases and the admin endpoint use it as well. Errors: outcome.ErrNoLeader or, with a leader, ErrUnknown after
+// the timeout; outcome.ErrStopped, or the context's.
 func (r *Runner) Barrier(ctx context.Context) error { return r.awaitBarrier(ctx, replica.NewBarrier()) }
 
 func (r *Runner) awaitBarrier(ctx context.Context, b *replica.Barrier) error {

@@ -33,6 +33,11 @@ func (p Peers) Connected(peer raft.MemberID, boot raft.Boot) {
 	p.inbox.call(func(x *replica.Replica) { x.Connected(peer, boot) })
 }
 
+// Accepted reports a new connection from a peer.
+func (p Peers) Accepted(peer raft.MemberID) {
+	p.inbox.call(func(x *replica.Replica) { x.Accepted(peer) })
+}
+
 // Unreachable reports that the connection to a peer has failed or was lost.
 func (p Peers) Unreachable(peer raft.MemberID) {
 	p.inbox.call(func(x *replica.Replica) {

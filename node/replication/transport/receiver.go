@@ -46,6 +46,7 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 		return fmt.Errorf("member %v is not in the membership, and the limit of such connections is reached: %w",
 			from.Member, ErrHandshake)
 	}
+	t.cfg.Handler.Accepted(p.id)
 
 	conn := &pongingConn{Conn: c, peer: p, lastPong: time.Now()}
 	r := receiver{

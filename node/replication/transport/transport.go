@@ -27,6 +27,8 @@ type Handler interface {
 	Answer(ctx context.Context, from raft.MemberID, q raft.Question) (raft.Answer, error)
 	// Connected reports the boot of a peer to which this member has opened a connection.
 	Connected(peer raft.MemberID, boot raft.Boot)
+	// Accepted reports that a peer has opened a connection for its messages. Its earlier messages may be lost.
+	Accepted(peer raft.MemberID)
 	Unreachable(peer raft.MemberID)
 	// PeerStopped reports that the process of a peer seems to have ended, after the last Receive of its messages. The
 	// report may be false, and none is made if the peer's machine or the network fails.
@@ -59,7 +61,7 @@ type Config struct {
 	// Committed returns a committed index, and the term in which this member learned that it is committed, or a later
 	// one. If nil, durable entries are not compared.
 	Committed func() (raft.Index, raft.Term)
-	// Dial opens a connection and resolves names at every call. nil means TCP.
+	// Dial opens a connection and resolves names at every call.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Discover returns additional addresses at which members may answer. nil means none.
 	Discover func(ctx context.Context) ([]string, error)
@@ -169,12 +171,6 @@ func New(cfg Config) *Transport {
 }
 
 func (c *Config) setDefaults() {
-	if c.Dial == nil {
-		dialer := &net.Dialer{KeepAlive: 5 * time.Second}
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return dialer.DialContext(ctx, "tcp", address)
-		}
-	}
 	if c.Versions == nil {
 		c.Versions = version.Supported
 	}

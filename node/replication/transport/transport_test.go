@@ -59,6 +59,7 @@ func (s *recordingHandler) Answer(context.Context, raft.MemberID, raft.Question)
 	return *cmp.Or(s.answer.Load(), &raft.Answer{}), nil
 }
 
+func (s *recordingHandler) Accepted(raft.MemberID)                    {}
 func (s *recordingHandler) Connected(_ raft.MemberID, boot raft.Boot) { s.connected <- boot }
 
 func (s *recordingHandler) Unreachable(id raft.MemberID) {
@@ -123,6 +124,9 @@ func startWith(t *testing.T, id Identity, cfg Config) *testMember {
 	cfg.Listener = l
 	cfg.Handler = e.recordingHandler
 	cfg.Committed = func() (raft.Index, raft.Term) { return 1000, 3 }
+	if cfg.Dial == nil {
+		cfg.Dial = dialTCP
+	}
 	e.Transport = New(cfg)
 	t.Cleanup(func() { e.Close() })
 	return e
@@ -247,6 +251,7 @@ func TestMessagesAndRestart(t *testing.T) {
 		Self:      func() Identity { return Identity{Member: 2, Cluster: 9, Boot: 6} },
 		DiskState: DiskState{Boot: 5},
 		Listener:  again,
+		Dial:      dialTCP,
 		Handler:   newRecordingHandler(),
 	})
 	defer restarted.Close()
@@ -442,4 +447,8 @@ func BenchmarkEncodeAppend(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
+}
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }

@@ -26,9 +26,11 @@ type Config struct {
 	// MemoryBytes is the request memory: connections, requests, responses, watchers and queued events.
 	MemoryBytes int64
 	// WriteBytes bounds the writes that are proposed and not applied yet. The last one may exceed it.
-	WriteBytes  int64
-	Connections int
-	Log         logr.Logger
+	WriteBytes int64
+	// WriteTimeout is how long a write may wait before it is proposed.
+	WriteTimeout time.Duration
+	Connections  int
+	Log          logr.Logger
 }
 
 // Controller holds the queues and the accounts of a member. Controllers and accounts are safe for concurrent use.

@@ -29,7 +29,12 @@ var (
 )
 
 func newController(memory int64, connections int) *Controller {
-	return New(Config{MemoryBytes: memory, WriteBytes: 1 << 20, Connections: connections})
+	return New(Config{
+		MemoryBytes:  memory,
+		WriteBytes:   1 << 20,
+		WriteTimeout: 5 * time.Second,
+		Connections:  connections,
+	})
 }
 
 func open(t *testing.T, q *Controller, id fair.User) *Account {
@@ -361,7 +366,7 @@ func TestSheddingBlocksNoRequest(t *testing.T) {
 // TestFullWriteQueue: bytes, work and the number of writes each fill it. The next write is refused after 5 s, and the
 // log names the user and the limit.
 func TestFullWriteQueue(t *testing.T) {
-	for _, write := range []struct{ bytes, work, fit int }{{1, 0, maxWrites}, {600 << 10, 0, 2}, {1, maxWriteWork, 1}} {
+	for _, write := range []struct{ bytes, work, fit int }{{1, 0, maxWrites}, {600 << 10, 0, 2}, {1, MaxWriteWork, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			var logged string
 			c := newController(limit, 1)

@@ -17,7 +17,7 @@
 //	queue       capacity                     a request holds                              it is refused after
 //	memory      two fifths of the member's   its bytes and its response, until sent       30 s
 //	processors  one Slot for each            a slot while it scans, decodes or hashes     30 s
-//	writes      about 1/300 of the memory    its bytes or its work, until it is applied   5 s
+//	writes      about 1/300 of the memory    its bytes or its work, until it is applied   7 s
 //
 // A request holds no slot while it waits for anything else, and long work queues again every 2 ms. TLS handshakes, HTTP
 // requests, messages above 16 KiB and floods of small ones need a slot too, but do not wait behind their user's scans.

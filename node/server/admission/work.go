@@ -172,11 +172,9 @@ func (b *Burst) Step(a *Account) {
 	b.began = time.Now()
 }
 
+// The queue for writes is full with maxWrites of any size, or with writes that may visit MaxWriteWork keys. Every later
+// write waits until they are applied.
 const (
-	// writeTimeout is how long a write waits before it is proposed.
-	writeTimeout = 5 * time.Second
-	// The queue for writes is full with maxWrites of any size, or with writes that may visit MaxWriteWork keys. Every
-	// later write waits until they are applied.
 	maxWrites    = 1024
 	MaxWriteWork = 100_000
 )
@@ -189,7 +187,7 @@ func (a *Account) AdmitWrite(ctx context.Context, bytes, work int) (*fair.Ticket
 	cost := max(int64(bytes), writes.Capacity()/maxWrites, writes.Capacity()*int64(work)/MaxWriteWork)
 
 	ticket := writes.Ticket(a.User())
-	if err := ticket.Admit(ctx, fair.Request{Cost: cost, Timeout: writeTimeout}); err != nil {
+	if err := ticket.Admit(ctx, fair.Request{Cost: cost, Timeout: a.controller.cfg.WriteTimeout}); err != nil {
 		return nil, a.controller.logIfFull(a.User(), err)
 	}
 	return ticket, nil

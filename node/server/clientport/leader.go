@@ -3,6 +3,7 @@ package clientport
 import (
 	"context"
 	"net"
+	"time"
 
 	"raftsman.dev/node/raft"
 )
@@ -15,6 +16,9 @@ func (b Backend) Leader() (context.Context, raft.MemberID) {
 	}
 	return status.LeaderContext, status.Leader
 }
+
+// RequestTimeout implements etcdapi.Member.
+func (b Backend) RequestTimeout() time.Duration { return b.Timeout }
 
 // DialMember implements etcdapi.Member.
 func (b Backend) DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error) {

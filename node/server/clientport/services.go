@@ -24,9 +24,6 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// requestTimeout is how long a physical compaction waits for the compacted versions to be deleted, as in etcd.
-const requestTimeout = 5 * time.Second
-
 // Versions returns the versions that a member reports.
 func Versions() health.Versions {
 	return health.Versions{Server: etcdapi.Version, Cluster: etcdapi.StorageVersion, Storage: etcdapi.StorageVersion}
@@ -53,6 +50,7 @@ type Backend struct {
 	Logins     *login.Service
 	Readiness  *health.Readiness
 	Certs      *certs.Keeper
+	Timeout    time.Duration // of a request
 }
 
 // services returns the component that implements each of etcd's services.
@@ -118,7 +116,7 @@ func (b Backend) Purges() (count int64, lowOnSpace bool) {
 
 // AwaitPurged implements etcdapi.KV.
 func (b Backend) AwaitPurged(ctx context.Context) error {
-	waiting, cancel := context.WithTimeout(ctx, requestTimeout)
+	waiting, cancel := context.WithTimeout(ctx, b.Timeout)
 	defer cancel()
 
 	_ = b.Runner.AwaitPurged(waiting) // the compaction has succeeded, even if the purge takes longer
@@ -176,9 +174,6 @@ func (b Backend) Header() etcdapi.Header {
 
 // Serving implements etcdapi.Member.
 func (b Backend) Serving() error { return b.Readiness.Serving() }
-
-// BeginRenewal implements etcdapi.Member.
-func (b Backend) BeginRenewal() (ended func()) { return b.Readiness.BeginRenewal() }
 
 // Stopping implements etcdapi.Member.
 func (b Backend) Stopping() <-chan struct{} { return b.Readiness.Stopping() }

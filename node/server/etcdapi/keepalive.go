@@ -135,8 +135,6 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 // renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next
 // one continues after them.
 func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
-	defer s.services.BeginRenewal()()
-
 	var ttls []int64
 	collect := func(more []int64, err error) ([]int64, error) {
 		ttls = append(ttls, more...)
@@ -204,7 +202,6 @@ func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []i
 	// The leader stops reading while its responses are not read, so both happen at the same time. A Send that fails
 	// ends the stream, and Recv returns the reason.
 	var sending sync.WaitGroup
-	defer sending.Wait()
 	sending.Go(func() {
 		for _, id := range ids {
 			if l.stream.Send(&pb.LeaseKeepAliveRequest{ID: id}) != nil {
@@ -216,10 +213,13 @@ func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []i
 	for range ids {
 		response, err := l.stream.Recv()
 		if err != nil {
+			sending.Wait()
 			return ttls, err
 		}
 		ttls = append(ttls, response.GetTTL())
 	}
+
+	sending.Wait()
 	return ttls, nil
 }
 

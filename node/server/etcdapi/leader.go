@@ -22,12 +22,8 @@ import (
 	"raftsman.dev/node/server/intercept"
 )
 
-// leaderRetryTimeout bounds the time for retries of a request. As in etcd, it is 5 s and two election timeouts.
 // leaderRetryInterval is the time between two attempts while the leader stays the same.
-const (
-	leaderRetryTimeout  = 7 * time.Second
-	leaderRetryInterval = 50 * time.Millisecond
-)
+const leaderRetryInterval = 50 * time.Millisecond
 
 // A repeatable request may be executed twice, so that it can be retried when its outcome is unknown.
 const (
@@ -47,7 +43,7 @@ func serveOrForward[R any](
 	local func() (R, error),
 	remote func(context.Context, *grpc.ClientConn) (R, error),
 ) (R, error) {
-	timeout := time.After(leaderRetryTimeout)
+	timeout := time.After(l.member.RequestTimeout())
 	for {
 		r, err := local()
 		if !errors.Is(err, outcome.ErrNotLeader) || intercept.FromMember(ctx) {

@@ -66,9 +66,12 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 	return c, err
 }
 
+const requestTimeout = 7 * time.Second
+
+func (f *fakeFollower) RequestTimeout() time.Duration { return requestTimeout }
+
 func (f *fakeFollower) Serving() error            { return nil }
 func (f *fakeFollower) Stopping() <-chan struct{} { return f.stopping }
-func (f *fakeFollower) BeginRenewal() func()      { return func() {} }
 func (f *fakeFollower) Header() Header            { return Header{} }
 func (f *fakeFollower) Renew(context.Context, []int64) ([]int64, error) {
 	return nil, outcome.ErrNotLeader
@@ -366,7 +369,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 			f.setLeader(before)
 			time.AfterFunc(3*leaderRetryInterval, func() { f.setLeader(address) })
 			began := time.Now()
-			if ttl, err := request(); ttl != 7 || err != nil || time.Since(began) > leaderRetryTimeout/2 {
+			if ttl, err := request(); ttl != 7 || err != nil || time.Since(began) > requestTimeout/2 {
 				t.Errorf("%s, previous leader: %s: %d, %v after %v", name, what, ttl, err, time.Since(began))
 			}
 		}

@@ -82,7 +82,8 @@ func TestMemberChangeAcrossALeaderChange(t *testing.T) {
 	}
 	for name, test := range tests {
 		request := func(c interruptedCluster) ([]*pb.Member, error) {
-			return test.request(&clusterServer{services: Services{Member: newFakeFollower(""), Cluster: c}})
+			services := Services{Member: newFakeFollower(""), Cluster: c}
+			return test.request(&clusterServer{services: services, leader: &leaderConn{member: services}})
 		}
 
 		members, err := request(interruptedCluster{before: test.without, after: test.with})

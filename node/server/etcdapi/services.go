@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"time"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/extsort"
@@ -87,8 +88,8 @@ type Member interface {
 	// Leader returns the member to which requests are forwarded; 0 if no leader is known, or if this member leads.
 	// The context ends when this changes: another member leads, the leader is lost, or a leader becomes known.
 	Leader() (leaderCtx context.Context, leader raft.MemberID)
-	// BeginRenewal records that renewals of leases wait for the leader, until the returned function is called.
-	BeginRenewal() (ended func())
+	// RequestTimeout is how long a request waits for a leader.
+	RequestTimeout() time.Duration
 	// DialMember connects to another member's server for forwarded requests (MemberCredentials).
 	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
 }

@@ -2,7 +2,6 @@ package health
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -20,29 +19,23 @@ const (
 	unhealthyPeriods = 3
 	// recentPeriods is for how long a wait counts after it has ended.
 	recentPeriods = 2
-	// leaderlessPeriods is for how long a member stays ready without a leader, so that even a second election does not
-	// remove all members from the Service.
-	leaderlessPeriods = 5
+	// unreadyPeriods is for how long an unhealthy member is only unready before it sends its clients away. A fault of
+	// five periods ends in that time, with two to spare for new connections or an election. It is also enough for a
+	// Service to drop the member, so that the clients do not come back.
+	unreadyPeriods = 4
 )
-
-// starvedChecks is how many checks in a row a process must miss before it counts as starved of CPU time.
-const starvedChecks = 2
 
 // Verdict is the result of one check of a member's health. It is immutable.
 type Verdict struct {
 	// Unhealthy is nil if the member is healthy.
 	Unhealthy *admin.Unhealthy
-	// OthersServe says that the member is unhealthy, and that other voters report much shorter waits.
+	// OthersServe says that the member sends its clients away, and that other voters report much shorter waits.
 	OthersServe bool
-	// Starved says that others serve, and that this member gets too little CPU time to accept connections or to lead.
-	Starved bool
 	// ReachesLeader says that a leader answers this member in time. That is all that renewals of leases need.
 	ReachesLeader bool
 
-	readsFail bool          // linearizable reads do not complete before they time out
-	handsOver bool          // the member leads, and should transfer its leadership now
-	wait      time.Duration // the longest one of the last recentPeriods
-	expected  time.Duration // how long a new request would probably wait; peers receive this
+	unready  string        // why the member should get no new clients, or ""
+	expected time.Duration // how long a new request would probably wait; peers receive this
 }
 
 // SendsClientsAway reports whether the member's clients should use another member.
@@ -59,23 +52,14 @@ type observation struct {
 	confirmation time.Duration // the part of a read that only needs the leader
 	read         time.Duration
 	logWrite     time.Duration
-	renewal      time.Duration // of clients' leases; a follower forwards them over a connection of their own
 
-	lastRead     time.Duration // how long the last completed read took
-	missedChecks int           // since the last one, because the process has not run
+	lastRead time.Duration // how long the last completed read took
+	elapsed  time.Duration // since the last check
 }
 
 func (o observation) voters() (v quorum.Joint[raft.MemberID]) {
 	v.Incoming, v.Outgoing = o.status.Membership.Voters()
 	return v
-}
-
-// isLate reports whether the process was not running for most of the time since the last check.
-func (o observation) isLate() bool { return o.missedChecks >= starvedChecks }
-
-// inContact reports whether the last report of a peer counts. After a pause of this process, newer ones may be unread.
-func (o observation) inContact(p transport.PeerStatus) bool {
-	return p.Contact.Recent || (o.isLate() && p.Connected)
 }
 
 // incompatibility returns the transport.VersionError of a peer, or "".
@@ -88,53 +72,25 @@ func (o observation) incompatibility() string {
 	return ""
 }
 
-// window holds the values of the checks in the last recentPeriods.
-type window []time.Duration
-
-func (w *window) add(value time.Duration) {
-	if len(*w) == recentPeriods*checksPerPeriod {
-		*w = slices.Delete(*w, 0, 1)
-	}
-	*w = append(*w, value)
-}
-
 // assessor turns a series of observations into verdicts.
 type assessor struct {
 	period time.Duration
 
-	waits        window
-	logWrites    window
-	caughtUp     bool          // in the last observation
-	commit       raft.Index    // in the last observation
-	uncommitted  time.Duration // for how long the entry after commit has been waiting
-	starved      time.Duration // for how long every check has been late
-	behindChecks int           // how many in a row have found others better off, with the missed ones
-	last         Verdict
+	promptFor   time.Duration // for how long the wait has been below a period
+	caughtUp    bool          // in the last observation
+	commit      raft.Index    // in the last observation
+	uncommitted time.Duration // for how long the entry after commit has been waiting
+	behind      time.Duration // for how long others have been better off, up to unreadyPeriods
+	last        Verdict
 }
 
 // limit returns the wait at which a member becomes unhealthy.
 func (a *assessor) limit() time.Duration { return unhealthyPeriods * a.period }
 
-// timeout returns the wait at which the request of a client fails.
-func (a *assessor) timeout() time.Duration { return requestTimeout + 2*a.period }
+// timeout returns the wait at which the request of a client has failed: config.Config.RequestTimeout is no longer.
+func (a *assessor) timeout() time.Duration { return (unhealthyPeriods + unreadyPeriods) * a.period }
 
-// recordStarvation measures for how long the process has run only in short bursts, as under a very low CPU limit.
-//
-// The member's own reads do not show this in time. With one burst a second they take one or two seconds. The puts of
-// clients need more bursts, and their work piles up until the member is too slow to send them away.
-func (a *assessor) recordStarvation(o observation) {
-	switch {
-	case !o.isLate():
-		a.starved = 0
-	case a.starved == 0:
-		a.starved = a.period // however long the pause was: a process that was suspended once can serve again
-	default:
-		a.starved += time.Duration(1+o.missedChecks) * a.period / checksPerPeriod
-	}
-}
-
-// recordWait returns the present wait of the member's requests, and adds it to the recent ones. Among those, starvation
-// counts as a wait.
+// recordWait returns the present wait of the member's requests.
 func (a *assessor) recordWait(o observation) time.Duration {
 	s := o.status
 	a.uncommitted += a.period / checksPerPeriod
@@ -145,26 +101,24 @@ func (a *assessor) recordWait(o observation) time.Duration {
 
 	// A slow commit alone may be due to a large entry. If reads stop too, it shows when the fault began: behind a link
 	// that drops only large packets, a leader's writes fail seconds before its reads.
-	wait := max(o.read, o.logWrite, o.renewal)
+	wait := max(o.read, o.logWrite)
 	if o.confirmation >= a.period {
 		wait = max(wait, a.uncommitted)
 	}
 
-	a.waits.add(max(wait, a.starved))
-	a.logWrites.add(o.logWrite)
+	a.promptFor += a.period / checksPerPeriod
+	if wait >= a.period {
+		a.promptFor = 0
+	}
 	return wait
 }
 
 // assess returns the verdict for the next observation. There are checksPerPeriod of them in a period.
 func (a *assessor) assess(o observation) Verdict {
-	a.recordStarvation(o)
 	wait := a.recordWait(o)
-	leaderless := o.status.Leader == 0
 	v := Verdict{
-		ReachesLeader: !leaderless && max(o.confirmation, o.renewal) < a.period*recentPeriods,
-		readsFail:     o.read >= a.timeout() || (leaderless && o.read >= leaderlessPeriods*a.period),
-		wait:          slices.Max(a.waits),
-		expected:      max(wait, a.starved, o.lastRead, slices.Max(a.logWrites)),
+		ReachesLeader: o.status.Leader != 0 && o.confirmation < a.period*recentPeriods,
+		expected:      max(wait, o.lastRead),
 	}
 
 	if !o.caughtUp {
@@ -172,60 +126,65 @@ func (a *assessor) assess(o observation) Verdict {
 	}
 
 	// The wait for the first read says nothing about the next ones, so a member that has started need not recover.
-	recovering := a.caughtUp && a.last.Unhealthy != nil && v.wait >= a.period
+	recovering := a.caughtUp && a.last.Unhealthy != nil && a.promptFor < recentPeriods*a.period
 	switch {
-	case max(wait, a.starved) >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
-		v.Unhealthy = new(a.diagnose(o))
+	case wait >= a.limit() || o.status.IsDiverged() || o.status.Rebuilding:
+		v.Unhealthy = new(diagnose(o))
 	case !o.caughtUp:
 		v.Unhealthy = new(starting())
 	case recovering:
 		v.Unhealthy = new(*a.last.Unhealthy)
 	}
 
-	a.behindChecks += min(1+o.missedChecks, checksPerPeriod)
-	if !a.othersAreBetter(o, v.wait) {
-		a.behindChecks = 0
-	}
-
-	if v.Unhealthy != nil {
+	if v.Unhealthy == nil {
+		a.behind = 0
+	} else {
 		a.decideOnClients(&v, o, wait)
 	}
-
-	v.handsOver = o.status.Leads() && (v.Starved || a.followersWaitForLink(o))
 
 	a.caughtUp = o.caughtUp
 	a.last = v
 	return v
 }
 
-// decideOnClients decides whether an unhealthy member with this present wait sends its clients away.
+// decideOnClients decides whether an unhealthy member with this present wait is ready, and whether it sends its clients
+// away.
 func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration) {
-	v.Unhealthy.SendsClientsAway = false
-	if v.Unhealthy.Cause == admin.CauseStarting || !o.voters().Has(o.status.Self) {
-		return
+	isVoter := o.voters().Has(o.status.Self)
+	othersServe := a.othersAreBetter(o)
+	othersMayServe := o.caughtUp && wait >= a.limit() && a.silentPeersAreQuorum(o)
+
+	// One prompt read ends a fault, so that short faults do not add up. But clients that other members have taken over
+	// are not called back before this member is healthy.
+	stillSlow := v.expected >= a.period || a.last.OthersServe
+
+	// A member that is still recovering from its last stall gets the same time for the next stall.
+	hasBegun := wait >= a.limit() || a.behind > 0
+
+	// A pause counts as one period: a process that was suspended can serve again.
+	step := min(o.elapsed, a.period)
+	due := a.behind == unreadyPeriods*a.period
+	switch {
+	case !isVoter || !hasBegun || !stillSlow:
+		a.behind = 0
+	case othersServe || othersMayServe:
+		a.behind = min(a.behind+step, unreadyPeriods*a.period)
+	case wait < a.limit():
+		// While this member is stuck, the count only pauses: over a bad link the reports of peers are outdated.
+		a.behind = max(a.behind-step, 0)
 	}
 
-	// When a fault of the whole cluster ends, some member is the first to recover. So the others must have been better
-	// off for a while, and this member must still be slow.
-	stillSlow := v.expected >= a.period || a.last.OthersServe
-	v.OthersServe = stillSlow && a.behindChecks > checksPerPeriod
-	v.Starved = v.OthersServe && a.starved >= a.limit()
-
-	// Over a bad link the reports of peers come and go, and are outdated. They do not call the clients back to a member
-	// that is still stuck.
-	othersMayServe := a.last.SendsClientsAway() || (o.caughtUp && silentPeersAreQuorum(o))
-	v.Unhealthy.SendsClientsAway = v.OthersServe || (wait >= a.limit() && othersMayServe)
+	begins := due && wait >= a.period
+	v.Unhealthy.SendsClientsAway = a.behind > 0 && (begins || a.last.SendsClientsAway())
+	v.OthersServe = v.Unhealthy.SendsClientsAway && othersServe
+	if a.behind > 0 || o.read >= a.timeout() {
+		v.unready = v.Unhealthy.Message
+	}
 }
 
-// othersAreBetter reports whether most voters in contact are healthy, and clearly better off than a member with this
-// wait. One is not enough while this member's requests still succeed: on slow links a leader always waits less than its
-// followers, and it would get all clients.
-func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
-	bound := min(wait/3, a.limit()/2)
-	if a.last.OthersServe {
-		bound = min(wait/2, a.limit()) // so that the result does not change back and forth at the bound
-	}
-
+// othersAreBetter reports whether most voters in contact serve promptly. One is not enough, because it would get all
+// clients: on slow links a leader waits less than its followers, and some member finishes a large deletion first.
+func (a *assessor) othersAreBetter(o observation) bool {
 	// While the leader's own link is slow, all members wait alike. The round trips show whose link it is. A closed
 	// link shows nothing: each end would compare its own loss with the other's last report from before it.
 	distance := a.quorumRoundTrip(o)
@@ -236,39 +195,27 @@ func (a *assessor) othersAreBetter(o observation, wait time.Duration) bool {
 	better, others := 0, 0
 	for id, p := range o.peers {
 		switch {
-		case !o.voters().Has(id) || !o.inContact(p):
-		case p.Contact.Wait < bound || muchCloser(p):
+		case !o.voters().Has(id) || !a.inContact(o, p):
+		case p.Contact.Wait < a.period || muchCloser(p):
 			better++
 		default:
 			others++
 		}
 	}
-	return better > others || (better > 0 && wait >= a.timeout())
+	return better > others
 }
 
-// followersWaitForLink reports whether a follower waits long for this leader, while a quorum of the others is much
-// closer to each other than to it.
-//
-// Pings show whose link is bad, but not how bad. With 30 % packet loss they take 0.3 s, while entries wait for seconds
-// behind the retransmissions of TCP. On a link that is only full, all pings take equally long.
-func (a *assessor) followersWaitForLink(o observation) bool {
-	distance := a.quorumRoundTrip(o)
-	closer := map[raft.MemberID]bool{}
-	waits := false
-	for id, p := range o.peers {
-		if o.voters().Has(id) && o.inContact(p) && 3*p.Contact.QuorumRoundTrip < distance {
-			closer[id] = true
-			waits = waits || (p.Contact.Wait >= a.limit()/2 && p.Contact.Wait != transport.MaxWait)
-		}
-	}
-	return waits && distance >= a.period/5 && quorum.Vote(o.voters(), closer) == quorum.Won
+// inContact reports whether the last report of a peer counts. After a pause of this process, newer ones may be unread.
+func (a *assessor) inContact(o observation, p transport.PeerStatus) bool {
+	missedCheck := o.elapsed >= 2*a.period/checksPerPeriod
+	return p.Contact.Recent || (missedCheck && p.Connected)
 }
 
 // silentPeersAreQuorum reports whether the members of which nothing is known could serve clients by themselves.
-func silentPeersAreQuorum(o observation) bool {
+func (a *assessor) silentPeersAreQuorum(o observation) bool {
 	silent := map[raft.MemberID]bool{}
 	for id, p := range o.peers {
-		silent[id] = !o.inContact(p) && !p.Contact.Stopped
+		silent[id] = !a.inContact(o, p) && !p.Contact.Stopped
 	}
 	return quorum.Vote(o.voters(), silent) == quorum.Won
 }
@@ -284,20 +231,18 @@ func (a *assessor) delay(o observation) time.Duration {
 }
 
 // quorumRoundTrip returns the round trip from a voter to the nearest quorum, or the limit if it is connected to none.
-// It is at least the time for which the member has been starved, so that peers can tell which of them is slow.
 func (a *assessor) quorumRoundTrip(o observation) time.Duration {
 	if !o.voters().Has(o.status.Self) {
 		return 0
 	}
 
 	// Reached returns the greatest value that a quorum has, so the times are negated.
-	roundTrip := -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
+	return -quorum.Reached(o.voters(), func(id raft.MemberID) time.Duration {
 		if id != o.status.Self && !o.peers[id].Connected {
 			return -a.limit()
 		}
 		return -o.peers[id].Contact.RoundTrip
 	})
-	return max(roundTrip, min(a.starved, a.limit()))
 }
 
 func starting() admin.Unhealthy {
@@ -305,17 +250,15 @@ func starting() admin.Unhealthy {
 }
 
 // diagnose names the first step at which the requests of an unhealthy member wait.
-func (a *assessor) diagnose(o observation) admin.Unhealthy {
+func diagnose(o observation) admin.Unhealthy {
 	s := o.status
-	awaitsAnswer := max(o.confirmation, o.renewal) > o.read/2
+	awaitsAnswer := o.confirmation > o.read/2
 	switch {
 	case s.IsDiverged():
 		return because(admin.CauseStore, "its state differs from the majority's")
 	case s.Rebuilding:
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
-	case a.starved >= a.limit():
-		return because(admin.CauseLagging, "its process gets too little CPU time")
-	case o.logWrite > max(o.read, o.renewal)/2:
+	case o.logWrite > o.read/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":
 		return because(admin.CauseNoLeader, o.incompatibility())

@@ -1,9 +1,7 @@
 package health
 
 import (
-	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -21,6 +19,7 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 		peers:    map[raft.MemberID]transport.PeerStatus{},
 		caughtUp: true,
 		read:     read,
+		elapsed:  time.Second / checksPerPeriod,
 	}
 
 	members := []raft.Member{{ID: 1, Suffrage: raft.SuffrageVoter}}
@@ -33,9 +32,9 @@ func follower(read time.Duration, contacts ...transport.Contact) observation {
 	return o
 }
 
-// settle returns the verdict once an observation has lasted for more than a period.
+// settle returns the verdict once an observation has lasted for more than unreadyPeriods.
 func (a *assessor) settle(o observation) Verdict {
-	for range checksPerPeriod {
+	for range unreadyPeriods * checksPerPeriod {
 		a.assess(o)
 	}
 	return a.assess(o)
@@ -74,7 +73,7 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 		"cut from all":              {follower(long, silent, silent), true, true},
 		"two of five are cut off":   {follower(long, silent, silent, silent, slow), true, true},
 		"only the leader is fast":   {follower(long, well, slow), true, false},
-		"only the leader serves":    {follower(time.Minute, well, waits(long)), true, true},
+		"one has recovered first":   {follower(time.Minute, well, waits(long)), true, false},
 		"its own link is slow":      {follower(long, farFromThis, farFromThis), true, true},
 		"all links are slow":        {follower(long, farFromAll, farFromAll), true, false},
 		"all are slow":              {follower(long, slow, slow), true, false},
@@ -106,152 +105,46 @@ func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	}
 }
 
-// inBursts returns the observation of a leader whose process runs once a second. Its reads still complete.
-func inBursts(contacts ...transport.Contact) observation {
-	o := follower(time.Second, contacts...)
-	o.status.Leader = 1
-	o.status.Role = raft.RoleLeader
-	o.missedChecks = checksPerPeriod - 1
-	for id, p := range o.peers {
-		p.Connected = true
-		o.peers[id] = p
-	}
-	return o
-}
-
-// TestStarvedMember: it sends its clients away at the third late check, unless the others are starved too.
-func TestStarvedMember(t *testing.T) {
-	waitsForLeader := waits(2 * time.Second)
-	starved := transport.Contact{Recent: true, Wait: 3 * time.Second, QuorumRoundTrip: 3 * time.Second}
-	unread := func(c transport.Contact) transport.Contact {
-		c.Recent = false
-		return c
-	}
-
-	for name, c := range map[string]struct {
-		peer transport.Contact
-		away bool
-	}{
-		"others serve":                   {waits(0), true},
-		"others wait for this member":    {waitsForLeader, true},
-		"their new reports are unread":   {unread(waits(0)), true},
-		"all are starved":                {starved, false},
-		"all are starved, and read late": {unread(starved), false},
-	} {
+// TestShortStallsKeepClients: the member is unready from 3 s on, but keeps its clients unless a stall reaches 7 s.
+func TestShortStallsKeepClients(t *testing.T) {
+	for _, others := range []transport.Contact{waits(0), {}} {
 		a := assessor{period: time.Second}
-		o := inBursts(c.peer, c.peer)
-		for range unhealthyPeriods - 1 {
-			if v := a.assess(o); v.Unhealthy != nil {
-				t.Errorf("%s: too early: %+v", name, v.Unhealthy)
-			}
-		}
-
-		v := a.assess(o)
-		if v.Unhealthy == nil || v.SendsClientsAway() != c.away || v.Starved != c.away || v.handsOver != c.away {
-			t.Errorf("%s: %+v, starved: %v; want clients sent away: %v", name, v.Unhealthy, v.Starved, c.away)
-		}
-	}
-}
-
-// TestPausesAreNoStarvation: a member that runs between long pauses, or that has many short ones, keeps its clients.
-func TestPausesAreNoStarvation(t *testing.T) {
-	for name, missed := range map[string][]int{
-		"long pauses":  {240, 0, 240, 0, 240, 0},
-		"short pauses": slices.Repeat([]int{1}, 20),
-	} {
-		a := assessor{period: time.Second}
-		o := follower(0, waits(0), waits(0))
-		for i := range missed {
-			o.missedChecks = missed[i]
-			if v := a.assess(o); v.Unhealthy != nil {
-				t.Errorf("%s: check %d: %+v", name, i, v.Unhealthy)
+		for _, stall := range []time.Duration{6 * time.Second, 6 * time.Second, 8 * time.Second} {
+			for age := time.Duration(0); age <= stall; age += time.Second / checksPerPeriod {
+				v := a.assess(follower(age, others, others))
+				if (age >= 3*time.Second && v.unready == "") || v.SendsClientsAway() != (age >= 7*time.Second) {
+					t.Fatalf("after %v of %v: %+v, unready: %q", age, stall, v.Unhealthy, v.unready)
+				}
 			}
 		}
 	}
 }
 
-// TestLeaderBehindBadLinkHandsOver: but not if its link is only full, or if no follower suffers from it.
-func TestLeaderBehindBadLinkHandsOver(t *testing.T) {
-	peer := func(roundTripMillis, toQuorumMillis int, wait time.Duration) transport.Contact {
-		c := waits(wait)
-		c.RoundTrip = time.Duration(roundTripMillis) * time.Millisecond
-		c.QuorumRoundTrip = time.Duration(toQuorumMillis) * time.Millisecond
-		return c
-	}
+// TestLastToRecoverKeepsClients: the time in which all members were slow does not count against it.
+func TestLastToRecoverKeepsClients(t *testing.T) {
+	a := assessor{period: time.Second}
+	a.settle(follower(time.Minute, waits(time.Minute), waits(time.Minute)))
 
-	const long = 2 * time.Second
-	for name, c := range map[string]struct {
-		observation
-		handsOver bool
-	}{
-		"its link loses packets":     {follower(0, peer(300, 20, long), peer(300, 20, 0)), true},
-		"all links lose packets":     {follower(0, peer(300, 300, long), peer(300, 300, long)), false},
-		"it is only far away":        {follower(0, peer(300, 20, 0), peer(300, 20, 0)), false},
-		"a follower's disk is slow":  {follower(0, peer(10, 1, long), peer(10, 1, 0)), false},
-		"a follower has just booted": {follower(0, peer(300, 20, transport.MaxWait), peer(300, 20, 0)), false},
-		"the others are no quorum":   {follower(0, peer(300, 20, long), transport.Contact{}), false},
-	} {
-		c.status.Leader = 1
-		c.status.Role = raft.RoleLeader
-		a := assessor{period: time.Second}
-		if got := a.assess(c.observation).handsOver; got != c.handsOver {
-			t.Errorf("%s: hands over: %v", name, got)
+	for i := range unreadyPeriods * checksPerPeriod {
+		if v := a.assess(follower(time.Minute, waits(0), waits(0))); v.SendsClientsAway() {
+			t.Fatalf("check %d sends the clients away", i)
 		}
 	}
 }
 
-func TestHandOversAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		limit := newHandOverLimit(time.Second)
-		var seconds []int
-		for second := range 400 {
-			if limit.allow() {
-				seconds = append(seconds, second)
-			}
-			<-time.After(time.Second)
-		}
+// TestPausedMemberKeepsClients: after each pause, the reports of its peers are only unread.
+func TestPausedMemberKeepsClients(t *testing.T) {
+	unread := transport.Contact{Wait: 4 * time.Second}
+	o := follower(4*time.Second, unread, unread)
+	o.elapsed = 2 * time.Second
+	for id := range o.peers {
+		o.peers[id] = transport.PeerStatus{Connected: true, Contact: unread}
+	}
 
-		if len(seconds) != 5 || !slices.Equal(seconds[:4], []int{0, 2, 4, 6}) || seconds[4] < 300 {
-			t.Errorf("transfers after %v s, want four at once and one after five minutes", seconds)
-		}
-	})
-}
-
-// TestStalledRenewals: their connection to the leader may hang while the reads of the member succeed.
-func TestStalledRenewals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := NewReadiness(nil, nil, time.Second)
-		a := assessor{period: time.Second}
-		checkFor := func(seconds int, meanwhile func()) (v Verdict) {
-			for range seconds * checksPerPeriod {
-				meanwhile()
-				<-time.After(time.Second / checksPerPeriod)
-				o := follower(0, waits(0), waits(0))
-				o.renewal = r.renewals.measure()
-				v = a.assess(o)
-			}
-			return v
-		}
-
-		ended := r.BeginRenewal()
-		busy := checkFor(10, func() {
-			ended()
-			ended = r.BeginRenewal()
-		})
-		if busy.Unhealthy != nil {
-			t.Errorf("while renewals end: %+v", busy.Unhealthy)
-		}
-
-		v := checkFor(unhealthyPeriods, func() {})
-		if !v.SendsClientsAway() || v.ReachesLeader || v.Unhealthy.Cause != admin.CauseNetwork {
-			t.Errorf("while a renewal hangs: %+v, reaches its leader: %v", v.Unhealthy, v.ReachesLeader)
-		}
-
-		ended()
-		if v := checkFor(recentPeriods, func() {}); v.Unhealthy != nil {
-			t.Errorf("after its client has left: %+v", v.Unhealthy)
-		}
-	})
+	a := assessor{period: time.Second}
+	if v := a.settle(o); v.SendsClientsAway() {
+		t.Error("sends its clients to members that are as slow")
+	}
 }
 
 func TestSlowCommitCountsOnlyWithSlowReads(t *testing.T) {
@@ -315,8 +208,8 @@ func TestVerdictDoesNotFlap(t *testing.T) {
 		for _, seconds := range []int{4, 2, 2, 3, 2} {
 			for i := range seconds*checksPerPeriod + 1 {
 				v := check(time.Duration(i) * time.Second / checksPerPeriod)
-				if v.Unhealthy == nil || v.SendsClientsAway() != (others == 0) || v.readsFail {
-					t.Fatalf("others wait %v: %+v, reads fail: %v", others, v.Unhealthy, v.readsFail)
+				if v.Unhealthy == nil || v.SendsClientsAway() != (others == 0) || (v.unready != "") != (others == 0) {
+					t.Fatalf("others wait %v: %+v, unready: %q", others, v.Unhealthy, v.unready)
 				}
 			}
 		}

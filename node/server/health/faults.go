@@ -107,7 +107,8 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	fault := l.peers[x.ID]
 
 	// A fault of the whole cluster makes every peer wait, and so does a start.
-	waitsAlone := v.wait < l.limit/2 && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
+	servesItself := v.Unhealthy == nil && v.expected < l.limit/2
+	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {
 	case p.Downtime >= l.limit:
 		fault.Report(l.log, "cannot connect to a member", "peer", x.Name, "error", p.Failure)

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/go-logr/logr"
-	"golang.org/x/time/rate"
 
-	"raftsman.dev/node/logging"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
@@ -21,38 +19,30 @@ import (
 // Verdict returns the result of the last check of the member's health.
 func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
 
-// BeginRenewal records that a client's renewal of leases waits for the leader, until the returned function is called.
-// The member is unhealthy if renewals wait and none of them ends.
-func (r *Readiness) BeginRenewal() (ended func()) {
-	r.renewals.began.CompareAndSwap(nil, new(time.Now()))
-	return func() { r.renewals.began.Store(nil) }
-}
-
 // Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. It passes each
 // verdict to checked, which must not block.
 func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func(*Verdict)) {
 	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}
 	reads := probe{period: r.period, request: r.read, succeeded: make(chan struct{}, 1)}
 	var probes sync.WaitGroup
-	defer probes.Wait()
 	probes.Go(func() { confirmations.run(ctx) })
 	probes.Go(func() { reads.run(ctx) })
 
 	a := assessor{period: r.period}
 	faults := newFaultLog(log, a.limit())
-	handOvers := newHandOverLimit(r.period)
 	interval := r.period / checksPerPeriod
 	lastCheck := time.Now()
 	firstRead := reads.succeeded
 	for {
 		select {
 		case <-ctx.Done():
+			probes.Wait()
 			return
 		case <-time.After(interval):
 		case <-firstRead:
 			firstRead = nil
 		}
-		missedChecks := max(0, int(time.Since(lastCheck)/interval)-1)
+		elapsed := time.Since(lastCheck)
 		lastCheck = time.Now()
 
 		status := r.runner.Status()
@@ -70,17 +60,12 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			read:         reads.measure(),
 			lastRead:     time.Duration(reads.last.Load()),
 			logWrite:     r.runner.LogWriteWait(),
-			renewal:      r.renewals.measure(),
-			missedChecks: missedChecks,
+			elapsed:      elapsed,
 		}
 		v := a.assess(o)
 
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
-		if v.handsOver && handOvers.allow() {
-			logging.Warn(log, "requesting a transfer of leadership: this member's CPU or link slows down the others")
-			probes.Go(func() { _ = r.runner.TransferLeadership(ctx, 0) }) // a later check repeats it
-		}
 
 		checked(&v)
 		r.verdict.Store(&v)
@@ -92,24 +77,6 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		faults.update(o, &v)
 	}
 }
-
-// handOverLimit bounds the transfers of leadership that Monitor starts.
-//
-// Package raft moves leadership away from a slow leader, but too late in two cases. It counts ticks, of which a starved
-// process misses most. And it needs answers from a quorum of followers, which a lossy link delivers only at times.
-type handOverLimit struct {
-	spacing *rate.Limiter // a transfer that fails refuses writes for a period
-	total   *rate.Limiter // a fault that comes with the role must not drive leadership round the cluster
-}
-
-func newHandOverLimit(period time.Duration) handOverLimit {
-	return handOverLimit{
-		spacing: rate.NewLimiter(rate.Every(3*period/2), 1),
-		total:   rate.NewLimiter(rate.Every(300*period), 4),
-	}
-}
-
-func (l handOverLimit) allow() bool { return l.spacing.Allow() && l.total.Allow() }
 
 // read waits for what a client's linearizable read waits for.
 func (r *Readiness) read(ctx context.Context) error {
@@ -142,7 +109,7 @@ func (p *probe) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.began.CompareAndSwap(nil, new(time.Now()))
 		err := p.request(ctx)
-		if errors.Is(err, outcome.ErrNoLeader) {
+		if errors.Is(err, outcome.ErrNoLeader) || errors.Is(err, outcome.ErrUnknown) {
 			continue // the request has timed out, and a pause would delay the first success
 		}
 

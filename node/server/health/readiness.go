@@ -38,7 +38,6 @@ type Readiness struct {
 	store          *kv.Store
 	period         time.Duration // see checksPerPeriod
 	verdict        atomic.Pointer[Verdict]
-	renewals       probe // clients make its requests, see BeginRenewal
 	grpc           *health.Server
 	healthFailures atomic.Uint64
 
@@ -66,7 +65,6 @@ func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Durati
 		disabled: disabled,
 		disable:  disable,
 	}
-	readiness.renewals.period = readiness.period
 	readiness.verdict.Store(&Verdict{Unhealthy: new(starting())})
 	return readiness
 }
@@ -178,8 +176,8 @@ func (r *Readiness) unreadyReason() string {
 		return err.Error()
 	}
 
-	if v := r.Verdict(); v.SendsClientsAway() || v.readsFail {
-		return v.Unhealthy.Message
+	if reason := r.Verdict().unready; reason != "" {
+		return reason
 	}
 	if !r.hasCaughtUp() {
 		return starting().Message
@@ -288,12 +286,10 @@ func (r *Readiness) checkRead(ctx context.Context, serializable bool) error {
 	if serializable {
 		return nil
 	}
-	if v := r.Verdict(); v.SendsClientsAway() {
-		return errors.New("RANGE ERROR:" + v.Unhealthy.Message)
+	if reason := r.Verdict().unready; reason != "" {
+		return errors.New("RANGE ERROR:" + reason)
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	if err := r.runner.Barrier(ctx); err != nil {
 		return fmt.Errorf("RANGE ERROR:%w", err)
 	}

@@ -164,7 +164,11 @@ func (g *Guard) Stream(
 	g.mu.Unlock()
 	defer context.AfterFunc(lost, func() { cancel(rpctypes.ErrGRPCNoLeader) })()
 
-	return g.finishCall(stream.Context(), handle(srv, contextStream{stream, ctx}))
+	err := handle(srv, contextStream{stream, ctx})
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx) // the handler may have returned "canceled", which clients take for their own doing
+	}
+	return g.finishCall(stream.Context(), err)
 }
 
 // contextStream is a stream whose context an interceptor has replaced.

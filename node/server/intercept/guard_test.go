@@ -2,9 +2,14 @@ package intercept
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 )
 
 // TestRequestWaitsForElection: a request that requires a leader survives a short election. It fails after the grace
@@ -28,4 +33,25 @@ func TestRequestWaitsForElection(t *testing.T) {
 			g.CheckLeader()
 		}
 	})
+}
+
+// TestStreamReportsLostLeader: also if its handler returns only the error of its context.
+func TestStreamReportsLostLeader(t *testing.T) {
+	hasLeader := true
+	g := NewGuard(func(context.Context) error { return nil }, func() (bool, <-chan struct{}) { return hasLeader, nil })
+	required := metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
+	stream := contextStream{ctx: metadata.NewIncomingContext(t.Context(), required)}
+
+	err := g.Stream(nil, stream, &grpc.StreamServerInfo{}, func(_ any, s grpc.ServerStream) error {
+		hasLeader = false
+		for range missedLimit {
+			g.CheckLeader()
+		}
+
+		<-s.Context().Done()
+		return s.Context().Err()
+	})
+	if !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("the stream ends with %v", err)
+	}
 }

@@ -20,10 +20,8 @@ import (
 )
 
 const (
-	// serviceDelay is the time after which a Service no longer routes to a member that has become unready: two failed
-	// probes, a second apart, and the update of the nodes.
-	serviceDelay = 4 * time.Second
-	// maxRoundInterval bounds the time between two rounds, which doubles each time.
+	// The time between two rounds doubles from minRoundInterval to maxRoundInterval.
+	minRoundInterval = 4 * time.Second
 	maxRoundInterval = time.Minute
 	// closeDelay lets a refusal reach its client before the connection ends. The client then knows that it may retry.
 	closeDelay = 100 * time.Millisecond
@@ -39,14 +37,11 @@ const (
 // Service or a load balancer has one connection, and moves only when that ends. So the member refuses the calls that
 // it cannot serve, and it closes the connections that have such calls if they are older than the last round:
 //
-//	0 s          the member becomes unready, and refuses calls
-//	0 s, 2 s     rounds, if others are known to serve. The Service may still lead a client back to this member
-//	4 s          a round: the Service has dropped this member
-//	8 s, 16 s …  rounds, if others are known to serve: for slower load balancers
+//	0 s               a round. The member has been unready for 4 s, so the Service has dropped it
+//	4 s, 8 s, 16 s …  rounds, if others are known to serve: for slower load balancers
 //
-// A member without contact cannot tell a partition from a lost quorum, and has only the round at 4 s. Status,
-// serializable reads and snapshots are always served, and a connection that has nothing else stays open. But see
-// CheckNewConnection.
+// A member without contact cannot tell a partition from a lost quorum, and has only the first round. Status,
+// serializable reads and snapshots are always served, and a connection that has nothing else stays open.
 type Redirector struct {
 	name  string
 	guard *Guard
@@ -103,13 +98,8 @@ func (r *Redirector) Update(v *health.Verdict) {
 }
 
 func (r *Redirector) roundIsDueLocked(v *health.Verdict) bool {
-	leftService := r.mu.began.Add(serviceDelay)
-	if r.mu.lastRound.Before(leftService) && !time.Now().Before(leftService) {
-		return true
-	}
-
-	interval := min(max(r.mu.lastRound.Sub(r.mu.began), serviceDelay/2), maxRoundInterval)
-	return v.OthersServe && time.Since(r.mu.lastRound) >= interval
+	interval := min(max(r.mu.lastRound.Sub(r.mu.began), minRoundInterval), maxRoundInterval)
+	return r.mu.lastRound.IsZero() || (v.OthersServe && time.Since(r.mu.lastRound) >= interval)
 }
 
 // disconnectLocked closes the connection of a call, unless it was opened after the last round.
@@ -211,15 +201,6 @@ func (s rangeStream) RecvMsg(request any) error {
 		return err
 	}
 	return s.redirector.admit(call{s.Context(), needsOf(pb.KV_Range_FullMethodName, request)})
-}
-
-// CheckNewConnection returns outcome.ErrUseOtherMember if the member is starved of CPU time while others serve. The
-// connection must then be closed before its TLS handshake, which would hold the client for many seconds.
-func (r *Redirector) CheckNewConnection() error {
-	if v := r.away.Load(); v != nil && v.Starved {
-		return outcome.ErrUseOtherMember
-	}
-	return nil
 }
 
 // Listener returns a listener that closes the new connections of clients which were just disconnected. Otherwise a

@@ -19,8 +19,8 @@ func TestRoundsOfDisconnections(t *testing.T) {
 		verdict health.Verdict
 		seconds []int
 	}{
-		"others serve": {health.Verdict{Unhealthy: away, OthersServe: true}, []int{0, 2, 4, 8, 16, 32, 64, 124, 184}},
-		"no contact":   {health.Verdict{Unhealthy: away}, []int{4}},
+		"others serve": {health.Verdict{Unhealthy: away, OthersServe: true}, []int{0, 4, 8, 16, 32, 64, 124, 184}},
+		"no contact":   {health.Verdict{Unhealthy: away}, []int{0}},
 		"all are slow": {health.Verdict{Unhealthy: &admin.Unhealthy{}}, nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -39,22 +39,6 @@ func TestRoundsOfDisconnections(t *testing.T) {
 				t.Errorf("%s: rounds after %v s, want %v", name, rounds, c.seconds)
 			}
 		})
-	}
-}
-
-// TestOnlyStarvedMemberRefusesConnections: any other one still serves its status and serializable reads to new clients.
-func TestOnlyStarvedMemberRefusesConnections(t *testing.T) {
-	away := &admin.Unhealthy{SendsClientsAway: true}
-	r := NewRedirector("a", nil)
-	for _, v := range []*health.Verdict{
-		{Unhealthy: away, OthersServe: true},
-		{Unhealthy: away, OthersServe: true, Starved: true},
-		{},
-	} {
-		r.Update(v)
-		if err := r.CheckNewConnection(); (err != nil) != v.Starved {
-			t.Errorf("starved: %v, but a new connection gets %v", v.Starved, err)
-		}
 	}
 }
 

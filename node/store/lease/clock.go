@@ -33,14 +33,9 @@ func (le *Lessor) deadline(l *lease) time.Duration {
 		return l.expiry
 	}
 
-	extension := le.clock.paused
-	if !l.is(inherited) { // otherwise each change of leader could add more than a TTL
-		extension += le.opt.Pause
-	}
-
 	// A pause gives no more than a renewal at its end, and so nothing to a lease that was renewed after it.
 	ifRenewed := addSaturating(le.clock.resumed, seconds(l.TTL))
-	return max(l.expiry, min(addSaturating(l.expiry, extension), ifRenewed))
+	return max(l.expiry, min(addSaturating(l.expiry, le.clock.paused+le.opt.Pause), ifRenewed))
 }
 
 // addSaturating returns t+d, or never if that overflows: TTLs of up to 9e9 seconds are valid, which is only seven years

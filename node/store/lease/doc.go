@@ -50,6 +50,6 @@
 //
 // If the leader calls Work in time, a lease is handed out once it has expired and its Granularity is over, unless
 // Options.InFlight expiries are in flight or Options.BatchInterval limits the rate. A change of leader adds at most
-// the TTL, or Options.CheckpointInterval and the time to commit the checkpoint. A lease that is renewed more often than
-// Options.CheckpointInterval causes no checkpoints, unless they are delayed.
+// one Pause, as in etcd, and the TTL or Options.CheckpointInterval with the time to commit the checkpoint. A lease that
+// is renewed more often than Options.CheckpointInterval causes no checkpoints, unless they are delayed.
 package lease

@@ -38,7 +38,7 @@ func TestLargeLeaseDoesNotBlockExpiry(t *testing.T) {
 
 	log := &tightLog{}
 	clock := Clock{Now: func() time.Duration { return 0 }, After: time.After}
-	m, err := NewManager(log, store, time.Millisecond, clock, logr.Discard())
+	m, err := NewManager(log, store, Timeouts{Election: time.Millisecond}, clock, logr.Discard())
 	if err != nil {
 		t.Fatal(err)
 	}

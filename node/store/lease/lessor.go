@@ -79,7 +79,6 @@ const (
 	queued                          // in resets or dueCheckpoints
 	renewed                         // a renewal waits for the reset of the checkpoint
 	removed                         // revoked, but possibly still in resets or dueCheckpoints
-	inherited                       // not granted or renewed in this term
 	extended                        // has run out since its last renewal, and was given more time
 )
 
@@ -199,11 +198,11 @@ func (le *Lessor) queueReset(l *lease) {
 func (le *Lessor) BeginTerm(term uint64, now time.Duration) {
 	le.EndTerm()
 	le.term = term
-	le.clock = clock{now: now}
+	le.clock = clock{now: now, resumed: addSaturating(now, le.opt.Pause)} // clients must first find this leader
 	le.queue = make(queue, 0, len(le.leases))
 	for _, l := range le.leases { // in any order: the queue's order does not depend on it
 		l.begin(now, seconds(l.storedTTL()), le.opt.CheckpointInterval)
-		l.state, l.queueIndex = inherited, int32(len(le.queue))
+		l.state, l.queueIndex = 0, int32(len(le.queue))
 		le.queue = append(le.queue, queueEntry{le.wake(l), l})
 	}
 	heap.Init(&le.queue)

@@ -51,7 +51,7 @@ func TestMassExpiry(t *testing.T) {
 	const n = 100_000
 	k := leadingLessor(n, 10)
 	seen := map[int64]bool{}
-	now := 10 * time.Second
+	now := 11 * time.Second // TTL and the initial grace period
 
 	for at := time.Duration(0); at < now; at += k.opt.Pause / 2 {
 		if w, _ := k.Work(at); !w.Empty() {
@@ -88,7 +88,7 @@ func TestMassExpiry(t *testing.T) {
 		t.Fatalf("%d handed out, %d left, %d queued, at %v", len(seen), len(k.leases), len(k.queue), now)
 	}
 
-	t.Logf("gone after %v", now-10*time.Second)
+	t.Logf("gone after %v", now-11*time.Second)
 }
 
 // TestEvenRate: if many leases expire at once, one batch per BatchInterval is handed out after the initial catch-up,
@@ -177,8 +177,8 @@ func TestRenewAfterPause(t *testing.T) {
 	}
 }
 
-// TestRemainingTTLAfterLeaderChange: a new leader counts from the newest checkpoint, and a renewal is confirmed only
-// after the checkpoint was reset.
+// TestRemainingTTLAfterLeaderChange: a new leader counts from the newest checkpoint, plus one Pause. A renewal is
+// confirmed only after the checkpoint was reset.
 func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	opt := options()
 	opt.CheckpointInterval = 10 * time.Second
@@ -191,7 +191,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 		w, _ = k.Work(now)
 	}
 
-	if want := []kv.Lease{{ID: 1, RemainingTTL: 50}}; !slices.Equal(w.Checkpoints, want) {
+	if want := []kv.Lease{{ID: 1, RemainingTTL: 51}}; !slices.Equal(w.Checkpoints, want) {
 		t.Fatalf("%+v, want %v", w, want)
 	}
 	if _, err := k.Renew(1, now); !errors.Is(err, ErrPending) {
@@ -210,7 +210,7 @@ func TestRemainingTTLAfterLeaderChange(t *testing.T) {
 	other := New(options())
 	other.ApplyChanges([]kv.LeaseChange{grant(1, 60), written}, 0)
 	other.BeginTerm(2, time.Hour)
-	if granted, left, err := other.TimeLeft(1, time.Hour); granted != 60 || left != 50 || err != nil {
+	if granted, left, err := other.TimeLeft(1, time.Hour); granted != 60 || left != 51 || err != nil {
 		t.Fatalf("%d of %d left at the next leader: %v", left, granted, err)
 	}
 
@@ -323,5 +323,16 @@ func BenchmarkWorkOfABatch(b *testing.B) {
 		w, _ := k.Work(now)
 		k.Failed(w, now)
 		now += time.Millisecond // all leases are due once in each Pause
+	}
+}
+
+// TestNewLeaderWaitsForClients: they get one Pause more than their TTL to find it.
+func TestNewLeaderWaitsForClients(t *testing.T) {
+	k := leadingLessor(1, 2)
+	end := 2*time.Second + k.opt.Pause
+	for at := time.Duration(0); at <= end; at += 100 * time.Millisecond {
+		if w, _ := k.Work(at); w.Empty() != (at < end) {
+			t.Fatalf("at %v: %+v", at, w)
+		}
 	}
 }

@@ -55,13 +55,16 @@ const (
 // checkpointInterval is how often the remaining TTL of a lease is saved, as in etcd.
 const checkpointInterval = 5 * time.Minute
 
-// requestTimeout is how long a renewal waits for its answer, as in etcd.
-const requestTimeout = 5 * time.Second
+// Timeouts are the member's timeouts.
+type Timeouts struct {
+	Election time.Duration
+	Request  time.Duration // how long a request waits for an expiry or a checkpoint in flight
+}
 
 // Manager keeps a member's leases: what its store has applied of them and, while the member leads, the time that is
 // left of each. It is safe for concurrent use.
 type Manager struct {
-	election time.Duration
+	timeouts Timeouts
 	clock    Clock
 	log      Log
 	store    *kv.Store
@@ -79,10 +82,10 @@ type Manager struct {
 }
 
 // NewManager makes a manager with the leases of a store. From then on Applied must receive what the store applies.
-// election is the election timeout. An error means that the store cannot be read.
-func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock, logger logr.Logger) (*Manager, error) {
+// An error means that the store cannot be read.
+func NewManager(log Log, store *kv.Store, timeouts Timeouts, clock Clock, logger logr.Logger) (*Manager, error) {
 	m := &Manager{
-		election: election,
+		timeouts: timeouts,
 		clock:    clock,
 		log:      log,
 		store:    store,
@@ -92,12 +95,12 @@ func NewManager(log Log, store *kv.Store, election time.Duration, clock Clock, l
 
 	m.mu.changed = make(chan struct{})
 	m.mu.lessor = New(Options{
-		Pause:              election,
+		Pause:              timeouts.Election,
 		CheckpointInterval: checkpointInterval,
 		Batch:              expiryBatch,
 		InFlight:           expiryInFlight,
 		BatchInterval:      expiryEvery,
-		Granularity:        min(expiryGrain, election),
+		Granularity:        min(expiryGrain, timeouts.Election),
 	})
 
 	at := store.Applied()
@@ -219,7 +222,7 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
-	return decisions(work, applied), min(max(at-now, 0), m.election/2)
+	return decisions(work, applied), min(max(at-now, 0), m.timeouts.Election/2)
 }
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
@@ -272,7 +275,7 @@ func decisions(w Work, seen uint64) (all []Decision) {
 }
 
 // MinTTL is the shortest time that a lease is granted for, in seconds: one and a half election timeouts, as in etcd.
-func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.election.Seconds())) }
+func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.timeouts.Election.Seconds())) }
 
 // Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
 // if it does not exist. With an error it returns the results of the first leases. Errors: outcome.ErrNotLeader,
@@ -282,11 +285,8 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, outcome.ErrNotLeader
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, outcome.ErrUnknown)
-	defer cancel()
-
 	if err := m.log.ConfirmLeader(ctx); err != nil {
-		return nil, orTimeout(ctx, err)
+		return nil, err
 	}
 
 	// Every lease is extended before any of them waits for the store.
@@ -300,7 +300,7 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 	}
 
 	if err := m.log.Barrier(ctx); err != nil {
-		return ttls[:first], orTimeout(ctx, err)
+		return ttls[:first], err
 	}
 	for i, id := range ids {
 		if ttls[i] != 0 {
@@ -372,26 +372,15 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 		return outcome.ErrNotLeader
 	}
 
-	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, outcome.ErrUnknown)
-	defer cancel()
-
 	if err := m.log.Barrier(ctx); err != nil {
-		return orTimeout(ctx, err)
+		return err
 	}
 	return m.awaitAnswer(ctx, query)
 }
 
-// orTimeout returns outcome.ErrUnknown if the log has stopped waiting because of requestTimeout. Followers and clients
-// retry after that error, but take context.DeadlineExceeded for their own deadline.
-func orTimeout(ctx context.Context, err error) error {
-	if errors.Is(err, context.DeadlineExceeded) {
-		return context.Cause(ctx)
-	}
-	return err
-}
-
 // awaitAnswer repeats a query of the lessor while its answer is to wait.
 func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
+	timeout := m.clock.After(m.timeouts.Request)
 	for {
 		changed, err := query()
 		inFlight := errors.Is(err, ErrExpiring) || errors.Is(err, ErrPending)
@@ -403,6 +392,8 @@ func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan 
 		m.signal()
 		select {
 		case <-changed:
+		case <-timeout:
+			return outcome.ErrUnknown
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -41,7 +41,7 @@ func newLeadingManager(t *testing.T) (*Manager, *laggingLeader) {
 
 	l := &laggingLeader{term: 1}
 	clock := Clock{Now: func() time.Duration { return l.now }, After: time.After}
-	m, err := NewManager(l, store, time.Second, clock, logr.Discard())
+	m, err := NewManager(l, store, Timeouts{Election: time.Second, Request: 5 * time.Second}, clock, logr.Discard())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,53 +71,20 @@ func TestRenewalsDoNotWaitForTheApplier(t *testing.T) {
 	}
 }
 
-// stuckLeader is a leader whose barriers never end. Neither do its confirmations, if it is cut off.
-type stuckLeader struct {
-	*laggingLeader
-	cutOff bool
-}
-
-func (l stuckLeader) Barrier(ctx context.Context) error {
-	<-ctx.Done()
-	return ctx.Err()
-}
-
-func (l stuckLeader) ConfirmLeader(ctx context.Context) error {
-	if l.cutOff {
-		return l.Barrier(ctx)
-	}
-	return nil
-}
-
-// The leader's timeout is one that callers retry. Their own deadline stays theirs.
-func TestTimeoutsCanBeRetried(t *testing.T) {
-	m, l := newLeadingManager(t)
-	renew := func(ctx context.Context) error {
-		_, err := m.Renew(ctx, []int64{3})
-		return err
-	}
-	timeLeft := func(ctx context.Context) error {
-		_, _, err := m.TimeLeft(ctx, 3)
-		return err
-	}
-
-	for name, c := range map[string]struct {
-		request  func(context.Context) error
-		cutOff   bool
-		deadline time.Duration
-		want     error
-	}{
-		"renewal, lagging applier":  {renew, false, time.Minute, outcome.ErrUnknown},
-		"renewal, no quorum":        {renew, true, time.Minute, outcome.ErrUnknown},
-		"time left":                 {timeLeft, false, time.Minute, outcome.ErrUnknown},
-		"renewal, earlier deadline": {renew, false, time.Second, context.DeadlineExceeded},
+// Followers and clients retry after outcome.ErrUnknown, but take context.DeadlineExceeded for their own deadline.
+func TestWaitForCheckpointTimesOut(t *testing.T) {
+	for deadline, want := range map[time.Duration]error{
+		time.Minute: outcome.ErrUnknown,
+		time.Second: context.DeadlineExceeded,
 	} {
-		m.log = stuckLeader{l, c.cutOff}
 		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
+			m, _ := newLeadingManager(t)
+			ctx, cancel := context.WithTimeout(t.Context(), deadline)
 			defer cancel()
-			if err := c.request(ctx); !errors.Is(err, c.want) {
-				t.Errorf("%s: %v, want %v", name, err, c.want)
+
+			pending := func() (<-chan struct{}, error) { return nil, ErrPending }
+			if err := m.awaitAnswer(ctx, pending); !errors.Is(err, want) {
+				t.Errorf("with a deadline of %v: %v, want %v", deadline, err, want)
 			}
 		})
 	}
@@ -199,7 +166,7 @@ func TestRejectedExpiryIsRetriedAndLogged(t *testing.T) {
 		lines := 0
 		m.logger = funcr.New(func(_, _ string) { lines++ }, funcr.Options{})
 
-		if n := rejectFor(m, l, 15*time.Second, failure); n != 5 || lines != 1 {
+		if n := rejectFor(m, l, 16*time.Second, failure); n != 5 || lines != 1 {
 			t.Errorf("%v: %d proposals and %d log lines in 5 s, want 5 and 1", failure, n, lines)
 		}
 	}

@@ -28,7 +28,7 @@ type modelLease struct {
 	kv.Lease
 	expiry, counted           time.Duration
 	expiring                  bool
-	inherited, extended       bool
+	extended                  bool
 	checkpointing, needsReset bool
 	checkpointDue             bool // a checkpoint was due; it may be handed out even after a renewal
 }
@@ -45,7 +45,7 @@ func (w *model) read(now time.Duration) {
 
 func (w *model) count(l *modelLease, secs int64) {
 	l.expiry, l.counted = w.now+time.Duration(secs)*time.Second, w.now
-	l.inherited, l.extended = false, false
+	l.extended = false
 }
 
 // deadline counts the time that was left before the latest pause from the end of that pause.
@@ -54,10 +54,7 @@ func (w *model) deadline(l *modelLease) time.Duration {
 		return l.expiry
 	}
 
-	left := l.expiry - w.pauseFrom
-	if !l.inherited {
-		left += w.opt.Pause
-	}
+	left := l.expiry - w.pauseFrom + w.opt.Pause
 	return w.pauseTo + min(left, seconds(l.TTL))
 }
 
@@ -85,12 +82,12 @@ func (w *model) expire(limit int) (ids []int64) {
 func (w *model) beginTerm(term uint64, now time.Duration) {
 	w.term = term
 	w.now = now
+	w.pauseFrom, w.pauseTo = now+w.opt.Pause, now+w.opt.Pause
 	w.retry = 0
 	w.nextBatch = 0
 	for _, l := range w.leases {
 		*l = modelLease{Lease: l.Lease}
 		w.count(l, cmp.Or(l.RemainingTTL, l.TTL))
-		l.inherited = true
 	}
 }
 
@@ -276,7 +273,7 @@ func (p *modelTest) left(id int64) {
 		if !errors.Is(err, kv.ErrLeaseNotFound) {
 			p.Errorf("lease %d, missing: %v", id, err)
 		}
-	case err != nil || granted != l.TTL || left != max(0, int64((p.model.deadline(l)-p.now).Seconds())):
+	case err != nil || granted != l.TTL || left != min(max(0, int64((p.model.deadline(l)-p.now).Seconds())), l.TTL):
 		p.Errorf("lease %d: %d of %d left: %v, want %v of %d",
 			id, left, granted, err, p.model.deadline(l)-p.now, l.TTL)
 	}

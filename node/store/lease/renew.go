@@ -25,7 +25,7 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	// the lease must not expire while the renewal waits. Its position in the queue is too early now; Work corrects it
 	// when it reaches the lease.
 	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)
-	l.state &^= inherited | extended
+	l.state &^= extended
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
 		le.queueReset(l)
@@ -44,7 +44,7 @@ func (le *Lessor) TimeLeft(id int64, now time.Duration) (granted, left int64, er
 	if err != nil {
 		return 0, 0, err
 	}
-	return l.TTL, int64(max(le.deadline(l)-t, 0) / time.Second), nil
+	return l.TTL, min(int64(max(le.deadline(l)-t, 0)/time.Second), l.TTL), nil
 }
 
 func (le *Lessor) find(id int64) (*lease, error) {

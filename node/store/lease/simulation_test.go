@@ -271,7 +271,7 @@ func (w *simulation) expireAll() int {
 	w.commitSome(len(w.log))
 	w.apply(w.leader, len(w.log))
 
-	for range 115 { // 9 s of TTL, and the time to commit
+	for range 120 { // 9 s of TTL, half a second of grace period, and the time to commit
 		w.advance(100 * time.Millisecond)
 		w.work(w.leader)
 		w.proposeDecided(w.leader)
@@ -323,7 +323,8 @@ const (
 )
 
 // TestNoLeaseExpiresLate generates rhythms of pauses and changes of leader. An abandoned lease expires before leaders
-// have run for twice its TTL, plus one TTL for each change. A lease that is renewed in each third of its TTL is kept.
+// have run for twice its TTL, plus one TTL and one Pause for each change. A lease that is renewed in each third of its
+// TTL is kept.
 func TestNoLeaseExpiresLate(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(seeds.Count(10_000)) {
@@ -374,7 +375,7 @@ func runWithPauses(rng *rand.Rand) error {
 
 		if i%stepsPerTerm == 0 && k.term < 10 {
 			k.BeginTerm(k.term+1, now)
-			bound += seconds(ttl)
+			bound += seconds(ttl) + opt.Pause
 		}
 	}
 	return fmt.Errorf("the abandoned lease of %d s is alive at %v in term %d, with a pause of %v after each %v",

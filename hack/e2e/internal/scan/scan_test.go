@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"testing"
@@ -19,6 +20,7 @@ type receiver struct {
 func (receiver) Connected(raft.MemberID, raft.Boot) {}
 func (receiver) Unreachable(raft.MemberID)          {}
 func (receiver) PeerStopped(raft.MemberID)          {}
+func (receiver) Accepted(raft.MemberID)             {}
 
 func (r receiver) Receive(all []raft.Message) error {
 	for _, m := range all {
@@ -37,7 +39,8 @@ func TestForgedFramesAreValid(t *testing.T) {
 
 	r := receiver{messages: make(chan raft.Message, 4)}
 	self := func() transport.Identity { return transport.Identity{Cluster: 7, Member: 1, Boot: 1} }
-	victim := transport.New(transport.Config{Self: self, Listener: listener, Handler: r})
+	refuse := func(context.Context, string) (net.Conn, error) { return nil, net.ErrClosed }
+	victim := transport.New(transport.Config{Self: self, Dial: refuse, Listener: listener, Handler: r})
 	defer victim.Close()
 
 	victim.SetPeers([]transport.Peer{{ID: 2}})
