@@ -188,10 +188,18 @@ kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (
 ##@ Search for bugs (SEED=N repeats a run)
 
 ## FOR=10m  HOURS=1
+## RUN=members FOR=20m: whole members and their clients, with mild faults
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
+ifeq ($(RUN),)
 	$(GO_TEST) ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
+else ifeq ($(RUN),members)
+	RAFTSMAN_SEED=$(SEED) $(GO_TEST) ./node/integration -count=1 -run '^TestMildFaults$$' -v -timeout 0 \
+		$(if $(SEED),,-mild.for $(or $(FOR),2m))
+else
+	@echo 'unknown RUN=$(quoted_run): use RUN=members, or no RUN for the simulator of the core' >&2; exit 2
+endif
 
 ## SEEDS=1000
 .PHONY: backup-model

@@ -76,6 +76,7 @@ func TestMakeRejectsUnknownVariant(t *testing.T) {
 		"bench":     "growth",
 		"kubestore": "tenants",
 		"release":   "RUN=manifest",
+		"sim":       "RUN=members",
 		"suite":     "snapshots",
 		"verify":    "vulncheck",
 	} {

@@ -46,7 +46,7 @@ func newPipe(n *Network, r route) *pipe {
 
 // transmit sends a segment once.
 func (p *pipe) transmit(s *segment) {
-	delay, lost := p.network.transmit(p.route)
+	delay, lost := p.network.transmit(p.route, s.timeout)
 	if lost {
 		delay = 2*delay + s.timeout
 		s.timeout *= 2
@@ -179,7 +179,7 @@ func (p *pipe) isResetLocked() bool {
 	if !p.readerClosed {
 		return false
 	}
-	_, lost := p.network.transmit(p.route)
+	_, lost := p.network.transmit(p.route, retransmitTimeout)
 	return !lost
 }
 

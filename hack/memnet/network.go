@@ -27,7 +27,8 @@ import (
 type Link struct {
 	Cut   bool
 	Delay time.Duration
-	Loss  float64 // the probability that one transmission is lost
+	// Loss is the probability that one transmission is lost, within the bound of maxLossTimeout.
+	Loss  float64
 }
 
 // The first timeouts after which Linux sends data, and the request for a connection, again.
@@ -35,6 +36,10 @@ const (
 	retransmitTimeout = 200 * time.Millisecond
 	connectTimeout    = time.Second
 )
+
+// maxLossTimeout ends a run of random losses: data is lost three times at most, which delays it by 1.4 s. A longer run
+// would be a cut of unknown length, and a test could not say what its fault explains.
+const maxLossTimeout = time.Second
 
 // backlog is how many connections may wait for Accept.
 const backlog = 1024
@@ -69,12 +74,12 @@ func (n *Network) SetLink(from, to string, link Link) {
 	n.mu.links[route{from, to}] = link
 }
 
-// transmit sends one packet. It returns how long the packet takes, unless it is lost.
-func (n *Network) transmit(r route) (delay time.Duration, lost bool) {
+// transmit sends one packet that has a timeout. It returns how long the packet takes, unless it is lost.
+func (n *Network) transmit(r route, timeout time.Duration) (delay time.Duration, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	link := n.mu.links[r]
-	return link.Delay, link.Cut || rand.Float64() < link.Loss
+	return link.Delay, link.Cut || (timeout <= maxLossTimeout && rand.Float64() < link.Loss)
 }
 
 // NewAddress returns an address with the next port.
@@ -156,8 +161,8 @@ func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 // shakeHands returns once a packet has made the round trip.
 func (n *Network) shakeHands(ctx context.Context, out, in route) error {
 	for timeout := connectTimeout; ; timeout *= 2 {
-		there, requestLost := n.transmit(out)
-		back, answerLost := n.transmit(in)
+		there, requestLost := n.transmit(out, timeout)
+		back, answerLost := n.transmit(in, timeout)
 
 		var answered <-chan time.Time
 		retry := time.After(timeout)

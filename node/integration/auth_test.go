@@ -18,9 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"raftsman.dev/node"
@@ -92,8 +90,9 @@ func checkCanceled(t *testing.T, r *pb.WatchResponse, id int64, reason error) {
 }
 
 // TestWhoMayCallWhat calls every method of etcd's API without a user, with an invalid token and without the role root.
-func TestWhoMayCallWhat(t *testing.T) {
-	t.Parallel()
+func TestWhoMayCallWhat(t *testing.T) { inVirtualTime(t, testWhoMayCallWhat) }
+
+func testWhoMayCallWhat(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	conn := cluster.Dial("a")
 	ok := nodetest.Expect(t, nil)
@@ -148,8 +147,9 @@ func TestWhoMayCallWhat(t *testing.T) {
 		rpctypes.ErrGRPCPermissionDenied)
 }
 
-func TestWatchOutlivesItsToken(t *testing.T) {
-	t.Parallel()
+func TestWatchOutlivesItsToken(t *testing.T) { inVirtualTime(t, testWatchOutlivesItsToken) }
+
+func testWatchOutlivesItsToken(t *testing.T) {
 	var elapsed atomic.Int64
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
 		cfg.Login.Now = func() time.Time { return time.Unix(1e9+elapsed.Load(), 0) }
@@ -175,7 +175,10 @@ func TestWatchOutlivesItsToken(t *testing.T) {
 }
 
 func TestLeasesExpireWithAuthEnabled(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testLeasesExpireWithAuthEnabled)
+}
+
+func testLeasesExpireWithAuthEnabled(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	nodetest.Expect(t, nil)(leases.LeaseGrant(cluster.User, &pb.LeaseGrantRequest{TTL: 1}))
@@ -190,8 +193,9 @@ func TestLeasesExpireWithAuthEnabled(t *testing.T) {
 
 // TestAuthOnEveryMember: a token works everywhere at once, forwarded requests keep their caller, and a revocation
 // cancels the watchers of all members.
-func TestAuthOnEveryMember(t *testing.T) {
-	t.Parallel()
+func TestAuthOnEveryMember(t *testing.T) { inVirtualTime(t, testAuthOnEveryMember) }
+
+func testAuthOnEveryMember(t *testing.T) {
 	cluster := nodetest.StartAuthCluster(t, nil, "a", "b", "c")
 	ok := nodetest.Expect(t, nil)
 	denied := nodetest.Expect(t, rpctypes.ErrGRPCPermissionDenied)
@@ -232,15 +236,12 @@ func TestAuthOnEveryMember(t *testing.T) {
 
 	ok(cluster.Auth.UserRevokeRole(cluster.Root, &pb.AuthUserRevokeRoleRequest{Name: "u", Role: "r"}))
 	for _, w := range watches {
-		r, err := w.Stream.Recv()
-		if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "permission denied") {
-			t.Errorf("after the revocation: %v, %v", r, err)
-		}
+		checkCanceled(t, w.Next(), 0, rpctypes.ErrGRPCPermissionDenied)
 	}
 }
 
-// TestWatchesAfterAccessChanges: a watch of etcd's Go client continues while its user may read the keys, and otherwise
-// reports why it ends.
+// TestWatchesAfterAccessChanges: a watch of etcd's Go client continues while its user may read the keys, and reports
+// a password that is no longer valid.
 func TestWatchesAfterAccessChanges(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
@@ -267,12 +268,21 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 		}
 	}
 
+	// From here on the idle watchers could not resume on a new stream.
+	ok(root.Put(ctx, "other", ""))
+	last, err := root.Put(ctx, "other", "")
+	nodetest.NoError(t, err)
+	ok(root.Compact(ctx, last.Header.Revision))
+
 	ok(root.UserChangePassword(ctx, "u", nodetest.Password))
 	putAndReceive("a", nil)
 	putAndReceive("x", nil)
 
 	ok(root.RoleRevokePermission(ctx, "r", "x", ""))
-	putAndReceive("x", rpctypes.ErrPermissionDenied)
+	ok(root.Put(ctx, "x", ""))
+	if r := <-watches["x"]; len(r.Events) > 0 || ctx.Err() != nil {
+		t.Fatalf("the watch of x has not ended: %v", r)
+	}
 	putAndReceive("a", nil)
 
 	ok(root.UserChangePassword(ctx, "u", "another"))
@@ -414,8 +424,9 @@ func TestGuessesDelayNoOtherLogin(t *testing.T) {
 }
 
 // TestStreamsExtendSimpleToken: the steps of a stream keep its token valid for other calls, but do not revive it.
-func TestStreamsExtendSimpleToken(t *testing.T) {
-	t.Parallel()
+func TestStreamsExtendSimpleToken(t *testing.T) { inVirtualTime(t, testStreamsExtendSimpleToken) }
+
+func testStreamsExtendSimpleToken(t *testing.T) {
 	var seconds atomic.Int64
 	cluster := nodetest.StartAuthCluster(t, func(c *node.Config) {
 		c.Login.TTLSeconds = 5

@@ -208,8 +208,7 @@ func TestBootstrapContinuesAfterACrash(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"joined a cluster", "bootstrapped", "adding members", "promoting", "is complete"} {
 		for _, victim := range []string{"a", "b", "c"} {
-			t.Run(step+"/"+victim, func(t *testing.T) {
-				t.Parallel()
+			runInVirtualTime(t, step+"/"+victim, func(t *testing.T) {
 				g := newListedGroup(t)
 				resume := g.startUntil(step)
 
@@ -230,7 +229,10 @@ func TestBootstrapContinuesAfterACrash(t *testing.T) {
 
 // The founder records the cluster ID before it writes the first entry. Here it is killed exactly in between.
 func TestFounderContinuesWithAnEmptyLog(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testFounderContinuesWithAnEmptyLog)
+}
+
+func testFounderContinuesWithAnEmptyLog(t *testing.T) {
 	g := newListedGroup(t)
 	g.start("a")
 	founder := g.Member("a").Membership
@@ -263,7 +265,10 @@ func TestDiskLostDuringTheBootstrap(t *testing.T) {
 }
 
 func TestListDoesNotAddARemovedMember(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testListDoesNotAddARemovedMember)
+}
+
+func testListDoesNotAddARemovedMember(t *testing.T) {
 	g := newListedGroup(t)
 	g.start("abc")
 	g.awaitComplete()
@@ -285,8 +290,7 @@ func TestListDoesNotAddARemovedMember(t *testing.T) {
 func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 	t.Parallel()
 	for lost, others := range map[string]string{"a": "bc", "c": "ab"} {
-		t.Run(lost, func(t *testing.T) {
-			t.Parallel()
+		runInVirtualTime(t, lost, func(t *testing.T) {
 			g := newListedGroup(t)
 			g.start("abc")
 			before := g.awaitComplete()
@@ -306,8 +310,9 @@ func TestLostDiskIsReplacedByTheLoggedCommand(t *testing.T) {
 	}
 }
 
-func TestTwoLostDisksNeedARecovery(t *testing.T) {
-	t.Parallel()
+func TestTwoLostDisksNeedARecovery(t *testing.T) { inVirtualTime(t, testTwoLostDisksNeedARecovery) }
+
+func testTwoLostDisksNeedARecovery(t *testing.T) {
 	g := newListedGroup(t)
 	g.start("abc")
 	g.awaitComplete()
@@ -344,7 +349,10 @@ func (g *listedGroup) makeOnlyMember(name string) {
 }
 
 func TestRestoreGivesNoSecondCluster(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testRestoreGivesNoSecondCluster)
+}
+
+func testRestoreGivesNoSecondCluster(t *testing.T) {
 	g := newListedGroup(t)
 	g.start("abc")
 	g.awaitComplete()
@@ -382,7 +390,10 @@ func TestRestoreGivesNoSecondCluster(t *testing.T) {
 
 // The list of a does not name b and c. It learns of them because they dial its address.
 func TestGrownClusterOfOneLosesItsFounder(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testGrownClusterOfOneLosesItsFounder)
+}
+
+func testGrownClusterOfOneLosesItsFounder(t *testing.T) {
 	g := newListedGroup(t)
 	g.setList("a", config.Alone("a"))
 	g.start("abc")

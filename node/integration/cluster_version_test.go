@@ -24,8 +24,9 @@ func checkClusterVersion(t *testing.T, cluster *nodetest.Cluster, want version.V
 	}
 }
 
-func TestFinalize(t *testing.T) {
-	t.Parallel()
+func TestFinalize(t *testing.T) { inVirtualTime(t, testFinalize) }
+
+func testFinalize(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	finalize := func() error { return cluster.Member("a").Membership.Finalize(t.Context(), nextVersion) }
 	awaitRefusal := func(text string) {
@@ -96,8 +97,9 @@ func TestPreviousReleaseStaysOut(t *testing.T) {
 }
 
 // TestOldMemberSaysWhatToRun: it has missed the finalization, so only its peers can tell that it is too old.
-func TestOldMemberSaysWhatToRun(t *testing.T) {
-	t.Parallel()
+func TestOldMemberSaysWhatToRun(t *testing.T) { inVirtualTime(t, testOldMemberSaysWhatToRun) }
+
+func testOldMemberSaysWhatToRun(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	cluster.Stop("c")
 	cluster.RestartWith("a", nodetest.Release(nextVersion))

@@ -10,6 +10,9 @@
 //	integration  a real etcd, or a large volume of data or requests   make test-integration
 //	root         root on Linux, to mount small volumes or change IDs  make test-e2e
 //
+// A test that waits for elections or timeouts calls inVirtualTime, and then waits for nothing. Tests of sockets, of
+// several clusters, or with a load that never pauses need real time.
+//
 // A test calls t.Parallel, with two exceptions. It runs alone if it measures or changes the whole process, such as its
 // allocations or its user. It also runs alone if it keeps the processors busy, as those of volume do: all members share
 // one Go scheduler, so every request of another test would wait for its time slices. To run one test:

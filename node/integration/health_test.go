@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -115,8 +117,9 @@ func checkRefusals(t *testing.T, cluster *nodetest.Cluster, sick string, client 
 }
 
 // TestClientsStayWithoutQuorum: no other member could serve them, so their watches stay open.
-func TestClientsStayWithoutQuorum(t *testing.T) {
-	t.Parallel()
+func TestClientsStayWithoutQuorum(t *testing.T) { inVirtualTime(t, testClientsStayWithoutQuorum) }
+
+func testClientsStayWithoutQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	watch := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 	watch.Create(&pb.WatchCreateRequest{Key: []byte("k")})
@@ -132,6 +135,35 @@ func TestClientsStayWithoutQuorum(t *testing.T) {
 	cluster.AwaitReady("a", "b")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	watch.Events(1)
+}
+
+// TestSurvivorWithLongElectionTimeout: its probe answers at every moment without a quorum, and passes afterwards.
+func TestSurvivorWithLongElectionTimeout(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		longTimeout := func(cfg *node.Config) {
+			cfg.ElectionTimeout = 10 * time.Second
+			cfg.HeartbeatInterval = time.Second
+		}
+		cluster := nodetest.StartCluster(t, longTimeout, "a", "b", "c")
+		probeFor := func(seconds int) (code int) {
+			for range seconds {
+				<-time.After(time.Second)
+				code = cluster.MetricsPage("a", "/readyz").Code
+			}
+			return code
+		}
+
+		cluster.Crash("b")
+		cluster.Crash("c")
+		if code := probeFor(90); code != http.StatusServiceUnavailable {
+			t.Errorf("without a quorum /readyz returns %d", code)
+		}
+
+		cluster.Restart("b")
+		if code := probeFor(60); code != http.StatusOK {
+			t.Errorf("with a quorum /readyz returns %d", code)
+		}
+	})
 }
 
 // TestHealthPages: both the client port and the metrics port serve probes and monitoring tools, as with etcd.
@@ -199,19 +231,20 @@ func TestReadMetric(t *testing.T) {
 }
 
 // TestPagesWithoutQuorum: a member without a quorum still serves its own state, and reports why it is not healthy.
-func TestPagesWithoutQuorum(t *testing.T) {
-	t.Parallel()
+func TestPagesWithoutQuorum(t *testing.T) { inVirtualTime(t, testPagesWithoutQuorum) }
+
+func testPagesWithoutQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b")
 	cluster.Stop("b")
 	url := "http://" + cluster.Member("a").ClientAddress()
 
 	nodetest.Eventually(t, "no leader", func() error {
-		p := nodetest.Fetch(t, http.DefaultClient, url+"/health", "")
+		p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/health", "")
 		if p.Code != 503 || p.Text != `{"health":"false","reason":"RAFT NO LEADER"}`+"\n" {
 			return fmt.Errorf("%d %s", p.Code, p.Text)
 		}
 
-		p = nodetest.Fetch(t, http.DefaultClient, url+"/readyz", "")
+		p = nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz", "")
 		if p.Code != 503 ||
 			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") ||
 			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
@@ -220,10 +253,10 @@ func TestPagesWithoutQuorum(t *testing.T) {
 		return nil
 	})
 
-	if p := nodetest.Fetch(t, http.DefaultClient, url+"/health?serializable=true", ""); p.Code != 200 {
+	if p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/health?serializable=true", ""); p.Code != 200 {
 		t.Errorf("/health?serializable=true: %d %s", p.Code, p.Text)
 	}
-	if p := nodetest.Fetch(t, http.DefaultClient, url+"/readyz?exclude=linearizable_read", ""); p.Code != 200 {
+	if p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz?exclude=linearizable_read", ""); p.Code != 200 {
 		t.Errorf("/readyz without linearizable_read: %d %s", p.Code, p.Text)
 	}
 }

@@ -36,8 +36,9 @@ func keepAlive(ctx context.Context, t *testing.T, cluster *nodetest.Cluster, nam
 
 // TestLeases: a lease does not expire while it is renewed, through any member, even if the leader changes. Without
 // renewals it expires, its keys are deleted, and watchers receive the deletion.
-func TestLeases(t *testing.T) {
-	t.Parallel()
+func TestLeases(t *testing.T) { inVirtualTime(t, testLeases) }
+
+func testLeases(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	ctx := nodetest.Context(t)

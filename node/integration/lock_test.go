@@ -66,8 +66,9 @@ func checkUnknown(t *testing.T, err error, message string) {
 
 // TestLockOrder: callers on different members get the lock in the order of their requests, not of their keys. The
 // revision of a response shows that it was not sent before the release.
-func TestLockOrder(t *testing.T) {
-	t.Parallel()
+func TestLockOrder(t *testing.T) { inVirtualTime(t, testLockOrder) }
+
+func testLockOrder(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	a := cluster.Dial("a")
@@ -128,8 +129,9 @@ func TestWaitersThatLeave(t *testing.T) {
 
 // TestFirstKeyIsNotWithdrawn: a call that is canceled while its key becomes the first one does not take the lock from
 // a retry with the same lease.
-func TestFirstKeyIsNotWithdrawn(t *testing.T) {
-	t.Parallel()
+func TestFirstKeyIsNotWithdrawn(t *testing.T) { inVirtualTime(t, testFirstKeyIsNotWithdrawn) }
+
+func testFirstKeyIsNotWithdrawn(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	ctx := nodetest.Context(t)
 	conn, keys := cluster.Dial("a"), cluster.KV("a")

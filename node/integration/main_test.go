@@ -28,3 +28,14 @@ func TestMain(m *testing.M) {
 
 	nodetest.Main(m)
 }
+
+// inVirtualTime runs a test in parallel with others, and in virtual time.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	nodetest.InVirtualTime(t, test)
+}
+
+// runInVirtualTime is inVirtualTime for a subtest.
+func runInVirtualTime(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { inVirtualTime(t, test) })
+}

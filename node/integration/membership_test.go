@@ -51,8 +51,9 @@ func TestAddBeforeStart(t *testing.T) {
 }
 
 // TestWaitingIsExplained: a member without a cluster logs how to create or join one.
-func TestWaitingIsExplained(t *testing.T) {
-	t.Parallel()
+func TestWaitingIsExplained(t *testing.T) { inVirtualTime(t, testWaitingIsExplained) }
+
+func testWaitingIsExplained(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	for name, want := range map[string]string{"a": "--initial-cluster", "b": "operator"} {
 		lines := make(chan string, 100)
@@ -288,7 +289,10 @@ func TestRemovedMemberDisconnectsClients(t *testing.T) {
 // TestRemovalEndsWaitingRequests: no leader answers a removed member, so its requests must fail without waiting for
 // their timeout. Their clients then continue at another member.
 func TestRemovalEndsWaitingRequests(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testRemovalEndsWaitingRequests)
+}
+
+func testRemovalEndsWaitingRequests(t *testing.T) {
 	// The end of the drain must not be what ends the requests.
 	longDrain := func(cfg *node.Config) { cfg.DrainTimeout = time.Minute }
 	cluster := nodetest.StartCluster(t, longDrain, "a", "b", "c")

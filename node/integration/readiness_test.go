@@ -101,8 +101,9 @@ func TestNothingIsOlderAfterRestart(t *testing.T) {
 
 // TestAloneAfterRestart: after a restart a member without a quorum does not know which entries are committed. Until
 // it has a quorum, it serves no reads and reports to probes that it is not ready.
-func TestAloneAfterRestart(t *testing.T) {
-	t.Parallel()
+func TestAloneAfterRestart(t *testing.T) { inVirtualTime(t, testAloneAfterRestart) }
+
+func testAloneAfterRestart(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	before := int64(cluster.Member("a").Disk.Store.Revision())

@@ -41,8 +41,9 @@ func awaitRebuilt(t *testing.T, cluster *nodetest.Cluster, names ...string) {
 
 // TestStoresAreRebuilt: the stores of two of three members are damaged. The members quarantine them and are not
 // ready. Once the third member starts, they get its state.
-func TestStoresAreRebuilt(t *testing.T) {
-	t.Parallel()
+func TestStoresAreRebuilt(t *testing.T) { inVirtualTime(t, testStoresAreRebuilt) }
+
+func testStoresAreRebuilt(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 10 }, "a", "b", "c")
 	client := cluster.KV("a")
 	for i := range 120 {
@@ -92,8 +93,9 @@ func TestStoresAreRebuilt(t *testing.T) {
 
 // TestDamageFoundWhileRunning: if damage keeps a member from applying an entry, it marks the store as damaged and
 // stops with an error. The next start rebuilds the store, here from the member's own log.
-func TestDamageFoundWhileRunning(t *testing.T) {
-	t.Parallel()
+func TestDamageFoundWhileRunning(t *testing.T) { inVirtualTime(t, testDamageFoundWhileRunning) }
+
+func testDamageFoundWhileRunning(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 
@@ -114,8 +116,9 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 // TestLostEntriesAreRepaired: two of three members have lost different entries of their logs, and their stores do not
 // hold them either. They recover the entries from the logs of other members. A damaged entry that the store holds need
 // not be recovered.
-func TestLostEntriesAreRepaired(t *testing.T) {
-	t.Parallel()
+func TestLostEntriesAreRepaired(t *testing.T) { inVirtualTime(t, testLostEntriesAreRepaired) }
+
+func testLostEntriesAreRepaired(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	client := cluster.KV("a")
 	for i := range 60 {
@@ -186,8 +189,9 @@ func corruptStore(t *testing.T, cluster *nodetest.Cluster, name string) {
 // TestDivergedStoreIsRebuilt: the store of one of three members differs from the others. Without any further write
 // the state hashes show it. The leader reports the member, which stops serving clients. The others continue. After a
 // restart the member has their state.
-func TestDivergedStoreIsRebuilt(t *testing.T) {
-	t.Parallel()
+func TestDivergedStoreIsRebuilt(t *testing.T) { inVirtualTime(t, testDivergedStoreIsRebuilt) }
+
+func testDivergedStoreIsRebuilt(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
 	victim := cluster.Follower()

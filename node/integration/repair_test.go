@@ -114,8 +114,9 @@ func hasFile(cluster *nodetest.Cluster, name, file string) bool {
 
 // TestLastCopyServesTheRest: the only member has one bad value. Requests for it fail, also as part of a write, and all
 // others are served, before and after a restart.
-func TestLastCopyServesTheRest(t *testing.T) {
-	t.Parallel()
+func TestLastCopyServesTheRest(t *testing.T) { inVirtualTime(t, testLastCopyServesTheRest) }
+
+func testLastCopyServesTheRest(t *testing.T) {
 	cluster := startRepairCluster(t, false, 0, "a")
 	damageStore(t, cluster, "a")
 	restartAll(cluster, "a")
@@ -222,8 +223,9 @@ func TestUnusableLastCopyStays(t *testing.T) {
 
 // TestNoIntactStore: three members have one bad value each, and only one of them knows. The others find theirs when it
 // asks. None gives up its store, and each value can be read somewhere.
-func TestNoIntactStore(t *testing.T) {
-	t.Parallel()
+func TestNoIntactStore(t *testing.T) { inVirtualTime(t, testNoIntactStore) }
+
+func testNoIntactStore(t *testing.T) {
 	all := []string{"a", "b", "c"}
 	cluster := startRepairCluster(t, false, 0, all...)
 	damageStore(t, cluster, all...)
@@ -256,8 +258,7 @@ func TestNoIntactStore(t *testing.T) {
 func TestRepairOneAtATime(t *testing.T) {
 	t.Parallel()
 	for _, damaged := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
-		t.Run(fmt.Sprint(damaged), func(t *testing.T) {
-			t.Parallel()
+		runInVirtualTime(t, fmt.Sprint(damaged), func(t *testing.T) {
 			cluster := startRepairCluster(t, len(damaged) == 3, time.Second, "a", "b", "c")
 			damageStore(t, cluster, damaged...)
 			restartAll(cluster, "a", "b", "c")

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
@@ -32,8 +33,9 @@ func TestWriteSurvivesItsLeader(t *testing.T) {
 
 // TestFollowersNeedNoHeartbeat: a follower applies an entry as soon as the leader has committed it. Clients that write,
 // read or watch through the follower do not wait for the next heartbeat.
-func TestFollowersNeedNoHeartbeat(t *testing.T) {
-	t.Parallel()
+func TestFollowersNeedNoHeartbeat(t *testing.T) { inVirtualTime(t, testFollowersNeedNoHeartbeat) }
+
+func testFollowersNeedNoHeartbeat(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
 		cfg.HeartbeatInterval = 500 * time.Millisecond
 		cfg.ElectionTimeout = 1500 * time.Millisecond
@@ -170,8 +172,9 @@ func TestLostConnectionsCauseNoElection(t *testing.T) {
 
 // TestIsolatedLeaderStepsDown: a leader that cannot reach the other members acknowledges no write, serves no
 // linearizable read, steps down, and reports the reason.
-func TestIsolatedLeaderStepsDown(t *testing.T) {
-	t.Parallel()
+func TestIsolatedLeaderStepsDown(t *testing.T) { inVirtualTime(t, testIsolatedLeaderStepsDown) }
+
+func testIsolatedLeaderStepsDown(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)
@@ -251,4 +254,24 @@ func TestStaleAddresses(t *testing.T) {
 	}
 
 	cluster.AwaitEqual()
+}
+
+// TestReadSurvivesLostAnswer: only the leader's connection to the follower is replaced, with the answer on its way. The
+// read does not wait for its retry after two election timeouts.
+func TestReadSurvivesLostAnswer(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		const delay = 10 * time.Millisecond
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		leader := cluster.Member(cluster.Leader())
+		follower := cluster.Member(cluster.Follower())
+
+		cluster.Network.SetLink(leader.Config.Name, follower.Config.Name, memnet.Link{Delay: delay})
+		time.AfterFunc(delay/2, func() { follower.Transport.Disconnect(leader.Identity.Member) })
+
+		began := time.Now()
+		nodetest.Get(t, cluster.KV(follower.Config.Name), "k")
+		if took := time.Since(began); took <= delay || took > follower.Config.ElectionTimeout {
+			t.Errorf("the read took %v", took)
+		}
+	})
 }

@@ -184,8 +184,9 @@ func TestRevisions(t *testing.T) {
 
 // TestRangeStream: the chunks of a streamed range add up to the response of the same range without streaming, also at
 // an earlier revision.
-func TestRangeStream(t *testing.T) {
-	t.Parallel()
+func TestRangeStream(t *testing.T) { inVirtualTime(t, testRangeStream) }
+
+func testRangeStream(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Limits.RequestBytes = 2000 }, "a")
 	kv := cluster.KV("a")
 	ctx := nodetest.Context(t)
@@ -250,8 +251,9 @@ func TestManagedMembership(t *testing.T) {
 
 // TestStreamsEnd: if a member has no leader, streams of clients that require one end, and new ones are rejected. When
 // a member stops, all its streams end, so that clients connect to other members.
-func TestStreamsEnd(t *testing.T) {
-	t.Parallel()
+func TestStreamsEnd(t *testing.T) { inVirtualTime(t, testStreamsEnd) }
+
+func testStreamsEnd(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	ctx := nodetest.Context(t)
 	requireLeader := metadata.AppendToOutgoingContext(ctx, rpctypes.MetadataRequireLeaderKey,

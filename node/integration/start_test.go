@@ -168,8 +168,9 @@ func TestInvalidStart(t *testing.T) {
 
 // TestDamagedLog: if the log is damaged, a member without an operator does not start and changes neither log nor
 // identity. Under an operator it serves only its admin and metrics ports, and reports there what is damaged.
-func TestDamagedLog(t *testing.T) {
-	t.Parallel()
+func TestDamagedLog(t *testing.T) { inVirtualTime(t, testDamagedLog) }
+
+func testDamagedLog(t *testing.T) {
 	cluster := nodetest.NewCluster(t)
 	cfg := cluster.NewConfig("a")
 	cfg.InitialCluster = config.Alone(cfg.Name)

@@ -12,8 +12,9 @@ import (
 
 // TestStopTransfersLeadership: a leader that stops transfers its leadership first, and the cluster accepts writes
 // afterwards.
-func TestStopTransfersLeadership(t *testing.T) {
-	t.Parallel()
+func TestStopTransfersLeadership(t *testing.T) { inVirtualTime(t, testStopTransfersLeadership) }
+
+func testStopTransfersLeadership(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	old := cluster.Leader()
 	term := cluster.Status(old).Term

@@ -50,8 +50,9 @@ func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Positi
 }
 
 // TestLostQuorum: a survivor keeps its whole log. Old members cannot join or vote, unless they abandon their data.
-func TestLostQuorum(t *testing.T) {
-	t.Parallel()
+func TestLostQuorum(t *testing.T) { inVirtualTime(t, testLostQuorum) }
+
+func testLostQuorum(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	nodetest.Put(t, cluster.KV("a"), "k", "v")
 	cluster.AwaitEqual()
@@ -177,8 +178,9 @@ func TestInterruptedNewCluster(t *testing.T) {
 
 // TestNewClusterAfterASnapshot: the member has stopped after its store switched to a snapshot, and before its log was
 // restarted. The log is shorter than the snapshot, or has entries that another leader has replaced.
-func TestNewClusterAfterASnapshot(t *testing.T) {
-	t.Parallel()
+func TestNewClusterAfterASnapshot(t *testing.T) { inVirtualTime(t, testNewClusterAfterASnapshot) }
+
+func testNewClusterAfterASnapshot(t *testing.T) {
 	for _, ahead := range []uint64{0, 10} {
 		cluster := nodetest.StartCluster(t, nil, "a")
 		client := cluster.KV("a")

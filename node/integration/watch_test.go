@@ -18,8 +18,9 @@ import (
 )
 
 // TestWatchHistory: old revisions can be read, watched and compacted through every member.
-func TestWatchHistory(t *testing.T) {
-	t.Parallel()
+func TestWatchHistory(t *testing.T) { inVirtualTime(t, testWatchHistory) }
+
+func testWatchHistory(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	cluster := nodetest.StartCluster(t, nil, names...)
 	kv := cluster.KV("a")
@@ -76,8 +77,9 @@ func TestWatchHistory(t *testing.T) {
 
 // TestWatchProgressInterval: an idle watcher that has requested progress notifications gets one after each configured
 // interval.
-func TestWatchProgressInterval(t *testing.T) {
-	t.Parallel()
+func TestWatchProgressInterval(t *testing.T) { inVirtualTime(t, testWatchProgressInterval) }
+
+func testWatchProgressInterval(t *testing.T) {
 	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.WatchProgressInterval = time.Second }, "a")
 	w := nodetest.OpenWatch(nodetest.Context(t), t, cluster.Dial("a"))
 

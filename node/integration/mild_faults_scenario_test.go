@@ -1,0 +1,236 @@
+package integration
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/replication/storage/ondisk"
+)
+
+const (
+	// mildElections is the length of the longest mild fault, in election timeouts.
+	mildElections = 5
+	// recoveryPeriods is the time after the last fault within which all members must be ready.
+	recoveryPeriods = 10
+	// maxHeartbeats bounds the real time of a long scenario. It counts the heartbeats of all members.
+	maxHeartbeats = 20_000
+	// The keys of the abandoned lease are long, so that few of them need much disk space for their deletion.
+	leasedKeyBytes = 2000
+	maxLeasedKeys  = 15_000 // on all members together
+)
+
+// scenario is the input of a trial. The shared fault affects all members from its beginning to its end. The local
+// fault comes on top of it, several times. Either may be absent.
+//
+//	|------------------------- shared, for duration --------------------------|
+//	|- pause -|-- local, for length --|- pause -|-- local, for length --|
+type scenario struct {
+	election  time.Duration
+	heartbeat time.Duration
+	size      int
+	memory    int64
+	archive   bool
+	volume    int64 // bytes
+	free      int64
+
+	putBytes     int
+	leasedKeys   int // of the abandoned lease
+	abandonedTTL time.Duration
+
+	shared   fault
+	duration time.Duration
+
+	local  fault
+	on     faultTarget
+	length time.Duration
+	pause  time.Duration
+	times  int
+}
+
+type faultTarget string
+
+const (
+	onLeader   faultTarget = "the leader"
+	onFollower faultTarget = "a follower"
+	onAll      faultTarget = "all"
+)
+
+type faultKind string
+
+const (
+	noFault      faultKind = ""
+	stalledDisk  faultKind = "stalled disk"
+	slowDisk     faultKind = "slow disk"
+	fullDisk     faultKind = "full disk"
+	cutLink      faultKind = "cut link"
+	slowLink     faultKind = "slow link"
+	lossyLink    faultKind = "lossy link"
+	slowUploads  faultKind = "slow bucket"
+	heavyRequest faultKind = "heavy request"
+)
+
+// fault is a kind of fault with its degree.
+type fault struct {
+	kind  faultKind
+	delay time.Duration // of a sync, of a packet, or of uploading a MiB
+	share float64       // of the packets that are lost, or of the volume that is free
+	bytes int           // that a heavy request replaces and deletes
+}
+
+func (f fault) String() string {
+	switch {
+	case f.kind == noFault:
+		return "no fault"
+	case f.delay > 0:
+		return fmt.Sprintf("%s (%v)", f.kind, f.delay.Round(time.Millisecond))
+	case f.share > 0:
+		return fmt.Sprintf("%s (%.1f %%)", f.kind, 100*f.share)
+	case f.bytes > 0:
+		return fmt.Sprintf("%s (%d bytes)", f.kind, f.bytes)
+	}
+	return string(f.kind)
+}
+
+func (s scenario) String() string {
+	return fmt.Sprintf("%d members with %d MiB, election timeout %v, heartbeat %v, archive %v, %d of %d MiB free\n"+
+		"puts of %d bytes, an abandoned lease of %v with %d keys\n"+
+		"shared: %v for %v; local: %d times %v on %s for %v after %v; mild: %v",
+		s.size, s.memory>>20, s.election, s.heartbeat, s.archive, s.free>>20, s.volume>>20,
+		s.putBytes, s.abandonedTTL, s.leasedKeys,
+		s.shared, s.duration, s.times, s.local, s.on, s.length, s.pause, s.isMild())
+}
+
+func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+// spread returns a value from low to high, with equal weight for each order of magnitude. Bugs gather at the ends of a
+// range, so each end is the result in a tenth of the cases.
+func spread[T ~int | ~int64 | ~float64](r *rand.Rand, low, high T) T {
+	position := min(max(1.25*r.Float64()-0.125, 0), 1)
+	return min(T(float64(low)*math.Pow(float64(high)/float64(low), position)), high)
+}
+
+func newScenario(seed uint64) scenario {
+	r := rand.New(rand.NewPCG(seed, 0))
+	var s scenario
+	s.drawSettings(r)
+	s.drawFaults(r)
+
+	s.putBytes = spread(r, 10, 10_000)
+	if s.has(slowUploads) { // a bucket can only fall behind many bytes
+		s.archive = true
+		s.putBytes = spread(r, 100_000, 2_000_000) / (s.size * (s.size + 1))
+	}
+	s.leasedKeys = spread(r, 1, maxLeasedKeys/max(s.size, 3))
+	s.abandonedTTL = spread(r, 2*s.period(), s.duration/3).Round(time.Second)
+	return s
+}
+
+// drawSettings draws from all that a RaftCluster allows, and its defaults more often than the rest.
+func (s *scenario) drawSettings(r *rand.Rand) {
+	s.election = time.Second
+	s.heartbeat = 100 * time.Millisecond
+	if r.IntN(2) == 0 {
+		s.election = spread(r, 100*time.Millisecond, time.Minute).Round(10 * time.Millisecond)
+		s.heartbeat = s.election / spread[time.Duration](r, 5, 20)
+		s.heartbeat = min(max(s.heartbeat, 10*time.Millisecond), 10*time.Second)
+	}
+
+	s.size = oneOf(r, 3, 3, 3, 3, 5, spread(r, 1, 15))
+	s.memory = spread[int64](r, config.MinMemory, 8<<30)
+	s.archive = r.IntN(3) == 0
+	s.volume = spread[int64](r, 128<<20, 16<<30)
+	s.free = spread(r, s.volume/5, s.volume)
+}
+
+func (s *scenario) drawFaults(r *rand.Rand) {
+	if r.IntN(2) == 0 {
+		s.shared = s.drawDegree(r, oneOf(r, slowDisk, fullDisk, slowLink, lossyLink, slowUploads))
+	}
+
+	s.on = oneOf(r, onLeader, onFollower, onAll)
+	if s.shared.kind == noFault || r.IntN(2) == 0 {
+		kind := oneOf(r,
+			stalledDisk, stalledDisk, slowDisk, fullDisk, cutLink, cutLink, slowLink, lossyLink, heavyRequest)
+		s.local = s.drawDegree(r, kind)
+		s.length = spread(r, s.election, mildElections*s.election).Round(time.Millisecond)
+		s.pause = spread(r, s.period(), 10*s.period()).Round(time.Millisecond)
+		s.times = oneOf(r, 1, 1, 2, 4)
+
+		if r.IntN(5) == 0 { // not mild, but all other properties hold
+			s.length = spread(r, 6*s.period(), 60*s.period()).Round(time.Millisecond)
+			s.times = 1
+		}
+	}
+
+	s.duration = time.Duration(s.times)*(s.pause+s.length) + recoveryPeriods*s.period()
+	if s.shared.kind != noFault {
+		affordable := min(maxHeartbeats*s.heartbeat/time.Duration(s.size*s.size/3+1), 10*time.Minute)
+		s.duration = spread(r, s.duration, max(s.duration, affordable)).Round(time.Millisecond)
+	}
+}
+
+// drawDegree draws a degree with which a cluster can still work, if its election timeout suits its disks and links.
+func (s *scenario) drawDegree(r *rand.Rand, kind faultKind) fault {
+	f := fault{kind: kind}
+	switch kind {
+	case slowDisk:
+		f.delay = spread(r, s.election/10, 3*s.election/2)
+	case fullDisk:
+		f.share = spread(r, 0.01, 0.12)
+	case slowLink:
+		longest := min(s.election/3, 500*time.Millisecond)
+		f.delay = spread(r, longest/10, longest)
+	case lossyLink:
+		// Each loss stops a connection for 200 ms or more, which a short election timeout tolerates only now and then.
+		f.share = spread(r, 0.02, 0.2) * min(s.election.Seconds(), 1)
+	case slowUploads:
+		f.delay = spread(r, 500*time.Millisecond, 10*time.Second)
+	case heavyRequest:
+		f.bytes = spread(r, 100_000, 10_000_000)
+	}
+	return f
+}
+
+// period is the unit of the times in a trial: the election timeout, and at least a second.
+func (s scenario) period() time.Duration { return max(s.election, time.Second) }
+
+func (s scenario) has(kinds ...faultKind) bool {
+	return slices.Contains(kinds, s.shared.kind) || slices.Contains(kinds, s.local.kind)
+}
+
+func (s scenario) losesHeartbeats() bool { return s.has(cutLink, lossyLink) }
+
+// sharedWait returns for how long the shared fault alone delays a request at most. A lossy link has no strict bound.
+func (s scenario) sharedWait() time.Duration {
+	switch s.shared.kind {
+	case slowDisk: // a sync that has begun, and then its own, on the leader and then on a follower
+		return 4 * s.shared.delay
+	case slowLink: // a round trip to the leader, the leader's round trip for the previous batch, and its own
+		return 6 * s.shared.delay
+	case fullDisk:
+		return ondisk.MeasureInterval // a member that notices it before the others accepts no entries meanwhile
+	case lossyLink:
+		return 3 * time.Second
+	}
+	return 0
+}
+
+// localWait returns for how long the local fault can keep a member from working.
+func (s scenario) localWait() time.Duration {
+	switch s.local.kind {
+	case heavyRequest:
+		return 0
+	case fullDisk:
+		return s.length + ondisk.MeasureInterval
+	}
+	return s.length
+}
+
+// isMild reports whether the faults must go unnoticed, apart from the wait. A shared fault prolongs a local fault.
+func (s scenario) isMild() bool {
+	return s.localWait() == 0 || s.localWait()+s.sharedWait() <= mildElections*s.election
+}

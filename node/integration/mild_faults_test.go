@@ -1,0 +1,343 @@
+package integration
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr"
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node"
+	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/wait"
+)
+
+var (
+	mildFor  = flag.Duration("mild.for", 0, "let TestMildFaults try random seeds for this long")
+	mildOnly = flag.String("mild.only", "", "of those seeds, try only scenarios that match this regular expression")
+)
+
+// TestMildFaults searches for a defence that costs more than its fault. The simulator cannot find those, because it
+// runs neither health checks nor admission control nor clients. Here whole members serve etcd's Go client in virtual
+// time, with the settings and the faults of a scenario. The properties:
+//
+//   - A fault that ends within five election timeouts, or that slows all members alike, closes no connection and ends
+//     no stream. It fails only requests that an election interrupts, that require a leader, or that need disk space.
+//   - A request waits no longer than the faults explain, and one write is one entry of the log.
+//   - A renewed lease is kept, and an abandoned lease ends in time.
+//   - Leadership moves only away from a fault, and no loop spins.
+//   - Afterwards every member is ready, and every client is served.
+//
+// A seed fixes the scenario, but not the order of goroutines or the loss of a packet, so a failure may need several
+// runs. `make partial-failures RUN=mild` has the faults that need real time: pauses and a shortage of CPU time.
+func TestMildFaults(t *testing.T) {
+	try := func(seed uint64) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			s := newScenario(seed)
+			t.Logf("%v\nreplay: make sim RUN=members SEED=%d", s, seed)
+			nodetest.InVirtualTime(t, func(t *testing.T) { newTrial(t, s).run() })
+		})
+	}
+
+	for _, seed := range seeds.Of(t, 40) {
+		try(seed)
+		if nodetest.RaceDetector { // a scenario takes ten times as long
+			break
+		}
+	}
+
+	only := regexp.MustCompile("(?s)" + *mildOnly)
+	for end := time.Now().Add(*mildFor); time.Now().Before(end); {
+		if seed := uint64(rand.Uint32()); only.MatchString(newScenario(seed).String()) {
+			try(seed)
+		}
+	}
+}
+
+// trial is one run of a scenario.
+type trial struct {
+	scenario
+	t         *testing.T
+	cluster   *nodetest.Cluster
+	names     []string
+	disks     map[string]*faultyDisk
+	bucket    slowBucket
+	witnesses []*witness // the first one has all endpoints
+
+	work     sync.WaitGroup // goroutines that end with the test's context
+	requests sync.WaitGroup
+
+	mu struct {
+		sync.Mutex
+		journal    []string        // the members' logs and the faults
+		violated   map[string]bool // the properties that have been reported
+		transfers  int             // of leadership, as the members log them
+		elections  []time.Time     // when a new leader was noticed
+		leaderless time.Duration
+		lastUnled  time.Time // the last moment at which some member knew no leader
+	}
+}
+
+// newTrial starts the members and the clients.
+func newTrial(t *testing.T, s scenario) *trial {
+	x := &trial{
+		scenario: s,
+		t:        t,
+		disks:    map[string]*faultyDisk{},
+	}
+	x.mu.violated = map[string]bool{}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log("journal:\n" + strings.Join(x.mu.journal, "\n"))
+		}
+	})
+
+	for i := range s.size {
+		x.names = append(x.names, string(rune('a'+i)))
+	}
+	x.cluster = nodetest.NewCluster(t)
+	x.cluster.Bootstrap(x.configure, x.names...)
+	t.Cleanup(x.work.Wait)
+
+	x.witnesses = append(x.witnesses, x.newWitness("all", x.names...))
+	for _, name := range x.names {
+		x.witnesses = append(x.witnesses, x.newWitness(name, name))
+	}
+	return x
+}
+
+func (x *trial) configure(cfg *node.Config) {
+	cfg.ElectionTimeout = x.election
+	cfg.HeartbeatInterval = x.heartbeat
+	cfg.Sizes = config.SizesFor(x.memory)
+	cfg.Log = x.logger(cfg.Name)
+
+	x.disks[cfg.Name] = newFaultyDisk(x.volume, x.free)
+	cfg.FS = x.disks[cfg.Name]
+	if x.archive {
+		cfg.Archive.Location = filepath.Join(x.cluster.Dir(), "archive")
+		cfg.OpenLocation = x.bucket.open
+	}
+}
+
+func (x *trial) logger(member string) logr.Logger {
+	return funcr.New(func(_, line string) {
+		if !strings.Contains(line, "slow request") {
+			x.note("%s: %s", member, line)
+		}
+		if strings.Contains(line, "transferring leadership") && x.t.Context().Err() == nil {
+			x.mu.Lock()
+			defer x.mu.Unlock()
+			x.mu.transfers++
+		}
+	}, funcr.Options{})
+}
+
+// note adds a line to the journal, which is printed after a failure.
+func (x *trial) note(format string, args ...any) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.t.Context().Err() == nil {
+		x.mu.journal = append(x.mu.journal, time.Now().Format("15:04:05.000 ")+fmt.Sprintf(format, args...))
+	}
+}
+
+// violate fails the test. It reports only the first violation with each format.
+func (x *trial) violate(format string, args ...any) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if !x.mu.violated[format] && x.t.Context().Err() == nil {
+		x.mu.violated[format] = true
+		x.t.Errorf("violation at %s: %s", time.Now().Format("15:04:05.000"), fmt.Sprintf(format, args...))
+	}
+}
+
+// pass lets virtual time pass. It returns false once the test has ended.
+func (x *trial) pass(d time.Duration) bool { return wait.Sleep(x.t.Context(), d) == nil }
+
+func (x *trial) run() {
+	x.putKeys("large/", 100, 5000)
+	locks := x.queueForLock()
+	longLease := x.witnesses[0].grant(time.Hour + x.duration)
+	x.abandonLease()
+	x.work.Go(x.observeLeadership)
+
+	before := x.count()
+	sending, stopSending := context.WithCancel(x.t.Context())
+	defer stopSending()
+	for _, w := range x.witnesses {
+		x.requests.Go(func() { w.sendRequests(sending) })
+	}
+
+	x.pass(x.period())
+	end := time.Now().Add(x.duration)
+	x.apply(x.shared, x.names)
+	x.causeLocalFaults()
+	x.pass(time.Until(end))
+	x.witnesses[0].renewOnce(longLease)
+	x.heal()
+
+	x.pass(recoveryPeriods * x.period())
+	stopSending()
+	x.checkPages()
+	x.requests.Wait()
+	x.checkLeadership()
+	x.checkWork(before, x.count())
+	x.checkClientsAreServed(locks)
+}
+
+// causeLocalFaults causes each repetition of the local fault, on top of the shared fault.
+func (x *trial) causeLocalFaults() {
+	for range x.times {
+		x.pass(x.pause)
+		x.apply(x.local, x.targets())
+		x.pass(x.length)
+		x.heal()
+		x.apply(x.shared, x.names)
+	}
+}
+
+// targets returns the members that the local fault affects now.
+func (x *trial) targets() []string {
+	leader := max(0, slices.IndexFunc(x.names, func(name string) bool {
+		return x.cluster.Member(name).Runner.Status().Leads()
+	}))
+
+	switch x.on {
+	case onLeader:
+		return []string{x.names[leader]}
+	case onFollower:
+		return []string{x.names[(leader+1)%x.size]}
+	}
+	return x.names
+}
+
+// observeLeadership records the elections and the time without a leader.
+func (x *trial) observeLeadership() {
+	members := x.cluster.Members()
+	term := members["a"].Runner.Status().Term
+
+	for x.pass(x.heartbeat) {
+		x.mu.Lock()
+		led := false
+		for _, m := range members {
+			s := m.Runner.Status()
+			led = led || s.Leads()
+			if s.Leader == 0 {
+				x.mu.lastUnled = time.Now()
+			}
+			if s.LeaderTerm() > term {
+				term = s.Term
+				x.mu.elections = append(x.mu.elections, time.Now())
+			}
+		}
+		if !led {
+			x.mu.leaderless += x.heartbeat
+		}
+		x.mu.Unlock()
+	}
+}
+
+// electionSince reports whether a member has lacked its leader, or has got a new leader, since a time.
+func (x *trial) electionSince(since time.Time) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	since = since.Add(-x.heartbeat) // the observer's interval
+	return x.mu.lastUnled.After(since) || slices.ContainsFunc(x.mu.elections, since.Before)
+}
+
+// checkLeadership allows one transfer for each fault of the leader. Only a faulty link may cause other elections.
+func (x *trial) checkLeadership() {
+	x.mu.Lock()
+	transfers := x.mu.transfers
+	elections := len(x.mu.elections)
+	x.mu.Unlock()
+
+	allowed := 0
+	isolatesLeader := x.local.kind == cutLink && (x.on == onAll || x.size == 2) // it cannot know whose links are cut
+	if isolatesLeader || (x.on == onLeader && x.local.kind != heavyRequest) {
+		allowed = x.times
+	}
+	if x.shared.kind == fullDisk || (x.local.kind == fullDisk && x.on == onAll) {
+		// Each member measures its disk once a second. So at either end of the fault, some have space and others not.
+		allowed += 2 * (x.size - 1) * max(x.times, 1)
+	}
+	if x.has(lossyLink) {
+		// Unlucky pings look like a fault of the leader. But leadership must not go back and forth: a member that has
+		// yielded it does not take it back for 300 election timeouts.
+		allowed += (x.size - 1) * (1 + int(x.duration/(300*x.election)))
+	}
+	if transfers > allowed {
+		x.violate("%d transfers of leadership, of which the faults explain %d", transfers, allowed)
+	}
+	if elections > transfers && !x.losesHeartbeats() {
+		x.violate("%d elections without a transfer, although all heartbeats arrive", elections-transfers)
+	}
+}
+
+// workCount is what the members and the clients have done up to a time.
+type workCount struct {
+	at              time.Time
+	writes          int // that clients have sent
+	entries         int
+	failedProposals int
+	dials           int // of members
+}
+
+func (x *trial) count() workCount {
+	c := workCount{at: time.Now()}
+	for _, w := range x.witnesses {
+		c.writes += int(w.writes.Load())
+	}
+	for name, m := range x.cluster.Members() {
+		c.entries = max(c.entries, int(m.Runner.Status().Last))
+		c.failedProposals += int(x.cluster.Metric(name, "etcd_server_proposals_failed_total"))
+		c.dials += x.cluster.Network.Host(name).Dials()
+	}
+	return c
+}
+
+// checkWork checks that the members have done no more than their clients and the faults explain.
+func (x *trial) checkWork(before, after workCount) {
+	took := after.at.Sub(before.at)
+	writes := after.writes - before.writes
+
+	// A leader may retry an expiry and a checkpoint, each twice in an election timeout.
+	if failed := after.failedProposals - before.failedProposals; failed > writes+4*int(took/x.election) {
+		x.violate("%d failed proposals for %d writes in %v", failed, writes, took)
+	}
+	if dials := after.dials - before.dials; dials > x.size*x.size*int(took/time.Second) {
+		x.violate("members have dialed %d times in %v, more than once a second for each peer", dials, took)
+	}
+
+	// The leader's own entries are the expiry and, every five minutes, checkpoints of leases with their resets.
+	// Proposals are sent again only to a new leader or on a new connection.
+	own := 1 + 3*int(took/(5*time.Minute))
+	sentOnce := !x.losesHeartbeats() && !x.electionSince(before.at)
+	if entries := after.entries - before.entries; sentOnce && entries > writes+own {
+		x.violate("%d entries of the log for %d writes", entries, writes)
+	}
+}
+
+func (x *trial) checkPages() {
+	for _, name := range x.names {
+		for _, path := range []string{"/livez", "/readyz", "/health", "/metrics"} {
+			if page := x.cluster.MetricsPage(name, path); page.Code != http.StatusOK {
+				x.violate("after the faults, %s of %s returns %d: %s", path, name, page.Code, page.Text)
+			}
+		}
+	}
+}
