@@ -174,7 +174,7 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 		a.behind = max(a.behind-step, 0)
 	}
 
-	begins := due && wait >= a.period
+	begins := due && wait >= a.limit()
 	v.Unhealthy.SendsClientsAway = a.behind > 0 && (begins || a.last.SendsClientsAway())
 	v.OthersServe = v.Unhealthy.SendsClientsAway && othersServe
 	if a.behind > 0 || o.read >= a.timeout() {

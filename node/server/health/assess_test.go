@@ -120,6 +120,16 @@ func TestShortStallsKeepClients(t *testing.T) {
 	}
 }
 
+// TestSlowMemberKeepsClients: after one long wait its reads are slow, but within the limit, as behind a lossy link.
+func TestSlowMemberKeepsClients(t *testing.T) {
+	a := assessor{period: time.Second}
+	a.assess(follower(3*time.Second, waits(0), waits(0)))
+
+	if v := a.settle(follower(2*time.Second, waits(0), waits(0))); v.SendsClientsAway() {
+		t.Error("sends its clients away, although it serves them")
+	}
+}
+
 // TestLastToRecoverKeepsClients: the time in which all members were slow does not count against it.
 func TestLastToRecoverKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
