@@ -39,7 +39,7 @@ var partialFlags = struct {
 // startInterval separates the starts of two clusters. A start needs much more CPU time than the rest of a light row.
 const startInterval = time.Second
 
-// defaultTrials generated rows take about four minutes on each system.
+// defaultTrials generated rows take about six minutes on each system.
 const defaultTrials = 40
 
 // TestPartialFailures runs each row on a new cluster of each system, and prints the table. It fails if Raftsman misses
