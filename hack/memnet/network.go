@@ -28,7 +28,7 @@ type Link struct {
 	Cut   bool
 	Delay time.Duration
 	// Loss is the probability that one transmission is lost, within the bound of maxLossTimeout.
-	Loss  float64
+	Loss float64
 }
 
 // The first timeouts after which Linux sends data, and the request for a connection, again.
