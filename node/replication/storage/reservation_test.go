@@ -83,7 +83,7 @@ func TestExpiryHasTheRoomOfARevocation(t *testing.T) {
 	}
 }
 
-// On a full disk small expiries continue, but not without a bound. Each time that the disk fills up, they begin anew.
+// On a full disk small expiries continue, but not without a bound. Each time that the disk fills up, they begin again.
 func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 	d := newLeasedDisk(t, 1)
 	for range 2 {

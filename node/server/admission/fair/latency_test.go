@@ -98,7 +98,7 @@ func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients
 	return took
 }
 
-// TestShortAndLongWork: short work does not wait for a backlog of long work, whoever has sent it, and a flood of short
+// TestShortAndLongWork: short work does not wait for a backlog of long work from any user, and a flood of short
 // work does not starve long work. The bounds depend on the number of users, but not on the number of their requests.
 func TestShortAndLongWork(t *testing.T) {
 	for _, seed := range seeds.Of(t, 100) {
