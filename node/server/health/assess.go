@@ -31,7 +31,7 @@ type Verdict struct {
 	Unhealthy *admin.Unhealthy
 	// OthersServe says that the member sends its clients away, and that other voters report much shorter waits.
 	OthersServe bool
-	// ReachesLeader says that a leader answers this member in time. That is all that renewals of leases need.
+	// ReachesLeader says that a leader answers in time, also across a transfer. Renewals of leases need no more.
 	ReachesLeader bool
 
 	unready  string        // why the member should get no new clients, or ""
@@ -117,7 +117,7 @@ func (a *assessor) recordWait(o observation) time.Duration {
 func (a *assessor) assess(o observation) Verdict {
 	wait := a.recordWait(o)
 	v := Verdict{
-		ReachesLeader: o.status.Leader != 0 && o.confirmation < a.period*recentPeriods,
+		ReachesLeader: o.confirmation < a.period*recentPeriods,
 		expected:      max(wait, o.lastRead),
 	}
 

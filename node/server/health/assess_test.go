@@ -192,7 +192,7 @@ func TestCauses(t *testing.T) {
 		admin.CauseLagging:  func(*observation) {},
 		admin.CauseDisk:     func(o *observation) { o.logWrite, o.read = o.read, 0 },
 		admin.CauseNetwork:  func(o *observation) { o.confirmation = o.read },
-		admin.CauseNoLeader: func(o *observation) { o.status.Leader = 0 },
+		admin.CauseNoLeader: func(o *observation) { o.status.Leader, o.confirmation = 0, o.read },
 		admin.CauseStore:    func(o *observation) { o.status.Rebuilding = true },
 		admin.CauseStarting: func(o *observation) { o.caughtUp, o.read = false, 0 },
 	} {
@@ -205,6 +205,18 @@ func TestCauses(t *testing.T) {
 		if v.Unhealthy == nil || v.Unhealthy.Cause != want || v.ReachesLeader == cutOff {
 			t.Errorf("%+v, reaches its leader: %v; want the cause %s", v.Unhealthy, v.ReachesLeader, want)
 		}
+	}
+}
+
+// A slow leader transfers its leadership when it sends its clients away, and then knows no leader for a moment. If it
+// closed the streams of renewals at that moment, a short lease could end before its client has connected again.
+func TestRenewalsAreServedDuringATransfer(t *testing.T) {
+	o := follower(8*time.Second, waits(0), waits(0))
+	o.status.Leader = 0
+
+	a := assessor{period: time.Second}
+	if v := a.assess(o); !v.ReachesLeader {
+		t.Error("renewals are refused, although no request waits for a leader yet")
 	}
 }
 
