@@ -44,7 +44,8 @@ type Cluster struct {
 func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (bytes int64, err error) {
 	repairs := d.Store.Repairs(c)
 	bytes, deletesMany := c.DiskBytes()
-	room := d.room(d.Space.Free(), false, cluster)
+	commonRoom := d.room(d.Space.Free(), false, cluster)
+	room := commonRoom
 
 	// Whether data may be added is the leader's decision.
 	if bytes > max(room, smallCommand) && !c.Grows() {
@@ -65,9 +66,11 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 		bytes += deletion
 	}
 
-	if deletesMany && repairs { // it draws on the parts of all members, and must not use up this member's part
-		bytes /= int64(max(cluster.Members, 1))
-		room /= int64(max(cluster.Members, 1))
+	// A large repair has more room than other commands, and must not keep them out. So its room is scaled to half of
+	// theirs: where puts have 18 MB, a deletion of 60 out of 90 MB counts as 6 out of 9 MB.
+	if half := max(commonRoom/2, smallDeletion); repairs && deletion > smallDeletion {
+		bytes = int64(float64(bytes) / float64(room) * float64(half))
+		room = half
 	}
 
 	others := d.Space.reserved.Add(bytes) - bytes

@@ -134,14 +134,14 @@ func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
 	d := newLeasedDisk(t, 100)
 	const room = 150 << 20
-	for range room / 2 / d.deletion {
+	for range room / d.deletion {
 		if _, err := d.reserve(byExpiry, room); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	if _, err := d.ReserveFor(t.Context(), smallPut(), Cluster{Members: 3}); err != nil {
-		t.Errorf("beside expiries that need half of the room: %v", err)
+		t.Errorf("beside expiries that need all their room: %v", err)
 	}
 }
 
