@@ -232,5 +232,9 @@ func (s scenario) localWait() time.Duration {
 
 // isMild reports whether the faults must go unnoticed, apart from the wait. A shared fault prolongs a local fault.
 func (s scenario) isMild() bool {
-	return s.localWait() == 0 || s.localWait()+s.sharedWait() <= mildElections*s.election
+	longest := s.localWait()
+	if s.pause < s.sharedWait() { // a request may not fit between two faults, so they are one long fault
+		longest += time.Duration(s.times-1) * (s.pause + s.length)
+	}
+	return s.localWait() == 0 || longest+s.sharedWait() <= mildElections*s.election
 }
