@@ -169,6 +169,8 @@ func (a *assessor) decideOnClients(v *Verdict, o observation, wait time.Duration
 		a.behind = 0
 	case othersServe || othersMayServe:
 		a.behind = min(a.behind+step, unreadyPeriods*a.period)
+	case o.status.Leader == 0:
+		a.behind = 0 // the peers answer, and wait for the same election
 	case wait < a.limit():
 		// While this member is stuck, the count only pauses: over a bad link the reports of peers are outdated.
 		a.behind = max(a.behind-step, 0)

@@ -120,6 +120,23 @@ func TestShortStallsKeepClients(t *testing.T) {
 	}
 }
 
+// TestShortCutsOfAllKeepClients: between the cuts the members have contact, but too briefly for an election.
+func TestShortCutsOfAllKeepClients(t *testing.T) {
+	a := assessor{period: time.Second}
+	for check := range 20 * checksPerPeriod {
+		others := transport.Contact{}
+		if check%(4*checksPerPeriod) == 0 {
+			others = waits(time.Minute)
+		}
+
+		o := follower(time.Minute, others, others)
+		o.status.Leader = 0
+		if v := a.assess(o); v.SendsClientsAway() {
+			t.Fatalf("check %d sends the clients away", check)
+		}
+	}
+}
+
 // TestSlowMemberKeepsClients: after one long wait its reads are slow, but within the limit, as behind a lossy link.
 func TestSlowMemberKeepsClients(t *testing.T) {
 	a := assessor{period: time.Second}
