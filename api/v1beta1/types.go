@@ -150,9 +150,9 @@ type RaftClusterSpec struct {
 	ProgressDeadline Duration `json:"progressDeadline,omitempty"`
 
 	// ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
-	// member and deletes its volume claim. That needs at least two other voters, all of them healthy, and a spare node.
-	// Empty means that the member waits for its node. Choose a time that a reboot or planned maintenance does not
-	// reach. Time without a quorum does not count.
+	// member and deletes its volume claim. That needs at least two other voters, all of them healthy. Keep a spare node
+	// for the new member. Empty means that the member waits for its node. Choose a time that a reboot or planned
+	// maintenance does not reach. Time without a quorum does not count.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('30s') && duration(self) <= duration('720h')",message="replaceAfterNodeLoss must be a duration between 30s and 720h"
 	ReplaceAfterNodeLoss Duration `json:"replaceAfterNodeLoss,omitempty"`

@@ -77,7 +77,6 @@ spec:
 `
 
 // TestNodeDeleted has a Pod that cannot be scheduled, because its local volume was on a node that no longer exists.
-// Its member is replaced once a node is ready for its successor.
 func TestNodeDeleted(t *testing.T) {
 	c := newCluster(t, "")
 	c.createNodes(t, "north", "north", "north")
@@ -98,12 +97,6 @@ func TestNodeDeleted(t *testing.T) {
 	const patch = `{"metadata":{"annotations":{%q:%q}},"spec":{"volumeName":%q}}`
 	c.kubectl(t, "patch", "pvc/data-demo-1", "-p", fmt.Sprintf(patch, annotationNode, deletedNode, volume.Name))
 	c.kubectl(t, "delete", "pod/demo-1")
-
-	c.waitReason(t, api.ReasonPodBlocked, "demo-1 is not replaced, because no node is ready for its successor")
-	spare := "node/" + c.namespace + "-1"
-	c.kubectl(t, "patch", spare, "-p", `{"spec":{"taints":null}}`)
-	c.kubectl(t, "patch", spare, "--subresource=status",
-		"-p", `{"status":{"conditions":[{"type":"Ready","status":"True"}]}}`)
 
 	c.waitEventMessage(t, api.EventMemberRemoved, "replacing demo-1 after the loss of its node")
 	c.waitReplaced(t, "demo-1", before["demo-1"])

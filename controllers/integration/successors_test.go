@@ -59,7 +59,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 	c.waitReady(t)
 }
 
-// TestQuotaAndSuccessors restarts a member under a quota that was lowered, and then under one that is exactly full.
+// TestQuotaAndSuccessors restarts a member under a quota that is full, and then has room for one more Pod.
 func TestQuotaAndSuccessors(t *testing.T) {
 	const one = "{pods: 1, requests.memory: 256Mi}"
 	c := newCluster(t, "replicas: 1")
@@ -67,16 +67,18 @@ func TestQuotaAndSuccessors(t *testing.T) {
 	c.waitReady(t)
 	before := c.pod(t, "demo-0").UID
 
-	c.fillQuota(t, "{pods: 1, requests.memory: 255Mi}", one)
+	c.fillQuota(t, one, one)
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
 	c.waitReason(t, api.ReasonRequestRefused, "Pod demo-0 is not restarted, because a new Pod is refused")
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}
 
-	// No controller frees the quota in these tests.
-	c.fillQuota(t, one, one)
-	c.waitGone(t, "demo-0", &corev1.Pod{})
+	c.fillQuota(t, "{pods: 2, requests.memory: 512Mi}", one)
+	c.waitReady(t)
+	if c.pod(t, "demo-0").UID == before {
+		t.Fatal("the member was not restarted")
+	}
 }
 
 // TestPolicyKeepsStatefulSet enlarges the volumes while a policy refuses new StatefulSets.

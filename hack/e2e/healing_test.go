@@ -17,8 +17,7 @@ func (s *suite) nodeOffForGood(t *testing.T) { s.loseNode(t, "node-off", false) 
 func (s *suite) nodeOutOfService(t *testing.T) { s.loseNode(t, "node-out-of-service", true) }
 
 // loseNode powers off the leader's node under load, until its member has been replaced. If the node is also marked as
-// out of service, Kubernetes creates the Pod again, and cannot schedule it. The other two nodes have a member each, so
-// the operator leaves the decision to a person.
+// out of service, Kubernetes creates the Pod again, and cannot schedule it.
 func (s *suite) loseNode(t *testing.T, namespace string, outOfService bool) {
 	const taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
 	c := s.fresh(t, namespace, "healing", "{replicas: 3, replaceAfterNodeLoss: 45s}")
@@ -47,13 +46,6 @@ func (s *suite) loseNode(t *testing.T, namespace string, outOfService bool) {
 			s.kubectl(t, "taint", "node", nodeName(node), taint)
 		}
 
-		c.reaches(t, "the successor has no node of its own", func(live *api.RaftCluster) error {
-			if is := condition(live, api.ConditionReady); !strings.Contains(is.Message, "would put a majority") {
-				return fmt.Errorf("%s: %s", is.Reason, is.Message)
-			}
-			return nil
-		})
-		c.patch(t, fmt.Sprintf(`{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationReplaceMember, old))
 		c.replaced(t, victim, old)
 	})
 	r.more(300)

@@ -51,13 +51,13 @@ metadata: {name: e2e-team}
 spec: {policyName: e2e-team, validationActions: [Deny]}
 `
 
-// productionQuota has room for the three members, one backup and one test.
+// productionQuota has room for the three members, the dry run of a rollout, one backup and one test.
 const productionQuota = `
 apiVersion: v1
 kind: ResourceQuota
 metadata: {name: team}
 spec:
-  hard: {pods: 5, requests.cpu: 3200m, requests.memory: 3300Mi, limits.memory: 4300Mi, requests.storage: 90Gi}
+  hard: {pods: 6, requests.cpu: 4200m, requests.memory: 4324Mi, limits.memory: 5324Mi, requests.storage: 90Gi}
 `
 
 // productionRelease is config/samples/production.yaml as a release of the chart raftcluster.

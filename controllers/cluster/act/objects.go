@@ -150,20 +150,13 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 
 // checkPods returns an error if a StatefulSet must not get a template, because its Pods would be refused.
 func (a Actor) checkPods(ctx context.Context, set *appsv1.StatefulSet) error {
-	live, first := &appsv1.StatefulSet{}, &corev1.Pod{}
+	live := &appsv1.StatefulSet{}
 	if err := a.Live.Get(ctx, client.ObjectKeyFromObject(set), live); apierrors.IsNotFound(err) {
 		live = nil
 	} else if err != nil {
 		return err
 	}
-
-	key := client.ObjectKey{Namespace: set.Namespace, Name: plan.Spec{Name: set.Name}.Pod(0)}
-	if err := a.Live.Get(ctx, key, first); apierrors.IsNotFound(err) {
-		first = nil
-	} else if err != nil {
-		return err
-	}
-	return observe.CheckTemplate(ctx, a.Objects, set, live, first)
+	return observe.CheckTemplate(ctx, a.Objects, set, live)
 }
 
 // prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies

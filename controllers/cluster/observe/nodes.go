@@ -36,9 +36,6 @@ type Nodes struct {
 	readAt time.Time
 	// stranded has the volumes that no node could reach in any list since a time, by name.
 	stranded map[string]strandedVolume
-	// listed is the last result of all.
-	listed   []corev1.Node
-	listedAt time.Time
 }
 
 // strandedVolume is a volume without a node. Kubernetes keeps no record of when a node was deleted.

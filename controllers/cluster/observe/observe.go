@@ -113,7 +113,6 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s.Seen.ClassProblem = o.classProblem(ctx, s)
 	o.placement(ctx, s)
 	o.Absences.record(key, s.Seen, time.Now())
-	o.candidates(ctx, s)
 	o.blockedPods(ctx, s)
 	s.Seen.LastReports = o.Reports.record(key, s.Seen, time.Now())
 	return s, nil

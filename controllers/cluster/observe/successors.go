@@ -7,9 +7,7 @@ import (
 	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
-	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	quantity "k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -47,18 +45,13 @@ func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Rene
 		sizes := resource.Sizes{Replicas: s.Seen.StatefulSet.Replicas, Storage: s.Want.Storage}
 		set = resource.StatefulSet(c, o.Defaults, sizes)
 
-		freed := corev1.ResourceList{"count/statefulsets.apps": quantity.MustParse("1")}
-		if err := tryCreate(ctx, o.DryRun, set.DeepCopy(), freed, 1); err != nil {
+		if err := tryCreate(ctx, o.DryRun, set.DeepCopy()); err != nil {
 			return fmt.Errorf("a new one is refused: %w", err)
 		}
 	}
 
 	if r.Pod {
-		var old *corev1.Pod
-		if i := slices.IndexFunc(s.pods, func(p corev1.Pod) bool { return p.Name == r.Member }); i >= 0 {
-			old = &s.pods[i]
-		}
-		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member), podUsage(old), 1); err != nil {
+		if err := tryCreate(ctx, o.DryRun, resource.Pod(set, r.Member)); err != nil {
 			return fmt.Errorf("a new Pod is refused: %w", err)
 		}
 	}
@@ -78,7 +71,7 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 
 	// If the template has older labels than the spec, the operator creates the claim itself.
 	resource.SetMetadata(&claim.ObjectMeta, resource.ClaimMetadata(s.Cluster))
-	if err := tryCreate(ctx, o.DryRun, claim, claimUsage(old), 1); err != nil {
+	if err := tryCreate(ctx, o.DryRun, claim); err != nil {
 		return fmt.Errorf("a new volume claim is refused: %w", err)
 	}
 
@@ -86,8 +79,7 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 	if old == nil || old.Annotations[annotationProvisioner] == "" {
 		return nil
 	}
-	answered := claim.UID != "" // not under a full quota
-	if answered && claim.Spec.StorageClassName == nil {
+	if claim.Spec.StorageClassName == nil {
 		return errors.New("there is no default StorageClass: set storage.storageClassName")
 	}
 	if problem := o.missingClass(ctx, ptr.Deref(claim.Spec.StorageClassName, "")); problem != "" {
@@ -97,18 +89,14 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 }
 
 // CheckTemplate returns the error of the API server if a StatefulSet must not get a Pod template. live is the existing
-// StatefulSet, and first its first Pod; each is nil if there is none.
+// StatefulSet; nil if there is none.
 //
 // The API server accepts StatefulSets whose Pods it refuses. With such a template, no member returns after the drain of
 // its node. So a template must be valid, and must not be refused where the present one is accepted. If both are
 // refused, nothing is lost, and the new one may be the first half of a correction.
-func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet, first *corev1.Pod) error {
-	copies := int32(1)
-	if live != nil && first != nil { // a quota must have room for all Pods that a rollout replaces
-		copies = ptr.Deref(live.Spec.Replicas, 1)
-	}
+func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
-		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"), podUsage(first), copies)
+		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))
 	}
 
 	next := set.DeepCopy()
@@ -131,17 +119,12 @@ func namesField(err error) bool {
 	return slices.ContainsFunc(answer.Status().Details.Causes, func(c metav1.StatusCause) bool { return c.Field != "" })
 }
 
-// tryCreate returns why an object could not be created once its predecessor is gone, by a dry run. freed is what the
-// predecessor uses of quotas, and copies is how many such objects are replaced.
+// tryCreate returns why an object could not be created, by a dry run. Its predecessor still exists, so a quota must
+// have room for both.
 //
-// The API server checks in this order: admission and validation, quotas, the name. So neither a name that is taken nor
-// a full quota hides another refusal. Warnings, such as from Pod Security in the mode warn, refuse nothing.
-func tryCreate(
-	ctx context.Context, objects client.Writer, o client.Object, freed corev1.ResourceList, copies int32,
-) error {
+// The API server checks the name last, so a name that is taken hides no other refusal. Warnings, such as from Pod
+// Security in the mode warn, refuse nothing.
+func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
-	if apierrors.IsAlreadyExists(err) || (apierrors.IsForbidden(err) && fitsQuota(err.Error(), freed, copies)) {
-		return nil
-	}
-	return err
+	return client.IgnoreAlreadyExists(err)
 }

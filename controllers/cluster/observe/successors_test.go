@@ -64,51 +64,8 @@ func TestCheckTemplate(t *testing.T) {
 		if c.first {
 			live = nil
 		}
-		if err := CheckTemplate(t.Context(), server, &appsv1.StatefulSet{}, live, nil); (err == nil) != c.accepted {
+		if err := CheckTemplate(t.Context(), server, &appsv1.StatefulSet{}, live); (err == nil) != c.accepted {
 			t.Errorf("%s: got %v", c.name, err)
-		}
-	}
-}
-
-// TestFitsQuota replaces a Pod with a limit of 1Gi, and a claim of 1Gi of the class slow.
-func TestFitsQuota(t *testing.T) {
-	var pod corev1.Pod
-	var claim corev1.PersistentVolumeClaim
-	decodeInto(t, "containers: [{name: a, resources: {requests: {cpu: 100m}, limits: {memory: 1Gi}}}]", &pod.Spec)
-	decodeInto(t, "storageClassName: slow, resources: {requests: {storage: 1Gi}}", &claim.Spec)
-	ended := pod.DeepCopy()
-	ended.Status.Phase = corev1.PodFailed
-	const ofClass = ".storageclass.storage.k8s.io/requests.storage"
-
-	for _, c := range []struct {
-		name     string
-		freed    corev1.ResourceList
-		resource string
-		numbers  [3]string // requested, used, limited
-		fits     bool
-	}{
-		{"exactly full", podUsage(&pod), "pods", [3]string{"1", "3", "3"}, true},
-		{"lowered", podUsage(&pod), "pods", [3]string{"1", "3", "2"}, false},
-		{"another scope", podUsage(&pod), "pods", [3]string{"1", "0", "0"}, false},
-		{"not counted any more", podUsage(ended), "pods", [3]string{"1", "3", "3"}, false},
-		{"equal requests", podUsage(&pod), "requests.cpu", [3]string{"100m", "300m", "300m"}, true},
-		{"room for the growth", podUsage(&pod), "limits.memory", [3]string{"2Gi", "3Gi", "4Gi"}, true},
-		{"no room for it", podUsage(&pod), "limits.memory", [3]string{"2Gi", "3Gi", "4095Mi"}, false},
-		{"the same class", claimUsage(&claim), "slow" + ofClass, [3]string{"1Gi", "3Gi", "3Gi"}, true},
-		{"another class", claimUsage(&claim), "fast" + ofClass, [3]string{"1Gi", "3Gi", "3Gi"}, false},
-	} {
-		refusal := `"demo-0" is forbidden: exceeded quota: small`
-		for i, word := range []string{"requested", "used", "limited"} {
-			refusal += ", " + word + ": " + c.resource + "=" + c.numbers[i]
-		}
-		if fitsQuota(refusal, c.freed, 1) != c.fits {
-			t.Errorf("%s: want %v for %s", c.name, c.fits, refusal)
-		}
-	}
-
-	for _, refusal := range []string{"failed quota: small: must specify limits.cpu", "exceeded quota: other words"} {
-		if fitsQuota(refusal, podUsage(&pod), 1) {
-			t.Errorf("this is taken for a full quota: %s", refusal)
 		}
 	}
 }
@@ -131,10 +88,7 @@ func TestClassOfNewClaim(t *testing.T) {
 		old := &corev1.PersistentVolumeClaim{}
 		old.Annotations = map[string]string{annotationProvisioner: c.provisioner}
 
-		accept := func(o client.Object) error {
-			o.SetUID("new")
-			return nil
-		}
+		accept := func(client.Object) error { return nil }
 		o := Observer{DryRun: answering(t, accept), Live: fake.NewFakeClient(), Nodes: &Nodes{}}
 
 		s := &Observation{Cluster: &api.RaftCluster{}, claims: map[string]*corev1.PersistentVolumeClaim{"demo-0": old}}
@@ -142,17 +96,5 @@ func TestClassOfNewClaim(t *testing.T) {
 		if (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: got %v, want %q", c.name, err, c.problem)
 		}
-	}
-}
-
-// TestQuotaFitsAllSuccessors replaces Pods of 1000Mi by ones of 1100Mi, with 200Mi to spare.
-func TestQuotaFitsAllSuccessors(t *testing.T) {
-	const refusal = "exceeded quota: q, requested: limits.memory=1100Mi, used: limits.memory=3000Mi, " +
-		"limited: limits.memory=3200Mi"
-	var pod corev1.Pod
-	decodeInto(t, "containers: [{name: a, resources: {limits: {memory: 1000Mi}}}]", &pod.Spec)
-
-	if !fitsQuota(refusal, podUsage(&pod), 2) || fitsQuota(refusal, podUsage(&pod), 3) {
-		t.Error("want room for two successors, and not for three")
 	}
 }

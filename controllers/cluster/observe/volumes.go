@@ -21,6 +21,9 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
+// quotaExceeded is in every refusal by a ResourceQuota. The API server gives such a refusal no reason of its own.
+const quotaExceeded = "exceeded quota: "
+
 // VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.
 func VolumeSize(set *appsv1.StatefulSet) quantity.Quantity {
 	if len(set.Spec.VolumeClaimTemplates) == 0 {

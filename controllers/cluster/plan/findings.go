@@ -56,7 +56,6 @@ var checks = []func(*situation) finding{
 	checkCopiedVolumes,
 	checkLostNodes,
 	checkBlockedPod,
-	checkPlacement,
 	checkUpgradePath,
 	checkUnsupportedMember,
 	checkDeadline,
@@ -228,23 +227,6 @@ func checkBlockedPod(s *situation) finding {
 		return finding{detail: blocked} // the lost quorum is more important
 	}
 	return finding{reason: api.ReasonPodBlocked, cause: blocked}
-}
-
-// checkPlacement finds why the member of a lost node is not replaced although its time is over.
-func checkPlacement(s *situation) finding {
-	p, found := find(s.seen.Pods, s.want.GivesUpNode)
-	if !found || !s.step.Waiting() {
-		return finding{}
-	}
-
-	problem := placementProblem(s.want, s.seen, p)
-	if problem == "" {
-		return finding{}
-	}
-	return finding{
-		cause: fmt.Sprintf("%s is not replaced, because %s: to replace it anyway, run kubectl raft replace %s %s",
-			p.Name, problem, s.want.Name, p.Name),
-	}
 }
 
 // checkUpgradePath finds that the version in the spec is refused.

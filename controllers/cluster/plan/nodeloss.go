@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -73,44 +72,7 @@ func (o Observation) missesOnly(p Pod) bool {
 	})
 }
 
-// GivesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
-func (s Spec) GivesUpNode(p Pod) bool {
+// givesUpNode reports whether a Pod does not answer, and has waited long enough for its node.
+func (s Spec) givesUpNode(p Pod) bool {
 	return s.ReplaceAfterNodeLoss > 0 && p.AwaitedFor >= s.ReplaceAfterNodeLoss && p.Report == nil
-}
-
-// placementProblem returns why the successor of a Pod with a lost node has no good place; empty if it has one.
-//
-// The old node may still return. A successor beside another member would stay there with its local volume, and the next
-// failure of that node would stop the cluster. The same holds for a zone, if the cluster survives the loss of one.
-func placementProblem(want Spec, seen Observation, lost Pod) string {
-	tolerated := max(int(want.Replicas-quorum(int(want.Replicas))), 1)
-	inNode, inZone := map[string]int{}, map[string]int{}
-	for _, p := range seen.Pods {
-		if p.Name != lost.Name && want.isDesired(p.Name) {
-			inNode[p.Node]++
-			inZone[p.Zone]++
-		}
-	}
-	delete(inZone, "")
-
-	survivesZone := seen.Zones >= 3 && inZone[lost.Zone] < tolerated
-	for _, members := range inZone {
-		survivesZone = survivesZone && members <= tolerated
-	}
-
-	isGood := func(n Node) bool {
-		return inNode[n.Name] < tolerated && (!survivesZone || inZone[n.Zone] < tolerated)
-	}
-	switch {
-	case len(lost.Candidates) == 0:
-		return cmp.Or(lost.CandidatesProblem, "no node is ready for its successor")
-	case !slices.ContainsFunc(lost.Candidates, isGood):
-		return "its successor would put a majority on one node or in one zone"
-	}
-	return ""
-}
-
-// movesOffLostNode reports whether a Pod has waited long enough for its node, and its successor has a good place.
-func movesOffLostNode(want Spec, seen Observation, p Pod) bool {
-	return want.GivesUpNode(p) && placementProblem(want, seen, p) == ""
 }

@@ -206,10 +206,6 @@ type Pod struct {
 	NodeLostFor time.Duration
 	// AwaitedFor is the part of that time which counts towards a replacement, see Absences.
 	AwaitedFor time.Duration
-	// Candidates are the nodes that could run its successor. They are set only if Spec.GivesUpNode holds.
-	// CandidatesProblem says why they are not known.
-	Candidates        []Node
-	CandidatesProblem string
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
 	// Image is the member's image. Version is its tag; empty if it has none.
@@ -238,9 +234,6 @@ type Pod struct {
 	Report            *admin.Status
 	UnreachableReason string
 }
-
-// Node is a node of Kubernetes. Zone is empty if it has none.
-type Node struct{ Name, Zone string }
 
 // Claim is the PersistentVolumeClaim of one member.
 type Claim struct {

@@ -37,7 +37,7 @@ func replaceAfterNodeLoss(want Spec, seen Observation, leader Pod, m *Membership
 
 	for _, e := range m.Members {
 		p, _ := seen.pod(e.Name)
-		if !movesOffLostNode(want, seen, p) || progress(leader, e.ID).Active {
+		if !want.givesUpNode(p) || progress(leader, e.ID).Active {
 			continue
 		}
 		if s, ok := beginReplacement(want, seen, leader, e, causeNodeLoss); ok {
@@ -131,9 +131,7 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 		return causeRequest
 	case !hasSpareCopy(leader):
 		return ""
-	case want.GivesUpNode(p) && c.Terminating:
-		return causeNodeLoss
-	case movesOffLostNode(want, seen, p) && (c.MemberID != "" || c.CreatedEmpty):
+	case want.givesUpNode(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
 		return causeNodeLoss
 	case seen.discardsClassOf(want, c) && seen.hasNoOtherData(p, c):
 		return causeClass

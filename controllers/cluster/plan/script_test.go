@@ -50,7 +50,6 @@ import (
 //	replace-after seconds=N          set replaceAfterNodeLoss
 //	power pod=N                      power the node of a Pod off, or on again
 //	power-cut pod=N                  an hour passes without power, and the node of this Pod stays off
-//	spare-node yes|no                whether a node without a member exists
 //	restart-operator                 the operator loses its memory
 //	volumes fixed|expandable         whether volumes can be expanded
 //	copy disk=N from=N               copy the data of one disk to another
@@ -225,8 +224,6 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.togglePower(at)
 	case "power-cut":
 		w.cutPower(at)
-	case "spare-node":
-		w.noSpareNode = d.HasArg("no")
 	case "restart-operator":
 		w.absences = Absences{}
 	case "volumes":

@@ -36,10 +36,6 @@ func basicFaults() []fault {
 		{"a node is powered off, or on again", (*world).togglePower},
 		{"two nodes are off, and one returns", (*world).loseTwoNodes},
 		{"a power cut, after which one node is late", (*world).cutPower},
-		{
-			"no node is spare, or one is again",
-			func(w *world, _ int) bool { w.noSpareNode = !w.noSpareNode; return true },
-		},
 		{"a member is to be replaced", (*world).requestReplacement},
 		{"a Pod is deleted", (*world).deletePod},
 		{"a disk is lost", (*world).loseDisk}, {"a disk is lost", (*world).loseDisk},

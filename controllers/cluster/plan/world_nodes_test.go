@@ -50,7 +50,6 @@ func (w *world) loseTwoNodes(n int) bool {
 
 // observeNodes adds to a snapshot what package observe derives from lost nodes.
 func (w *world) observeNodes(s *snapshot) {
-	s.noSpareNode = w.noSpareNode
 	for n, c := range w.claims {
 		if c != nil && c.isLost() {
 			if w.serving != nil && w.serving.leader != "" {
@@ -63,29 +62,11 @@ func (w *world) observeNodes(s *snapshot) {
 	}
 
 	w.absences = w.absences.Record(s.seen, w.now, time.Second)
-	for i, p := range s.seen.Pods {
-		if s.want.GivesUpNode(p) {
-			s.seen.Pods[i].Candidates = w.readyNodes()
-		}
-	}
-}
-
-func (w *world) readyNodes() (nodes []Node) {
-	for n, p := range w.pods {
-		if p != nil && !w.claims[n].isLost() && int32(n) < w.want.Replicas {
-			nodes = append(nodes, Node{Name: w.claims[n].node()})
-		}
-	}
-	if !w.noSpareNode {
-		nodes = append(nodes, Node{Name: "spare"})
-	}
-	return nodes
 }
 
 // mayGiveUpNode reports whether the operator has seen a quorum without a member for as long as the spec says, at one
-// iteration a second, and the cluster would still survive the loss of a node with its successor.
+// iteration a second.
 func (s *snapshot) mayGiveUpNode(name string) bool {
 	missed := time.Duration(s.missedIterations[s.want.Ordinal(name)]) * time.Second
-	hasPlace := !s.noSpareNode || s.want.Replicas >= 5
-	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss && hasPlace
+	return s.want.ReplaceAfterNodeLoss > 0 && missed >= s.want.ReplaceAfterNodeLoss
 }

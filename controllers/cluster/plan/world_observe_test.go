@@ -25,7 +25,6 @@ type snapshot struct {
 	specifiedStorage resource.Quantity
 	// The remaining fields are copied from the world, for the checks.
 	missedIterations [slots]int
-	noSpareNode      bool
 	refusedKind      string
 }
 

@@ -38,8 +38,6 @@ type world struct {
 	expansionRejected bool
 	// refusedKind is the kind of objects that the API server refuses to create; empty for none.
 	refusedKind string
-	// noSpareNode is true while every node that runs has a member.
-	noSpareNode bool
 	// absences is the operator's memory.
 	absences Absences
 	// members is the list in the last status.
