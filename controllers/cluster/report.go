@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -13,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/utils/ptr"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/observe"
@@ -33,20 +33,20 @@ func (r *Reconciler) announce(ctx context.Context, s *observe.Observation, step 
 
 	// If the status already says why this spec cannot be applied, or that the API server rejected this step, announcing
 	// the next attempt would remove the message for a moment each time.
-	invalid := shows(s.Cluster, api.ConditionStalled, api.ReasonInvalidSpec, "")
-	rejected := shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused, step.Message+"; ")
+	last := ptr.Deref(s.Cluster.Status.Operation, api.Operation{})
+	repeated := step.Operation == "" || (last.Step == step.Kind() && last.Member == step.Member())
+	rejected := repeated && shows(s.Cluster, api.ConditionProgressing, api.ReasonRequestRefused)
+	invalid := shows(s.Cluster, api.ConditionStalled, api.ReasonInvalidSpec)
 	if !step.Acts() || invalid || rejected {
 		return nil
 	}
 	return r.report(ctx, s, step)
 }
 
-// shows reports whether a condition has a reason, and a message that starts with a text, for the current generation of
-// the spec.
-func shows(c *api.RaftCluster, kind, reason, message string) bool {
+// shows reports whether a condition has a reason for the current generation of the spec.
+func shows(c *api.RaftCluster, kind, reason string) bool {
 	s := meta.FindStatusCondition(c.Status.Conditions, kind)
-	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation &&
-		strings.HasPrefix(c.Status.FullMessage(s.Message), message)
+	return s != nil && s.Reason == reason && s.ObservedGeneration == c.Generation
 }
 
 // describe computes the status for a step.

@@ -82,7 +82,7 @@ func TestZonesAndNodes(t *testing.T) {
 	r = c.waitFor(t, "the node is named as the cause", func(r *api.RaftCluster) bool {
 		ready := condition(r, api.ConditionReady)
 		return ready.Reason == api.ReasonNodeNotReady &&
-			ready.Message == "demo-2 does not answer: its node "+c.namespace+"-2 is not ready"
+			ready.Message == "node "+c.namespace+"-2, which runs demo-2, is not ready; demo-2 does not answer"
 	})
 	if degraded := condition(r, api.ConditionDegraded); !strings.HasPrefix(degraded.Message, "3 of 3 voters") {
 		t.Errorf("the silent member still votes, but Degraded says: %s", degraded.Message)

@@ -64,6 +64,9 @@ func (o Observer) blockedPods(ctx context.Context, s *Observation) {
 		if advice == "" && !started {
 			advice = archiveAdvice()
 		}
+		if exists && len(s.Seen.Blocked) == 0 {
+			s.Seen.Pods[i].UnreachableReason = "" // the status quotes the first blocked Pod, and need not do so twice
+		}
 		s.Seen.Blocked = append(s.Seen.Blocked, plan.BlockedPod{Name: name, Reason: advice + why})
 	}
 }

@@ -18,6 +18,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/ownership"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -69,7 +70,11 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 			}
 		}
 		if why != "" {
-			s.Seen.Outdated = append(s.Seen.Outdated, fmt.Sprintf("%s %s (%s)", kind, want.GetName(), why))
+			s.Seen.Outdated = append(s.Seen.Outdated, plan.OutdatedObject{
+				Kind:   kind,
+				Name:   want.GetName(),
+				Reason: why,
+			})
 		}
 	}
 	return o.unwantedPolicy(ctx, s)
@@ -118,15 +123,15 @@ func (s *Observation) compare(kind string, have, want client.Object) (string, er
 	// If the checksum is missing, the operator has taken ownership of others' fields but not removed them yet, see
 	// takeOverFields in package act.
 	checksum := have.GetAnnotations()[api.AnnotationChecksum]
-	if kind == "StatefulSet" && (edit != "" || checksum == "") {
+	if kind == "StatefulSet" && (edit.Field != "" || checksum == "") {
 		s.Seen.StatefulSet.Edited = true
 	}
 
 	// A field that a new spec adds looks like one that an unknown manager has removed.
 	sameSpec := checksum == want.GetAnnotations()[api.AnnotationChecksum]
-	if edit != "" && (sameSpec || !strings.HasPrefix(edit, ownership.UnknownManager)) {
-		s.Edits = append(s.Edits, Edit{Object: want, Change: edit})
-		return edit, nil
+	if edit.Field != "" && (sameSpec || edit.Manager != "") {
+		s.Edits = append(s.Edits, Edit{Object: want, Change: edit.String()})
+		return edit.String(), nil
 	}
 	if !sameSpec {
 		return "applied from another spec", nil

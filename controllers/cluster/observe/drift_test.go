@@ -7,7 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/cluster/ownership"
 )
 
 // TestNewSpecIsNoEdit: a field that the operator does not own is an edit only if the spec is the one that it applied.
@@ -21,7 +20,7 @@ func TestNewSpecIsNoEdit(t *testing.T) {
 
 		s := &Observation{}
 		why, err := s.compare("Service", have, want)
-		blamed := strings.Contains(why, ownership.UnknownManager)
+		blamed := strings.Contains(why, "an unknown manager")
 		if err != nil || why == "" || blamed != edited || (len(s.Edits) > 0) != edited {
 			t.Errorf("with the %s spec: %q, %d edits, %v", checksum, why, len(s.Edits), err)
 		}

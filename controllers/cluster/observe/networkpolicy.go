@@ -8,6 +8,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -35,7 +36,11 @@ func UnwantedPolicy(
 func (o Observer) unwantedPolicy(ctx context.Context, s *Observation) error {
 	policy, err := UnwantedPolicy(ctx, o.Objects, s.Cluster, o.Defaults)
 	if policy != nil {
-		s.Seen.Outdated = append(s.Seen.Outdated, fmt.Sprintf("NetworkPolicy %s (to be deleted)", policy.Name))
+		s.Seen.Outdated = append(s.Seen.Outdated, plan.OutdatedObject{
+			Kind:   "NetworkPolicy",
+			Name:   policy.Name,
+			Reason: "to be deleted",
+		})
 	}
 	return err
 }

@@ -246,7 +246,7 @@ func (o Observer) nodeLoss(
 		// A Pod that tolerates the taints of a lost node may be scheduled there again. It gets the whole time, too.
 		seen.NodeLostFor = min(time.Since(since), time.Since(pod.CreationTimestamp.Time))
 	}
-	if seen.NodeNotReady && seen.Report == nil {
-		seen.UnreachableReason = "its node " + seen.Node + " is not ready"
+	if seen.NodeNotReady {
+		seen.UnreachableReason = "" // the status names the node instead
 	}
 }

@@ -34,35 +34,50 @@ func edits(set *fieldpath.Set) *fieldpath.Set {
 	return set.FilterIncludeMatches(fieldpath.MakePrefixMatcherOrDie("spec")).RecursiveDifference(allocated)
 }
 
-// UnknownManager begins the result of Edit for a field that no manager owns.
-const UnknownManager = "an unknown manager"
+// Change is a field that another manager has changed.
+type Change struct {
+	// Manager is empty for a field that no manager owns.
+	Manager string
+	Field   string
+}
 
-// Edit returns the first field of an object that another manager has changed, with the manager's name; empty for none.
-// want is what owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
-func Edit(o metav1.Object, want map[string]any, owner string) (string, error) {
+// String returns the change as a sentence; empty for none.
+func (c Change) String() string {
+	switch {
+	case c.Field == "":
+		return ""
+	case c.Manager == "":
+		return "an unknown manager has changed or removed " + c.Field
+	}
+	return c.Manager + " has changed " + c.Field
+}
+
+// Edit returns the first field of an object that another manager has changed; the zero value for none. want is what
+// owner applies, as unstructured content. It returns an error if managedFields cannot be decoded.
+func Edit(o metav1.Object, want map[string]any, owner string) (Change, error) {
 	own, others, err := split(o.GetManagedFields(), owner)
 	if err != nil {
-		return "", err
+		return Change{}, err
 	}
 
 	for _, e := range others {
 		if at := beyond(edits(e.set), own.set); at != "" {
-			return fmt.Sprintf("%s has changed %s", e.entry.Manager, at), nil
+			return Change{Manager: e.entry.Manager, Field: at}, nil
 		}
 	}
 
 	at := lacks(own.set, want, "")
 	if at == "" {
-		return "", nil
+		return Change{}, nil
 	}
 
 	field := strings.TrimPrefix(at, ".")
 	for _, e := range others {
 		if lacks(own.set.Union(e.set), want, "") != at { // it has taken over a label or an annotation
-			return fmt.Sprintf("%s has changed %s", e.entry.Manager, field), nil
+			return Change{Manager: e.entry.Manager, Field: field}, nil
 		}
 	}
-	return UnknownManager + " has changed or removed " + field, nil
+	return Change{Field: field}, nil
 }
 
 // Reclaim transfers the fields of the spec that other managers own to owner. The next apply by owner then removes those

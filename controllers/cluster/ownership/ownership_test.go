@@ -146,7 +146,7 @@ func TestEdit(t *testing.T) {
 		{"nothing recorded", nil, "an unknown manager has changed or removed metadata"},
 	} {
 		got, err := Edit(object(t, c.entries...), fields, "operator")
-		if err != nil || got != c.says {
+		if err != nil || got.String() != c.says {
 			t.Errorf("%s: %q, %v; want %q", c.name, got, err, c.says)
 		}
 	}

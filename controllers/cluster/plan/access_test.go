@@ -103,7 +103,7 @@ func TestRevocationWaitsForNoOperation(t *testing.T) {
 		sent   bool
 	}{
 		{"a blocked scale-out", func(s *Spec, _ *Observation) { s.Replicas = 5 }, true},
-		{"outdated objects", func(_ *Spec, o *Observation) { o.Outdated = []string{"Service db"} }, true},
+		{"outdated objects", func(_ *Spec, o *Observation) { o.Outdated = []OutdatedObject{{Kind: "Service"}} }, true},
 		{"a foreign member", func(_ *Spec, o *Observation) { o.Pods[2].Report.ClusterID = "other" }, true},
 		{"an unreachable leader", func(s *Spec, o *Observation) {
 			leader, _ := o.Leader()

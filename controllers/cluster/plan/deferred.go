@@ -3,7 +3,6 @@ package plan
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -33,8 +32,7 @@ func (s Step) RetryKey() string {
 	case ApplyObjects:
 		var names []string
 		for _, o := range a.Outdated {
-			name, _, _ := strings.Cut(o, " (")
-			names = append(names, name)
+			names = append(names, o.Kind+"/"+o.Name)
 		}
 		return fmt.Sprint(s.Kind(), a.Replicas, a.MinAvailable, names)
 	case ScaleStatefulSet:

@@ -198,12 +198,9 @@ func checkLostNodes(s *situation) finding {
 		return finding{}
 	}
 
-	f := finding{reason: s.step.Reason}
+	f := finding{reason: s.step.Reason, cause: lost}
 	if f.reason == api.ReasonMemberUnhealthy {
 		f.reason = api.ReasonNodeNotReady
-	}
-	if !strings.Contains(s.step.Message, " is not ready") {
-		f.cause = lost
 	}
 	if s.want.ReplaceAfterNodeLoss > 0 && f.reason == api.ReasonNodeNotReady {
 		f.detail = fmt.Sprintf("a member that is down is replaced after %s without its node, "+
@@ -218,11 +215,8 @@ func checkBlockedPod(s *situation) finding {
 		return finding{}
 	}
 
-	var blocked string
-	if b := s.seen.Blocked[0]; !strings.Contains(s.step.Message, b.Reason) {
-		blocked = fmt.Sprintf("Pod %s cannot run: %s", b.Name, b.Reason)
-	}
-
+	first := s.seen.Blocked[0]
+	blocked := fmt.Sprintf("Pod %s cannot run: %s", first.Name, first.Reason)
 	if s.step.Reason == api.ReasonQuorumLost {
 		return finding{detail: blocked} // the lost quorum is more important
 	}

@@ -121,6 +121,11 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 		return Step{}, false
 	}
 
+	var objects []string
+	for _, o := range seen.Outdated {
+		objects = append(objects, fmt.Sprintf("%s %s (%s)", o.Kind, o.Name, o.Reason))
+	}
+
 	s := Step{
 		Action: ApplyObjects{
 			StatefulSet:  seen.StatefulSet,
@@ -132,7 +137,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 		},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
-		Message:   "updating objects: " + strings.Join(seen.Outdated, ", "),
+		Message:   "updating objects: " + strings.Join(objects, ", "),
 	}
 	return finishExpansion(want, seen, s), true
 }

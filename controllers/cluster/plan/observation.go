@@ -91,7 +91,7 @@ type Observation struct {
 	Persisted PersistedState
 	// Outdated are the objects that are missing or differ from the spec, each with the reason. Differences in size do
 	// not count. A missing StatefulSet or PodDisruptionBudget is always among them.
-	Outdated []string
+	Outdated []OutdatedObject
 	// ChangedByAdmission are the fields that admission has changed in what the operator applied. The operator does
 	// not revert them.
 	ChangedByAdmission []string
@@ -127,6 +127,9 @@ type Observation struct {
 	// LastReports are the newest reports of the cluster's members that this operator process has received, by name.
 	LastReports map[string]LastReport
 }
+
+// OutdatedObject is an object of the cluster that must be applied or deleted. Reason is a text for people.
+type OutdatedObject struct{ Kind, Name, Reason string }
 
 // LastReport is the IDs and the position of the log from a member's report, and when it was received.
 type LastReport struct {
@@ -230,7 +233,8 @@ type Pod struct {
 	ClientURL   string
 	// DataDir is the member's data directory in its container.
 	DataDir string
-	// Report is nil if the member did not answer; UnreachableReason is then the reason.
+	// Report is nil if the member did not answer; UnreachableReason is then the reason. It is empty if a finding reports
+	// the reason: for a node that is not ready, and for the first of Observation.Blocked.
 	Report            *admin.Status
 	UnreachableReason string
 }

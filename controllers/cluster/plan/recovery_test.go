@@ -277,7 +277,7 @@ func TestRecoverySteps(t *testing.T) {
 		{stopping, "all Pods are gone", "RunJob", func(c *recoveryCase) { c.stop(nil) }},
 		{stopping, "no StatefulSet", "ApplyObjects replicas=0", func(c *recoveryCase) {
 			c.stop(&Job{Key: "new"})
-			c.seen.StatefulSet, c.seen.Outdated = nil, []string{"StatefulSet"}
+			c.seen.StatefulSet, c.seen.Outdated = nil, []OutdatedObject{{Kind: "StatefulSet"}}
 		}},
 		{stopping, "a foreign Job", "Wait", func(c *recoveryCase) { c.stop(&Job{Key: "new", Foreign: true}) }},
 		{
@@ -381,7 +381,7 @@ func TestAbandonedClustersOutliveTheStatus(t *testing.T) {
 		},
 	} {
 		c := newRecoveryCase()
-		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []string{"StatefulSet"}
+		c.seen.Persisted, c.seen.Outdated = PersistedState{}, []OutdatedObject{{Kind: "StatefulSet"}}
 		keep(&c.seen)
 		if p, _ := c.next().Action.(PatchStatus); len(p.AbandonedClusters) != 1 {
 			t.Errorf("%s: the step is %s", name, c.next())

@@ -48,7 +48,7 @@ type ApplyObjects struct {
 	Image                  string
 	Replicas, MinAvailable int32
 	Storage                resource.Quantity
-	Outdated               []string
+	Outdated               []OutdatedObject
 }
 
 // ScaleStatefulSet sets only the replicas of the StatefulSet.

@@ -48,9 +48,7 @@ func (t *TLS) Refuse(problem string) {
 
 // PolicyOutdated reports whether the NetworkPolicy has yet to be applied or deleted.
 func (o Observation) PolicyOutdated() bool {
-	return slices.ContainsFunc(o.Outdated, func(object string) bool {
-		return strings.HasPrefix(object, "NetworkPolicy ")
-	})
+	return slices.ContainsFunc(o.Outdated, func(object OutdatedObject) bool { return object.Kind == "NetworkPolicy" })
 }
 
 // encryption returns the condition Encrypted.

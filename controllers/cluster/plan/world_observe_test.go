@@ -73,7 +73,7 @@ func (w *world) observe() *snapshot {
 	}
 	if w.stale || w.statefulSet == nil || w.minAvailable == nil ||
 		(w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image) {
-		s.seen.Outdated = []string{"everything"}
+		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
 	}
 
 	w.observeVolumes(s)
