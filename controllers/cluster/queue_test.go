@@ -12,7 +12,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// TestStoppedRollout: a rollout does not continue in a paused or hibernated cluster, and those that wait must say so.
+// TestStoppedRollout: a rollout does not continue in a paused or hibernated cluster. The other clusters wait for it
+// only if the image may have failed there.
 func TestStoppedRollout(t *testing.T) {
 	const image = "raftsman:1.6.0"
 	scheme := runtime.NewScheme()
@@ -20,19 +21,26 @@ func TestStoppedRollout(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	const name = "team/first"
 	for _, c := range []struct {
-		name    string
-		spec    api.RaftClusterSpec
-		stalled bool
+		name        string
+		spec        api.RaftClusterSpec
+		pods, ready int32
+		want        plan.BlockingCluster
 	}{
-		{"running", api.RaftClusterSpec{}, false},
-		{"paused", api.RaftClusterSpec{Paused: true}, true},
-		{"hibernated", api.RaftClusterSpec{Replicas: new(int32(0))}, true},
+		{"running", api.RaftClusterSpec{}, 3, 3, plan.BlockingCluster{Name: name}},
+		{"paused", api.RaftClusterSpec{Paused: true}, 3, 3, plan.BlockingCluster{}},
+		{"failed and paused", api.RaftClusterSpec{Paused: true}, 3, 2, plan.BlockingCluster{Name: name, Stalled: true}},
+		{"hibernated", api.RaftClusterSpec{Replicas: new(int32(0))}, 0, 0, plan.BlockingCluster{}},
 	} {
 		first := &api.RaftCluster{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "first"},
 			Spec:       c.spec,
-			Status:     api.RaftClusterStatus{Rollout: &api.RolloutStatus{Image: image, Blocking: true}},
+			Status: api.RaftClusterStatus{
+				Replicas:      c.pods,
+				ReadyReplicas: c.ready,
+				Rollout:       &api.RolloutStatus{Image: image, Blocking: true},
+			},
 		}
 		queue := &RolloutQueue{
 			Image: image,
@@ -40,9 +48,8 @@ func TestStoppedRollout(t *testing.T) {
 		}
 		queue.found.Store(new(client.ObjectKeyFromObject(first)))
 
-		want := plan.BlockingCluster{Name: "team/first", Stalled: c.stalled}
-		if got := queue.blocking(t.Context()); got != want {
-			t.Errorf("%s: blocking = %+v, want %+v", c.name, got, want)
+		if got := queue.blocking(t.Context()); got != c.want {
+			t.Errorf("%s: blocking = %+v, want %+v", c.name, got, c.want)
 		}
 	}
 }
