@@ -67,6 +67,8 @@ const (
 
 // Options are the operator's settings.
 type Options struct {
+	// Version is the release of the operator, such as 0.2.0. It finalizes no upgrade to a later minor version.
+	Version string
 	// MemberImage is the image of the members if their RaftCluster sets none.
 	MemberImage string
 	// PullSecrets are the names of the Secrets for pulling the members' image if their RaftCluster sets none.
@@ -260,6 +262,7 @@ func setUp(
 			Secrets:  store,
 			Defaults: defaults,
 			NoSigner: o.noSigner,
+			Version:  o.Version,
 			Reports:  &observe.Reports{},
 			Nodes:    nodes,
 			Absences: &observe.Absences{Poll: o.Poll},

@@ -39,6 +39,9 @@ type UpgradeStatus struct {
 	// FinalizeAt is when the operator will finalize the upgrade if the members stay healthy.
 	// +optional
 	FinalizeAt metav1.Time `json:"finalizeAt,omitzero"`
+	// Problem says why the operator does not finalize the upgrade, not even on request.
+	// +optional
+	Problem string `json:"problem,omitempty"`
 	// Finalizing is set before the operator sends the request to the members. From then on it refuses a downgrade.
 	// +optional
 	Finalizing bool `json:"finalizing,omitempty"`
@@ -49,7 +52,7 @@ type RolloutStatus struct {
 	// Image is the operator's image.
 	Image string `json:"image"`
 	// Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-	// that was unhealthy before.
+	// that was unhealthy before. The others do not wait for a hibernated cluster, or a paused cluster that is healthy.
 	// +optional
 	Blocking bool `json:"blocking,omitempty"`
 }

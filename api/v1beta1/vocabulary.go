@@ -52,7 +52,8 @@ const (
 	ReasonDeadlineExceeded = "DeadlineExceeded"
 	// ReasonInvalidSpec means that the operator cannot use the spec.
 	ReasonInvalidSpec = "InvalidSpec"
-	// ReasonUnsupportedUpgradePath means that the members cannot change directly to the version of the image.
+	// ReasonUnsupportedUpgradePath means that the members cannot change directly to the version of the image, or are
+	// newer than the operator.
 	ReasonUnsupportedUpgradePath = "UnsupportedUpgradePath"
 	// ReasonUpgradeQueued means that a healthy cluster gets the operator's new image after another cluster.
 	ReasonUpgradeQueued = "UpgradeQueued"

@@ -136,6 +136,9 @@ raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
 			return fmt.Errorf("%s has no upgrade to finalize: all members must first be healthy with a release after "+
 				"its cluster version %s", c.Name, c.Status.ClusterVersion)
 		}
+		if upgrade.Problem != "" {
+			return fmt.Errorf("cannot finalize the upgrade of %s, because %s", c.Name, upgrade.Problem)
+		}
 
 		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s, with no way back to %s?",
 			c.Name, c.Namespace, upgrade.To, c.Status.ClusterVersion)

@@ -27,7 +27,7 @@ func main() {
 
 // newRootCommand returns the command that manages RaftClusters until the process receives a signal to stop.
 func newRootCommand() *cobra.Command {
-	o := controllers.Options{}
+	o := controllers.Options{Version: release.Version}
 	level := "info"
 
 	cmd := &cobra.Command{

@@ -134,12 +134,28 @@ func TestAutoFinalize(t *testing.T) {
 	})
 }
 
+// TestOlderOperatorDoesNotFinalize raises spec.image beyond the operator's release, as an update bot does.
+func TestOlderOperatorDoesNotFinalize(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t, func(o *controllers.Options) { o.Version = "0.2.0" })
+	c.waitReady(t)
+
+	c.kubectl(t, "annotate", "raft/demo", api.AnnotationFinalizeUpgrade+"=0.3")
+	c.setSpec(t, "{replicas: 1, image: 'localhost/raftsman:0.3.0'}")
+	c.waitFor(t, "a warning", func(r *api.RaftCluster) bool {
+		return r.Status.Reason == api.ReasonUnsupportedUpgradePath && r.Status.Upgrade.Problem != ""
+	})
+
+	c.setSpec(t, "replicas: 1")
+	c.waitImage(t, image)
+}
+
 // TestStoppedRolloutDelaysFinalization: the operator may still be rolled back, although no cluster is queued.
 func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 	const next = "localhost/raftsman:0.3.0"
 	c := newCluster(t, "{replicas: 1, image: '"+image+"'}")
 	other := c.inOtherNamespace(t, "-a")
-	other.setSpec(t, "{replicas: 3, paused: true}")
+	other.setQuota(t, "pods", "0")
 	c.runOperator(t, func(o *controllers.Options) {
 		o.MemberImage = next
 		o.WatchNamespaces = []string{c.namespace, other.namespace}
@@ -148,7 +164,7 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 	c.setSpec(t, "replicas: 1")
 	c.waitImage(t, next)
 
-	other.waitFor(t, "paused within its rollout", func(r *api.RaftCluster) bool {
+	other.waitFor(t, "stuck in its rollout", func(r *api.RaftCluster) bool {
 		r.Status.Rollout = &api.RolloutStatus{Image: next, Blocking: true}
 		return c.suite.api.Status().Update(t.Context(), r) == nil
 	})
@@ -161,6 +177,6 @@ func TestStoppedRolloutDelaysFinalization(t *testing.T) {
 		return says && r.Status.ClusterVersion == "0.2"
 	})
 
-	other.setSpec(t, "replicas: 3")
+	other.setSpec(t, "{replicas: 3, paused: true}") // none of its Pods has failed with the image
 	c.waitFor(t, "finalized", func(r *api.RaftCluster) bool { return r.Status.ClusterVersion == "0.3" })
 }

@@ -7802,9 +7802,9 @@ spec:
               replaceAfterNodeLoss:
                 description: |-
                   ReplaceAfterNodeLoss is how long the node of a member must be gone or not ready before the operator replaces the
-                  member and deletes its volume claim. That needs at least two other voters, all of them healthy, and a spare node.
-                  Empty means that the member waits for its node. Choose a time that a reboot or planned maintenance does not
-                  reach. Time without a quorum does not count.
+                  member and deletes its volume claim. That needs at least two other voters, all of them healthy. Keep a spare node
+                  for the new member. Empty means that the member waits for its node. Choose a time that a reboot or planned
+                  maintenance does not reach. Time without a quorum does not count.
                 maxLength: 32
                 pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                 type: string
@@ -8894,7 +8894,7 @@ spec:
                   blocking:
                     description: |-
                       Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-                      that was unhealthy before.
+                      that was unhealthy before. The others do not wait for a hibernated cluster, or a paused cluster that is healthy.
                     type: boolean
                   image:
                     description: Image is the operator's image.
@@ -8992,6 +8992,10 @@ spec:
                     description: InterruptedAt is set while a member is unhealthy
                       or not up to date, or the cluster is paused.
                     format: date-time
+                    type: string
+                  problem:
+                    description: Problem says why the operator does not finalize the
+                      upgrade, not even on request.
                     type: string
                   to:
                     description: To is the cluster version after the finalization,

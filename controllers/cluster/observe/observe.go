@@ -46,6 +46,8 @@ type Observer struct {
 	// Secrets reads the Secrets, and with them the credentials for the requests to members.
 	Secrets  *secrets.Store
 	Defaults resource.Defaults
+	// Version is the release of the operator.
+	Version string
 	// NoSigner says why the operator does not sign Pod certificates; empty if it does.
 	NoSigner string
 	// Reports remembers the members' last reports; nil remembers none.
@@ -97,6 +99,7 @@ func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Obser
 	s := &Observation{Cluster: c, Want: desired(c, resource.Image(c, o.Defaults)), Secrets: o.Secrets.Load(ctx, c)}
 	s.Seen.Persisted = persisted(c)
 	s.Want.Users, s.Want.NoSigner = plan.Users(c.AccessEntries()), o.NoSigner
+	s.Want.OperatorVersion = o.Version
 	s.Want.HasPasswords = len(c.Passwords()) > 0
 
 	// Each step uses what the steps before it have observed.

@@ -25,6 +25,7 @@ import (
 //  2. That is written only while all members are healthy and the spec asks for no earlier image. The write fails if the
 //     spec has changed since, so a rollback either comes first and prevents it, or comes second and is refused.
 //  3. The same write sets status.image, so the image that replaces a refused one supports the cluster version.
+//  4. The operator that writes it is not older than the new cluster version, so it can still manage the members.
 
 // maxInterruption is how long members may be unhealthy before the time until the finalization begins again. It covers
 // the drain of a node, which may happen every day.
@@ -33,7 +34,7 @@ const maxInterruption = 10 * time.Minute
 // finalize returns the next step of a finalization that is due. No rule may have anything else to do.
 func finalize(want Spec, seen Observation, now time.Time) (Step, bool) {
 	upgrade := upgradeStatus(want, seen, now)
-	if upgrade == nil || !seen.isRolledOut(want) {
+	if upgrade == nil || upgrade.Problem != "" || !seen.isRolledOut(want) {
 		return Step{}, false
 	}
 
@@ -83,10 +84,27 @@ func upgradeStatus(want Spec, seen Observation, now time.Time) *api.UpgradeStatu
 		return nil
 	}
 
-	if !upgrade.Finalizing {
-		measureHealth(&upgrade, want, seen, now)
+	if upgrade.Finalizing {
+		return &upgrade
 	}
+
+	// The time begins only under the new operator. Otherwise its upgrade would end the way back at once.
+	upgrade.Problem = want.tooNew(upgrade.To)
+	if upgrade.Problem != "" {
+		return &api.UpgradeStatus{To: upgrade.To, Problem: upgrade.Problem}
+	}
+
+	measureHealth(&upgrade, want, seen, now)
 	return &upgrade
+}
+
+// tooNew returns why the operator does not support a cluster version; empty if it does.
+func (s Spec) tooNew(clusterVersion string) string {
+	if !isLater(clusterVersion, s.OperatorVersion) {
+		return ""
+	}
+	return fmt.Sprintf("the operator %s does not support version %s: upgrade the operator",
+		s.OperatorVersion, clusterVersion)
 }
 
 // measureHealth updates the times of an upgrade. A crash counts even if the operator never saw the member down.
@@ -146,6 +164,22 @@ func (o Observation) supportedByAll() string {
 		}
 	}
 	return lowest
+}
+
+// checkNewerMembers finds that the members are newer than the operator. They work, so the cluster stays ready.
+func checkNewerMembers(s *situation) finding {
+	if !s.ready() {
+		return finding{}
+	}
+
+	problem := s.want.tooNew(s.seen.clusterVersion()) // as in a cluster that was created with such an image
+	if upgrade := upgradeStatus(s.want, s.seen, s.now); upgrade != nil && upgrade.Problem != "" {
+		problem = "the upgrade is not finalized, because " + upgrade.Problem + ", or set the previous image again"
+	}
+	if problem == "" {
+		return finding{}
+	}
+	return finding{reason: api.ReasonUnsupportedUpgradePath, message: "all members are healthy; " + problem}
 }
 
 // checkUnfinalizedUpgrade finds until when an upgrade can be taken back.

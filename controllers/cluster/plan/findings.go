@@ -62,6 +62,7 @@ var checks = []func(*situation) finding{
 	checkWithheldTemplate,
 	checkTLS,
 	checkQueue,
+	checkNewerMembers,
 	checkUnfinalizedUpgrade,
 }
 

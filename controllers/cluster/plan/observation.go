@@ -41,6 +41,8 @@ type Spec struct {
 	Image, Version string
 	// FollowsOperator reports that Image is the operator's, because the spec names none.
 	FollowsOperator bool
+	// OperatorVersion is the release of the operator itself, such as 0.2.0.
+	OperatorVersion string
 	// FinalizeAfter is how long the members must be healthy before an upgrade is finalized; 0 means for ever.
 	FinalizeAfter time.Duration
 	// FinalizeUpgrade is the value of api.AnnotationFinalizeUpgrade.

@@ -27,6 +27,7 @@ import (
 //	break-sidecars                   the Pods of the current template are no longer ready, but their members serve
 //	version 1.N.0 NAME [bad]         change the image to another version; with untagged, by its digest
 //	finalize 1.N | finalize-after D  request the finalization, or set autoFinalize.after
+//	operator 1.N.0                   set the release of the operator itself
 //	pass D                           time passes without a reconcile
 //	crash pod=N                      a member crashes and is back at once
 //	queue [NAME [stalled]]           the cluster follows the operator's image, behind another cluster or none
@@ -130,6 +131,8 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		w.want.FinalizeUpgrade = d.CmdArgs[0].Key
 	case "finalize-after":
 		w.want.FinalizeAfter = api.Duration(d.CmdArgs[0].Key).Or(0)
+	case "operator":
+		w.want.OperatorVersion = d.CmdArgs[0].Key
 	case "pass":
 		w.now = w.now.Add(api.Duration(d.CmdArgs[0].Key).Or(0))
 	case "crash":

@@ -36,6 +36,7 @@ func basicFaults() []fault {
 		{"a node is powered off, or on again", (*world).togglePower},
 		{"two nodes are off, and one returns", (*world).loseTwoNodes},
 		{"a power cut, after which one node is late", (*world).cutPower},
+		{"the operator is older than the image, or catches up", (*world).setOperatorVersion},
 		{"a member is to be replaced", (*world).requestReplacement},
 		{"a Pod is deleted", (*world).deletePod},
 		{"a disk is lost", (*world).loseDisk}, {"a disk is lost", (*world).loseDisk},
@@ -238,6 +239,7 @@ func (w *world) revertVersion() {
 // heal ends all faults.
 func (w *world) heal() {
 	w.blocking = BlockingCluster{}
+	w.want.OperatorVersion = "" // it supports every version
 	w.rejected = nil
 	w.refusedKind = ""
 	w.unreachable, w.expansionRejected = [slots]bool{}, false

@@ -37,6 +37,12 @@ func upgradeFaults() []fault {
 	}
 }
 
+func (w *world) setOperatorVersion(n int) bool {
+	w.want.OperatorVersion = tagOf(w.minor - n%2)
+	w.resourceVersion++
+	return true
+}
+
 func clusterVersionOf(minor int) string { return "1." + strconv.Itoa(minor) }
 
 // tagIn returns the tag of an image; empty after removeTag.
@@ -118,6 +124,9 @@ func (w *world) patchVersions(s Step, p PatchStatus) {
 
 	if w.minor < minorIn(p.Upgrade.To) {
 		w.violation("%s, although the spec has gone back to %s", s, w.want.Image)
+	}
+	if own := w.want.OperatorVersion; own != "" && minorIn(own) < minorIn(p.Upgrade.To) {
+		w.violation("%s by the operator %s", s, own)
 	}
 	proven := w.want.FinalizeAfter > 0 && w.now.Sub(w.lastCrash) >= w.want.FinalizeAfter
 	if !proven && w.want.FinalizeUpgrade != p.Upgrade.To {
