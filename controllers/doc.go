@@ -1,15 +1,11 @@
-// Package controllers is the operator. This package creates the manager, runs the controllers in each watched
-// namespace, and exports the operator's metrics. It talks to members only through api/admin, and imports nothing of
-// node.
+// Package controllers is the operator. This package creates the manager with its cache and controllers, and exports the
+// operator's metrics. It talks to members only through api/admin, and imports nothing of node.
 //
 //   - cluster reconciles RaftClusters: observe, plan, act, report.
 //   - backup reconciles RaftBackups and RaftBackupSchedules.
 //   - monitor keeps a PodMonitor for each RaftCluster.
 //   - signer issues the client certificates of Pods.
 //   - resource builds the Kubernetes objects, as pure functions.
-//   - readcache caches the objects that are read by name, such as Secrets.
-//   - watchcache caches the objects that are watched, in bounded memory.
-//   - tenancy limits the memory and the workers that one namespace can use.
 //   - ports serves the operator's own probes and metrics.
 //   - integration tests all of them on a real API server.
 //
@@ -27,7 +23,7 @@
 // +kubebuilder:rbac:groups=apps,resources=statefulsets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=services;serviceaccounts,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups=networking.k8s.io,resources=networkpolicies,verbs=get;list;watch;create;patch;delete
-// +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;list;watch;create;patch;delete
+// +kubebuilder:rbac:groups=monitoring.coreos.com,resources=podmonitors,verbs=get;create;patch;delete
 // +kubebuilder:rbac:groups=policy,resources=poddisruptionbudgets,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=pods,verbs=get;list;watch;create;patch;delete
 // +kubebuilder:rbac:groups="",resources=secrets,verbs=get;list;watch;create;update;delete
@@ -38,7 +34,7 @@
 // +kubebuilder:rbac:groups="",resources=nodes,verbs=get;list
 // +kubebuilder:rbac:groups="",resources=persistentvolumes,verbs=get
 // +kubebuilder:rbac:groups=storage.k8s.io,resources=storageclasses,verbs=get
-// +kubebuilder:rbac:groups="",resources=secrets,namespace=raftsman-system,verbs=get;list;watch;create;update;delete
+// +kubebuilder:rbac:groups="",resources=secrets,namespace=raftsman-system,verbs=get;list;create;update;delete
 // +kubebuilder:rbac:groups=coordination.k8s.io,resources=leases,namespace=raftsman-system,verbs=get;create;update
 // +kubebuilder:rbac:groups="";events.k8s.io,resources=events,namespace=raftsman-system,verbs=create;patch;update
 package controllers

@@ -1,7 +1,6 @@
 package controllers
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -11,23 +10,27 @@ import (
 
 	"github.com/go-logr/logr"
 	appsv1 "k8s.io/api/apps/v1"
-	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
 	networkingv1 "k8s.io/api/networking/v1"
 	policyv1 "k8s.io/api/policy/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/wait"
 	clientscheme "k8s.io/client-go/kubernetes/scheme"
-	"k8s.io/client-go/metadata"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	ctrlconfig "sigs.k8s.io/controller-runtime/pkg/config"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
 	"sigs.k8s.io/controller-runtime/pkg/metrics"
 	metricsserver "sigs.k8s.io/controller-runtime/pkg/metrics/server"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1beta1"
@@ -39,11 +42,8 @@ import (
 	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/monitor"
 	"raftsman.dev/controllers/ports"
-	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/controllers/signer"
-	"raftsman.dev/controllers/tenancy"
-	"raftsman.dev/controllers/watchcache"
 )
 
 const (
@@ -54,15 +54,6 @@ const (
 	maxErrorDelay = 10 * time.Second
 	// pollsPerMonitorCheck is how many polls pass between two checks of a PodMonitor: a minute by default.
 	pollsPerMonitorCheck = 6
-
-	// defaultMemory is the memory limit in the chart.
-	defaultMemory = 256 << 20
-	// cacheShare divides the memory to give the budget of the caches. The rest is for the program, for the objects
-	// that the workers decode, and for garbage.
-	cacheShare = 4
-	// memoryPerCluster divides the memory to give the number of RaftClusters in one namespace. Outside the caches a
-	// cluster takes at most a quarter of this.
-	memoryPerCluster = 512 << 10
 )
 
 // Options are the operator's settings.
@@ -93,8 +84,7 @@ type Options struct {
 	Signer bool
 	// noSigner says why it is not; empty if it is. NewManager sets it.
 	noSigner string
-	// Concurrency is how many RaftClusters of one namespace are reconciled at the same time; at least 1. An
-	// operator for all namespaces has one more worker, see tenancy.Workers.
+	// Concurrency is how many objects of one kind are reconciled at the same time; at least 1.
 	Concurrency int
 	// NetworkPolicies enables a NetworkPolicy for each RaftCluster. The policies admit the operator by Namespace and by
 	// the labels that the chart and config/ give its Pods.
@@ -104,13 +94,7 @@ type Options struct {
 	Scraping    resource.Scraping
 	// Poll is the interval between status requests to the members while no operation is in progress; at least 1 s.
 	Poll time.Duration
-	// Memory is what the process may use, in bytes; 0 means 256 MiB.
-	Memory int64
-	// budget is shared by all caches. NewManager sets it.
-	budget *tenancy.Budget
-	// rollouts is shared by all namespaces. newNamespaces sets it.
-	rollouts *cluster.RolloutQueue
-	Log      logr.Logger
+	Log  logr.Logger
 }
 
 // Validate returns an error for invalid settings. It names the flag to change.
@@ -133,15 +117,31 @@ func (o Options) Validate() error {
 	return nil
 }
 
+// namespaces returns the namespaces to name in list requests.
+func (o Options) namespaces() []string {
+	if len(o.WatchNamespaces) == 0 {
+		return []string{corev1.NamespaceAll}
+	}
+	return o.WatchNamespaces
+}
+
 // NewManager creates the operator with valid options. The caller starts it. It returns an error if the API server
-// cannot be queried, or if a port cannot be opened.
+// cannot be queried, a CRD is missing, a watched namespace may not be read, or a port cannot be opened.
 func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
 		return nil, fmt.Errorf("register types: %w", err)
 	}
 
-	m, err := ctrl.NewManager(guarded(config), manager.Options{
+	o.noSigner = "the operator's signer is disabled (chart value signer.enabled)"
+	if o.Signer {
+		var err error
+		if o.noSigner, err = signer.Unavailable(config); err != nil {
+			return nil, err
+		}
+	}
+
+	m, err := ctrl.NewManager(config, manager.Options{
 		Scheme:                  scheme,
 		Logger:                  o.Log,
 		LeaderElection:          o.LeaderElect,
@@ -151,40 +151,41 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		// The process exits right after the manager, so it does nothing more once another operator takes over.
 		LeaderElectionReleaseOnCancel: true,
 		Metrics:                       metricsserver.Options{BindAddress: "0"}, // see addMetrics
+		Cache:                         cacheOptions(o),
+		Controller: ctrlconfig.Controller{
+			MaxConcurrentReconciles: o.Concurrency,
+			SkipNameValidation:      new(true), // a process may have several managers
+			// The priority queue gives the objects of the first list a low priority, and RequeueAfter keeps it. Busy
+			// clusters could then keep a quiet cluster from being polled, and its certificates from being renewed.
+			UsePriorityQueue: new(false),
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("create the manager: %w", err)
 	}
 
-	o.Memory = cmp.Or(o.Memory, defaultMemory)
-	o.budget = tenancy.NewBudget(o.Memory / cacheShare)
-	if o.noSigner, err = addSigner(m, config, o); err != nil {
+	if err := checkAccess(m, o); err != nil {
 		return nil, err
 	}
 
-	all := newNamespaces(config, m, o)
-	all.steps, err = register(metrics.Registry, newClusterCollector(all, m.Elected()),
-		backup.NewCollector(cachedOf(all, &api.RaftBackup{}), cachedOf(all, &api.RaftBackupSchedule{})))
+	steps, err := RegisterMetrics(metrics.Registry, listIfElected(m))
 	if err != nil {
 		return nil, err
 	}
-	if err := all.add(); err != nil {
+
+	if err := errors.Join(setUp(m, o, steps), addSigner(m, o)); err != nil {
 		return nil, err
 	}
-
-	if err := errors.Join(addProbes(m, o, all.ready), addMetrics(m, o)); err != nil {
+	if err := errors.Join(addProbes(m, o), addMetrics(m, o)); err != nil {
 		return nil, err
 	}
 	return m, nil
 }
 
-// addSigner adds the signer of Pod certificates to the outer manager, or returns why the operator is not a signer.
-func addSigner(m manager.Manager, config *rest.Config, o Options) (whyNot string, err error) {
-	if !o.Signer {
-		return "the operator's signer is disabled (chart value signer.enabled)", nil
-	}
-	if whyNot, err = signer.Unavailable(m.GetConfig()); whyNot != "" || err != nil {
-		return whyNot, err
+// addSigner adds the signer of Pod certificates to the manager, if the operator is a signer.
+func addSigner(m manager.Manager, o Options) error {
+	if o.noSigner != "" {
+		return nil
 	}
 
 	s := &signer.Signer{
@@ -195,29 +196,11 @@ func addSigner(m manager.Manager, config *rest.Config, o Options) (whyNot string
 		WatchNamespaces: o.WatchNamespaces,
 		Poll:            o.Poll,
 	}
-	return "", s.AddTo(m, config, o.budget)
+	return s.AddTo(m)
 }
 
-// objectKinds returns the kinds of a RaftCluster's objects that the operator watches.
-func objectKinds() []client.Object {
-	return []client.Object{
-		&appsv1.StatefulSet{}, &corev1.Pod{}, &corev1.PersistentVolumeClaim{}, &corev1.Service{},
-		&corev1.ServiceAccount{}, &policyv1.PodDisruptionBudget{}, &networkingv1.NetworkPolicy{},
-	}
-}
-
-// guarded returns a configuration whose clients refuse responses that would take too much memory.
-func guarded(config *rest.Config) *rest.Config {
-	config = rest.CopyConfig(config)
-	config.ContentType = runtime.ContentTypeJSON
-	config.Wrap(tenancy.Guard)
-	return config
-}
-
-// setUp adds the reconciler and its watches to the manager of a namespace; "" stands for all namespaces.
-func setUp(
-	m manager.Manager, cached *watchcache.Cache, namespace string, o Options, steps func(plan.Step), withBackups bool,
-) error {
+// setUp adds the controllers of clusters, PodMonitors and backups to the manager.
+func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 	assigned, err := assignsIDs(m.GetRESTMapper())
 	if err != nil {
 		return err
@@ -231,22 +214,18 @@ func setUp(
 		OperatorNamespace: o.Namespace,
 	}
 
-	reads, err := addReadCache(m, namespace, o)
-	if err != nil {
-		return fmt.Errorf("add the cache of Secrets: %w", err)
-	}
-
 	store := &secrets.Store{
 		Objects:   m.GetClient(),
 		Live:      m.GetAPIReader(),
-		Cache:     reads,
 		Namespace: o.Namespace,
 		Metadata:  o.CommonMetadata,
 		Signer:    o.noSigner == "",
 	}
 
-	if err := m.Add(releaseCAs(store, m.GetClient(), namespace, o.Log)); err != nil {
-		return fmt.Errorf("add the deletion of unused CAs: %w", err)
+	for _, namespace := range o.namespaces() {
+		if err := m.Add(releaseCAs(store, m.GetClient(), namespace, o.Log)); err != nil {
+			return fmt.Errorf("add the deletion of unused CAs: %w", err)
+		}
 	}
 
 	var nodes *observe.Nodes
@@ -273,85 +252,84 @@ func setUp(
 			Defaults:     defaults,
 			NewClusterID: newClusterID,
 		},
-		Events:   m.GetEventRecorder("raftsman-operator"),
-		Rollouts: o.rollouts,
-		Steps:    steps,
-		Poll:     o.Poll,
+		Events: m.GetEventRecorder("raftsman-operator"),
+		Rollouts: &cluster.RolloutQueue{
+			Image: o.MemberImage,
+			Live:  m.GetAPIReader(),
+			Visit: func(ctx context.Context, visit func(*api.RaftCluster)) error {
+				return visitClusters(ctx, m.GetAPIReader(), o.namespaces(), visit)
+			},
+		},
+		Steps: steps,
+		Poll:  o.Poll,
 	}
 
-	if err := watchClusters(m, cached, r, o.Concurrency); err != nil {
+	if err := watchClusters(m, r); err != nil {
 		return fmt.Errorf("watch RaftClusters and their objects: %w", err)
 	}
 
 	monitors := &monitor.Controller{
 		Objects:  m.GetClient(),
 		Live:     m.GetAPIReader(),
-		Cache:    reads,
 		Events:   r.Events,
 		Enabled:  o.PodMonitors,
 		Scraping: o.Scraping,
 		Interval: pollsPerMonitorCheck * o.Poll,
 	}
-	if err := monitors.AddTo(m, cached); err != nil {
+	if err := monitors.AddTo(m); err != nil {
 		return fmt.Errorf("add the controller of PodMonitors: %w", err)
 	}
 
-	if !withBackups {
-		return nil
-	}
 	backups := &backup.Controller{
 		Objects:  m.GetClient(),
 		Live:     m.GetAPIReader(),
 		Events:   r.Events,
 		Defaults: defaults,
 	}
-	return backups.AddTo(m, cached)
+	return backups.AddTo(m)
 }
 
-// addReadCache returns the cache for the objects that are read by name, and adds its watches to a namespace's manager.
-func addReadCache(m manager.Manager, namespace string, o Options) (*readcache.Cache, error) {
-	server, err := metadata.NewForConfigAndClient(m.GetConfig(), m.GetHTTPClient())
-	if err != nil {
-		return nil, err
-	}
+// watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes. Secrets are
+// only polled: their writes have no backoff, so a controller that reverts them would cause a busy loop.
+func watchClusters(m manager.Manager, r *cluster.Reconciler) error {
+	edited := predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{})
+	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
 
-	secret := corev1.SchemeGroupVersion.WithKind("Secret")
-	scopes := []readcache.Scope{{Kind: secret, Namespace: namespace}}
-	if namespace != "" && namespace != o.Namespace {
-		scopes = append(scopes, readcache.Scope{Kind: secret, Namespace: o.Namespace})
-	}
-	if o.noSigner == "" {
-		scopes = append(scopes, readcache.Scope{Kind: certificatesv1.SchemeGroupVersion.WithKind("ClusterTrustBundle")})
-	}
-	if o.PodMonitors {
-		scopes = append(scopes, readcache.Scope{Kind: monitor.Kind(), Namespace: namespace})
-	}
+	return ctrl.NewControllerManagedBy(m).
+		For(&api.RaftCluster{}, builder.WithPredicates(edited)).
+		Owns(&appsv1.StatefulSet{}).
+		Owns(&corev1.Service{}).
+		Owns(&corev1.ServiceAccount{}).
+		Owns(&policyv1.PodDisruptionBudget{}).
+		Owns(&networkingv1.NetworkPolicy{}).
+		Watches(&corev1.Pod{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
+		Watches(&corev1.PersistentVolumeClaim{}, handler.EnqueueRequestsFromMapFunc(clusterOf)).
+		WithOptions(controller.Options{RateLimiter: retries}).
+		Complete(r)
+}
 
-	reads := readcache.New(m.GetScheme(), o.budget)
-	for _, scope := range scopes {
-		watch := manager.RunnableFunc(func(ctx context.Context) error {
-			reads.Watch(logr.NewContext(ctx, o.Log), server, scope, o.Poll)
-			return nil
-		})
-		if err := m.Add(watch); err != nil {
-			return nil, err
+// clusterOf maps an object to the RaftCluster that its label names.
+func clusterOf(_ context.Context, o client.Object) []reconcile.Request {
+	name := o.GetLabels()[api.LabelCluster]
+	if name == "" {
+		return nil
+	}
+	return []reconcile.Request{{NamespacedName: client.ObjectKey{Namespace: o.GetNamespace(), Name: name}}}
+}
+
+// visitClusters reads the RaftClusters of some namespaces. It skips a namespace that it may no longer read: the
+// deletion of a namespace also deletes the operator's role there, and must not stop the rollouts elsewhere.
+func visitClusters(ctx context.Context, from client.Reader, namespaces []string, visit func(*api.RaftCluster)) error {
+	for _, namespace := range namespaces {
+		list := &api.RaftClusterList{}
+		if err := from.List(ctx, list, client.InNamespace(namespace)); err != nil && !apierrors.IsForbidden(err) {
+			return err
+		}
+		for i := range list.Items {
+			visit(&list.Items[i])
 		}
 	}
-	return reads, nil
-}
-
-// watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes.
-func watchClusters(m manager.Manager, cached *watchcache.Cache, r *cluster.Reconciler, concurrency int) error {
-	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
-	b := ctrl.NewControllerManagedBy(m).
-		Named("raftcluster").
-		WatchesRawSource(cached.Source(&api.RaftCluster{}, watchcache.Edited)).
-		WithOptions(tenancy.Workers(concurrency, retries))
-
-	for _, kind := range objectKinds() {
-		b.WatchesRawSource(cached.Source(kind, watchcache.ItsCluster))
-	}
-	return b.Complete(r)
+	return nil
 }
 
 // releaseCAs returns a task that deletes the CAs of a namespace's deleted RaftClusters.
@@ -359,7 +337,7 @@ func releaseCAs(store *secrets.Store, cached client.Reader, namespace string, lo
 	return func(ctx context.Context) error {
 		wait.UntilWithContext(ctx, func(ctx context.Context) {
 			exists := func(key client.ObjectKey) bool {
-				return cached.Get(ctx, key, &api.RaftCluster{}, watchcache.Outline{}) == nil
+				return cached.Get(ctx, key, &api.RaftCluster{}) == nil
 			}
 			if err := store.ReleaseAll(ctx, namespace, exists); err != nil && ctx.Err() == nil {
 				log.Error(err, "cannot delete the CAs of deleted RaftClusters, retrying later")

@@ -1,22 +1,28 @@
 package controllers
 
 import (
+	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers/backup"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// register adds the operator's own metrics to a registry. If another manager of the same process has already done so,
-// they share its counter.
-func register(registry prometheus.Registerer, collectors ...prometheus.Collector) (func(plan.Step), error) {
+// listTimeout is how long a scrape waits for the cache of one kind to be filled.
+const listTimeout = 2 * time.Second
+
+// RegisterMetrics adds the operator's own metrics to a registry, and returns the function that counts steps. Every
+// scrape calls list. Managers of the same process share the counter. It returns an error if a name is taken.
+func RegisterMetrics(registry prometheus.Registerer, list func(client.ObjectList) error) (func(plan.Step), error) {
 	steps := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "raftsman_operator_steps_total",
 		Help: "Number of steps that the operator has planned.",
@@ -29,7 +35,7 @@ func register(registry prometheus.Registerer, collectors ...prometheus.Collector
 		steps = already.ExistingCollector.(*prometheus.CounterVec)
 	}
 
-	for _, c := range collectors {
+	for _, c := range []prometheus.Collector{newClusterCollector(list), backup.NewCollector(list)} {
 		if err := registry.Register(c); err != nil && !errors.As(err, &already) {
 			return nil, fmt.Errorf("register metrics: %w", err)
 		}
@@ -37,28 +43,36 @@ func register(registry prometheus.Registerer, collectors ...prometheus.Collector
 	return func(s plan.Step) { steps.WithLabelValues(s.Kind(), s.Reason).Inc() }, nil
 }
 
-// source provides the data of a clusterCollector.
-type source interface {
-	clusters() iter.Seq[*api.RaftCluster]
-	watched() map[string]float64
+// listIfElected returns the function with which collectors read the cache. They must not change the objects. It fails
+// unless this operator is elected, so that several replicas do not export the same series.
+func listIfElected(m manager.Manager) func(client.ObjectList) error {
+	return func(into client.ObjectList) error {
+		select {
+		case <-m.Elected():
+		default:
+			return errors.New("this operator is not elected")
+		}
+
+		ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
+		defer cancel()
+		return m.GetCache().List(ctx, into, client.UnsafeDisableDeepCopy)
+	}
 }
 
 // clusterCollector is a Prometheus collector for the state of all RaftClusters. It reads the state at every scrape,
 // so that deleted RaftClusters leave no metrics behind. Only the elected operator exports it.
 type clusterCollector struct {
-	source  source
-	elected <-chan struct{}
+	list func(client.ObjectList) error
 
-	conditions, members, disks, namespaces, expiry, plainText, rpo *prometheus.Desc
+	conditions, members, disks, active, expiry, plainText, rpo *prometheus.Desc
 }
 
-func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector {
+func newClusterCollector(list func(client.ObjectList) error) *clusterCollector {
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return &clusterCollector{
-		source:  from,
-		elected: elected,
+		list: list,
 		expiry: describe("raftsman_cluster_certificate_expiry_timestamp_seconds",
 			"Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.",
 			"namespace", "name", "kind"),
@@ -74,10 +88,8 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 		disks: describe("raftsman_cluster_disks",
 			"Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.",
 			"namespace", "name", "state"),
-		namespaces: describe("raftsman_operator_namespace_watched",
-			"1 for a namespace whose RaftClusters the operator manages, 0 for one that it cannot read: "+
-				"status there is out of date. An empty name stands for all namespaces.",
-			"namespace"),
+		active: describe("raftsman_operator_active",
+			"1 while this operator is elected and has read the RaftClusters, else absent."),
 		members: describe("raftsman_cluster_members",
 			"Number of members of a RaftCluster by kind: desired, ready, voter or learner.",
 			"namespace", "name", "kind"),
@@ -86,23 +98,21 @@ func newClusterCollector(from source, elected <-chan struct{}) *clusterCollector
 
 // Describe implements prometheus.Collector.
 func (c *clusterCollector) Describe(descriptions chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.namespaces, c.expiry, c.plainText, c.rpo} {
+	for _, d := range []*prometheus.Desc{c.conditions, c.members, c.disks, c.active, c.expiry, c.plainText, c.rpo} {
 		descriptions <- d
 	}
 }
 
 // Collect implements prometheus.Collector. It reads from the cache and omits what the cache cannot provide.
 func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
-	select {
-	case <-c.elected:
-	default:
+	clusters := &api.RaftClusterList{}
+	if c.list(clusters) != nil {
 		return
 	}
 
-	for ns, is := range c.source.watched() {
-		metrics <- gauge(c.namespaces, is, ns)
-	}
-	for r := range c.source.clusters() {
+	metrics <- gauge(c.active, 1)
+	for i := range clusters.Items {
+		r := &clusters.Items[i]
 		c.collectCluster(r, metrics)
 		c.collectTLS(r, metrics)
 		if r.Archives() {

@@ -2,25 +2,42 @@ package controllers
 
 import (
 	"bytes"
-	"iter"
+	"context"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/cache"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// found is a source with the given RaftClusters.
-type found struct{ items []*api.RaftCluster }
+// found is a cache with the given RaftClusters.
+type found struct {
+	cache.Cache
+	items []api.RaftCluster
+}
 
-func (f *found) clusters() iter.Seq[*api.RaftCluster] { return slices.Values(f.items) }
-func (f *found) watched() map[string]float64          { return map[string]float64{"a": 1, "gone": 0} }
+func (f *found) List(_ context.Context, into client.ObjectList, _ ...client.ListOption) error {
+	into.(*api.RaftClusterList).Items = f.items
+	return nil
+}
+
+// candidate is a manager that is elected once its channel is closed.
+type candidate struct {
+	manager.Manager
+	objects *found
+	elected chan struct{}
+}
+
+func (c candidate) GetCache() cache.Cache    { return c.objects }
+func (c candidate) Elected() <-chan struct{} { return c.elected }
 
 func TestClusterMetrics(t *testing.T) {
 	r := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
@@ -45,8 +62,8 @@ func TestClusterMetrics(t *testing.T) {
 
 	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored
 
-	objects, elected := &found{items: []*api.RaftCluster{&r}}, make(chan struct{})
-	c := newClusterCollector(objects, elected)
+	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
+	c := newClusterCollector(listIfElected(candidate{objects: objects, elected: elected}))
 	if n := testutil.CollectAndCount(c); n != 0 {
 		t.Errorf("an operator that is not elected exports %d metrics", n)
 	}
@@ -61,7 +78,7 @@ func TestClusterMetrics(t *testing.T) {
 	}
 
 	objects.items = nil
-	if n := testutil.CollectAndCount(c); n != 2 {
+	if n := testutil.CollectAndCount(c); n != 1 {
 		t.Errorf("%d metrics are exported after the RaftCluster was deleted", n)
 	}
 }
@@ -69,7 +86,7 @@ func TestClusterMetrics(t *testing.T) {
 func TestTwoManagersShareTheCounter(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	for range 2 {
-		steps, err := register(registry, newClusterCollector(&found{}, make(chan struct{})))
+		steps, err := RegisterMetrics(registry, listIfElected(candidate{}))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,11 +11,11 @@ import (
 )
 
 // addProbes adds the port of the probes to a manager, unless it is disabled.
-func addProbes(m manager.Manager, o Options, ready func() bool) error {
+func addProbes(m manager.Manager, o Options) error {
 	if o.HealthAddress == "0" || o.HealthAddress == "" {
 		return nil
 	}
-	server, err := ports.Probes(o.HealthAddress, ready)
+	server, err := ports.Probes(o.HealthAddress)
 	if err != nil {
 		return fmt.Errorf("serve --health-address: %w", err)
 	}

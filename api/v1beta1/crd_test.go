@@ -11,7 +11,7 @@ import (
 )
 
 // TestQuantitiesThatPassTheSchemaAreDecoded tries all short texts: Go must be able to decode every quantity that the
-// CRDs' pattern accepts. The operator cannot manage an object that it cannot decode.
+// CRDs' pattern accepts. One object that cannot be decoded stops the operator's informer.
 func TestQuantitiesThatPassTheSchemaAreDecoded(t *testing.T) {
 	patterns := map[string]int{}
 	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {

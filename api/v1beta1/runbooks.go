@@ -44,7 +44,6 @@ func Runbooks() []string {
 		ReasonRequestRefused,
 		ReasonInvalidSpec,
 		ReasonUnsupportedUpgradePath,
-		ReasonNotWatched,
 		ReasonArchiveFailing,
 		ReasonRestoreFailed,
 		ReasonVolumesCopied,

@@ -90,8 +90,6 @@ const (
 	ReasonLowDiskSpace = "LowDiskSpace"
 	// ReasonAlarmActive means that writes are refused, because a client has activated an alarm.
 	ReasonAlarmActive = "AlarmActive"
-	// ReasonNotWatched means that the status is out of date, because the operator may not read the cluster's objects.
-	ReasonNotWatched = "NotWatched"
 )
 
 // ConditionAccessControlled is True while the members check the permissions of clients as spec.access says.

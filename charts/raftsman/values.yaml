@@ -36,7 +36,7 @@ crds:
 
 # The namespaces whose RaftClusters the operator manages. Empty means all namespaces, with a ClusterRole. Otherwise the operator
 # gets a Role in each of them and in its own namespace; see also signer.enabled and metrics.clusterRoles. The permissions include
-# reading Secrets. All of these namespaces must exist: remove a namespace here when you delete it.
+# reading Secrets. All of these namespaces must exist, or the operator does not start: remove a namespace here before you delete it.
 watchNamespaces: []
 
 signer:
@@ -59,7 +59,7 @@ serviceAccount:
   annotations: {}
 
 operator:
-  # Number of RaftClusters that are reconciled concurrently: in all namespaces together, or in each of watchNamespaces.
+  # Number of RaftClusters that are reconciled concurrently.
   concurrency: 4
   # Log level: debug, info or error.
   logLevel: info

@@ -140,9 +140,7 @@ rules:
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -398,7 +396,6 @@ rules:
   - get
   - list
   - update
-  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -179,9 +179,7 @@ rules:
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -420,7 +418,6 @@ rules:
   - get
   - list
   - update
-  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -142,9 +142,7 @@ rules:
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -292,9 +290,7 @@ rules:
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -378,7 +374,6 @@ rules:
   - get
   - list
   - update
-  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -44,11 +44,9 @@ func newRootCommand() *cobra.Command {
 			}
 			o.Log = log
 
-			limit, err := process.LimitMemory(log)
-			if err != nil {
+			if _, err := process.LimitMemory(log); err != nil {
 				return err
 			}
-			o.Memory = limit.Memory
 
 			ctx, stop := process.UntilSignal(cmd.Context())
 			defer stop()
@@ -90,9 +88,7 @@ func registerOperatorFlags(cmd *cobra.Command, o *controllers.Options) {
 	f.BoolVar(&o.Signer, "signer", true,
 		"sign the certificates of Pods if Kubernetes and the operator's permissions allow it; otherwise write "+
 			"Secrets for spec.access")
-	f.IntVar(&o.Concurrency, "concurrency", 4,
-		"number of RaftClusters of one namespace that are reconciled at the same time; without --watch-namespaces, "+
-			"all namespaces together get one more")
+	f.IntVar(&o.Concurrency, "concurrency", 4, "number of RaftClusters that are reconciled at the same time")
 	f.DurationVar(&o.Poll, "poll-interval", 10*time.Second,
 		"interval between status requests to the members while no operation is in progress")
 	f.BoolVar(&o.NetworkPolicies, "network-policies", false,

@@ -91,9 +91,7 @@ rules:
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -174,7 +172,6 @@ rules:
   - get
   - list
   - update
-  - watch
 - apiGroups:
   - ""
   - events.k8s.io

@@ -1,36 +1,30 @@
 package backup
 
 import (
-	"iter"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 )
 
-// maxSeries bounds the schedules, and the series of backups, that one namespace has metrics for. Their labels are
-// chosen by its tenant.
-const maxSeries = 1000
-
 // Collector is a Prometheus collector for RaftBackups and RaftBackupSchedules. It reads their status at every scrape,
 // so that the values survive a restart of the operator, and deleted objects leave no metrics behind.
 type Collector struct {
-	allBackups   iter.Seq[*api.RaftBackup]
-	allSchedules iter.Seq[*api.RaftBackupSchedule]
+	list func(client.ObjectList) error
 
 	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
 }
 
-// NewCollector returns a collector for the objects of two sequences, which it reads at every scrape.
-func NewCollector(backups iter.Seq[*api.RaftBackup], schedules iter.Seq[*api.RaftBackupSchedule]) *Collector {
+// NewCollector returns a collector that calls list at every scrape, and exports nothing if that fails.
+func NewCollector(list func(client.ObjectList) error) *Collector {
 	describe := func(name, help string, more ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace", "name", "schedule"}, more...), nil)
 	}
 	return &Collector{
-		allBackups:   backups,
-		allSchedules: schedules,
+		list: list,
 		ready: describe("raftsman_backup_schedule_ready",
 			"1 while the condition Ready of a RaftBackupSchedule is True, else 0."),
 		failures: describe("raftsman_backup_schedule_failures_total",
@@ -53,25 +47,23 @@ func (c *Collector) Describe(descriptions chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
-	schedules := map[string]int{} // by namespace
-	for s := range c.allSchedules {
-		schedules[s.Namespace]++
-		if schedules[s.Namespace] <= maxSeries {
-			c.collectSchedule(s, metrics)
-		}
+	schedules, backups := &api.RaftBackupScheduleList{}, &api.RaftBackupList{}
+	if c.list(schedules) != nil || c.list(backups) != nil {
+		return
+	}
+
+	for i := range schedules.Items {
+		c.collectSchedule(&schedules.Items[i], metrics)
 	}
 
 	bySeries := map[series]*summary{}
-	inNamespace := map[string]int{}
-	for b := range c.allBackups {
+	for i := range backups.Items {
+		b := &backups.Items[i]
 		of := series{b.Namespace, b.Spec.ClusterName, b.Labels[api.LabelSchedule]}
-		if bySeries[of] == nil && inNamespace[b.Namespace] < maxSeries {
-			inNamespace[b.Namespace]++
+		if bySeries[of] == nil {
 			bySeries[of] = &summary{counts: map[string]float64{"pending": 0, "running": 0, "complete": 0, "failed": 0}}
 		}
-		if s := bySeries[of]; s != nil {
-			s.add(b)
-		}
+		bySeries[of].add(b)
 	}
 
 	for of, s := range bySeries {

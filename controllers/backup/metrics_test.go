@@ -2,19 +2,19 @@ package backup
 
 import (
 	"os"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
 func TestMetrics(t *testing.T) {
-	backup := func(name, schedule, reason string, started int64) *api.RaftBackup {
+	backup := func(name, schedule, reason string, started int64) api.RaftBackup {
 		b := &api.RaftBackup{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: name},
 			Spec:       api.RaftBackupSpec{ClusterName: "demo"},
@@ -26,7 +26,7 @@ func TestMetrics(t *testing.T) {
 			end := at.Add(time.Minute)
 			setResult(b, admin.JobResult{Location: name, Bytes: 10 * started, Started: at, Finished: end})
 		}
-		return b
+		return *b
 	}
 
 	schedule := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "daily"}}
@@ -34,7 +34,7 @@ func TestMetrics(t *testing.T) {
 	schedule.Status.Conditions = []metav1.Condition{notReady(api.ScheduleReasonBlocked, "")}
 	schedule.Status.FailedBackups = 5
 
-	backups := []*api.RaftBackup{
+	backups := []api.RaftBackup{
 		backup("b1", "daily", api.BackupReasonSucceeded, 100),
 		backup("b2", "daily", api.BackupReasonSucceeded, 300),
 		backup("b3", "daily", api.BackupReasonSucceeded, 200),
@@ -49,7 +49,15 @@ func TestMetrics(t *testing.T) {
 	}
 	defer want.Close()
 
-	collector := NewCollector(slices.Values(backups), slices.Values([]*api.RaftBackupSchedule{schedule}))
+	collector := NewCollector(func(into client.ObjectList) error {
+		switch list := into.(type) {
+		case *api.RaftBackupList:
+			list.Items = backups
+		case *api.RaftBackupScheduleList:
+			list.Items = []api.RaftBackupSchedule{*schedule}
+		}
+		return nil
+	})
 	if err := testutil.CollectAndCompare(collector, want); err != nil {
 		t.Error(err)
 	}

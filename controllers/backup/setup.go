@@ -14,13 +14,15 @@ import (
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/tenancy"
-	"raftsman.dev/controllers/watchcache"
 )
 
 // Controller has the two reconcilers of this package.
@@ -32,64 +34,56 @@ type Controller struct {
 	Defaults resource.Defaults
 }
 
-// Readable returns an error if the kinds of this package cannot be watched in a namespace: their CRDs or permissions
-// are missing.
-func Readable(ctx context.Context, live client.Reader, namespace string) error {
-	return errors.Join(
-		watchcache.Listable(ctx, live, api.GroupVersion().WithKind(api.KindBackup), namespace),
-		watchcache.Listable(ctx, live, api.GroupVersion().WithKind(api.KindBackupSchedule), namespace),
-	)
-}
-
 // AddTo adds the reconcilers to a manager. It returns an error if the manager rejects a controller or a watch.
-func (c *Controller) AddTo(m manager.Manager, cached *watchcache.Cache) error {
-	named := func(name string) *builder.Builder {
+func (c *Controller) AddTo(m manager.Manager) error {
+	newController := func() *builder.Builder {
 		retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](100*time.Millisecond,
 			30*time.Second)
-		return ctrl.NewControllerManagedBy(m).Named(name).WithOptions(tenancy.Workers(1, retries))
+		return ctrl.NewControllerManagedBy(m).WithOptions(controller.Options{RateLimiter: retries})
 	}
 	return errors.Join(
-		named("raftbackup").
-			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.Itself)).
-			Complete(asReconciler(c.unlessRefused(&api.RaftBackup{}, c.reconcileBackup))),
-		named("raftbackupschedule").
-			WatchesRawSource(cached.Source(&api.RaftBackupSchedule{}, watchcache.Itself)).
-			WatchesRawSource(cached.Source(&api.RaftBackup{}, watchcache.ItsSchedule)).
-			WatchesRawSource(cached.Source(&api.RaftCluster{}, schedulesOf(cached))).
-			Complete(asReconciler(c.unlessRefused(&api.RaftBackupSchedule{}, c.reconcileSchedule))),
+		newController().
+			For(&api.RaftBackup{}).
+			Complete(asReconciler(c.reconcileBackup)),
+		newController().
+			For(&api.RaftBackupSchedule{}).
+			Watches(&api.RaftBackup{}, handler.EnqueueRequestsFromMapFunc(scheduleOf)).
+			Watches(&api.RaftCluster{}, handler.EnqueueRequestsFromMapFunc(c.schedulesOf),
+				builder.WithPredicates(predicate.Funcs{UpdateFunc: concernsSchedules})).
+			Complete(asReconciler(c.reconcileSchedule)),
 	)
 }
 
-// schedulesOf maps the changes of a RaftCluster to the schedules that they concern.
-func schedulesOf(cached *watchcache.Cache) watchcache.Mapping {
-	return func(before, after *watchcache.Entry) (names []string) {
-		cluster := cmp.Or(after, before)
-		for _, s := range cached.Entries(&api.RaftBackupSchedule{}, cluster.Namespace) {
-			if s.BackupOf == cluster.Name {
-				names = append(names, s.Name)
-			}
-		}
-
-		if len(names) == 0 || !backupProblemChanged(before, after) {
-			return nil
-		}
-		return names
+// scheduleOf maps a RaftBackup to its schedule. It uses the label, because a restored RaftBackup may have no owner.
+func scheduleOf(_ context.Context, b client.Object) []reconcile.Request {
+	name := b.GetLabels()[api.LabelSchedule]
+	if name == "" {
+		return nil
 	}
+	return []reconcile.Request{{NamespacedName: client.ObjectKey{Namespace: b.GetNamespace(), Name: name}}}
 }
 
-// backupProblemChanged reports whether a change of a RaftCluster concerns its schedules. Most do not: with an archive,
-// the status changes at every observation. If the cache has no room for the cluster, the next regular reconcile of a
-// schedule notices a new status.
-func backupProblemChanged(before, after *watchcache.Entry) bool {
-	problem := func(e *watchcache.Entry) string {
-		cluster := &api.RaftCluster{}
-		err := e.Decode(cluster)
-		if err == nil {
-			err = checkCluster(cluster)
-		}
-		return fmt.Sprint(err)
+// schedulesOf maps a RaftCluster to its schedules.
+func (c *Controller) schedulesOf(ctx context.Context, cluster client.Object) (requests []reconcile.Request) {
+	list := &api.RaftBackupScheduleList{}
+	if err := c.Objects.List(ctx, list, client.InNamespace(cluster.GetNamespace())); err != nil {
+		return nil // the next regular reconcile of a schedule notices the change
 	}
-	return watchcache.Edited(before, after) != nil || problem(before) != problem(after)
+
+	for _, s := range list.Items {
+		if s.Spec.Backup.ClusterName == cluster.GetName() {
+			requests = append(requests, reconcile.Request{NamespacedName: client.ObjectKeyFromObject(&s)})
+		}
+	}
+	return requests
+}
+
+// concernsSchedules reports whether a change of a RaftCluster concerns its schedules. Most do not: with an archive, the
+// status changes at every observation.
+func concernsSchedules(e event.UpdateEvent) bool {
+	before, after := e.ObjectOld.(*api.RaftCluster), e.ObjectNew.(*api.RaftCluster)
+	problemChanged := fmt.Sprint(checkCluster(before)) != fmt.Sprint(checkCluster(after))
+	return before.Generation != after.Generation || problemChanged
 }
 
 // asReconciler turns a function that returns the delay until its next call, or 0, into a reconciler. It does not report

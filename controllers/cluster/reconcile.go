@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -15,7 +14,6 @@ import (
 	"raftsman.dev/controllers/cluster/act"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
-	"raftsman.dev/controllers/tenancy"
 )
 
 // operationInterval is the delay until the next reconcile while an operation is in progress. retryInterval is the delay
@@ -48,9 +46,6 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		r.Observer.Reports.Forget(request.NamespacedName)
 		r.Observer.Absences.Forget(request.NamespacedName)
 		return ctrl.Result{}, r.Observer.Secrets.Release(ctx, request.NamespacedName)
-	}
-	if errors.Is(err, tenancy.ErrRefused) {
-		return r.reportRefusal(ctx, request.NamespacedName, err)
 	}
 	if err != nil {
 		return ctrl.Result{}, err
@@ -99,12 +94,6 @@ func writesStatus(step plan.Step) bool {
 
 // perform performs a step with the cluster's credentials, and records its success.
 func (r *Reconciler) perform(ctx context.Context, observed *observe.Observation, step plan.Step) error {
-	if _, sendsPasswords := step.Action.(plan.SetAccess); sendsPasswords {
-		if err := observed.Secrets.Confirm(ctx); err != nil {
-			return fmt.Errorf("%w: %w", act.ErrChanged, err)
-		}
-	}
-
 	actor := r.Actor
 	actor.HTTP = observed.Secrets.HTTP
 

@@ -3,92 +3,86 @@
 package integration
 
 import (
-	"context"
+	"fmt"
+	"strings"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-
-	api "raftsman.dev/api/v1beta1"
 )
 
-// rawList returns a list of RaftClusters that can hold those that cannot be decoded.
-func rawList() *unstructured.UnstructuredList {
-	l := &unstructured.UnstructuredList{}
-	l.SetGroupVersionKind(api.GroupVersion().WithKind(api.Kind + "List"))
-	return l
-}
-
-func decode(raw *unstructured.Unstructured) (*api.RaftCluster, error) {
-	c := &api.RaftCluster{}
-	return c, runtime.DefaultUnstructuredConverter.FromUnstructured(raw.Object, c)
-}
-
-// TestQuantitiesThatCannotBeDecoded checks that the API server rejects quantities that Go cannot decode.
-func TestQuantitiesThatCannotBeDecoded(t *testing.T) {
+// TestUndecodableValuesAreRejected checks that the API server rejects values that Go cannot decode, and accepts similar
+// values that it can. One undecodable object would stop the informer for all clusters.
+func TestUndecodableValuesAreRejected(t *testing.T) {
 	c := newCluster(t, "")
-	for _, spec := range []string{
-		`{resources: {requests: {cpu: "1e1.5"}}}`, `{resources: {limits: {cpu: "1e-2000000000"}}}`,
-		`{storage: {size: "1e1.5"}}`,
-		`{podTemplate: {spec: {topologySpreadConstraints: [
-			{maxSkew: 3000000000, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}`,
+	const (
+		probe  = `{podTemplate: {spec: {containers: [{name: a, image: a, livenessProbe: {httpGet: {port: %s}}}]}}}`
+		spread = `{podTemplate: {spec: {topologySpreadConstraints: [
+			{maxSkew: %s, topologyKey: a, whenUnsatisfiable: DoNotSchedule}]}}}`
+	)
+
+	for _, x := range []struct{ spec, bad, good string }{
+		{`{resources: {requests: {cpu: "%s"}}}`, "1e1.5", "1e1"},
+		{`{resources: {limits: {cpu: "%s"}}}`, "1e-2000000000", "1e-2"},
+		{`{resources: {limits: {memory: %s}}}`, "1GB", "1G"},
+		{`{requestLimits: {maxTxnWork: %s}}`, "3000000000", "2000000000"},
+		{`{podTemplate: {spec: {securityContext: {runAsUser: %s}}}}`, "10000000000000000000", "1000"},
+		{`{jobPodTemplate: {spec: {containers: [{name: raftsman, %s}]}}}`, "livenessProbe: {exec: 1}", "tty: true"},
+		{`{jobPodTemplate: {spec: {containers: [%s]}}}`, "{name: a, livenessProbe: {exec: 1}}", ""},
+		{spread, "3000000000", "3"},
+		{probe, "80808080808", "8080"},
+		{probe, "80.8", "http"},
+		{`{storage: {size: "%s"}}`, "1e1.5", "1e11"},
 	} {
-		if err := c.apply(t.Context(), spec); err == nil {
-			t.Errorf("%s is accepted", spec)
+		if err := c.apply(t.Context(), fmt.Sprintf(x.spec, x.bad)); err == nil {
+			t.Errorf("%s is accepted in %s", x.bad, x.spec)
+		}
+		c.setSpec(t, fmt.Sprintf(x.spec, x.good))
+	}
+
+	live := c.get(t)
+	for at, valid := range map[string]bool{
+		"2026-01-02t03:04:05z":        false,
+		"2026-01-02T03:04:05+99:00":   false,
+		"2026-02-30T03:04:05Z":        false,
+		"2026-01-02T03:04:05.5+02:00": true,
+	} {
+		status := fmt.Appendf(nil, `{"status":{"replicas":0,"readyReplicas":0,"votingMembers":0,"learners":0,
+			"updatedReplicas":0,"tls":{"rootsExpireAt":%q}}}`, at)
+		patch := client.RawPatch(types.MergePatchType, status)
+		err := c.suite.api.Status().Patch(t.Context(), live, patch, client.DryRunAll)
+		if (valid && err != nil) || (!valid && !apierrors.IsInvalid(err)) {
+			t.Errorf("the time %s in the status: %v", at, err)
 		}
 	}
 }
 
-// TestUndecodableRaftCluster checks that a RaftCluster that the operator cannot decode does not prevent it from
-// reconciling the others, neither while it runs nor after a restart.
-func TestUndecodableRaftCluster(t *testing.T) {
-	c := newCluster(t, "replicas: 1")
-	op := c.runOperator(t)
-	c.waitReady(t)
-	bad := *c
-	bad.name = "bad"
-	if err := bad.apply(t.Context(), "{replicas: 1, paused: true}"); err != nil {
-		t.Fatal(err)
-	}
-
-	o := &unstructured.Unstructured{}
-	o.SetGroupVersionKind(api.GroupVersion().WithKind(api.Kind))
-	o.SetNamespace(c.namespace)
-	o.SetName(bad.name)
-
-	// The API server accepts a timestamp with a lower-case z, and Go does not.
-	status := `{"status":{"replicas":0,"readyReplicas":0,"votingMembers":0,"learners":0,"updatedReplicas":0,
-		"conditions":[
-		{"type":"Odd","status":"True","reason":"Odd","message":"","lastTransitionTime":"2026-01-02t03:04:05z"}]}}`
-	err := c.suite.api.Status().Patch(t.Context(), o, client.RawPatch("application/merge-patch+json", []byte(status)))
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() { // a typed list of all RaftClusters fails while it exists
-		if err := c.suite.api.Delete(context.Background(), o); err != nil {
-			t.Error(err)
+// TestVolumesAreBounded checks each of the two bounds that keep a template from having 256 projected volumes with 256
+// sources each.
+func TestVolumesAreBounded(t *testing.T) {
+	c := newCluster(t, "")
+	apply := func(template string, volumes, sources int) error {
+		var all []string
+		for i := range volumes {
+			list := strings.Repeat("{secret: {}}, ", sources)
+			all = append(all, fmt.Sprintf("{name: v%d, projected: {sources: [%s]}}", i, list))
 		}
-	})
-
-	if _, err := decode(o); err == nil {
-		t.Fatal("the RaftCluster can be decoded")
+		return c.apply(t.Context(), fmt.Sprintf("{%s: {spec: {volumes: [%s]}}}", template, strings.Join(all, ", ")))
 	}
 
-	c.waitEventMessage(t, api.ReasonInvalidSpec, "RaftCluster bad cannot be decoded")
-
-	grown := func(n int32) func(*api.RaftCluster) bool {
-		return func(r *api.RaftCluster) bool { return r.Status.VotingMembers == n && r.Status.ReadyReplicas == n }
-	}
-	c.scale(t, 3)
-	c.waitFor(t, "three members", grown(3))
-	if err := op.stop(); err != nil {
-		t.Fatal(err)
+	if err := apply("podTemplate", 256, 256); !apierrors.IsInvalid(err) {
+		t.Errorf("256 volumes with 256 sources: %v", err)
 	}
 
-	op.done <- nil
-	c.runOperator(t)
-	c.scale(t, 1)
-	c.waitFor(t, "one member", grown(1))
+	for _, template := range []string{"podTemplate", "jobPodTemplate"} {
+		for _, err := range []error{apply(template, 65, 1), apply(template, 1, 33)} {
+			if err == nil || !strings.Contains(err.Error(), "must have at most") {
+				t.Errorf("%s beyond a bound: %v", template, err)
+			}
+		}
+		if err := apply(template, 64, 32); err != nil {
+			t.Errorf("%s at both bounds: %v", template, err)
+		}
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +29,7 @@ var (
 		"scale.p99", 10*time.Second, "limit for the 99th percentile of the reconcile duration; "+
 			"the default is higher than the documented limit, because other tests run at the same time")
 	scaleIdle = flag.Duration("scale.idle", 15*time.Second,
-		"duration of the idle phase, in which the operator must send no request for a cluster")
+		"duration of the idle phase, in which the operator must write nothing")
 	scalePodMonitors = flag.Bool("scale.pod-monitors", false,
 		"give each cluster a PodMonitor; this installs their CRD, so TestPodMonitor cannot run afterwards")
 )
@@ -36,12 +37,14 @@ var (
 const (
 	// together is the number of RaftClusters per namespace.
 	together = 10
-	// settled is how long the operator must have sent no request for a cluster to count as idle: longer than its poll
-	// interval.
+	// settled is how long the operator must have only polled to count as idle: longer than its poll interval.
 	settled = 12 * time.Second
-	// sharedInterval is the shortest interval at which the operator repeats a read that serves all clusters.
-	sharedInterval = 10 * time.Second
+	// readInterval is the shortest interval at which the operator repeats a read.
+	readInterval = 10 * time.Second
 )
+
+// polled matches the reads that the operator repeats for an idle cluster: its CAs, a user's Secret, and its PodMonitor.
+var polled = regexp.MustCompile(` get \S+/(secrets/raftsman-roots\.\S+|secrets/\S+-login|podmonitors/\S+)$`)
 
 // manyClusters is a set of RaftClusters that are managed by one operator in its own process.
 type manyClusters struct {
@@ -52,7 +55,7 @@ type manyClusters struct {
 }
 
 // TestManyClusters measures the operator's process while many RaftClusters are created, while many of them are edited
-// at the same time, and while nothing happens. In the idle phase it must send no request for any cluster. Its
+// at the same time, and while nothing happens. In the idle phase it must write nothing, and read little. Its
 // memory must always stay within the limit in the chart.
 func TestManyClusters(t *testing.T) {
 	if *scaleClusters < 1 || *scaleIdle < settled {
@@ -109,22 +112,29 @@ func TestManyClusters(t *testing.T) {
 		t.Errorf("the operator has used up to %.0f MiB, and the chart limits it to %.0f MiB", idle.most, limit)
 	}
 
+	t.Logf("memory: at most %.0f MiB, the chart's limit is %.0f MiB", idle.most, memoryLimitMiB(t))
 	t.Logf("idle: %d writes, %d reads for clusters, %d renewals of the lease, all reads: %v",
 		len(idle.writes), len(idle.clusterReads), idle.renewals, idle.reads)
 }
 
-// checkIdleReads allows only the reads that serve all clusters: the check of the permissions, the lists of nodes and
-// CAs, and renewed watches. Their limit does not depend on the number of clusters.
+// checkIdleReads allows one read of each polled object in a poll interval, and the reads that serve all clusters: the
+// lists of nodes and CAs, and renewed watches. The limit of the latter does not depend on the number of clusters.
 func checkIdleReads(t *testing.T, idle cost) {
 	t.Helper()
-	if n := len(idle.clusterReads); n > 0 {
-		t.Errorf("%d reads for idle clusters in %s, beginning with:\n%s",
-			n, *scaleIdle, strings.Join(idle.clusterReads[:min(n, 30)], "\n"))
+	limit := 2 + int(idle.took/readInterval)
+
+	byObject := map[string]int{}
+	for _, read := range idle.clusterReads {
+		object := polled.FindString(read)
+		byObject[object]++
+		if object == "" || byObject[object] > limit {
+			t.Errorf("an unexpected or too frequent read for an idle cluster: %s", read)
+			break
+		}
 	}
 
-	limit := 2 + int(idle.took/sharedInterval)
 	for request, n := range idle.reads {
-		if n > limit && request != "get leases" {
+		if n > limit && !slices.Contains([]string{"get leases", "get secrets", "get podmonitors"}, request) {
 			t.Errorf("%d requests %q in %s, want at most %d for any number of clusters", n, request, *scaleIdle, limit)
 		}
 	}
@@ -281,7 +291,7 @@ func (w *manyClusters) waitReady(t *testing.T) {
 	t.Logf("  all %d Ready after %.1f s", len(w.clusters), time.Since(began).Seconds())
 }
 
-// waitIdle waits until the operator has sent no request for a cluster for longer than its poll interval.
+// waitIdle waits until the operator has only polled for longer than its poll interval.
 func (w *manyClusters) waitIdle(t *testing.T) {
 	t.Helper()
 	from := w.suite.plane.auditLogSize()
@@ -296,12 +306,13 @@ func (w *manyClusters) waitIdle(t *testing.T) {
 		}
 
 		from = to
-		if sent := slices.Concat(seen.clusterReads, seen.writes); len(sent) > 0 {
+		reads := slices.DeleteFunc(seen.clusterReads, polled.MatchString)
+		if sent := slices.Concat(reads, seen.writes); len(sent) > 0 {
 			since, newest = time.Now(), sent[len(sent)-1]
 		}
 		if rest := time.Since(since); rest < settled {
 			return fmt.Errorf(
-				"it has sent no request for a cluster for only %.1f s: find out why it has sent this one: %s",
+				"it has been idle for only %.1f s: find out why it has sent this request: %s",
 				rest.Seconds(), newest)
 		}
 

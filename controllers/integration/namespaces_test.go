@@ -4,7 +4,6 @@ package integration
 
 import (
 	"context"
-	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -19,91 +18,81 @@ import (
 	"raftsman.dev/controllers"
 )
 
-// TestForbiddenNamespace checks an operator that watches a namespace which it may not read. It manages the others and
-// is ready. Once the namespace exists and the operator has its role there, it manages this one, too. While it lacks a
-// part of its role, the status says that it is out of date.
+// TestForbiddenNamespace checks that an operator does not start while it may not read one of its namespaces, and says
+// why. With roles in only these namespaces it manages both.
 func TestForbiddenNamespace(t *testing.T) {
 	c := newCluster(t, "{replicas: 1}")
-	ports, err := freePorts(1)
-	if err != nil {
-		t.Fatal(err)
-	}
-	health := fmt.Sprintf("127.0.0.1:%d", ports[0])
 	late := *c
 	late.namespace = c.namespace + "-late"
+
 	account := "system:serviceaccount:raftsman-system:" + c.namespace
 	c.bindRole(t, c.namespace, account)
 	c.kubectl(t, "create", "rolebinding", c.namespace, "-n", "raftsman-system", "--role=raftsman-operator",
 		"--user="+account)
 	config := rest.CopyConfig(c.suite.plane.admin)
 	config.Impersonate = rest.ImpersonationConfig{UserName: account}
-	m, err := controllers.NewManager(config, controllers.Options{
+	options := controllers.Options{
 		MemberImage:     image,
 		Namespace:       "raftsman-system",
-		HealthAddress:   health,
-		MetricsAddress:  "0",
 		Concurrency:     1,
 		Poll:            time.Second,
-		WatchNamespaces: []string{c.namespace, late.namespace},
+		WatchNamespaces: []string{late.namespace, c.namespace},
 		Signer:          true, // without the permissions for it
 		Log:             funcr.New(func(prefix, args string) { c.journal.add(prefix + " " + args) }, funcr.Options{}),
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- m.Start(ctx) }()
-	t.Cleanup(func() {
-		cancel()
-		if err := <-ended; err != nil {
-			t.Error(err)
-		}
-	})
-	access := condition(c.waitReady(t), api.ConditionAccessControlled)
-	if access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
-		t.Errorf("AccessControlled does not name the missing role: %+v", access)
+
+	m, err := controllers.NewManager(config, options)
+	if err == nil || !strings.Contains(err.Error(), late.namespace+`": grant the operator its role`) {
+		t.Fatalf("the error does not name the namespace and the remedy: %v", err)
 	}
-	err = wait(t.Context(), waitLimit, "the operator is ready", func() error {
-		answer, err := http.Get("http://" + health + "/readyz")
-		if err != nil {
-			return err
-		}
-		defer answer.Body.Close()
-		if answer.StatusCode != http.StatusOK {
-			return fmt.Errorf("/readyz answers %s", answer.Status)
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
+
 	if err := c.suite.makeNamespace(t.Context(), late.namespace); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { late.delete(t) })
-	if err := late.apply(t.Context(), "{replicas: 1}"); err != nil {
+	late.setSpec(t, "{replicas: 1}")
+	c.bindRole(t, late.namespace, account)
+	err = wait(t.Context(), waitLimit, "the operator starts", func() (err error) {
+		m, err = controllers.NewManager(config, options)
+		return err
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
-	c.bindRole(t, late.namespace, account)
-	late.waitReady(t)
 
-	c.kubectl(t, "create", "role", "partial", "-n", c.namespace, "--verb=*",
-		"--resource=raftclusters,raftclusters/status")
-	c.kubectl(t, "create", "rolebinding", "partial", "-n", c.namespace, "--role=partial", "--user="+account)
-	c.kubectl(t, "delete", "rolebinding", "operator", "-n", c.namespace)
-	stale := c.waitFor(t, "Ready is Unknown", func(r *api.RaftCluster) bool {
-		return condition(r, api.ConditionReady).Status == metav1.ConditionUnknown
+	ended := make(chan error, 1)
+	go func() { ended <- m.Start(t.Context()) }()
+	t.Cleanup(func() {
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
 	})
-	ready := condition(stale, api.ConditionReady)
-	if ready.Reason != api.ReasonNotWatched || !strings.Contains(ready.Message, "statefulsets") {
-		t.Errorf("Ready does not name the missing permission: %+v", ready)
+
+	late.waitReady(t)
+	access := condition(c.waitReady(t), api.ConditionAccessControlled)
+	if access.Reason != api.ReasonSecrets || !strings.Contains(access.Message, "ClusterRole") {
+		t.Errorf("AccessControlled does not name the missing role: %+v", access)
 	}
-	if initialized := condition(stale, api.ConditionInitialized); initialized.Status != metav1.ConditionTrue {
-		t.Errorf("Initialized has changed: %+v", initialized)
+}
+
+// withoutBackups is a transport to an API server that does not serve RaftBackups.
+type withoutBackups struct{ next http.RoundTripper }
+
+func (w withoutBackups) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.URL.Path = strings.Replace(r.URL.Path, "/raftbackups", "/missing", 1)
+	return w.next.RoundTrip(r)
+}
+
+func TestMissingCRD(t *testing.T) {
+	t.Parallel()
+	config := rest.CopyConfig(shared.plane.admin)
+	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return withoutBackups{next} })
+
+	_, err := controllers.NewManager(config, controllers.Options{})
+	if err == nil || !strings.Contains(err.Error(), "RaftBackup does not exist: install the CRDs") {
+		t.Errorf("the error does not name the kind and the remedy: %v", err)
 	}
-	c.bindRole(t, c.namespace, account)
-	c.waitReady(t)
 }
 
 // bindRole binds the operator's role in one namespace to an account.

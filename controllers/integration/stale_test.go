@@ -30,7 +30,7 @@ func TestStaleStepsAreRejected(t *testing.T) {
 	}
 	op.done <- nil
 	defaults := resource.Defaults{Image: image}
-	store := &secrets.Store{Live: c.suite.api, Namespace: "raftsman-system"}
+	store := &secrets.Store{Objects: c.suite.api, Live: c.suite.api, Namespace: "raftsman-system"}
 	look := func() *observe.Observation {
 		s, err := observe.Observer{Objects: c.suite.api, Secrets: store, Defaults: defaults}.Observe(t.Context(),
 			types.NamespacedName{Namespace: c.namespace, Name: c.name})

@@ -33,7 +33,6 @@ import (
 	logf "sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/yaml"
 
-	"raftsman.dev/controllers/backup"
 	"raftsman.dev/controllers/signer"
 
 	api "raftsman.dev/api/v1beta1"
@@ -174,7 +173,10 @@ func (s *suite) install(ctx context.Context) error {
 	}
 
 	return wait(ctx, waitLimit, "the API server serves the CRDs", func() error {
-		return errors.Join(s.api.List(ctx, &api.RaftClusterList{}), backup.Readable(ctx, s.api, ""))
+		return errors.Join(
+			s.api.List(ctx, &api.RaftClusterList{}),
+			s.api.List(ctx, &api.RaftBackupList{}),
+			s.api.List(ctx, &api.RaftBackupScheduleList{}))
 	})
 }
 
@@ -232,7 +234,7 @@ func (s *history) watch(ctx context.Context, c client.WithWatch) {
 	s.words, s.statuses = map[string]bool{}, map[string][]api.RaftCluster{}
 	s.mu.Unlock()
 	var both sync.WaitGroup
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return rawList() }, s.cluster) })
+	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, s.cluster) })
 	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
 	both.Wait()
 }
@@ -252,13 +254,8 @@ func follow(ctx context.Context, c client.WithWatch, list func() client.ObjectLi
 }
 
 func (s *history) cluster(o runtime.Object) {
-	raw, ok := o.(*unstructured.Unstructured)
+	c, ok := o.(*api.RaftCluster)
 	if !ok {
-		return
-	}
-
-	c, err := decode(raw)
-	if err != nil {
 		return
 	}
 
@@ -377,8 +374,8 @@ func (c *cluster) waitFor(t *testing.T, what string, is func(*api.RaftCluster) b
 	var readAt time.Time
 
 	err := wait(t.Context(), waitLimit, what, func() error {
-		// A read in every iteration would keep the API server busier than the operators do. The history lacks deletions
-		// and undecodable objects, so it only says when to read early.
+		// A read in every iteration would keep the API server busier than the operators do. The history lacks
+		// deletions, so it only says when to read early.
 		if n := len(c.suite.seen.statusesOf(c)); n != writes || time.Since(readAt) > time.Second {
 			writes = n
 			readAt = time.Now()

@@ -16,18 +16,16 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/observe"
-	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/controllers/tenancy"
-	"raftsman.dev/controllers/watchcache"
 )
 
 // EventFailed is the reason of the warning that a RaftCluster gets if its PodMonitor cannot be written.
@@ -41,9 +39,7 @@ type Controller struct {
 	// Objects reads from the cache, and writes. Live reads from the API server.
 	Objects client.Client
 	Live    client.Reader
-	// Cache saves the reads of unchanged PodMonitors. It may be nil.
-	Cache  *readcache.Cache
-	Events events.EventRecorder
+	Events  events.EventRecorder
 	// Enabled is false if the clusters must not have PodMonitors. The PodMonitors of an earlier operator are then
 	// deleted.
 	Enabled  bool
@@ -61,28 +57,18 @@ type application struct {
 	version    string
 }
 
-// Kind returns the kind of PodMonitors.
-func Kind() schema.GroupVersionKind {
-	return schema.GroupVersionKind{Group: "monitoring.coreos.com", Version: "v1", Kind: "PodMonitor"}
-}
-
 // AddTo adds the controller to a manager. It returns an error if the manager rejects it.
-func (m *Controller) AddTo(to manager.Manager, cached *watchcache.Cache) error {
+func (m *Controller) AddTo(to manager.Manager) error {
 	return ctrl.NewControllerManagedBy(to).
 		Named("podmonitor").
-		WatchesRawSource(cached.Source(&api.RaftCluster{}, watchcache.Edited)).
-		WithOptions(tenancy.Workers(1, nil)).
+		For(&api.RaftCluster{}, builder.WithPredicates(predicate.GenerationChangedPredicate{})).
 		Complete(m)
 }
 
 // Reconcile implements reconcile.Reconciler.
 func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	c := &api.RaftCluster{}
-	err := m.Objects.Get(ctx, request.NamespacedName, c)
-	if errors.Is(err, tenancy.ErrRefused) { // its status says so
-		return ctrl.Result{RequeueAfter: m.Interval}, nil
-	}
-	if err != nil {
+	if err := m.Objects.Get(ctx, request.NamespacedName, c); err != nil {
 		m.applied.Delete(request.NamespacedName)
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
@@ -95,9 +81,6 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	if !m.Enabled {
 		return ctrl.Result{}, m.remove(ctx, c, want)
 	}
-	if m.isUnchanged(ctx, c, want) {
-		return ctrl.Result{RequeueAfter: m.Interval}, nil
-	}
 	if err := m.apply(ctx, c, want); err != nil && ctx.Err() == nil {
 		m.Events.Eventf(c, nil, corev1.EventTypeWarning, EventFailed, "ApplyPodMonitor",
 			"the members may not be scraped: PodMonitor %s: %s",
@@ -107,16 +90,8 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 }
 
 // isUnchanged reports whether the PodMonitor is still the one that this process has applied for the cluster.
-func (m *Controller) isUnchanged(ctx context.Context, c *api.RaftCluster, want *unstructured.Unstructured) bool {
-	last, applied := m.applied.Load(client.ObjectKeyFromObject(c))
-	if !applied {
-		return false
-	}
-
-	found, err := read(ctx, m.Cache.Session(m.Live, m.Objects), want)
-	if err != nil {
-		return false
-	}
+func (m *Controller) isUnchanged(c *api.RaftCluster, found *unstructured.Unstructured) bool {
+	last, _ := m.applied.Load(client.ObjectKeyFromObject(c))
 	return last == application{c.Generation, found.GetResourceVersion()} && metav1.IsControlledBy(found, c)
 }
 
@@ -131,20 +106,18 @@ func (m *Controller) apply(ctx context.Context, c *api.RaftCluster, want *unstru
 		return err
 	case !resource.BelongsTo(c, found):
 		return errors.New("it exists and does not belong to this RaftCluster: rename or delete it")
+	case m.isUnchanged(c, found):
+		return nil
 	}
 
 	err = m.Objects.Apply(ctx, client.ApplyConfigurationFromUnstructured(want),
 		client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
-	m.Cache.Forget(want)
 	if err != nil {
 		return err
 	}
 
 	// want now holds the response.
 	m.applied.Store(client.ObjectKeyFromObject(c), application{c.Generation, want.GetResourceVersion()})
-
-	// This fills the cache, so that the next check needs no request. After an error, that check reads again.
-	_, _ = read(ctx, m.Cache.Session(m.Live, m.Objects), want)
 	return nil
 }
 

@@ -10,7 +10,6 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -102,8 +101,7 @@ func start(t *testing.T, s *Server, err error) string {
 
 // TestProbesOnFullPort checks that idle connections neither accumulate nor block probes.
 func TestProbesOnFullPort(t *testing.T) {
-	var ready atomic.Bool
-	s, err := Probes("127.0.0.1:0", ready.Load)
+	s, err := Probes("127.0.0.1:0")
 	address := start(t, s, err)
 	var idle []net.Conn
 
@@ -116,13 +114,12 @@ func TestProbesOnFullPort(t *testing.T) {
 		idle = append(idle, c)
 	}
 
-	for _, want := range []int{http.StatusServiceUnavailable, http.StatusOK} {
-		response, err := http.Get("http://" + address + "/readyz")
-		if err != nil || response.StatusCode != want {
-			t.Fatalf("got %v, %v, want status %d", response, err, want)
+	for _, path := range []string{"/healthz", "/readyz"} {
+		response, err := http.Get("http://" + address + path)
+		if err != nil || response.StatusCode != http.StatusOK {
+			t.Fatalf("%s: got %v, %v", path, response, err)
 		}
 		response.Body.Close()
-		ready.Store(true)
 	}
 
 	fmt.Fprint(idle[0], "GET /healthz HTTP/1.0\r\n\r\n")

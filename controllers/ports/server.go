@@ -38,19 +38,13 @@ type Server struct {
 	}
 }
 
-// Probes opens the port for /healthz and /readyz. Any client may read them, so they return only the verdict. It returns
-// an error if the address cannot be bound.
-func Probes(address string, ready func() bool) (*Server, error) {
+// Probes opens the port for /healthz and /readyz. Both succeed while the operator runs: it exits if it cannot start its
+// controllers. Probes returns an error if the address cannot be bound.
+func Probes(address string) (*Server, error) {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") }
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", ok)
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
-		if !ready() {
-			http.Error(w, "not ready: see the operator's log", http.StatusServiceUnavailable)
-			return
-		}
-		ok(w, r)
-	})
+	mux.HandleFunc("GET /readyz", ok)
 	return listen(address, nil, mux)
 }
 

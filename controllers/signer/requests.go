@@ -44,7 +44,7 @@ type denial struct{ error }
 // Reconcile answers a request, or reports why it must wait. It returns an error only if the request cannot be read.
 func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result, error) {
 	r := &certificatesv1.PodCertificateRequest{}
-	if err := s.requests.Get(ctx, item.NamespacedName, r); err != nil {
+	if err := s.Objects.Get(ctx, item.NamespacedName, r); err != nil {
 		return ctrl.Result{}, client.IgnoreNotFound(err)
 	}
 	if len(r.Status.Conditions) > 0 { // it has its answer

@@ -20,7 +20,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/go-logr/logr"
 	certificatesv1 "k8s.io/api/certificates/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -29,23 +28,21 @@ import (
 	"k8s.io/client-go/tools/events"
 	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/manager"
-
-	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/controllers/tenancy"
-	"raftsman.dev/controllers/watchcache"
 )
 
 const (
 	// timeout bounds the work on one request, and Unavailable.
 	timeout = 30 * time.Second
-	// workers is the number of requests of one namespace that are answered at the same time.
+	// workers is the number of requests that are answered at the same time.
 	workers = 4
 )
 
 // Signer answers PodCertificateRequests.
 type Signer struct {
-	// Objects writes requests. Live reads everything on which an answer depends from the API server.
+	// Objects reads requests from the cache, and writes them. Live reads everything on which an answer depends from the
+	// API server.
 	Objects client.Client
 	Live    client.Reader
 	Events  events.EventRecorder
@@ -55,8 +52,6 @@ type Signer struct {
 	WatchNamespaces []string
 	// Poll is the interval between two attempts at a request that must wait.
 	Poll time.Duration
-
-	requests *watchcache.Cache
 }
 
 // Unavailable returns why the operator cannot be a signer; empty if it can. An error means that this is unknown.
@@ -81,33 +76,13 @@ func Unavailable(config *rest.Config) (string, error) {
 	return "", nil
 }
 
-// AddTo adds the signer to a manager, with a cache of the requests to it. config is as for watchcache.New. It returns
-// an error if the cache cannot be created, or the manager rejects it or the controller.
-func (s *Signer) AddTo(m manager.Manager, config *rest.Config, budget *tenancy.Budget) (err error) {
-	kind := &certificatesv1.PodCertificateRequest{}
-	s.requests, err = watchcache.New(config, watchcache.Options{
-		Scheme: m.GetScheme(),
-		Kinds:  []client.Object{kind},
-		Fields: "spec.signerName=" + api.SignerName,
-		Budget: budget,
-	})
-	if err != nil {
-		return err
-	}
-
-	follow := manager.RunnableFunc(func(ctx context.Context) error {
-		s.requests.Run(logr.NewContext(ctx, m.GetLogger()))
-		return nil
-	})
-	if err := m.Add(follow); err != nil {
-		return err
-	}
-
-	options := tenancy.Workers(workers, nil)
-	options.ReconciliationTimeout = timeout
-	return ctrl.NewControllerManagedBy(m).Named("signer").
-		WatchesRawSource(s.requests.Source(kind, watchcache.Itself)).
-		WithOptions(options).
+// AddTo adds the signer to a manager, whose cache must hold only the requests to this signer. It returns an error if
+// the manager rejects the controller.
+func (s *Signer) AddTo(m manager.Manager) error {
+	return ctrl.NewControllerManagedBy(m).
+		Named("signer").
+		For(&certificatesv1.PodCertificateRequest{}).
+		WithOptions(controller.Options{MaxConcurrentReconciles: workers, ReconciliationTimeout: timeout}).
 		Complete(s)
 }
 

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"os"
@@ -15,6 +16,16 @@ import (
 
 // maxItems bounds the lists in templates. The API server rejects validation rules on nested lists without bounds.
 const maxItems = 256
+
+// These two bounds multiply. With maxItems for both, one template would have 65,536 sources, and the copies in its
+// StatefulSet and Pods would exhaust the operator's memory. A Pod with several sidecars has about 20 volumes.
+const (
+	maxVolumes          = 64
+	maxProjectedSources = 32
+)
+
+// timePattern narrows the format date-time, which also admits a lower-case t or z, and any offset.
+const timePattern = `^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$`
 
 // exponent is the end of controller-gen's pattern for a quantity. It allows exponents that Go cannot parse (1e1.5), or
 // only after hours (1e-2000000000).
@@ -73,8 +84,13 @@ func walk(path string, schema object, visit func(path string, schema object)) {
 
 // adjust changes the schema of one field.
 func adjust(path string, schema object) {
-	if pattern, ok := schema["pattern"].(string); ok && schema["x-kubernetes-int-or-string"] == true {
-		schema["pattern"] = exponent.ReplaceAllLiteralString(pattern, `([eE](\+|-)?[0-9]{1,2}))?$`)
+	requireDecodable(path, schema)
+
+	switch {
+	case strings.HasSuffix(path, "Template.spec.volumes") && schema["type"] == "array":
+		schema["maxItems"] = maxVolumes
+	case strings.HasSuffix(path, ".projected.sources") && schema["type"] == "array":
+		schema["maxItems"] = maxProjectedSources
 	}
 
 	switch {
@@ -86,6 +102,24 @@ func adjust(path string, schema object) {
 		adjustEmbedded(schema)
 	case strings.Contains(path, ".networkPolicy.clients."), strings.Contains(path, ".networkPolicy.metrics."):
 		delete(schema, "description") // see adjustEmbedded
+	}
+}
+
+// requireDecodable rejects the values that the Go type of a field cannot hold. An informer decodes a list as a whole,
+// so one such value would stop the operator for all clusters.
+func requireDecodable(path string, schema object) {
+	pattern, hasPattern := schema["pattern"].(string)
+	intOrString := schema["x-kubernetes-int-or-string"] == true
+
+	switch {
+	case intOrString && hasPattern: // a quantity
+		schema["pattern"] = exponent.ReplaceAllLiteralString(pattern, `([eE](\+|-)?[0-9]{1,2}))?$`)
+	case schema["format"] == "date-time":
+		schema["pattern"] = timePattern
+	case intOrString, schema["format"] == "int32" && strings.HasPrefix(path, ".spec."):
+		// No API server checks the range of a port, and older ones do not check the range of an int32.
+		schema["minimum"] = cmp.Or[any](schema["minimum"], math.MinInt32)
+		schema["maximum"] = cmp.Or[any](schema["maximum"], math.MaxInt32)
 	}
 }
 
@@ -119,9 +153,5 @@ func adjustEmbedded(schema object) {
 
 	if schema["type"] == "array" && schema["maxItems"] == nil {
 		schema["maxItems"] = maxItems
-	}
-	if schema["format"] == "int32" { // older API servers do not check the range, and Go could not decode the object
-		schema["minimum"] = math.MinInt32
-		schema["maximum"] = math.MaxInt32
 	}
 }

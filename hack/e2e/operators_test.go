@@ -197,11 +197,9 @@ func (s *suite) namespaced(t *testing.T) {
 	s.handingOver(func() {
 		s.upgrade(t, "watchNamespaces={"+home+","+deletedNamespace+"}")
 		s.operators(t, 1, s.image)
-		// The operator starts again without one of its namespaces, and still manages the other one.
+		s.awaitOperatorLease(t)
+		// The running operator loses one of its namespaces, and still manages the other one.
 		s.kubectl(t, "delete", "namespace", deletedNamespace, "--timeout=2m")
-		s.kubectl(t, "delete", "pod", "-n", system, "-l", api.LabelComponent+"=operator", "--timeout=60s")
-		s.kubectl(t, "wait", "-n", system, "--for=condition=Available", "deployment", "--all", "--timeout=2m")
-		s.operators(t, 1, s.image)
 	})
 
 	who := "--as=system:serviceaccount:" + system + ":" + release
@@ -225,14 +223,7 @@ func (s *suite) namespaced(t *testing.T) {
 		t.Errorf("a cluster outside of the operator's namespaces has a status: %v", live.Status)
 	}
 
-	s.handingOver(func() {
-		s.kubectl(t, "patch", "role", release, "-n", home, "--type=merge", "-p",
-			`{"rules":[{"apiGroups":["raftsman.dev"],"resources":["raftclusters","raftclusters/status"],`+
-				`"verbs":["*"]}]}`)
-		s.kubectl(t, "wait", "-n", home, "raftcluster/"+c.name, "--for=condition=Ready=Unknown", "--timeout=2m")
-		everywhere()
-	})
-
+	s.handingOver(everywhere)
 	outside.ready(t, 3)
 	c.ready(t, 3)
 	c.oneCluster(t, 3, id)

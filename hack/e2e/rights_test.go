@@ -122,8 +122,8 @@ func readAudit(r io.Reader, handovers []handover) (used map[right]int, refused [
 		}
 		switch {
 		case q.ObjectRef == nil || q.ObjectRef.Resource == "": // discovery
-		case q.ObjectRef.Namespace == deletedNamespace && q.Verb == "list":
-			// The operator checks whether it exists again.
+		case q.ObjectRef.Namespace == deletedNamespace && (q.Verb == "list" || q.Verb == "watch"):
+			// The informers retry until it exists again.
 		case q.Annotations["authorization.k8s.io/decision"] == "forbid":
 			at := q.RequestReceivedTimestamp
 			if slices.ContainsFunc(handovers, func(h handover) bool { return !at.Before(h.from) && !at.After(h.to) }) {

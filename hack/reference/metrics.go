@@ -9,12 +9,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/go-logr/logr"
 	"github.com/prometheus/client_golang/prometheus"
-	"k8s.io/client-go/rest"
-	runtimemetrics "sigs.k8s.io/controller-runtime/pkg/metrics"
 
 	"raftsman.dev/controllers"
 	"raftsman.dev/node"
@@ -49,18 +46,11 @@ func (p *page) memberMetrics() (err error) {
 	return m.Stop(context.Background())
 }
 
-// operatorMetrics lists what an operator registers. The operator is not started, so it needs no API server.
+// operatorMetrics lists what an operator registers. Nothing is scraped, so it needs no API server.
 func (p *page) operatorMetrics() error {
 	registry := prometheus.NewRegistry()
-	runtimemetrics.Registry = registry
-	_, err := controllers.NewManager(&rest.Config{Host: "127.0.0.1:1"}, controllers.Options{
-		HealthAddress:  "0",
-		MetricsAddress: "0",
-		Poll:           time.Second,
-		Log:            logr.Discard(),
-	})
-	if err != nil {
-		return fmt.Errorf("create an operator: %w", err)
+	if _, err := controllers.RegisterMetrics(registry, nil); err != nil {
+		return err
 	}
 
 	descriptions := make(chan *prometheus.Desc)

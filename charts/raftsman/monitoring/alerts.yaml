@@ -248,17 +248,9 @@ groups:
           description: RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has the condition Degraded.
 
       - alert: RaftsmanOperatorDown
-        expr: absent(raftsman_operator_namespace_watched)
+        expr: absent(raftsman_operator_active)
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: No active operator is scraped.
           description: No operator of Raftsman reports metrics. Failed members are not replaced, and certificates are not renewed.
-
-      - alert: RaftsmanNamespaceNotWatched
-        expr: max by (namespace) (raftsman_operator_namespace_watched) == 0
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: The operator cannot read a namespace.
-          description: The operator does not manage the RaftClusters of {{ or $labels.namespace "any namespace" }}.

@@ -74,9 +74,7 @@
   - create
   - delete
   - get
-  - list
   - patch
-  - watch
 - apiGroups:
   - networking.k8s.io
   resources:
@@ -202,7 +200,6 @@
   - get
   - list
   - update
-  - watch
 - apiGroups:
   - ""
   - events.k8s.io

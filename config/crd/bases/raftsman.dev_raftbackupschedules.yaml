@@ -364,6 +364,7 @@ spec:
                         lastTransitionTime is the last time the condition transitioned from one status to another.
                         This should be when the underlying condition changed.  If that is not known, then using the time when the API field changed is acceptable.
                       format: date-time
+                      pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                       type: string
                     message:
                       description: |-
@@ -424,11 +425,13 @@ spec:
               lastFailedTime:
                 description: LastFailedTime is when the newest of them was created.
                 format: date-time
+                pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               lastScheduleTime:
                 description: LastScheduleTime is the time for which the last RaftBackup
                   was created.
                 format: date-time
+                pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               lastSuccessfulBackup:
                 description: LastSuccessfulBackup is the name of that backup.
@@ -437,10 +440,12 @@ spec:
                 description: LastSuccessfulTime is when the newest complete backup
                   began.
                 format: date-time
+                pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               nextScheduleTime:
                 description: NextScheduleTime is the time of the next backup.
                 format: date-time
+                pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
               pruning:
                 description: Pruning says what was deleted after that backup, or why

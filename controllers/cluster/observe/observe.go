@@ -88,8 +88,8 @@ func AdminURL(p plan.Pod) string {
 	return "https://" + net.JoinHostPort(p.IP, strconv.Itoa(resource.AdminPort))
 }
 
-// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist, if it or one of its objects
-// is refused (tenancy.ErrRefused), or if the API server cannot be read.
+// Observe observes one RaftCluster. It returns an error if the RaftCluster does not exist, or if the API server cannot
+// be read.
 func (o Observer) Observe(ctx context.Context, key types.NamespacedName) (*Observation, error) {
 	c := &api.RaftCluster{}
 	if err := o.Objects.Get(ctx, key, c); err != nil {

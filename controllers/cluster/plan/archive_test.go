@@ -1,13 +1,11 @@
 package plan
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/apimachinery/pkg/api/meta"
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
@@ -40,7 +38,7 @@ func TestIdleArchive(t *testing.T) {
 	}
 }
 
-// TestArchivingCondition: it names a bootstrap that would bypass the archive, and is unknown for an unwatched cluster.
+// TestArchivingCondition: it names a bootstrap that would bypass the archive.
 func TestArchivingCondition(t *testing.T) {
 	w := readyWorld(t)
 	seen := w.observe().seen
@@ -53,10 +51,5 @@ func TestArchivingCondition(t *testing.T) {
 		if message := status.Conditions[0].Message; strings.Contains(message, "spec.bootstrap") == continues {
 			t.Errorf("the spec continues its backups: %v; the message is %q", continues, message)
 		}
-	}
-
-	DescribeUnwatched(&status, errors.New("forbidden"), w.now)
-	if status.Archive.Idle || meta.IsStatusConditionTrue(status.Conditions, api.ConditionArchiving) {
-		t.Errorf("an unwatched cluster has the archive %+v and the conditions %v", status.Archive, status.Conditions)
 	}
 }

@@ -77,61 +77,6 @@ func countMembers(status *api.RaftClusterStatus, seen Observation) {
 // statusTime returns a time as the API server stores it, so that an unchanged status compares equal.
 func statusTime(t time.Time) metav1.Time { return metav1.NewTime(t.Truncate(time.Second)) }
 
-// DescribeUnwatched sets the conditions that depend on an observation to Unknown, because the operator cannot watch the
-// cluster's objects. It reports whether the status has changed. The next Describe reverts it.
-func DescribeUnwatched(status *api.RaftClusterStatus, cause error, now time.Time) (changed bool) {
-	message := brief(status, api.ReasonNotWatched,
-		fmt.Sprintf("this status is out of date until the operator gets the missing permission: %v", cause))
-	return describeUnobserved(status, api.ReasonNotWatched, message, now)
-}
-
-// DescribeRefused is DescribeUnwatched for a cluster whose objects the operator refuses to read. It also sets Stalled.
-func DescribeRefused(status *api.RaftClusterStatus, generation int64, cause error, now time.Time) (changed bool) {
-	message := brief(status, api.ReasonInvalidSpec,
-		fmt.Sprintf("the operator does not manage this cluster, nor renew its certificates: %v", cause))
-	status.ObservedGeneration = generation
-	meta.RemoveStatusCondition(&status.Conditions, api.ConditionReconciling)
-
-	stalled := meta.SetStatusCondition(&status.Conditions, metav1.Condition{
-		Type:               api.ConditionStalled,
-		Status:             metav1.ConditionTrue,
-		Reason:             api.ReasonInvalidSpec,
-		Message:            message,
-		ObservedGeneration: generation,
-		LastTransitionTime: statusTime(now),
-	})
-	return describeUnobserved(status, api.ReasonInvalidSpec, message, now) || stalled
-}
-
-func describeUnobserved(status *api.RaftClusterStatus, reason, message string, now time.Time) (changed bool) {
-	status.Reason = reason
-	status.Rollout = nil // it cannot end, and would block the other clusters
-	kinds := []string{
-		api.ConditionReady, api.ConditionAvailable, api.ConditionProgressing, api.ConditionDegraded,
-		api.ConditionAccessControlled,
-	}
-	if status.Archive != nil {
-		kinds = append(kinds, api.ConditionArchiving)
-		status.Archive.Idle = false
-	}
-
-	for _, kind := range kinds {
-		unknown := metav1.Condition{
-			Type:               kind,
-			Status:             metav1.ConditionUnknown,
-			Reason:             reason,
-			Message:            message,
-			ObservedGeneration: status.ObservedGeneration,
-			LastTransitionTime: statusTime(now),
-		}
-		if meta.SetStatusCondition(&status.Conditions, unknown) {
-			changed = true
-		}
-	}
-
-	return changed
-}
-
 // operation returns the operation of a step. It keeps the start time and the progress of the same operation from the
 // previous status.
 func operation(seen Observation, step Step, now time.Time) *api.Operation {

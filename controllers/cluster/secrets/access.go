@@ -78,12 +78,12 @@ func emptyTrustBundle(cluster client.ObjectKey) *certificatesv1.ClusterTrustBund
 	}
 }
 
-func (s *Set) readTrustBundle(ctx context.Context) trustBundle {
+func (s *Set) readTrustBundle(ctx context.Context, from client.Reader) trustBundle {
 	if !s.store.Signer {
 		return trustBundle{}
 	}
 	b := emptyTrustBundle(client.ObjectKeyFromObject(s.cluster))
-	return trustBundle{object: b, err: client.IgnoreNotFound(s.session.Get(ctx, client.ObjectKeyFromObject(b), b))}
+	return trustBundle{object: b, err: client.IgnoreNotFound(from.Get(ctx, client.ObjectKeyFromObject(b), b))}
 }
 
 // trustBundleOutdated reports whether the trust bundle should have other CAs than it is known to have.
@@ -109,9 +109,9 @@ func (s *Set) publishTrustBundle(ctx context.Context) error {
 	resource.SetMetadata(&b.ObjectMeta, s.store.Metadata)
 	var err error
 	if b.UID == "" {
-		err = s.session.Create(ctx, b, client.FieldOwner(resource.FieldOwner))
+		err = s.store.Objects.Create(ctx, b, client.FieldOwner(resource.FieldOwner))
 	} else {
-		err = s.session.Update(ctx, b, client.FieldOwner(resource.FieldOwner))
+		err = s.store.Objects.Update(ctx, b, client.FieldOwner(resource.FieldOwner))
 	}
 	if err != nil {
 		return fmt.Errorf("publish ClusterTrustBundle %s: %w", b.Name, err)
@@ -127,7 +127,6 @@ func (s *Store) deleteTrustBundle(ctx context.Context, cluster client.ObjectKey)
 		return nil
 	}
 	b := emptyTrustBundle(cluster)
-	defer s.Cache.Forget(b)
 	if err := s.Objects.Delete(ctx, b); client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("delete ClusterTrustBundle %s: %w", b.Name, err)
 	}

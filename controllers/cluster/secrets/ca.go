@@ -12,7 +12,6 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -117,7 +116,7 @@ func (s *Store) Release(ctx context.Context, cluster client.ObjectKey) error {
 	if err := s.deleteTrustBundle(ctx, cluster); err != nil { // first, because ReleaseAll finds it only by the CAs
 		return err
 	}
-	return deleteSecret(ctx, s.Cache.Session(s.Live, s.Objects), secret)
+	return deleteSecret(ctx, s.Objects, secret)
 }
 
 // ReleaseAll calls Release for all CAs of a namespace's RaftClusters; "" stands for all namespaces. It finds those
@@ -154,8 +153,8 @@ func (s *Store) getCluster(ctx context.Context, key client.ObjectKey) (*metav1.P
 }
 
 // deleteSecret deletes a Secret unless it has changed since it was read.
-func deleteSecret(ctx context.Context, session *readcache.Session, secret *corev1.Secret) error {
-	err := session.Delete(ctx, secret, client.Preconditions{
+func deleteSecret(ctx context.Context, objects client.Writer, secret *corev1.Secret) error {
+	err := objects.Delete(ctx, secret, client.Preconditions{
 		UID:             &secret.UID,
 		ResourceVersion: &secret.ResourceVersion,
 	})

@@ -3,61 +3,78 @@ package secrets
 import (
 	"bytes"
 	"context"
+	"maps"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime/schema"
-	"k8s.io/apimachinery/pkg/watch"
-	"k8s.io/client-go/kubernetes/scheme"
-	"k8s.io/client-go/metadata"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
-	"raftsman.dev/controllers/readcache"
 )
 
-// stalledWatch accepts a watch, and never sends an event.
-type stalledWatch struct{ metadata.ResourceInterface }
-
-func (w stalledWatch) Resource(schema.GroupVersionResource) metadata.Getter { return w }
-
-func (w stalledWatch) Namespace(string) metadata.ResourceInterface { return w }
-
-func (w stalledWatch) List(context.Context, metav1.ListOptions) (*metav1.PartialObjectMetadataList, error) {
-	return &metav1.PartialObjectMetadataList{}, nil
+// stalledCache writes to a server, and reads what the server had earlier.
+type stalledCache struct {
+	*server
+	earlier *server
 }
 
-func (w stalledWatch) Watch(ctx context.Context, _ metav1.ListOptions) (watch.Interface, error) {
-	events := watch.NewRaceFreeFake()
-	context.AfterFunc(ctx, events.Stop)
-	return events, nil
+func stall(s *server) stalledCache {
+	return stalledCache{server: s, earlier: &server{cluster: s.cluster, secrets: maps.Clone(s.secrets)}}
 }
 
-// TestOutdatedCAsAreNotPublished lets another operator renew the certificates. The cache then has the old state, but
-// a new copy, which looks like a Secret that needs a repair.
+func (c stalledCache) Get(ctx context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	return c.earlier.Get(ctx, key, into)
+}
+
+// TestOutdatedCAsAreNotPublished renews the certificates, while the cache receives only one of the changes. The copies
+// then look like Secrets that need a repair.
 func TestOutdatedCAsAreNotPublished(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s, _, reconcileOther := start(t)
-		store := &Store{Objects: s, Live: s, Cache: readcache.New(scheme.Scheme, nil), Namespace: "operator"}
-		scope := readcache.Scope{Kind: corev1.SchemeGroupVersion.WithKind("Secret")}
-		go store.Cache.Watch(t.Context(), stalledWatch{}, scope, time.Second)
-		synctest.Wait()
-		store.Load(t.Context(), s.cluster)
-
-		old := s.clientKey()
-		reconcileOther(80)
-		store.Cache.Forget(s.secrets["demo-client"])
+	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
+		s, store, reconcile := start(t)
+		cache, old := stall(s), s.clientKey()
+		reconcile(80)
+		reconcile(80)
+		cache.earlier.secrets[received] = s.secrets[received]
+		store.Objects = cache
 
 		s.writes = 0
 		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
-		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now())
-		if s.writes != 0 || bytes.Equal(s.clientKey(), old) || len(got.Repaired) > 0 || !got.InProgress {
-			t.Errorf("%d writes, result %+v", s.writes, got)
+		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now().AddDate(0, 0, 80))
+		if s.writes != 0 || bytes.Equal(s.clientKey(), old) || len(got.Repaired) > 0 {
+			t.Errorf("with a current %s: %d writes, result %+v", received, s.writes, got)
 		}
-		if damaged := store.Load(t.Context(), s.cluster).damaged(); len(damaged) > 0 {
-			t.Errorf("the next reconcile would still repair %v", damaged)
-		}
-	})
+	}
+}
+
+func TestOutdatedPasswordsAreNotPublished(t *testing.T) {
+	s, store, reconcile := start(t)
+	password := &api.PasswordSource{SecretName: "login", Key: "password"}
+	s.cluster.Spec.Access = []api.AccessEntry{{User: "shop", Password: password}}
+	hashOf := func(text string) string {
+		s.secrets["login"] = &corev1.Secret{Data: map[string][]byte{"password": []byte(text)}}
+		return reconcile(0).Passwords.Hashes["shop"]
+	}
+
+	old := hashOf("old")
+	store.Objects = stall(s)
+	current := hashOf("new")
+	if current == old {
+		t.Fatal("the new password was not read")
+	}
+
+	delete(s.secrets, "login") // the user keeps the password of the state
+	if reconcile(0).Passwords.Hashes["shop"] != current {
+		t.Error("the old password has returned")
+	}
+}
+
+func TestMatchingCopiesComeFromTheCache(t *testing.T) {
+	s, store, _ := start(t)
+	store.Objects = stall(s)
+	s.unreadable = "demo-member"
+	if err := store.Load(t.Context(), s.cluster).err; err != nil {
+		t.Error(err)
+	}
 }

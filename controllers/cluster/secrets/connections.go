@@ -14,18 +14,13 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/controllers/tenancy"
 )
 
 // operatorLifetime is the lifetime of the operator's certificates. Their keys never leave the process.
 const operatorLifetime = time.Hour
 
-// A tenant chooses the program that answers in a member's place. A report of the largest cluster weighs about a tenth
-// of maxReportWeight, see tenancy.Weigh.
-const (
-	maxReportWeight = 1 << 20
-	maxHeaderBytes  = 16 << 10
-)
+// maxHeaderBytes bounds the headers of a member's response. admin.Client bounds its body.
+const maxHeaderBytes = 16 << 10
 
 // httpClients holds one HTTP client for each cluster, so that a reconcile needs no new certificate, and works while the
 // CAs cannot be read. The zero value is ready to use.
@@ -89,7 +84,7 @@ func (cs *httpClients) client(c *api.RaftCluster, state *authority.State, now ti
 		MaxResponseHeaderBytes: maxHeaderBytes,
 	}
 	next := &http.Client{
-		Transport:     tenancy.Limit(transport, maxReportWeight),
+		Transport:     transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	if err != nil {

@@ -1,6 +1,11 @@
 // Package secrets reads and writes the Secrets of a RaftCluster for package authority, creates the key that signs its
-// backups, and holds the operator's own certificates. It reads the contents of Secrets only by name, through package
-// readcache. Its errors are part of the observation: they never stop a reconcile.
+// backups, and holds the operator's own certificates. Its errors are part of the observation: they never stop a
+// reconcile.
+//
+// The state (CAs, certificates and hashes of passwords) is one Secret in the operator's namespace. It is always read
+// from the API server, so an outdated cache cannot bring back an old CA or password. The user's Secrets are read there
+// too, because they have no label by which a cache could select them. The copies of the state in the cluster's
+// namespace come from the cache while they match the state.
 package secrets
 
 import (
@@ -21,7 +26,6 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/controllers/cluster/plan"
-	"raftsman.dev/controllers/readcache"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -39,11 +43,9 @@ func foreign(name, named string) error {
 
 // Store gives access to the Secrets of RaftClusters. It is safe for concurrent use.
 type Store struct {
-	// Objects writes objects. Live reads from the API server, never from a cache.
-	Objects client.Writer
+	// Objects reads from the cache, and writes. Live reads from the API server.
+	Objects client.Client
 	Live    client.Reader
-	// Cache saves the reads of unchanged objects. It may be nil.
-	Cache *readcache.Cache
 	// Namespace is the operator's own, which holds the CAs.
 	Namespace string
 	// Metadata is added to the CAs and to ClusterTrustBundles. The metadata of a RaftCluster is not: other
@@ -61,8 +63,6 @@ type Set struct {
 	// HTTP sends requests to the members, as the operator of this cluster.
 	HTTP *http.Client
 
-	// session performs all reads and writes of the Secrets. It writes nothing after an outdated read.
-	session *readcache.Session
 	store   *Store
 	cluster *api.RaftCluster
 	clients map[string]pki.Leaf
@@ -86,8 +86,22 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
+	set := s.readState(ctx, c, s.Objects)
+	if !set.copiesMatchState() {
+		// A copy needs a write, or the cache is behind, or a Secret lacks the label. Only the API server can say which.
+		set = s.readState(ctx, c, s.Live)
+	}
+	set.readOwn(ctx)
+
+	var err error
+	set.HTTP, err = s.http.client(c, set.state, time.Now())
+	set.err = errors.Join(set.err, err)
+	return set
+}
+
+// readState reads the state from the API server, and its copies from the given reader.
+func (s *Store) readState(ctx context.Context, c *api.RaftCluster, copies client.Reader) *Set {
 	set := &Set{store: s, cluster: c, found: map[string]*corev1.Secret{}, own: map[string]authority.Data{}}
-	set.session = s.Cache.Session(s.Live, s.Objects)
 	set.clients = map[string]pki.Leaf{
 		resource.ClientSecretName(c.Name): userLeaf(api.RootUser),
 		c.Name + "-metrics":               userLeaf("raftsman-metrics"),
@@ -98,35 +112,40 @@ func (s *Store) Load(ctx context.Context, c *api.RaftCluster) *Set {
 
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
 	// keep this one from publishing an older state after it.
-	copiesErr := set.read(ctx, append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name)))
-	set.bundle = set.readTrustBundle(ctx)
+	names := append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name))
+	copiesErr := set.read(ctx, copies, names)
+	set.bundle = set.readTrustBundle(ctx, copies)
 	caErr := set.readCAs(ctx)
-	unwantedErr := set.read(ctx, set.unwanted())
+	unwantedErr := set.read(ctx, s.Live, set.unwanted())
 	set.addAccessClients() // now those that a signer keeps
-	set.readOwn(ctx)
 
-	var err error
-	set.HTTP, err = s.http.client(c, set.state, time.Now())
-	set.err = errors.Join(copiesErr, caErr, unwantedErr, err)
+	set.err = errors.Join(copiesErr, caErr, unwantedErr)
 	return set
 }
 
-// Confirm returns a conflict if a Secret was outdated in the cache, or the error of reading it again.
-func (s *Set) Confirm(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	return s.session.Confirm(ctx)
+// copiesMatchState reports whether this RaftCluster has a state of its own, and every copy exists and has its contents.
+func (s *Set) copiesMatchState() bool {
+	if s.err != nil || s.state == nil || s.caSecret.Labels[labelUID] != string(s.cluster.UID) {
+		return false
+	}
+
+	for name := range s.found {
+		if s.owned(name) == nil {
+			return false
+		}
+	}
+	return len(s.damaged()) == 0 && !s.trustBundleOutdated()
 }
 
 // IsMissing reports whether a Secret in the cluster's namespace is known not to exist.
 func (s *Set) IsMissing(ctx context.Context, name string) bool {
-	secret, err := get(ctx, s.session, s.cluster.Namespace, name)
+	secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
 	return secret == nil && err == nil
 }
 
-func (s *Set) read(ctx context.Context, names []string) (err error) {
+func (s *Set) read(ctx context.Context, from client.Reader, names []string) (err error) {
 	for _, name := range names {
-		if s.found[name], err = get(ctx, s.session, s.cluster.Namespace, name); err != nil {
+		if s.found[name], err = get(ctx, from, s.cluster.Namespace, name); err != nil {
 			return err
 		}
 	}
@@ -136,7 +155,7 @@ func (s *Set) read(ctx context.Context, names []string) (err error) {
 // readOwn reads the user's Secrets that the spec names. Package authority reports those that are missing.
 func (s *Set) readOwn(ctx context.Context) {
 	for _, name := range authority.OwnSecretNames(s.cluster) {
-		if secret, _ := get(ctx, s.session, s.cluster.Namespace, name); secret != nil {
+		if secret, _ := get(ctx, s.store.Live, s.cluster.Namespace, name); secret != nil {
 			s.own[name] = secret.Data
 		}
 	}
@@ -147,7 +166,7 @@ func (s *Set) readOwn(ctx context.Context) {
 // one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
 // of the previous one.
 func (s *Set) readCAs(ctx context.Context) (err error) {
-	s.caSecret, err = getCASecret(ctx, s.session, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
+	s.caSecret, err = getCASecret(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
 	if s.caSecret == nil {
 		return err
 	}

@@ -24,7 +24,11 @@ func (s *Set) syncSigningKey(ctx context.Context, create bool) api.SigningStatus
 	name := resource.SigningSecretName(s.cluster)
 	status := api.SigningStatus{PublicKey: s.cluster.Status.Signing.PublicKey}
 
-	secret, err := get(ctx, s.session, s.cluster.Namespace, name)
+	secret, err := get(ctx, s.store.Objects, s.cluster.Namespace, name)
+	if secret == nil { // the cache lacks a user's Secret, and a Secret that was just created
+		secret, err = get(ctx, s.store.Live, s.cluster.Namespace, name)
+	}
+
 	missing := secret == nil && err == nil
 	switch {
 	case missing && resource.HasOwnSigningKey(s.cluster):
@@ -64,7 +68,7 @@ func (s *Set) labelSigningKey(ctx context.Context, secret *corev1.Secret) {
 
 	next := secret.DeepCopy()
 	resource.SetMetadata(&next.ObjectMeta, common)
-	if err := s.session.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
+	if err := s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
 		logr.FromContextOrDiscard(ctx).Error(err, "cannot update the metadata of a Secret", "secret", secret.Name)
 	}
 }
@@ -76,7 +80,7 @@ func (s *Set) createSigningKey(ctx context.Context) (*corev1.Secret, error) {
 	}
 
 	secret := resource.SigningSecret(s.cluster, private, public)
-	if err := s.session.Create(ctx, secret, client.FieldOwner(resource.FieldOwner)); err != nil {
+	if err := s.store.Objects.Create(ctx, secret, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return nil, fmt.Errorf("create Secret %s/%s: %w", secret.Namespace, secret.Name, err)
 	}
 	return secret, nil

@@ -162,7 +162,7 @@ func (s *Set) publish(ctx context.Context) []error {
 		if _, wanted := s.clients[name]; wanted {
 			errs = append(errs, s.publishOne(ctx, name, s.state.ClientSecret(name)))
 		} else if secret := s.owned(name); secret != nil {
-			errs = append(errs, deleteSecret(ctx, s.session, secret))
+			errs = append(errs, deleteSecret(ctx, s.store.Objects, secret))
 		}
 	}
 	return errs
@@ -208,7 +208,7 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.M
 
 	if have == nil {
 		resource.SetMetadata(&want.ObjectMeta, common)
-		if err := s.session.Create(ctx, want, client.FieldOwner(resource.FieldOwner)); err != nil {
+		if err := s.store.Objects.Create(ctx, want, client.FieldOwner(resource.FieldOwner)); err != nil {
 			return nil, failed(err)
 		}
 		return want, nil
@@ -226,7 +226,7 @@ func (s *Set) write(ctx context.Context, have, want *corev1.Secret, common api.M
 		delete(next.Data, key)
 	}
 	maps.Copy(next.Data, want.Data)
-	if err := s.session.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
+	if err := s.store.Objects.Update(ctx, next, client.FieldOwner(resource.FieldOwner)); err != nil {
 		return nil, failed(err)
 	}
 	return next, nil
@@ -278,7 +278,7 @@ func (s *Set) annotatePods(ctx context.Context, pods []plan.Pod, now time.Time) 
 
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: s.cluster.Namespace, Name: p.Name}}
 		patch := fmt.Appendf(nil, `{"metadata":{"annotations":{%q:%q}}}`, api.AnnotationTLSDigest, value)
-		err := s.session.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch),
+		err := s.store.Objects.Patch(ctx, pod, client.RawPatch(types.MergePatchType, patch),
 			client.FieldOwner(resource.FieldOwner))
 		if client.IgnoreNotFound(err) != nil {
 			errs = append(errs, fmt.Errorf("annotate Pod %s: %w", p.Name, err))

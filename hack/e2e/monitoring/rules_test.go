@@ -75,7 +75,7 @@ func healthy() values {
 		`raftsman_denied_requests_total{reason="invalid_token"}`:     "+5",
 		`raftsman_denied_requests_total{reason="permission_denied"}`: "+0",
 
-		`raftsman_operator_namespace_watched`:                 "1",
+		`raftsman_operator_active`:                            "1",
 		`raftsman_cluster_condition{condition="Available"}`:   "1",
 		`raftsman_cluster_condition{condition="Initialized"}`: "1",
 		`raftsman_cluster_condition{condition="Degraded"}`:    "0",
@@ -167,8 +167,7 @@ func ruleCases() []ruleCase {
 
 		fires("stalled", values{`raftsman_cluster_condition{condition="Stalled"}`: "1"}, "RaftsmanStalled"),
 		fires("degraded", values{degraded: "1"}, "RaftsmanDegraded"),
-		fires("no operator", values{"raftsman_operator_namespace_watched": "_"}, "RaftsmanOperatorDown"),
-		fires("no permission", values{"raftsman_operator_namespace_watched": "0"}, "RaftsmanNamespaceNotWatched"),
+		fires("no operator", values{"raftsman_operator_active": "_"}, "RaftsmanOperatorDown"),
 	}
 }
 
