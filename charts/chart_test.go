@@ -183,15 +183,31 @@ func TestImage(t *testing.T) {
 	}
 
 	app := fields(t, string(chart))["appVersion"].(string)
+	digest := "sha256:" + strings.Repeat("a", 64)
 	for set, want := range map[string]string{
 		"replicas=1": "localhost/raftsman:" + app,
 		"image.repository=example.org:5000/raftsman,image.tag=v9": "example.org:5000/raftsman:v9",
+
+		"image.digest=" + digest:              "localhost/raftsman:" + app + "@" + digest,
+		"global.imageRegistry=mirror.example": "mirror.example/raftsman:" + app,
+
+		"global.imageRegistry=mirror.example/all/,image.repository=host:5000/a/b": "mirror.example/all/a/b:" + app,
+		"global.imageRegistry=mirror.example,image.repository=a/b":                "mirror.example/a/b:" + app,
 	} {
 		out := template(t, "--set="+set, "--show-only=templates/deployment.yaml")
 		if n := strings.Count(out, want+`"`); n != 2 {
 			t.Errorf("%s: %s occurs %d times, want 2: as the operator's image and as the members' image\n%s",
 				set, want, n, out)
 		}
+	}
+}
+
+// TestOwnDisruptionLimit: a limit replaces the default, because Kubernetes rejects a budget with two limits.
+func TestOwnDisruptionLimit(t *testing.T) {
+	out := template(t, "--set=podDisruptionBudget.enabled=true,podDisruptionBudget.minAvailable=50%",
+		"--show-only=templates/poddisruptionbudget.yaml")
+	if !strings.Contains(out, "minAvailable: 50%") || strings.Contains(out, "maxUnavailable") {
+		t.Errorf("the budget is:\n%s", out)
 	}
 }
 
@@ -270,6 +286,7 @@ func TestRefusals(t *testing.T) {
 		"operator.logLevel=loud", "operator.concurrency=0", "operator.pollInterval=often", "metrics.port=80",
 		"metrics.port=8081",
 		"crds.kept=true", "replica=2", "nodeSelector.a=1", "imagePullSecrets={a}",
+		"image.digest=abc", "extraEnv={a}", "podDisruptionBudget.minAvailable=1,podDisruptionBudget.maxUnavailable=1",
 	} {
 		out, err := helm(t, "template", "raftsman", "raftsman", operatorImage, "--set="+set)
 		if err == nil || !strings.Contains(out, "schema") {

@@ -5,6 +5,7 @@ package charts
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -69,6 +70,56 @@ func TestClusterAsDependency(t *testing.T) {
 	}
 	if left := asDependency(t, "--set=etcd.enabled=false"); len(left) > 0 {
 		t.Errorf("the disabled dependency renders %v", left)
+	}
+}
+
+// TestTemplatesInValues: Helm's templates are expanded, and the templates of other programs reach the RaftCluster.
+func TestTemplatesInValues(t *testing.T) {
+	const vault = "{{- with secret \"x\" -}}\n{{ .Data.Values }}\n{{- end }}"
+	cases := map[string]struct{ value, want string }{
+		"vault":    {vault, vault},
+		"unclosed": {"{{ a", "{{ a"},
+		"outside":  {"{{ .a }} .Release", "{{ .a }} .Release"},
+		"release":  {"{{.Release.Name}}-tls", "shop-tls"},
+		"include":  {`{{ include "raftcluster.name" . }}`, "shop-etcd"},
+		"quotes":   {"{{ if $.Values.enabled }}{{ squote .Release.Name }}{{ end }}", "'shop'"},
+		"both":     {`{{ "{{" }} secret "{{ .Release.Name }}" }}`, `{{ secret "shop" }}`},
+	}
+
+	args := []string{"--set=etcd.spec.requestLimits.maxLeases=2000000"}
+	for name, c := range cases {
+		args = append(args, fmt.Sprintf("--set-json=etcd.spec.podTemplate.metadata.annotations.%s=%q", name, c.value))
+	}
+	var cluster api.RaftCluster
+	if err := yaml.UnmarshalStrict([]byte(asDependency(t, args...)[api.Kind]), &cluster); err != nil {
+		t.Fatal(err)
+	}
+
+	for name, c := range cases {
+		if got := cluster.Spec.PodTemplate.Metadata.Annotations[name]; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+	if got := cluster.Spec.RequestLimits.MaxLeases; got != 2000000 {
+		t.Errorf("a large number has become %d", got)
+	}
+}
+
+// TestRegistryOfParent: the parent's registry applies to the images that are set, and pins no cluster to an image.
+func TestRegistryOfParent(t *testing.T) {
+	const mirror = "--set=global.imageRegistry=mirror.example/all"
+
+	documents := asDependency(t, mirror)
+	pinned := strings.Contains(documents[api.Kind], "image:")
+	if pinned || !strings.Contains(documents["Pod"], "mirror.example/all/raftsman:0.2.0") {
+		t.Errorf("without spec.image: %v", documents)
+	}
+
+	documents = asDependency(t, mirror, "--set=etcd.spec.image=registry.example/own:1")
+	for _, kind := range []string{api.Kind, "Pod"} {
+		if !strings.Contains(documents[kind], "mirror.example/all/own:1") {
+			t.Errorf("with spec.image:\n%s", documents[kind])
+		}
 	}
 }
 

@@ -10,7 +10,7 @@ labels: {}
 annotations: {}
 
 # The spec of the RaftCluster, with backups, access and all other fields: see kubectl explain raftcluster.spec. Its strings
-# may use templates, such as "{{ .Release.Name }}".
+# may use templates, such as "{{ .Release.Name }}". Templates of other programs, such as Vault, stay as they are.
 spec:
   # Number of members; odd.
   replicas: 3
@@ -45,3 +45,8 @@ podMonitor:
 test:
   # Image of the Pod of helm test, if spec.image is not set. One of them is required; the chart of a release has this one set.
   image: ""
+
+# Values that a parent chart shares with its dependencies. This chart reads only the following.
+global:
+  # Replaces the registry of spec.image and test.image. Members without spec.image use the operator's image.
+  imageRegistry: ""

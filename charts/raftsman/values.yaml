@@ -1,6 +1,16 @@
 # Number of operator Pods. Only one is active (leader election); a second one takes over sooner if it fails.
 replicas: 1
 
+podDisruptionBudget:
+  # Create a PodDisruptionBudget for the operator's Pods, which is useful with several replicas. It has maxUnavailable: 1, unless
+  # you set either minAvailable or maxUnavailable here.
+  enabled: false
+
+# Values that a parent chart shares with its dependencies. This chart reads only the following.
+global:
+  # Replaces the registry of image.repository, for example by a mirror.
+  imageRegistry: ""
+
 image:
   # The image of the operator. Members of RaftClusters without spec.image use it as well: if it changes, also by an upgrade of
   # the chart, these members are restarted with the new image, one at a time. Other members are not restarted.
@@ -8,6 +18,8 @@ image:
   repository: ""
   # The image's tag; empty means the chart's appVersion.
   tag: ""
+  # Pins the image, as sha256:HEX. The tag must still name its version: the operator checks upgrades by the tag.
+  digest: ""
   # When to pull the operator's image: IfNotPresent, Always or Never.
   pullPolicy: IfNotPresent
 
@@ -120,6 +132,9 @@ metrics:
     labels: {grafana_dashboard: "1"}
     # Its annotations, for example to choose a folder.
     annotations: {}
+
+# Further environment variables of the operator's container, as in a Pod.
+extraEnv: []
 
 # Resources of the operator's container.
 resources:

@@ -1,4 +1,27 @@
 ---
+# Source: raftsman/templates/poddisruptionbudget.yaml
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: keeper
+  namespace: raftsman-system
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: raftsman
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: raftsman-0.2.0
+spec:
+  maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: raftsman
+      app.kubernetes.io/instance: raftsman
+      app.kubernetes.io/component: operator
+---
 # Source: raftsman/templates/serviceaccount.yaml
 apiVersion: v1
 kind: ServiceAccount
@@ -562,6 +585,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.namespace
+            - name: TZ
+              value: UTC
           ports:
             - name: health
               containerPort: 8081

@@ -17,3 +17,5 @@ tolerations: [{key: dedicated, operator: Exists}]
 affinity: {podAntiAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}}
 topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: ScheduleAnyway}]
 priorityClassName: high
+podDisruptionBudget: {enabled: true}
+extraEnv: [{name: TZ, value: UTC}]

@@ -40,5 +40,52 @@ annotations:
 
 {{/* The spec of the RaftCluster, with its templates expanded. */}}
 {{- define "raftcluster.spec" -}}
-{{- tpl (toYaml .Values.spec) . -}}
+{{- $spec := include "raftcluster.expand" (list . .Values.spec) | fromJson -}}
+{{- with $spec.image -}}
+{{- $_ := set $spec "image" (include "raftcluster.inRegistry" (list $ .)) -}}
+{{- end -}}
+{{- toYaml $spec -}}
+{{- end -}}
+
+{{/*
+A value as JSON with its templates expanded, from a list of the top context and the value. Other programs have templates with the
+same braces, so a string is expanded only if it uses one of Helm's objects, or include:
+
+  {{ .Release.Name }}-tls                        shop-tls
+  {{ with secret "x" }}{{ .Data.a }}{{ end }}    unchanged, for Vault
+*/}}
+{{- define "raftcluster.expand" -}}
+{{- $top := index . 0 -}}
+{{- $value := index . 1 -}}
+{{- $usesHelm := `\{\{([^}]*[^\w})])?(\.(Release|Values|Chart|Capabilities)\b|include\s+")` -}}
+{{- $parts := list -}}
+{{- if kindIs "map" $value -}}
+  {{- range $key, $field := $value -}}
+    {{- $name := include "raftcluster.expand" (list $top $key) -}}
+    {{- $parts = append $parts (printf "%s:%s" $name (include "raftcluster.expand" (list $top $field))) -}}
+  {{- end -}}
+  {{- printf "{%s}" (join "," $parts) -}}
+{{- else if kindIs "slice" $value -}}
+  {{- range $element := $value -}}
+    {{- $parts = append $parts (include "raftcluster.expand" (list $top $element)) -}}
+  {{- end -}}
+  {{- printf "[%s]" (join "," $parts) -}}
+{{- else if regexMatch $usesHelm (toString $value) -}}
+  {{- tpl $value $top | toJson -}}
+{{- else -}}
+  {{- toJson $value -}}
+{{- end -}}
+{{- end -}}
+
+{{/*
+An image in the registry global.imageRegistry, if that is set, from a list of the top context and the image. As for a container
+runtime, the first part of a name is a registry if it has a dot or a port, or is localhost.
+*/}}
+{{- define "raftcluster.inRegistry" -}}
+{{- $image := index . 1 -}}
+{{- with ((index . 0).Values.global).imageRegistry -}}
+{{- printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $image "") -}}
+{{- else -}}
+{{- $image -}}
+{{- end -}}
 {{- end -}}

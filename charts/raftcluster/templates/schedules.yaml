@@ -15,6 +15,7 @@ metadata:
   namespace: {{ $.Release.Namespace }}
   {{- include "raftcluster.metadata" (dict "top" $ "labels" $.Values.labels) | nindent 2 }}
 spec:
-  {{- tpl (merge (dict "backup" (dict "clusterName" $cluster)) $spec | toYaml) $ | nindent 2 }}
+  {{- $expanded := include "raftcluster.expand" (list $ $spec) | fromJson }}
+  {{- merge (dict "backup" (dict "clusterName" $cluster)) $expanded | toYaml | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -27,7 +27,22 @@ default
 
 {{- define "raftsman.image" -}}
 {{- $ask := "this chart names no image: add --set image.repository=REGISTRY/REPOSITORY (docs/guides/install.md shows how to build the image)" -}}
-{{- printf "%s:%s" (required $ask .Values.image.repository) (default .Chart.AppVersion .Values.image.tag) -}}
+{{- $repository := include "raftsman.inRegistry" (list . (required $ask .Values.image.repository)) -}}
+{{- printf "%s:%s" $repository (default .Chart.AppVersion .Values.image.tag) -}}
+{{- with .Values.image.digest }}@{{ . }}{{ end -}}
+{{- end -}}
+
+{{/*
+An image in the registry global.imageRegistry, if that is set, from a list of the top context and the image. As for a container
+runtime, the first part of a name is a registry if it has a dot or a port, or is localhost.
+*/}}
+{{- define "raftsman.inRegistry" -}}
+{{- $image := index . 1 -}}
+{{- with ((index . 0).Values.global).imageRegistry -}}
+{{- printf "%s/%s" (trimSuffix "/" .) (regexReplaceAll "^([^/]*[.:][^/]*|localhost)/" $image "") -}}
+{{- else -}}
+{{- $image -}}
+{{- end -}}
 {{- end -}}
 
 {{- define "raftsman.selector" -}}

@@ -3,6 +3,10 @@
 {{- $spec := include "raftcluster.spec" . | fromYaml }}
 {{- $pod := ($spec.podTemplate).spec | default dict }}
 {{- $ask := "this chart names no image for helm test: set test.image to the operator's image (REGISTRY/REPOSITORY:TAG), or set spec.image" }}
+{{- $image := $spec.image }}
+{{- if not $image }}
+{{- $image = include "raftcluster.inRegistry" (list . (required $ask .Values.test.image)) }}
+{{- end }}
 # helm test: a quorum serves, and all members are healthy. The certificate gives no access to keys.
 apiVersion: v1
 kind: Pod
@@ -27,7 +31,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: status
-      image: {{ $spec.image | default .Values.test.image | required $ask | quote }}
+      image: {{ $image | quote }}
       imagePullPolicy: IfNotPresent
       args:
         - status
