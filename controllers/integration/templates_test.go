@@ -22,7 +22,7 @@ serviceAccountName: cloud
 storage: {claimTemplate: {metadata: {labels: {snapshots: daily}}}}
 serviceTemplate:
   metadata: {labels: {exposed: "true"}}
-  spec: {type: NodePort, externalTrafficPolicy: Local}
+  spec: {type: NodePort, externalTrafficPolicy: Local, ports: [{port: 2379, nodePort: 30079, appProtocol: tls}]}
 podTemplate:
   spec:
     volumes: [{name: shared, emptyDir: {}}]
@@ -57,6 +57,7 @@ func TestTemplates(t *testing.T) {
 		{"pod/demo-0", "{.spec.serviceAccountName} {.spec.containers[*].name}", "cloud member logs"},
 		{"pod/demo-0", "{.spec.containers[0].env[*].name}", "POD_NAME POD_NAMESPACE TZ"},
 		{"service/demo", "{.metadata.labels.exposed} {.spec.externalTrafficPolicy}", "true Local"},
+		{"service/demo", "{.spec.ports[*]['nodePort', 'appProtocol', 'targetPort']}", "30079 tls client"},
 		{"pvc/data-demo-0", "{.metadata.labels.snapshots}", "daily"},
 		{"serviceaccount/cloud", "{.metadata.ownerReferences}", ""},
 	} {

@@ -32,9 +32,16 @@ func PeerService(c *api.RaftCluster) *corev1.Service {
 // ClientService is the Service for clients. It selects only ready members, which are voters that serve clients.
 func ClientService(c *api.RaftCluster) *corev1.Service {
 	spec := c.Spec.ServiceTemplate.Spec.DeepCopy()
+
+	clientPort := port("client", ClientPort)
+	if len(spec.Ports) > 0 { // the CRD allows only this port
+		clientPort.NodePort = spec.Ports[0].NodePort
+		clientPort.AppProtocol = spec.Ports[0].AppProtocol
+	}
+
 	spec.Type = cmp.Or(spec.Type, corev1.ServiceTypeClusterIP)
 	spec.Selector = ClusterLabel(c)
-	spec.Ports = []corev1.ServicePort{port("client", ClientPort)}
+	spec.Ports = []corev1.ServicePort{clientPort}
 	spec.IPFamilyPolicy = ipFamilyPolicy(c)
 
 	return &corev1.Service{

@@ -8179,12 +8179,20 @@ spec:
                         type: string
                     type: object
                     x-kubernetes-validations:
-                    - message: 'remove selector, ports and publishNotReadyAddresses:
-                        the Service must lead to the client port of the members that
-                        serve; for other ports, create a Service of your own that
-                        selects the label raftsman.dev/cluster'
-                      rule: '!has(self.selector) && !has(self.ports) && !(has(self.publishNotReadyAddresses)
+                    - message: 'remove selector and publishNotReadyAddresses: the
+                        Service must lead to the members that serve'
+                      rule: '!has(self.selector) && !(has(self.publishNotReadyAddresses)
                         && self.publishNotReadyAddresses)'
+                    - message: 'ports can only add nodePort and appProtocol to port
+                        2379: for other ports, create a Service of your own that selects
+                        the label raftsman.dev/cluster'
+                      rule: '!has(self.ports) || self.ports.all(p, p.port == 2379
+                        && p.protocol == ''TCP'' && !has(p.targetPort) && (!has(p.name)
+                        || p.name == ''client''))'
+                    - message: 'nodePort applies to traffic from outside only: set
+                        type to NodePort or LoadBalancer, or remove nodePort'
+                      rule: '!has(self.ports) || self.ports.all(p, !has(p.nodePort))
+                        || (has(self.type) && self.type != ''ClusterIP'')'
                     - message: 'the Service must lead to the members: set type to
                         ClusterIP, NodePort or LoadBalancer, and remove externalName'
                       rule: '!has(self.externalName) && (!has(self.type) || self.type
