@@ -1,6 +1,11 @@
 package main
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -46,4 +51,37 @@ func TestExpiredBackupDoesNotStart(t *testing.T) {
 	wantError(t, create+" --start-before 2001-01-01T00:00:00Z", "expired")
 	_, err := execute(t.Context(), create+" --start-before 2999-01-01T00:00:00Z") // fails if the name is in use
 	nodetest.NoError(t, err)
+}
+
+// TestProxyIsOnlyForTheBucket runs with a proxy that refuses all requests.
+func TestProxyIsOnlyForTheBucket(t *testing.T) {
+	// A process reads the variables of the proxy only once, so the test needs its own process.
+	const inChild = "TEST_WITH_PROXY"
+	if os.Getenv(inChild) == "" {
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = []string{inChild + "=1", "TMPDIR=" + t.TempDir()}
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
+
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusForbidden)
+		fmt.Fprint(w, "<Error><Code>AccessDenied</Code><Message>refused by the proxy</Message></Error>")
+	}))
+	defer proxy.Close()
+	t.Setenv("HTTP_PROXY", proxy.URL)
+	t.Setenv("HTTPS_PROXY", proxy.URL)
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "key")
+
+	// Go never uses a proxy for 127.0.0.1. It does for 0.0.0.0, which also leads to this machine.
+	cluster := nodetest.StartCluster(t, nil, "a")
+	_, port, _ := strings.Cut(cluster.Member("a").ClientAddress(), ":")
+	create := "raftsman backup create --endpoints http://0.0.0.0:" + port + " --to "
+
+	_, err := execute(t.Context(), create+t.TempDir())
+	nodetest.NoError(t, err)
+	wantError(t, create+"s3://backups?endpoint=http://0.0.0.0:1&region=a&pathStyle=true", "refused by the proxy")
 }

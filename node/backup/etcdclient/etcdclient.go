@@ -15,6 +15,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 )
 
 // RequestTimeout is the time limit for a request that is not a stream.
@@ -48,6 +49,8 @@ func (c Config) Dial(endpoints ...string) (*clientv3.Client, error) {
 		DialKeepAliveTime:    10 * time.Second,
 		DialKeepAliveTimeout: 10 * time.Second,
 		Logger:               zap.NewNop(),
+		// HTTPS_PROXY is set for the bucket. Such a proxy leads out of the network, and cannot reach the members.
+		DialOptions: []grpc.DialOption{grpc.WithNoProxy()},
 	}
 	if c.User != "" {
 		config.DialTimeout = RequestTimeout
