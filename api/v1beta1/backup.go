@@ -99,10 +99,12 @@ type RaftBackupSpec struct {
 	// +optional
 	Encryption *EncryptionSpec `json:"encryption,omitempty"`
 	// Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-	// the member's. The backup exists only if they are equal. It needs about the size of the data on the node's
-	// disk.
+	// the member's. The backup exists only if they are equal.
 	// +optional
 	Verify bool `json:"verify,omitempty"`
+	// VerifyStorage is that temporary storage. By default the Pod requests ephemeral storage on its node.
+	// +optional
+	VerifyStorage VerifyStorageSpec `json:"verifyStorage,omitzero"`
 	// BytesPerSecond limits the rate before compression, so that clients are not slowed down. Empty means no limit.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('256Ki')) && !quantity(string(self)).isGreaterThan(quantity('1Ti'))",message="bytesPerSecond must be between 256Ki and 1Ti, for example 20Mi; omit it for no limit"
@@ -116,6 +118,19 @@ type RaftBackupSpec struct {
 	// requests, and limits for what the members have limits for, so that a ResourceQuota admits the Pod.
 	// +optional
 	Resources corev1.ResourceRequirements `json:"resources,omitzero"`
+}
+
+// VerifyStorageSpec describes the storage into which a backup is restored to verify it.
+type VerifyStorageSpec struct {
+	// Size to request. Empty means twice the cluster's status.dataSize, plus 256Mi.
+	// +optional
+	// +kubebuilder:validation:XValidation:rule="!quantity(string(self)).isLessThan(quantity('1Mi'))",message="verifyStorage.size needs a unit such as Mi or Gi: write for example 8Gi"
+	Size *resource.Quantity `json:"size,omitempty"`
+	// StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Empty means
+	// the node's disk.
+	// +optional
+	// +kubebuilder:validation:MaxLength=253
+	StorageClassName string `json:"storageClassName,omitempty"`
 }
 
 // ObjectName is the name of an object in the same namespace.

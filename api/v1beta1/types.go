@@ -422,6 +422,9 @@ type RaftClusterStatus struct {
 	// VolumeSize is the largest size that any member's volume claim requests. It may exceed storage.size.
 	// +optional
 	VolumeSize *resource.Quantity `json:"volumeSize,omitempty"`
+	// DataSize is the size of the data and its history that a leader last reported, rounded up to a multiple of 64Mi.
+	// +optional
+	DataSize *resource.Quantity `json:"dataSize,omitempty"`
 	// Members are the Pods and the members of the Raft membership, by name.
 	// +optional
 	// +listType=atomic

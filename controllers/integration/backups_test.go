@@ -162,7 +162,8 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	}
 	c.waitReady(t)
 
-	c.setKind(t, api.KindBackup, "first", "{clusterName: demo, verify: true, bytesPerSecond: 1Mi}")
+	c.setKind(t, api.KindBackup, "first",
+		"{clusterName: demo, verify: true, verifyStorage: {storageClassName: fast, size: 2Gi}, bytesPerSecond: 1Mi}")
 	c.waitBackup(t, "first", api.BackupReasonPending, "RaftCluster demo has no spec.backup")
 	setBackup("one", "")
 	c.waitBackup(t, "first", api.BackupReasonPending, "set spec.backup.encryption.identitySecretName")
@@ -170,6 +171,12 @@ func TestBackupUsesClusterSettings(t *testing.T) {
 	p := c.waitJob(t, "first-backup")
 	checkArguments(t, p, "--to="+c.directory("one"), "--recipient=age1"+strings.Repeat("q", 58),
 		"--identity=/run/raftsman/identity-secret/identity", "--bytes-per-second=1048576")
+	if !slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Ephemeral != nil }) {
+		t.Errorf("the Pod has no claim for the verification: %v", p.Spec.Volumes)
+	}
+	if c.get(t).Status.DataSize == nil {
+		t.Error("the status lacks the size of the data")
+	}
 
 	setBackup("two", "")
 	c.endJob(t, p, admin.JobResult{Location: "s3://one/a.db"})

@@ -247,6 +247,7 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 	}
 	if b.Spec.Verify {
 		addArgs(pod, "--verify")
+		addVerifyStorage(pod, c, b.Spec.VerifyStorage)
 		addIdentity(pod, b.Spec.Encryption.Identity())
 	}
 	if schedule := b.Labels[api.LabelSchedule]; schedule != "" {
@@ -259,6 +260,54 @@ func BackupJob(b *api.RaftBackup, keep api.KeepSpec, c *api.RaftCluster, d Defau
 		addArgs(pod, "--start-before="+deadline.UTC().Format(time.RFC3339))
 	}
 	return j
+}
+
+// addVerifyStorage requests the space for the restore that verifies a backup. Without a request the Pod may get a node
+// that has no room, and fill its disk until the kubelet evicts Pods.
+func addVerifyStorage(pod *corev1.PodSpec, c *api.RaftCluster, storage api.VerifyStorageSpec) {
+	size := *cmp.Or(storage.Size, defaultVerifySize(c))
+	if storage.StorageClassName != "" {
+		scratch := slices.IndexFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == "raftsman-scratch" })
+		pod.Volumes[scratch].VolumeSource = temporaryClaim(c, storage.StorageClassName, size)
+		return
+	}
+
+	own := &pod.Containers[0].Resources
+	if limit, limited := own.Limits[corev1.ResourceEphemeralStorage]; limited {
+		size = smaller(size, limit) // Kubernetes rejects a request above the limit
+	}
+	requests := corev1.ResourceList{corev1.ResourceEphemeralStorage: size}
+	maps.Copy(requests, own.Requests)
+	own.Requests = requests
+}
+
+// defaultVerifySize returns the space for a restore. While the store compacts its files, it has the old and the new
+// files, so the data counts twice. The rest is for logs, and for the space that a store keeps free.
+func defaultVerifySize(c *api.RaftCluster) *quantity.Quantity {
+	bytes := int64(256 << 20)
+	if data := c.Status.DataSize; data != nil {
+		bytes += 2 * data.Value()
+	}
+	return quantity.NewQuantity(bytes, quantity.BinarySI)
+}
+
+// temporaryClaim returns a volume whose claim Kubernetes creates and deletes with the Pod of a Job. The claim lacks
+// api.LabelCluster, which selects the claims of the members.
+func temporaryClaim(c *api.RaftCluster, class string, size quantity.Quantity) corev1.VolumeSource {
+	claim := &corev1.PersistentVolumeClaimTemplate{
+		ObjectMeta: metav1.ObjectMeta{
+			Labels:      merged(c.Spec.CommonMetadata.Labels, jobLabels(c)),
+			Annotations: annotations(c, nil),
+		},
+		Spec: corev1.PersistentVolumeClaimSpec{
+			AccessModes:      []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+			StorageClassName: &class,
+			Resources: corev1.VolumeResourceRequirements{
+				Requests: corev1.ResourceList{corev1.ResourceStorage: size},
+			},
+		},
+	}
+	return corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{VolumeClaimTemplate: claim}}
 }
 
 // backupResources returns the default resources of a backup's container. A ResourceQuota rejects a Pod that lacks a

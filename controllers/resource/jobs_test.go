@@ -55,6 +55,41 @@ func TestResourcesOfBackupWin(t *testing.T) {
 	}
 }
 
+// TestVerifyStorage: only a verification requests space, either on the node or as a claim. It follows the size of the
+// data, not of the members' volumes.
+func TestVerifyStorage(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Status = decode[api.RaftClusterStatus](t, "{dataSize: 128Mi, volumeSize: 100Gi}")
+
+	for _, x := range []struct{ spec, onNode, claim string }{
+		{"{}", "0", ""},
+		{"{verifyStorage: {storageClassName: fast}}", "0", ""},
+		{"{verify: true}", "512Mi", ""},
+		{"{verify: true, verifyStorage: {size: 3Gi}}", "3Gi", ""},
+		{"{verify: true, resources: {limits: {memory: 1Gi}}}", "512Mi", ""},
+		{"{verify: true, resources: {requests: {ephemeral-storage: 2Gi}}}", "2Gi", ""},
+		{"{verify: true, resources: {limits: {ephemeral-storage: 300Mi}}}", "300Mi", ""},
+		{"{verify: true, verifyStorage: {storageClassName: fast}}", "0", "fast 512Mi"},
+		{"{verify: true, verifyStorage: {storageClassName: fast, size: 3Gi}}", "0", "fast 3Gi"},
+	} {
+		b := &api.RaftBackup{Spec: decode[api.RaftBackupSpec](t, x.spec)}
+		b.Spec.Target = &c.Spec.Backup.Target
+		pod := BackupJob(b, api.KeepSpec{}, c, Defaults{}).Spec.Template.Spec
+
+		claim := ""
+		for _, v := range pod.Volumes {
+			if v.Ephemeral != nil {
+				spec := v.Ephemeral.VolumeClaimTemplate.Spec
+				claim = *spec.StorageClassName + " " + spec.Resources.Requests.Storage().String()
+			}
+		}
+		onNode := pod.Containers[0].Resources.Requests.StorageEphemeral().String()
+		if onNode != x.onNode || claim != x.claim {
+			t.Errorf("%s: %s on the node and the claim %q, want %s and %q", x.spec, onNode, claim, x.onNode, x.claim)
+		}
+	}
+}
+
 func TestBackupIgnoresRefusedImage(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")
 	c.Spec.Image, c.Status.Image = "raftsman:0.2.0", "raftsman:0.3.0"

@@ -294,9 +294,31 @@ spec:
                   verify:
                     description: |-
                       Verify restores the backup into temporary storage of the Job's Pod, and compares the checksum of all keys with
-                      the member's. The backup exists only if they are equal. It needs about the size of the data on the node's
-                      disk.
+                      the member's. The backup exists only if they are equal.
                     type: boolean
+                  verifyStorage:
+                    description: VerifyStorage is that temporary storage. By default
+                      the Pod requests ephemeral storage on its node.
+                    properties:
+                      size:
+                        anyOf:
+                        - type: integer
+                        - type: string
+                        description: Size to request. Empty means twice the cluster's
+                          status.dataSize, plus 256Mi.
+                        pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: 'verifyStorage.size needs a unit such as Mi or
+                            Gi: write for example 8Gi'
+                          rule: '!quantity(string(self)).isLessThan(quantity(''1Mi''))'
+                      storageClassName:
+                        description: |-
+                          StorageClassName gives the Pod a PersistentVolumeClaim of this class, which is deleted with the Pod. Empty means
+                          the node's disk.
+                        maxLength: 253
+                        type: string
+                    type: object
                 required:
                 - clusterName
                 type: object

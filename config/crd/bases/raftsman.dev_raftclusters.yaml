@@ -8632,6 +8632,14 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              dataSize:
+                anyOf:
+                - type: integer
+                - type: string
+                description: DataSize is the size of the data and its history that
+                  a leader last reported, rounded up to a multiple of 64Mi.
+                pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                x-kubernetes-int-or-string: true
               details:
                 description: Details are the whole texts of the conditions' messages
                   that were shortened to 900 characters.

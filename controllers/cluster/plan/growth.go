@@ -102,3 +102,9 @@ func larger(a, b resource.Quantity) resource.Quantity {
 	}
 	return a
 }
+
+// dataSize returns status.dataSize. It is rounded up, so that the status does not change with every write of a client.
+func dataSize(bytes int64) *resource.Quantity {
+	const unit = 64 << 20
+	return resource.NewQuantity((bytes+unit-1)/unit*unit, resource.BinarySI)
+}

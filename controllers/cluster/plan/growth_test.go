@@ -72,3 +72,11 @@ func TestNewStatefulSetIsKept(t *testing.T) {
 		}
 	}
 }
+
+func TestDataSizeIsRoundedUp(t *testing.T) {
+	for bytes, want := range map[int64]string{1: "64Mi", 64 << 20: "64Mi", 120e6: "128Mi", 100 << 30: "100Gi"} {
+		if got := dataSize(bytes).String(); got != want {
+			t.Errorf("%d bytes are reported as %s, want %s", bytes, got, want)
+		}
+	}
+}

@@ -38,6 +38,9 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	if size := seen.volumeSize(want); !size.IsZero() { // while the StatefulSet is recreated, the previous size stays
 		status.VolumeSize = &size
 	}
+	if leader.Report != nil {
+		status.DataSize = dataSize(leader.Report.StoreBytes)
+	}
 
 	status.Operation = operation(seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)

@@ -307,6 +307,7 @@ spec:
             memory: 2Gi
           requests:
             cpu: 100m
+            ephemeral-storage: 256Mi
             memory: 128Mi
         securityContext:
           allowPrivilegeEscalation: false
