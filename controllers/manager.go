@@ -168,7 +168,7 @@ func NewManager(config *rest.Config, o Options) (manager.Manager, error) {
 		return nil, err
 	}
 
-	steps, err := RegisterMetrics(metrics.Registry, listIfElected(m))
+	steps, err := RegisterMetrics(metrics.Registry, o.Namespace, listIfElected(m))
 	if err != nil {
 		return nil, err
 	}
@@ -254,8 +254,9 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 		},
 		Events: m.GetEventRecorder("raftsman-operator"),
 		Rollouts: &cluster.RolloutQueue{
-			Image: o.MemberImage,
-			Live:  m.GetAPIReader(),
+			Namespace: o.Namespace,
+			Image:     o.MemberImage,
+			Live:      m.GetAPIReader(),
 			Visit: func(ctx context.Context, visit func(*api.RaftCluster)) error {
 				return visitClusters(ctx, m.GetAPIReader(), o.namespaces(), visit)
 			},
@@ -269,12 +270,13 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 	}
 
 	monitors := &monitor.Controller{
-		Objects:  m.GetClient(),
-		Live:     m.GetAPIReader(),
-		Events:   r.Events,
-		Enabled:  o.PodMonitors,
-		Scraping: o.Scraping,
-		Interval: pollsPerMonitorCheck * o.Poll,
+		Objects:   m.GetClient(),
+		Live:      m.GetAPIReader(),
+		Events:    r.Events,
+		Enabled:   o.PodMonitors,
+		Scraping:  o.Scraping,
+		Interval:  pollsPerMonitorCheck * o.Poll,
+		Namespace: o.Namespace,
 	}
 	if err := monitors.AddTo(m); err != nil {
 		return fmt.Errorf("add the controller of PodMonitors: %w", err)

@@ -22,7 +22,10 @@ const listTimeout = 2 * time.Second
 
 // RegisterMetrics adds the operator's own metrics to a registry, and returns the function that counts steps. Every
 // scrape calls list. Managers of the same process share the counter. It returns an error if a name is taken.
-func RegisterMetrics(registry prometheus.Registerer, list func(client.ObjectList) error) (func(plan.Step), error) {
+// namespace is the operator's own.
+func RegisterMetrics(
+	registry prometheus.Registerer, namespace string, list func(client.ObjectList) error,
+) (func(plan.Step), error) {
 	steps := prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "raftsman_operator_steps_total",
 		Help: "Number of steps that the operator has planned.",
@@ -35,7 +38,8 @@ func RegisterMetrics(registry prometheus.Registerer, list func(client.ObjectList
 		steps = already.ExistingCollector.(*prometheus.CounterVec)
 	}
 
-	for _, c := range []prometheus.Collector{newClusterCollector(list), backup.NewCollector(list)} {
+	collectors := []prometheus.Collector{newClusterCollector(namespace, list), backup.NewCollector(namespace, list)}
+	for _, c := range collectors {
 		if err := registry.Register(c); err != nil && !errors.As(err, &already) {
 			return nil, fmt.Errorf("register metrics: %w", err)
 		}
@@ -62,17 +66,20 @@ func listIfElected(m manager.Manager) func(client.ObjectList) error {
 // clusterCollector is a Prometheus collector for the state of all RaftClusters. It reads the state at every scrape,
 // so that deleted RaftClusters leave no metrics behind. Only the elected operator exports it.
 type clusterCollector struct {
-	list func(client.ObjectList) error
+	// namespace is the operator's own. Other operators export the state of their clusters themselves.
+	namespace string
+	list      func(client.ObjectList) error
 
 	conditions, members, disks, active, expiry, plainText, rpo *prometheus.Desc
 }
 
-func newClusterCollector(list func(client.ObjectList) error) *clusterCollector {
+func newClusterCollector(namespace string, list func(client.ObjectList) error) *clusterCollector {
 	describe := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return &clusterCollector{
-		list: list,
+		namespace: namespace,
+		list:      list,
 		expiry: describe("raftsman_cluster_certificate_expiry_timestamp_seconds",
 			"Time at which the first certificate of a RaftCluster expires, by kind: leaf or root.",
 			"namespace", "name", "kind"),
@@ -113,6 +120,10 @@ func (c *clusterCollector) Collect(metrics chan<- prometheus.Metric) {
 	metrics <- gauge(c.active, 1)
 	for i := range clusters.Items {
 		r := &clusters.Items[i]
+		if r.HasOtherOperator(c.namespace) {
+			continue
+		}
+
 		c.collectCluster(r, metrics)
 		c.collectTLS(r, metrics)
 		if r.Archives() {

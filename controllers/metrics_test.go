@@ -62,8 +62,13 @@ func TestClusterMetrics(t *testing.T) {
 
 	r.Spec.Backup = &api.BackupSpec{} // without a state that can be restored
 
-	objects, elected := &found{items: []api.RaftCluster{r}}, make(chan struct{})
-	c := newClusterCollector(listIfElected(candidate{objects: objects, elected: elected}))
+	r.Status.OperatorNamespace = "own"
+	other := r
+	other.Name = "not-exported"
+	other.Status.OperatorNamespace = "other"
+
+	objects, elected := &found{items: []api.RaftCluster{r, other}}, make(chan struct{})
+	c := newClusterCollector("own", listIfElected(candidate{objects: objects, elected: elected}))
 	if n := testutil.CollectAndCount(c); n != 0 {
 		t.Errorf("an operator that is not elected exports %d metrics", n)
 	}
@@ -86,7 +91,7 @@ func TestClusterMetrics(t *testing.T) {
 func TestTwoManagersShareTheCounter(t *testing.T) {
 	registry := prometheus.NewPedanticRegistry()
 	for range 2 {
-		steps, err := RegisterMetrics(registry, listIfElected(candidate{}))
+		steps, err := RegisterMetrics(registry, "own", listIfElected(candidate{}))
 		if err != nil {
 			t.Fatal(err)
 		}

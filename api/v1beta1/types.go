@@ -358,12 +358,18 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-// operation, restore, requestedRestore, recovery, abandonedClusterIDs, version, clusterVersion, upgrade, image, rollout
-// and the condition Initialized as persisted state. It computes all other fields from scratch.
+// operation, restore, requestedRestore, recovery, abandonedClusterIDs, version, clusterVersion, upgrade, image,
+// rollout, operatorNamespace and the condition Initialized as persisted state. It computes all other fields from
+// scratch.
 type RaftClusterStatus struct {
-	// ObservedGeneration is the generation of the spec that this status refers to.
+	// ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
+	// observation, and never absent: Helm and Flux would take the cluster for ready.
 	// +optional
-	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
+	ObservedGeneration int64 `json:"observedGeneration"`
+	// OperatorNamespace is the namespace of the operator that manages this cluster. Other operators leave it alone. To
+	// move it, set the annotation raftsman.dev/operator-namespace.
+	// +optional
+	OperatorNamespace string `json:"operatorNamespace,omitempty"`
 	// Replicas is the number of Pods.
 	// +optional
 	Replicas int32 `json:"replicas"`
@@ -572,6 +578,12 @@ func (o *Operation) Name() OperationType {
 
 // DesiredReplicas returns the desired number of voters.
 func (c *RaftCluster) DesiredReplicas() int32 { return ptr.Deref(c.Spec.Replicas, DefaultReplicas) }
+
+// HasOtherOperator reports whether an operator outside a namespace manages the cluster. The operator in that namespace
+// must then leave the cluster alone, with its backups and schedules.
+func (c *RaftCluster) HasOtherOperator(namespace string) bool {
+	return c.Status.OperatorNamespace != "" && c.Status.OperatorNamespace != namespace
+}
 
 // DefaultReplicas is the number of voters if the spec does not set it.
 const DefaultReplicas = 3

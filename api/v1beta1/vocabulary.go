@@ -178,6 +178,8 @@ const (
 	EventArchiveFailing         = "ArchiveFailing"
 	EventEditReverted           = "EditReverted"
 	EventSecretRepaired         = "SecretRepaired"
+	EventOtherOperator          = "OtherOperator"
+	EventOperatorChanged        = "OperatorChanged"
 )
 
 // Labels and annotations. Services, disruption budgets and StatefulSets select by LabelCluster alone.
@@ -198,6 +200,8 @@ const (
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"
 	// AnnotationRotateRoots on a RaftCluster replaces all CAs whenever it gets a new value.
 	AnnotationRotateRoots = "raftsman.dev/rotate-roots"
+	// AnnotationOperatorNamespace on a RaftCluster asks the operator in that namespace to manage it.
+	AnnotationOperatorNamespace = "raftsman.dev/operator-namespace"
 	// AnnotationTLSDigest on a Pod changes when the kubelet should update the member's certificates.
 	AnnotationTLSDigest = "raftsman.dev/tls-digest"
 	// AnnotationKeyNames on a Secret records under which keys the operator has written its files.

@@ -61,6 +61,12 @@ func (c *Controller) reconcileBackup(ctx context.Context, key client.ObjectKey) 
 	if b.DeletionTimestamp != nil {
 		return 0, nil
 	}
+	if c.hasOtherOperator(ctx, b.Namespace, b.Spec) {
+		if isUnfinished(*b) { // the cluster may move to this operator before the backup ends
+			return jobInterval, nil
+		}
+		return 0, nil
+	}
 
 	if isUnfinished(*b) && endAsRecorded(b) {
 		return 0, c.Objects.Status().Update(ctx, b)

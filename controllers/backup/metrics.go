@@ -13,18 +13,21 @@ import (
 // Collector is a Prometheus collector for RaftBackups and RaftBackupSchedules. It reads their status at every scrape,
 // so that the values survive a restart of the operator, and deleted objects leave no metrics behind.
 type Collector struct {
-	list func(client.ObjectList) error
+	namespace string
+	list      func(client.ObjectList) error
 
 	ready, failures, backups, lastSuccess, lastDuration, lastSize *prometheus.Desc
 }
 
-// NewCollector returns a collector that calls list at every scrape, and exports nothing if that fails.
-func NewCollector(list func(client.ObjectList) error) *Collector {
+// NewCollector returns a collector that calls list at every scrape, and exports nothing if that fails. namespace is the
+// operator's own: the backups and schedules of other operators' clusters are left out.
+func NewCollector(namespace string, list func(client.ObjectList) error) *Collector {
 	describe := func(name, help string, more ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace", "name", "schedule"}, more...), nil)
 	}
 	return &Collector{
-		list: list,
+		namespace: namespace,
+		list:      list,
 		ready: describe("raftsman_backup_schedule_ready",
 			"1 while the condition Ready of a RaftBackupSchedule is True, else 0."),
 		failures: describe("raftsman_backup_schedule_failures_total",
@@ -47,18 +50,31 @@ func (c *Collector) Describe(descriptions chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
+	clusters := &api.RaftClusterList{}
 	schedules, backups := &api.RaftBackupScheduleList{}, &api.RaftBackupList{}
-	if c.list(schedules) != nil || c.list(backups) != nil {
+	if c.list(clusters) != nil || c.list(schedules) != nil || c.list(backups) != nil {
 		return
 	}
 
+	ofOthers := map[client.ObjectKey]bool{}
+	for i := range clusters.Items {
+		cluster := &clusters.Items[i]
+		ofOthers[client.ObjectKeyFromObject(cluster)] = cluster.HasOtherOperator(c.namespace)
+	}
+
 	for i := range schedules.Items {
-		c.collectSchedule(&schedules.Items[i], metrics)
+		if s := &schedules.Items[i]; !ofOthers[clusterKey(s.Namespace, s.Spec.Backup)] {
+			c.collectSchedule(s, metrics)
+		}
 	}
 
 	bySeries := map[series]*summary{}
 	for i := range backups.Items {
 		b := &backups.Items[i]
+		if ofOthers[clusterKey(b.Namespace, b.Spec)] {
+			continue
+		}
+
 		of := series{b.Namespace, b.Spec.ClusterName, b.Labels[api.LabelSchedule]}
 		if bySeries[of] == nil {
 			bySeries[of] = &summary{counts: map[string]float64{"pending": 0, "running": 0, "complete": 0, "failed": 0}}

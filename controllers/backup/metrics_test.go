@@ -49,8 +49,12 @@ func TestMetrics(t *testing.T) {
 	}
 	defer want.Close()
 
-	collector := NewCollector(func(into client.ObjectList) error {
+	cluster := api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "demo"}}
+	cluster.Status.OperatorNamespace = "own"
+	collector := NewCollector("own", func(into client.ObjectList) error {
 		switch list := into.(type) {
+		case *api.RaftClusterList:
+			list.Items = []api.RaftCluster{cluster}
 		case *api.RaftBackupList:
 			list.Items = backups
 		case *api.RaftBackupScheduleList:
@@ -60,5 +64,10 @@ func TestMetrics(t *testing.T) {
 	})
 	if err := testutil.CollectAndCompare(collector, want); err != nil {
 		t.Error(err)
+	}
+
+	cluster.Status.OperatorNamespace = "other"
+	if n := testutil.CollectAndCount(collector); n != 0 {
+		t.Errorf("%d metrics are exported for the cluster of another operator", n)
 	}
 }

@@ -41,6 +41,9 @@ func (c *Controller) reconcileSchedule(ctx context.Context, key client.ObjectKey
 	if s.DeletionTimestamp != nil {
 		return 0, nil
 	}
+	if c.hasOtherOperator(ctx, s.Namespace, s.Spec.Backup) {
+		return scheduleInterval, nil
+	}
 
 	if now := time.Now(); c.isIdle(ctx, s, now) {
 		return nextReconcile(s, now), nil

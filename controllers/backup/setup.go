@@ -117,6 +117,18 @@ func (c *Controller) usableCluster(
 	return cluster, cmp.Or(checkSettings(withDefaultsOf(cluster, b)), checkCluster(cluster))
 }
 
+// hasOtherOperator reports whether another operator manages the cluster of a backup. While the cluster is missing or
+// has no operator, no Job can be created, and all operators report the same reason for that.
+func (c *Controller) hasOtherOperator(ctx context.Context, namespace string, b api.RaftBackupSpec) bool {
+	cluster := &api.RaftCluster{}
+	err := c.Objects.Get(ctx, clusterKey(namespace, b), cluster)
+	return err == nil && cluster.HasOtherOperator(c.Defaults.OperatorNamespace)
+}
+
+func clusterKey(namespace string, b api.RaftBackupSpec) client.ObjectKey {
+	return client.ObjectKey{Namespace: namespace, Name: b.ClusterName}
+}
+
 // withDefaultsOf returns the spec of a backup with the target and the encryption of its cluster, where it has none.
 func withDefaultsOf(c *api.RaftCluster, b api.RaftBackupSpec) api.RaftBackupSpec {
 	if own := c.Spec.Backup; own != nil {

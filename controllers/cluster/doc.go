@@ -1,5 +1,6 @@
 // Package cluster reconciles RaftClusters. A reconcile observes one RaftCluster, plans one step, performs it and
 // reports the result in status and events. This package owns that order, and the delays between attempts.
+// installation.go decides which of several installations of the operator manages a cluster.
 //
 //   - observe reads the Kubernetes objects and the status of every member.
 //   - plan computes the next step and the status from an observation. It is pure.

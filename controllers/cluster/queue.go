@@ -19,6 +19,8 @@ import (
 type RolloutQueue struct {
 	// Image is the operator's image.
 	Image string
+	// Namespace is the operator's own. The rollouts of other operators do not block.
+	Namespace string
 	// Live reads from the API server.
 	Live client.Reader
 	// Visit reads the name and status of every managed RaftCluster from the API server.
@@ -39,7 +41,7 @@ func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
 	}
 
 	rollout := c.Status.Rollout
-	return rollout != nil && rollout.Blocking && rollout.Image == q.Image
+	return rollout != nil && rollout.Blocking && rollout.Image == q.Image && !c.HasOtherOperator(q.Namespace)
 }
 
 func isStopped(c *api.RaftCluster) bool { return c.Spec.Paused || c.DesiredReplicas() == 0 }

@@ -41,6 +41,11 @@ type Reconciler struct {
 // and the step is taken even if they cannot be updated. It returns the errors of the observation, the step and the
 // write of the status, except those that an early retry resolves.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
+	c := &api.RaftCluster{}
+	if err := r.Observer.Objects.Get(ctx, request.NamespacedName, c); err == nil && !r.manages(c) {
+		return r.tryAdoption(ctx, c)
+	}
+
 	observed, err := r.Observer.Observe(ctx, request.NamespacedName)
 	if apierrors.IsNotFound(err) {
 		r.Observer.Reports.Forget(request.NamespacedName)
@@ -49,6 +54,9 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	}
 	if err != nil {
 		return ctrl.Result{}, err
+	}
+	if !r.manages(observed.Cluster) { // it has changed between the two reads
+		return ctrl.Result{RequeueAfter: retryInterval}, nil
 	}
 
 	if observed.Seen.DependsOnOthers(observed.Want) {

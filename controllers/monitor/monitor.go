@@ -46,6 +46,8 @@ type Controller struct {
 	Scraping resource.Scraping
 	// Interval is the time between two checks of a PodMonitor.
 	Interval time.Duration
+	// Namespace is the operator's own.
+	Namespace string
 
 	// applied maps the key of a RaftCluster to its last apply.
 	applied sync.Map
@@ -74,6 +76,14 @@ func (m *Controller) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	}
 	if c.DeletionTimestamp != nil {
 		return ctrl.Result{}, nil
+	}
+
+	// A change of the status triggers no reconcile, so both cases check again.
+	if c.Status.OperatorNamespace == "" {
+		return ctrl.Result{RequeueAfter: time.Second}, nil
+	}
+	if c.HasOtherOperator(m.Namespace) {
+		return ctrl.Result{RequeueAfter: m.Interval}, nil
 	}
 
 	want := resource.PodMonitor(c, m.Scraping)

@@ -35,6 +35,9 @@ const maxNote = 1000
 // errNotWatched means that a request is left to other operators.
 var errNotWatched = errors.New("the request is not for a RaftCluster in a watched namespace")
 
+// errOtherOperator means that another operator manages the RaftCluster, and answers the request.
+var errOtherOperator = errors.New("another operator manages the RaftCluster")
+
 // errNoEntry means that the RaftCluster grants the ServiceAccount no access.
 var errNoEntry = errors.New("add it to spec.access")
 
@@ -56,6 +59,9 @@ func (s *Signer) Reconcile(ctx context.Context, item ctrl.Request) (ctrl.Result,
 	// After a conflict the request has changed, which triggers another attempt.
 	if errors.Is(err, errNotWatched) || apierrors.IsConflict(err) {
 		return ctrl.Result{}, nil
+	}
+	if errors.Is(err, errOtherOperator) { // the cluster may move to this operator before the request is answered
+		return ctrl.Result{RequeueAfter: s.Poll}, nil
 	}
 	if err != nil {
 		log.Info("certificate request is pending", "reason", err.Error())
@@ -167,6 +173,10 @@ func (s *Signer) issue(ctx context.Context, r *certificatesv1.PodCertificateRequ
 	if err := s.Live.Get(ctx, key, c); err != nil {
 		return fmt.Errorf("waiting for RaftCluster %s: %w", key, err)
 	}
+	if c.HasOtherOperator(s.Namespace) {
+		return errOtherOperator
+	}
+
 	granted := slices.ContainsFunc(c.AccessEntries(), func(e api.AccessEntry) bool {
 		return e.Namespace == r.Namespace && e.ServiceAccount == r.Spec.ServiceAccountName
 	})

@@ -49,7 +49,7 @@ func (p *page) memberMetrics() (err error) {
 // operatorMetrics lists what an operator registers. Nothing is scraped, so it needs no API server.
 func (p *page) operatorMetrics() error {
 	registry := prometheus.NewRegistry()
-	if _, err := controllers.RegisterMetrics(registry, nil); err != nil {
+	if _, err := controllers.RegisterMetrics(registry, "", nil); err != nil {
 		return err
 	}
 

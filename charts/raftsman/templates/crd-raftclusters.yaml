@@ -8810,8 +8810,9 @@ spec:
                 - phase
                 type: object
               observedGeneration:
-                description: ObservedGeneration is the generation of the spec that
-                  this status refers to.
+                description: |-
+                  ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
+                  observation, and never absent: Helm and Flux would take the cluster for ready.
                 format: int64
                 type: integer
               operation:
@@ -8844,6 +8845,11 @@ spec:
                 - startedAt
                 - type
                 type: object
+              operatorNamespace:
+                description: |-
+                  OperatorNamespace is the namespace of the operator that manages this cluster. Other operators leave it alone. To
+                  move it, set the annotation raftsman.dev/operator-namespace.
+                type: string
               readyReplicas:
                 description: ReadyReplicas is the number of members that serve clients.
                 format: int32

@@ -124,7 +124,9 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 
 func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod]) {
 	recorded, actual := s.Recorded.State, s.Verdict.State
-	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool { return isReady(&p) })
+	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
+		return isReady(&p) && !c.HasOtherOperator(p.Namespace)
+	})
 
 	switch {
 	case operators.err == nil && !runs:

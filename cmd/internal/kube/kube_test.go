@@ -185,6 +185,9 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		}},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
 		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
+		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) {
+			w.cluster.Status.OperatorNamespace = "uninstalled"
+		}},
 		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {
 			w.cluster.Status.TLS.CertificatesExpireAt = new(metav1.NewTime(time.Now().Add(-time.Hour)))
 		}},

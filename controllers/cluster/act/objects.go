@@ -43,6 +43,19 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 	return errors.Join(problems...)
 }
 
+// ApplyNetworkPolicy applies or deletes only the NetworkPolicy. It returns the same errors as Perform.
+func (a Actor) ApplyNetworkPolicy(ctx context.Context, c *api.RaftCluster) error {
+	policy := resource.NetworkPolicy(c, a.Defaults)
+	if policy == nil {
+		return a.deleteUnwantedPolicy(ctx, c)
+	}
+
+	if err := resource.AddChecksum(policy); err != nil {
+		return err
+	}
+	return a.applyOne(ctx, c, policy)
+}
+
 // deleteUnwantedPolicy deletes the operator's NetworkPolicy if the cluster must not have one.
 func (a Actor) deleteUnwantedPolicy(ctx context.Context, c *api.RaftCluster) error {
 	policy, err := observe.UnwantedPolicy(ctx, a.Objects, c, a.Defaults)

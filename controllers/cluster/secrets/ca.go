@@ -60,6 +60,25 @@ func getCASecret(
 	return secret, err
 }
 
+// CheckCAs returns nil if this operator can continue with the members' certificates, or if there are none. Otherwise it
+// returns ErrNoCAs, the error of reading the Secrets, or an error that says that its CAs are outdated. Outdated CAs
+// would take back a rotation or a revocation.
+func (s *Set) CheckCAs() error {
+	member := s.memberSecret()
+	switch {
+	case s.err != nil:
+		return s.err
+	case member == nil:
+		return nil
+	case s.state == nil:
+		return ErrNoCAs
+	case !authority.Contains(member.Data, s.state.Directory()):
+		return fmt.Errorf("the CAs in Secret %s/%s do not match the members' certificates: copy them again",
+			s.caSecret.Namespace, s.caSecret.Name)
+	}
+	return nil
+}
+
 // PodIssuer returns the CA that signs the client certificates of a RaftCluster now, and describes the certificates of
 // the Pods of a ServiceAccount. namespace is the operator's. Certificates may live for up to
 // authority.PodCertificateLifetime. It returns ErrNoCAs if the CAs do not exist yet or the ServiceAccount has no

@@ -103,6 +103,26 @@ func TestUnreadableCAsAreNotLost(t *testing.T) {
 	}
 }
 
+// TestNoWriteAfterMove: the request for a move stops no renewal, but an operator that may have missed the move itself
+// writes nothing.
+func TestNoWriteAfterMove(t *testing.T) {
+	s, store, reconcile := start(t)
+	s.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "other"}
+	observed := s.cluster.DeepCopy()
+	s.cluster.ResourceVersion = "later"
+
+	due := time.Now().Add(80 * 24 * time.Hour)
+	store.Load(t.Context(), observed).Sync(t.Context(), plan.Spec{}, plan.Observation{}, due)
+	if s.writes != 0 {
+		t.Errorf("%d writes for an outdated RaftCluster", s.writes)
+	}
+
+	reconcile(80)
+	if s.writes == 0 {
+		t.Error("the annotation alone stops the renewal")
+	}
+}
+
 func TestFailedWrites(t *testing.T) {
 	s, _, reconcile := start(t)
 	key := s.clientKey()

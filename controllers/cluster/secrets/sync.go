@@ -248,13 +248,19 @@ func (s *Set) checkCluster(ctx context.Context) error {
 		return err
 	}
 
-	exists := live != nil && live.UID == c.UID && live.DeletionTimestamp == nil
+	isOurs := live != nil && live.UID == c.UID && live.DeletionTimestamp == nil && !s.mayHaveMoved(live)
 	rotation := c.Annotations[api.AnnotationRotateRoots]
-	if exists && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateRoots] == rotation {
+	if isOurs && live.Generation == c.Generation && live.Annotations[api.AnnotationRotateRoots] == rotation {
 		return nil
 	}
 	clusters := api.GroupVersion().WithResource("raftclusters").GroupResource()
 	return apierrors.NewConflict(clusters, c.Name, errors.New("it has changed"))
+}
+
+// mayHaveMoved reports whether another operator may have adopted the RaftCluster since it was observed.
+func (s *Set) mayHaveMoved(live metav1.Object) bool {
+	requested := live.GetAnnotations()[api.AnnotationOperatorNamespace]
+	return requested != "" && requested != s.store.Namespace && live.GetResourceVersion() != s.cluster.ResourceVersion
 }
 
 // annotatePods changes the Pods whose members do not report the members' Secret. The kubelet then updates their volumes

@@ -1,0 +1,30 @@
+package cluster
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+func TestOnlyOwnRolloutsBlock(t *testing.T) {
+	queue := &RolloutQueue{Image: "new", Namespace: "own"}
+	c := &api.RaftCluster{}
+	c.Status.Rollout = &api.RolloutStatus{Image: "new", Blocking: true}
+
+	for namespace, want := range map[string]bool{"own": true, "other": false} {
+		c.Status.OperatorNamespace = namespace
+		if got := queue.isBlocking(c); got != want {
+			t.Errorf("a rollout of the operator in %s blocks: %v, want %v", namespace, got, want)
+		}
+	}
+}
+
+// TestAdoptedClusterIsNotReady: the first status has no conditions, so only its generation makes Helm and Flux wait.
+func TestAdoptedClusterIsNotReady(t *testing.T) {
+	text, err := json.Marshal(api.RaftClusterStatus{OperatorNamespace: "own"})
+	if err != nil || !strings.Contains(string(text), `"observedGeneration":0`) {
+		t.Errorf("the status is %s: %v", text, err)
+	}
+}

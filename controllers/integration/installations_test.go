@@ -1,0 +1,167 @@
+//go:build integration
+
+package integration
+
+import (
+	"bytes"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/api/pki"
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/controllers"
+	"raftsman.dev/controllers/monitor"
+	"raftsman.dev/hack/programs"
+)
+
+// asSecondInstallation puts an operator into the namespace of the test instead of raftsman-system.
+func (c *cluster) asSecondInstallation(o *controllers.Options) { o.Namespace = c.namespace }
+
+func (c *cluster) requestOperator(t *testing.T, namespace string) {
+	t.Helper()
+	c.kubectl(t, "annotate", "--overwrite", "raftcluster/demo", api.AnnotationOperatorNamespace+"="+namespace)
+}
+
+// copyCAs copies the CAs to the second installation, with the command of the guide.
+func (c *cluster) copyCAs(t *testing.T) {
+	t.Helper()
+	kubectl, err := programs.Path(t.Context(), "kubectl")
+	if err != nil {
+		t.Fatal(err)
+	}
+	guide, err := os.ReadFile("../../docs/guides/move-operator.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	_, script, _ := strings.Cut(string(guide), "```sh\n")
+	script, _, _ = strings.Cut(script, "```")
+	script = strings.NewReplacer("platform", c.namespace, "shop", c.namespace).Replace(script)
+
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.suite.plane.kubeconfig,
+		"PATH="+filepath.Dir(kubectl)+":"+os.Getenv("PATH"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+}
+
+// TestSecondInstallation runs only the second installation, which finds work for all its controllers and must write
+// nothing. Then it gets the cluster without the CAs, as if the first installation were deleted with its namespace.
+func TestSecondInstallation(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	first := c.runOperator(t)
+	c.waitReady(t)
+	first.done <- first.stop()
+	server := c.memberFile(t, pki.FileServerCert)
+	clientCA := c.memberFile(t, pki.FileClientCA)
+
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	c.setKind(t, api.KindBackupSchedule, "yearly", "{schedule: '@yearly', backup: {"+backupSpec+"}}")
+	noWrites := &crashPlan{
+		remaining: -1,
+		block:     func(request string) { t.Errorf("the second installation has sent: %s", request) },
+	}
+	second, err := c.suite.startOperator(c.namespace, noWrites, c.journal, c.asSecondInstallation,
+		func(o *controllers.Options) { o.PodMonitors = true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer second.cancel()
+
+	c.waitEventMessage(t, api.EventOtherOperator, "to the operator in namespace raftsman-system")
+	c.checkUnchanged(t, 2*time.Second, c.get(t).ResourceVersion)
+	c.checkNoEvent(t, monitor.EventFailed)
+	if err := second.stop(); err != nil {
+		t.Fatal(err)
+	}
+
+	c.requestOperator(t, c.namespace)
+	c.runOperator(t, c.asSecondInstallation)
+	c.waitFor(t, "new CAs", func(r *api.RaftCluster) bool { return r.Status.TLS.Rotation != "" })
+	c.waitReady(t)
+	c.waitJob(t, "first-backup")
+
+	keepsServer := bytes.Equal(c.memberFile(t, pki.FileServerCert), server)
+	if !keepsServer || !bytes.Contains(c.memberFile(t, pki.FileClientCA), clientCA) {
+		t.Error("clients cannot connect with the files that they have loaded")
+	}
+}
+
+// TestMoveToSecondInstallation follows the guide while both installations and a backup run. Nothing changes that a
+// client could notice.
+func TestMoveToSecondInstallation(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.requestOperator(t, "raftsman-system")
+	policies := func(o *controllers.Options) { o.NetworkPolicies = true }
+	c.runOperator(t, policies, c.asSecondInstallation)
+	c.runOperator(t, policies)
+	c.waitReady(t)
+	c.copyCAs(t)
+
+	// The first installation continues despite a mistyped annotation. Its new certificate makes the copy outdated.
+	c.requestOperator(t, "mistyped")
+	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}}")
+	c.waitReady(t)
+	c.requestOperator(t, c.namespace)
+	c.waitEventMessage(t, api.EventOtherOperator, "copy them again")
+
+	pods := c.podUIDs(t)
+	secretVersions := []string{"get", "secret", "demo-member", "demo-client", "-o=jsonpath={.items..resourceVersion}"}
+	before := c.kubectl(t, secretVersions...)
+	c.setKind(t, api.KindBackup, "first", "{"+backupSpec+"}")
+	job := c.waitJob(t, "first-backup")
+
+	c.copyCAs(t)
+	c.waitEventMessage(t, api.EventOperatorChanged, "to the operator in namespace "+c.namespace)
+	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system leaves this cluster")
+	c.endJob(t, job, admin.JobResult{Location: "s3://one/a.db"})
+	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
+	c.waitGone(t, job.Name, job)
+
+	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationOperatorNamespace+"-")
+	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}, progressDeadline: 1h}")
+	if r := c.waitReady(t); r.Status.OperatorNamespace != c.namespace {
+		t.Errorf("without the annotation the cluster has returned to %s", r.Status.OperatorNamespace)
+	}
+	if after := c.kubectl(t, secretVersions...); after != before || after == "" {
+		t.Errorf("the Secrets had the versions %q before the move, and now %q", before, after)
+	}
+	if !maps.Equal(pods, c.podUIDs(t)) {
+		t.Error("the move has replaced a Pod")
+	}
+	if policy := c.kubectl(t, "get", "networkpolicies", "-o=yaml"); strings.Contains(policy, "raftsman-system") {
+		t.Errorf("the NetworkPolicy still admits the first installation:\n%s", policy)
+	}
+	c.checkNoEvent(t, api.EventQuorumLost)
+	c.checkNoEvent(t, api.EventRootRotation)
+
+	c.delete(t)
+	c.waitCAsDeleted(t)
+}
+
+// TestInstallationWithCAsGoesFirst creates a RaftCluster again without its status. The second installation sees it
+// first. In TestNamespaceCopied no installation has the CAs.
+func TestInstallationWithCAsGoesFirst(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	first := c.runOperator(t)
+	c.waitReady(t)
+	first.done <- first.stop()
+
+	c.runOperator(t, c.asSecondInstallation, func(o *controllers.Options) { o.Poll = time.Minute })
+	c.waitEventMessage(t, api.EventOtherOperator, "")
+	c.kubectl(t, "delete", "raftcluster/demo", "--cascade=orphan")
+	c.setSpec(t, "replicas: 1")
+	c.checkUnchanged(t, time.Second, c.get(t).ResourceVersion)
+
+	c.runOperator(t)
+	if r := c.waitReady(t); r.Status.OperatorNamespace != "raftsman-system" || r.Status.TLS.Rotation != "" {
+		t.Errorf("the operator in %s has the cluster: %s", r.Status.OperatorNamespace, describe(r))
+	}
+}

@@ -1,0 +1,33 @@
+package signer
+
+import (
+	"errors"
+	"testing"
+
+	certificatesv1 "k8s.io/api/certificates/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// TestOnlyOwnClustersAreSignedFor: after a move the previous operator still has CAs, and must not use them.
+func TestOnlyOwnClustersAreSignedFor(t *testing.T) {
+	scheme := runtime.NewScheme()
+	if err := api.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+	c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "demo"}}
+	c.Status.OperatorNamespace = "new"
+	live := fake.NewClientBuilder().WithScheme(scheme).WithObjects(c).Build()
+
+	for namespace, want := range map[string]error{"old": errOtherOperator, "new": errNoEntry} {
+		s := &Signer{Live: live, Namespace: namespace}
+		err := s.issue(t.Context(), &certificatesv1.PodCertificateRequest{}, client.ObjectKeyFromObject(c))
+		if !errors.Is(err, want) {
+			t.Errorf("the operator in %s: got %v, want %v", namespace, err, want)
+		}
+	}
+}
