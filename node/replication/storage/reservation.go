@@ -68,7 +68,8 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 
 	// A large repair has more room than other commands, and must not keep them out. So its room is scaled to half of
 	// theirs: where puts have 18 MB, a deletion of 60 out of 90 MB counts as 6 out of 9 MB.
-	if half := max(commonRoom/2, smallDeletion); repairs && deletion > smallDeletion {
+	if repairs && deletion > smallDeletion {
+		half := max(commonRoom/2, smallDeletion)
 		bytes = int64(float64(bytes) / float64(room) * float64(half))
 		room = half
 	}
