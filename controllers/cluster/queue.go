@@ -14,8 +14,8 @@ import (
 	"raftsman.dev/controllers/cluster/plan"
 )
 
-// RolloutQueue lets one cluster at a time change to the operator's image; plan/queue.go has the rules. The reconcilers
-// of all namespaces share it. Its state is status.rollout of the RaftClusters, which it never reads from a cache.
+// RolloutQueue lets one cluster at a time change to the operator's image; plan/queue.go has the rules. Its state is
+// status.rollout of the RaftClusters, which it never reads from a cache.
 type RolloutQueue struct {
 	// Image is the operator's image.
 	Image string
@@ -23,7 +23,7 @@ type RolloutQueue struct {
 	Namespace string
 	// Live reads from the API server.
 	Live client.Reader
-	// Visit reads the name and status of every managed RaftCluster from the API server.
+	// Visit reads every managed RaftCluster from the API server.
 	Visit func(context.Context, func(*api.RaftCluster)) error
 
 	// starting is held from the search for a blocking cluster to the write of status.rollout.
