@@ -90,7 +90,7 @@ func newClusterCollector(namespace string, list func(client.ObjectList) error) *
 			"Age of the newest state in the archive of a RaftCluster, at the last observation; +Inf if there is none.",
 			"namespace", "name"),
 		conditions: describe("raftsman_cluster_condition",
-			"1 while a condition of a RaftCluster is True, else 0.",
+			"1 while a condition of a RaftCluster is True, 0 while it is False; absent while it is Unknown.",
 			"namespace", "name", "condition"),
 		disks: describe("raftsman_cluster_disks",
 			"Number of members of a RaftCluster by the state of their disk: ok, filling, low or full.",
@@ -157,9 +157,11 @@ func (c *clusterCollector) collectTLS(r *api.RaftCluster, metrics chan<- prometh
 func (c *clusterCollector) collectCluster(r *api.RaftCluster, metrics chan<- prometheus.Metric) {
 	is := map[string]float64{api.ConditionReconciling: 0, api.ConditionStalled: 0}
 	for _, cond := range r.Status.Conditions {
-		is[cond.Type] = 0
-		if cond.Status == metav1.ConditionTrue {
+		switch cond.Status {
+		case metav1.ConditionTrue:
 			is[cond.Type] = 1
+		case metav1.ConditionFalse:
+			is[cond.Type] = 0
 		}
 	}
 	for kind, value := range is {

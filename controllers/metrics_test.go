@@ -44,6 +44,7 @@ func TestClusterMetrics(t *testing.T) {
 	r.Status.ReadyReplicas, r.Status.VotingMembers = 2, 3
 	r.Status.Conditions = []metav1.Condition{
 		{Type: api.ConditionReady, Status: metav1.ConditionFalse},
+		{Type: api.ConditionAvailable, Status: metav1.ConditionUnknown},
 		{Type: api.ConditionReconciling, Status: metav1.ConditionTrue},
 	}
 

@@ -3,4 +3,6 @@
 // no other package of the member.
 //
 // The metrics port serves a read-only part of it to people's tools: the status, and the recent history (Activity).
+//
+// Observation.Verdict derives from the reports whether a cluster has a quorum. The operator and all tools use it.
 package admin

@@ -33,6 +33,7 @@ func Runbooks() []string {
 		ReasonAllMembersLost,
 		ReasonClusterIDMismatch,
 		ReasonMemberUnhealthy,
+		ReasonMemberUnreachable,
 		ReasonNodeNotReady,
 		ReasonPodBlocked,
 		ReasonMajorityOnOneNode,

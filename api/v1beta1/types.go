@@ -385,6 +385,9 @@ type RaftClusterStatus struct {
 	// Learners is the number of members that receive the log but do not vote yet.
 	// +optional
 	Learners int32 `json:"learners"`
+	// FailureTolerance is the number of further voters that may fail. It is absent while it is not known.
+	// +optional
+	FailureTolerance *int32 `json:"failureTolerance,omitempty"`
 	// Leader is the name of the member that is the Raft leader.
 	// +optional
 	Leader string `json:"leader,omitempty"`

@@ -16,7 +16,7 @@ const (
 const (
 	// ReasonQuorumHealthy means that a quorum serves clients.
 	ReasonQuorumHealthy = "QuorumHealthy"
-	// ReasonQuorumLost means that no majority of the voters answers.
+	// ReasonQuorumLost means that no member can be serving clients with a majority of the voters.
 	ReasonQuorumLost = "QuorumLost"
 	// ReasonWaitingForFirstMember means that a new cluster waits for its Pods before it is bootstrapped.
 	ReasonWaitingForFirstMember = "WaitingForFirstMember"
@@ -42,6 +42,8 @@ const (
 	ReasonOpeningToClients = "OpeningToClients"
 	// ReasonPaused means that spec.paused stops all changes by the operator.
 	ReasonPaused = "Paused"
+	// ReasonDeleting means that the RaftCluster is being deleted.
+	ReasonDeleting = "Deleting"
 	// ReasonHibernated means that spec.replicas is 0: the Pods are stopped, and the volumes are kept.
 	ReasonHibernated = "Hibernated"
 	// ReasonAllMembersLost means that no volume has the data of the cluster any more.
@@ -63,6 +65,8 @@ const (
 	ReasonApplyingObjects = "ApplyingObjects"
 	// ReasonMemberUnhealthy means that a member is down or unhealthy while the cluster serves clients.
 	ReasonMemberUnhealthy = "MemberUnhealthy"
+	// ReasonMemberUnreachable means that the operator lacks the answer of a member that may be serving clients.
+	ReasonMemberUnreachable = "MemberUnreachable"
 	// ReasonNodeNotReady means that a member is down because Kubernetes reports its node as not ready.
 	ReasonNodeNotReady = "NodeNotReady"
 	// ReasonMajorityOnOneNode means that the failure of one node would leave the voters without a quorum.

@@ -149,11 +149,15 @@ func (r *Reconciler) recordOperationChange(c *api.RaftCluster, before *api.RaftC
 
 // recordQuorumChange records events for the loss and the return of the quorum.
 func (r *Reconciler) recordQuorumChange(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+	// The return of a quorum may be unknown before it is proven.
+	was := meta.FindStatusCondition(before.Conditions, api.ConditionAvailable)
+	wasMissing := showsLostQuorum(before) || (was != nil && was.Reason == api.ReasonMemberUnreachable)
+
 	switch {
 	case !showsLostQuorum(before) && showsLostQuorum(&c.Status):
 		r.Events.Eventf(c, nil, corev1.EventTypeWarning, api.EventQuorumLost, step.Kind(), "%s",
 			meta.FindStatusCondition(c.Status.Conditions, api.ConditionAvailable).Message)
-	case showsLostQuorum(before) && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
+	case wasMissing && meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionAvailable):
 		r.Events.Eventf(c, nil, corev1.EventTypeNormal, api.EventQuorumRestored, step.Kind(),
 			"a quorum of the members answers again")
 	}

@@ -186,6 +186,25 @@ func TestQuorumLostAndBack(t *testing.T) {
 	}
 }
 
+// TestNoFalseLossOfQuorum: neither members that only the operator misses nor a deletion are a lost quorum.
+func TestNoFalseLossOfQuorum(t *testing.T) {
+	c := newCluster(t, "replicas: 1")
+	c.runOperator(t)
+	c.waitReady(t)
+
+	c.suite.world.hide(c.namespace, true)
+	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
+	r := c.waitReason(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
+	if condition(r, api.ConditionAvailable).Status != metav1.ConditionUnknown || r.Status.FailureTolerance != nil {
+		t.Errorf("without an answer: %s", describe(r))
+	}
+
+	c.kubectl(t, "delete", "raftcluster/demo", "--wait=false")
+	c.waitFor(t, "only Deleting", func(r *api.RaftCluster) bool { return r.Status.Reason == api.ReasonDeleting })
+	c.checkNoEvent(t, api.EventQuorumLost)
+	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":null}}`)
+}
+
 // TestMajorityOfDisksLost checks that the cluster is stalled if a majority has lost its data, and that the operator
 // repairs nothing by itself.
 func TestMajorityOfDisksLost(t *testing.T) {

@@ -47,6 +47,7 @@ type simulation struct {
 	groups  map[string]*group
 	running map[types.UID]*process
 	silent  map[string]bool
+	hidden  map[string]bool // the namespaces whose members stay ready, but do not answer the operator
 	fuses   map[string]*crashPlan
 	forms   []admin.BootstrapRequest
 	// broken are the violated invariants.
@@ -75,6 +76,7 @@ func newSimulation(objects client.Client, seen cache.Cache, seed uint64) *simula
 		groups:  map[string]*group{},
 		running: map[types.UID]*process{},
 		silent:  map[string]bool{},
+		hidden:  map[string]bool{},
 		fuses:   map[string]*crashPlan{},
 	}
 }
@@ -390,7 +392,8 @@ func (w *simulation) handler(m *member) http.Handler {
 	real := admin.NewHandler(m)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		w.mu.Lock()
-		silent, f := w.silent[m.namespace+"/"+m.name], w.fuses[m.namespace]
+		silent := w.silent[m.namespace+"/"+m.name] || w.hidden[m.namespace]
+		f := w.fuses[m.namespace]
 		w.mu.Unlock()
 		if silent {
 			panic(http.ErrAbortHandler)
@@ -471,6 +474,13 @@ func (w *simulation) disconnect(namespace, pod string, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.silent[namespace+"/"+pod] = cut
+}
+
+// hide cuts only the operator off from the members of a namespace, or connects it again.
+func (w *simulation) hide(namespace string, cut bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.hidden[namespace] = cut
 }
 
 // loseDisks deletes Pods and their claims, as a person does after the loss of a disk.

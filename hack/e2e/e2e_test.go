@@ -36,6 +36,7 @@ func (s *suite) scenarios() []scenario {
 		{"operator killed repeatedly: Pod and volume deleted", s.volumeDeletedWithoutOperator, false},
 		{"operator killed repeatedly: pod-0's volume deleted", s.firstMemberLostWithoutOperator, false},
 		{"isolated leader: acknowledges nothing and steps down", s.isolatedLeader, false},
+		{"isolated single member: the operator reports no lost quorum", s.isolatedFromOperator, false},
 		{"stopped member: catches up from the log", s.stoppedBriefly, false},
 		{"stopped member: catches up by snapshot, states are equal", s.stoppedLong, false},
 		{"stale addresses: members find each other through the headless service", s.staleAddresses, false},

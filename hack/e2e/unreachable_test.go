@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/stress/load"
 )
@@ -145,6 +146,22 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	c.serves(t, c.directClient(t, leader))
 	r.steady(r.stop())
 	c.oneCluster(t, 3, id)
+}
+
+// isolatedFromOperator isolates a member that is a quorum by itself, and so stays ready.
+func (s *suite) isolatedFromOperator(t *testing.T) {
+	c := s.fresh(t, "isolated", name, "{replicas: 1}")
+	c.ready(t, 1)
+
+	if err := c.dev.Isolate(t.Context(), c.pod(0)); err != nil {
+		t.Fatal(err)
+	}
+	c.reports(t, api.ConditionAvailable, api.ReasonMemberUnreachable, "unknown whether a quorum serves")
+
+	if err := c.dev.Rejoin(t.Context(), c.pod(0)); err != nil {
+		t.Fatal(err)
+	}
+	c.ready(t, 1)
 }
 
 // stopFor suspends a member's process while during runs.

@@ -239,13 +239,13 @@ groups:
 
       - alert: RaftsmanDegraded
         expr: |
-          max by (namespace, name) (raftsman_cluster_condition{condition="Degraded"}) == 1
-          and on (namespace, name) raftsman_cluster_condition{condition="Initialized"} == 1
+          max by (namespace, name) (raftsman_cluster_condition{condition="Initialized"}) == 1
+          unless on (namespace, name) raftsman_cluster_condition{condition="Degraded"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: The cluster survives fewer failures than its spec provides for.
-          description: RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has the condition Degraded.
+          summary: The cluster may survive fewer failures than its spec provides for.
+          description: RaftCluster {{ $labels.namespace }}/{{ $labels.name }} has the condition Degraded, or its state is unknown.
 
       - alert: RaftsmanOperatorDown
         expr: absent(raftsman_operator_active)

@@ -8665,6 +8665,11 @@ spec:
                 description: Endpoint is the URL of the cluster for clients inside
                   Kubernetes.
                 type: string
+              failureTolerance:
+                description: FailureTolerance is the number of further voters that
+                  may fail. It is absent while it is not known.
+                format: int32
+                type: integer
               hibernatedReplicas:
                 description: |-
                   HibernatedReplicas is the number of Pods that the cluster had before it was hibernated, 0 if it is not

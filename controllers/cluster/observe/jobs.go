@@ -119,7 +119,10 @@ func blockedReason(ctx context.Context, live client.Reader, j *batchv1.Job, pods
 // readAttempt records the outcome of one Pod, if it has ended. The container's exit counts, because an injected sidecar
 // may keep the Pod running.
 func readAttempt(p *corev1.Pod, seen *plan.Job) {
-	end := containerState(p, api.JobContainer).Terminated
+	state := containerState(p, api.JobContainer)
+	seen.Running = state.Running != nil
+
+	end := state.Terminated
 	if end == nil {
 		if p.Status.Phase == corev1.PodFailed {
 			seen.Problem = cmp.Or(notRunningReason(p), seen.Problem)

@@ -349,8 +349,11 @@ func isCorrupt(p Pod) bool { return p.Report != nil && p.Report.State == admin.S
 // leaderless returns the reason and the message while no leader answers the operator. Other members may still serve
 // clients.
 func leaderless(seen Observation) (reason, why string) {
-	if seen.Available() {
-		return api.ReasonMemberUnhealthy, "the leader does not answer the operator, but a quorum serves clients"
+	switch seen.verdict().Quorum {
+	case admin.QuorumPresent:
+		return api.ReasonMemberUnreachable, "the leader does not answer the operator, but a quorum serves clients"
+	case admin.QuorumUnknown:
+		return api.ReasonMemberUnreachable, "no leader answers the operator, so it is unknown whether a quorum serves"
 	}
 	return api.ReasonQuorumLost, "no leader with a quorum answers"
 }

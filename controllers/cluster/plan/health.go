@@ -99,25 +99,6 @@ func firstToDisrupt(pods []Pod, leader Pod) (first Pod) {
 	return first
 }
 
-// leadsSlowly reports whether a leader has a quorum although its read took too long for the status request. The reports
-// of a majority then confirm its term, as their replies would for a read.
-func (o Observation) leadsSlowly(p Pod) bool {
-	if !p.isSlow() || p.Report.Role != admin.RoleLeader || p.Report.Membership == nil {
-		return false
-	}
-
-	confirmedBy := func(voters []string) bool {
-		var n int32
-		for _, id := range voters {
-			if v, _ := o.podOfMember(id); o.isMember(v) && v.Report.Term == p.Report.Term {
-				n++
-			}
-		}
-		return n >= quorum(len(voters))
-	}
-	return confirmedBy(p.membership().Voters()) && confirmedBy(p.membership().OldVoters())
-}
-
 // orUpdateOfUnhealthy replaces a step that waits for healthy members by the update of an unhealthy member, if that is
 // safe now. The new template may be the remedy, and the step would keep the rollout from ever beginning.
 func orUpdateOfUnhealthy(want Spec, seen Observation, leader Pod, s Step) Step {

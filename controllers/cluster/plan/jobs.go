@@ -21,6 +21,8 @@ type Job struct {
 	Suspended bool
 	// Failed is true once Kubernetes has given up.
 	Succeeded, Failed bool
+	// Running reports that the container of an attempt runs now.
+	Running bool
 	// Problem is the error of the last attempt.
 	Problem string
 	// Unreachable reports that the last attempt could not list the backups.
@@ -50,7 +52,7 @@ func stopForJob(seen Observation, s Step, run RunJob) (Step, bool) {
 		s.Reason = api.ReasonPodBlocked
 		return s.wait("%s: Job %s cannot run: %s; %s", s.Message, j.Name, j.Blocked, blockedRemedy(seen, run))
 	case !j.Succeeded && !j.Failed:
-		return s.wait("%s: Job %s is running%s", s.Message, j.Name, withProblem(j.Problem))
+		return s.wait("%s: %s", s.Message, j.describeUnfinished())
 	default:
 		return s, false
 	}
@@ -73,11 +75,16 @@ func blockedRemedy(seen Observation, run RunJob) string {
 	return "the restore continues once that is corrected"
 }
 
-func withProblem(problem string) string {
-	if problem == "" {
-		return ""
+// describeUnfinished says what is known about a Job that has not ended. Kubernetes repeats a failed attempt several
+// times, also if it can never succeed, so the failure comes first.
+func (j *Job) describeUnfinished() string {
+	switch {
+	case j.Problem != "":
+		return fmt.Sprintf("an attempt of Job %s has failed, and Kubernetes tries again: %s", j.Name, j.Problem)
+	case j.Running:
+		return fmt.Sprintf("Job %s has started, and has no result yet: its log shows whether it makes progress", j.Name)
 	}
-	return "; " + problem
+	return fmt.Sprintf("Job %s has no running Pod yet", j.Name)
 }
 
 // deleteJob turns s into the next step that deletes a Job. Its Pod must be gone before a member uses the volume.

@@ -15,8 +15,15 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 		return Step{}, false
 	}
 
+	// A membership that is not joint does not show which change has led to it.
+	grows := !seen.Persisted.Initialized || seen.Persisted.Operation.Name() == api.OperationScaleOut
+	isIncoming := func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }
+
 	reason := api.ReasonRemovingMember
-	if slices.ContainsFunc(m.Members, func(e admin.Member) bool { return e.Suffrage == admin.SuffrageIncoming }) {
+	switch {
+	case !m.Joint && len(m.Learners()) > 0:
+		reason = api.ReasonAddingLearner
+	case slices.ContainsFunc(m.Members, isIncoming), !m.Joint && grows:
 		reason = api.ReasonPromotingLearners
 	}
 

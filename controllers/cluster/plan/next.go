@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -102,7 +103,7 @@ func CreationRetry(seen Observation, now time.Time) (at string, due bool) {
 func deleting(want Spec, _ Observation) (Step, bool) {
 	return Step{
 		Action:  None{},
-		Reason:  api.ReasonRemovingMember,
+		Reason:  api.ReasonDeleting,
 		Message: "the RaftCluster is being deleted, and its objects with it",
 	}, want.Deleting
 }
@@ -273,7 +274,7 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 		Message: fmt.Sprintf("the StatefulSet was scaled down to %d replicas, but its members need %d Pods",
 			seen.StatefulSet.Replicas, need),
 	}
-	if hasLeader || seen.Available() {
+	if seen.verdict().Quorum != admin.QuorumLost {
 		s.Reason = api.ReasonMemberUnhealthy
 	}
 	return s, true

@@ -374,41 +374,46 @@ func (o Observation) isMember(p Pod) bool {
 	return p.joined() && o.Persisted.ClusterID != "" && p.Report.ClusterID == o.Persisted.ClusterID
 }
 
-// Leader returns the Pod of the leader: the member that reports to be leader and has just reached a quorum.
-func (o Observation) Leader() (Pod, bool) {
-	var leader Pod
-	for _, p := range o.Pods {
-		leads := p.joined() && p.Report.Role == admin.RoleLeader && o.reachesQuorum(p) && p.Report.Membership != nil
-		if leads && (leader.Report == nil || p.Report.Term > leader.Report.Term) {
-			leader = p
+// observedMembers returns the input of the verdict on the quorum.
+func (o Observation) observedMembers() admin.Observation {
+	members := make([]admin.ObservedMember, len(o.Pods))
+	for i := range o.Pods {
+		p := &o.Pods[i]
+		members[i] = admin.ObservedMember{Name: p.Name, Probe: p.probe()}
+		if o.Persisted.ClusterID != "" { // until then, a report may come from any cluster
+			members[i].Report = p.Report
 		}
 	}
-	return leader, leader.Report != nil
+	return admin.Observation{ClusterID: o.Persisted.ClusterID, Members: members, Complete: true}
+}
+
+// probe returns what Kubernetes reports about the member of a Pod.
+func (p Pod) probe() admin.Probe {
+	switch {
+	case !p.Running || p.NodeNotReady:
+		return admin.ProbeStopped
+	case p.Ready:
+		return admin.ProbeReady
+	case p.NotReadyReason != "": // the cause is not the member
+		return admin.ProbeUnknown
+	}
+	return admin.ProbeNotReady
+}
+
+func (o Observation) verdict() admin.Verdict { return o.observedMembers().Verdict() }
+
+// Leader returns the Pod of the leader: the member that reports to be leader and has just reached a quorum.
+func (o Observation) Leader() (Pod, bool) {
+	leader := o.observedMembers().Leader()
+	return find(o.Pods, func(p Pod) bool { return leader != nil && p.Report == leader })
 }
 
 // Membership returns the leader's membership or, without a leader, the newest that any member of the cluster reports.
 // It is nil if none reports one.
-func (o Observation) Membership() *Membership {
-	if leader, ok := o.Leader(); ok {
-		return leader.membership()
-	}
-	var newest *Membership
-	for _, p := range o.Pods {
-		if o.isMember(p) && p.Report.Membership != nil && (newest == nil || p.Report.Membership.Index > newest.Index) {
-			newest = p.membership()
-		}
-	}
-	return newest
-}
+func (o Observation) Membership() *Membership { return (*Membership)(o.observedMembers().Membership()) }
 
-// Available reports whether a quorum has just answered a linearizable read.
-func (o Observation) Available() bool {
-	return slices.ContainsFunc(o.Pods, o.reachesQuorum)
-}
-
-func (o Observation) reachesQuorum(p Pod) bool {
-	return o.isMember(p) && (p.Report.Quorate || o.leadsSlowly(p))
-}
+// Available reports whether a quorum has just answered a linearizable read. If not, the cluster may still have one.
+func (o Observation) Available() bool { return o.verdict().Quorum == admin.QuorumPresent }
 
 // Counts are the numbers in the status that change when an operation makes progress.
 type Counts struct{ UpdatedPods, Voters, Learners int32 }

@@ -85,7 +85,8 @@ func checkQueue(s *situation) finding {
 	if s.step.Acts() || !s.seen.IsQueued(s.want) {
 		return finding{}
 	}
-	if s.step.Reason == api.ReasonQuorumLost {
+	quorumUnknown := s.step.Reason == api.ReasonMemberUnreachable && !s.seen.Available()
+	if s.step.Reason == api.ReasonQuorumLost || quorumUnknown {
 		return finding{detail: "the change to image " + s.want.Image + " waits for a quorum, or for spec.image"}
 	}
 

@@ -7,7 +7,7 @@ import (
 )
 
 // quorum returns the majority of n voters.
-func quorum(n int) int32 { return int32(n/2 + 1) }
+func quorum(n int) int32 { return int32(admin.Majority(n)) }
 
 // budget returns how many of n voters the PodDisruptionBudget keeps available: a quorum. For one or two voters it is
 // one less than n: such a cluster tolerates no disruption, and a budget of its quorum would block the drain of a node
@@ -21,20 +21,12 @@ func budgetFor(m *Membership) int32 {
 }
 
 // keepsUp reports whether a member has answered the leader recently and has caught up. A learner that has not
-// caught up counts as failed, and so does an unreachable member. A voter under load may lag further behind than a
-// learner, as long as it receives entries without a gap.
-func keepsUp(leader Pod, id string) bool {
-	if id == leader.Report.MemberID {
-		return true
-	}
-	p := progress(leader, id)
-	e, _ := leader.membership().Find(id)
-	return p.Active && (p.Caught || (p.Mode == "stream" && e.Suffrage != admin.SuffrageLearner))
-}
+// caught up counts as failed, and so does an unreachable member.
+func keepsUp(leader Pod, id string) bool { return leader.Report.KeepsUp(id) }
 
 // progress returns the leader's view of another member.
 func progress(leader Pod, id string) admin.Progress {
-	p, _ := find(leader.Report.Progress, func(p admin.Progress) bool { return p.ID == id })
+	p, _ := leader.Report.ProgressOf(id)
 	return p
 }
 

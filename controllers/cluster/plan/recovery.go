@@ -43,6 +43,7 @@ func proposeRecovery(want Spec, seen Observation, now time.Time) Step {
 	planned := status != nil && status.Phase == api.PhasePlanned
 	if refusal := checkRecovery(want, seen); refusal != "" {
 		s.Reason = api.ReasonRecoveryRefused
+		s.Stalled, _ = leaderless(seen)
 		s.Message = fmt.Sprintf("spec.recovery is refused: %s; members: %s", refusal, describeVolumes(want, seen))
 		if planned {
 			s.Action = PatchStatus{Recovery: &api.RecoveryStatus{}}

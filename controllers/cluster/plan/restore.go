@@ -235,13 +235,14 @@ func describeRecovery(status *api.RecoveryStatus, step Step) {
 }
 
 // describeRestore shows whether a restore has failed, and sets its message.
-func describeRestore(status *api.RestoreStatus, step Step) {
+func describeRestore(status *api.RestoreStatus, job *Job, step Step) {
 	if status == nil {
 		return
 	}
 
 	status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
-	held := step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
+	retries := step.Reason == api.ReasonRestoring && job != nil && job.Problem != "" && !job.Succeeded
+	held := retries || step.Reason == api.ReasonPodBlocked || step.Reason == api.ReasonBackupsUnreachable
 	switch {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = "nothing was restored, because the volumes already hold a cluster: " +

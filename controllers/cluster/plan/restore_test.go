@@ -172,3 +172,22 @@ func TestPhaseFollowsTheJob(t *testing.T) {
 		}
 	}
 }
+
+// TestUnfinishedRestoreJob: a Job that has not ended need not be running, and may already have failed.
+func TestUnfinishedRestoreJob(t *testing.T) {
+	for text, job := range map[string]*Job{
+		"has no running Pod":   {},
+		"has no result yet":    {Running: true},
+		"tries again: no key":  {Problem: "no key"},
+		"tries again: no file": {Problem: "no file", Running: true},
+	} {
+		step, _ := stopForJob(Observation{StatefulSet: &StatefulSet{}, Job: job},
+			Step{Reason: api.ReasonRestoring}, RunJob{})
+		status := &api.RestoreStatus{Phase: api.PhaseRunning}
+		describeRestore(status, job, step)
+
+		if !strings.Contains(step.Message, text) || (status.Message != "") != (job.Problem != "") {
+			t.Errorf("want %q, got %q, and %q in status.restore", text, step.Message, status.Message)
+		}
+	}
+}

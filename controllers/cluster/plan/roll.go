@@ -157,6 +157,9 @@ func awaitMembers(want Spec, seen Observation, leader Pod, m *Membership) (Step,
 		case p.Terminating:
 			return s.wait("Pod %s is being replaced", p.Name)
 		case p.Report == nil:
+			if p.probe().MayServe() && countKeepingUp(leader, m.Voters(), nil) == int32(len(m.Voters())) {
+				s.Reason = api.ReasonMemberUnreachable
+			}
 			return s.wait("%s does not answer%s", p.Name, withReason(p.UnreachableReason))
 		case p.isImpaired() && seen.claimDeletion(p.Name) == "":
 			continue // awaitHealth reports it

@@ -44,7 +44,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 
 	status.Operation = operation(seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
-	describeRestore(status.Restore, step)
+	describeRestore(status.Restore, seen.Job, step)
 	describeRecovery(status.Recovery, step)
 	describeArchive(status, generation, want, seen, now)
 
@@ -75,6 +75,11 @@ func countMembers(status *api.RaftClusterStatus, seen Observation) {
 	status.UpdatedReplicas = counts.UpdatedPods
 	status.VotingMembers = counts.Voters
 	status.Learners = counts.Learners
+
+	status.FailureTolerance = nil
+	if n := seen.verdict().Survives; n != nil {
+		status.FailureTolerance = new(int32(*n))
+	}
 }
 
 // statusTime returns a time as the API server stores it, so that an unchanged status compares equal.
@@ -194,11 +199,7 @@ func conditions(
 	step Step,
 	now time.Time,
 ) {
-	set := func(kind string, is bool, reason, message string) {
-		value := metav1.ConditionFalse
-		if is {
-			value = metav1.ConditionTrue
-		}
+	setStatus := func(kind string, value metav1.ConditionStatus, reason, message string) {
 		meta.SetStatusCondition(&status.Conditions, metav1.Condition{
 			Type:               kind,
 			Status:             value,
@@ -208,16 +209,29 @@ func conditions(
 			LastTransitionTime: statusTime(now), // takes effect only if the status changes
 		})
 	}
+	set := func(kind string, is bool, reason, message string) {
+		value := metav1.ConditionFalse
+		if is {
+			value = metav1.ConditionTrue
+		}
+		setStatus(kind, value, reason, message)
+	}
 
 	available := seen.Available()
 	resting := step.Done() && step.Stalled == "" && step.Reason != api.ReasonPaused && !want.Deleting
 	ready := resting && (available || step.Reason == api.ReasonHibernated)
 	set(api.ConditionReady, ready, step.Reason, step.Message)
 
+	unknown := seen.verdict().Quorum == admin.QuorumUnknown
 	shouldServe := seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated
 	switch {
 	case available:
 		set(api.ConditionAvailable, true, api.ReasonQuorumHealthy, "a quorum answered a linearizable read")
+	case unknown && shouldServe:
+		reason, why := leaderless(seen)
+		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, reason, why)
+	case unknown:
+		setStatus(api.ConditionAvailable, metav1.ConditionUnknown, step.Reason, step.Message)
 	case shouldServe && step.Stalled != api.ReasonAllMembersLost:
 		set(api.ConditionAvailable, false, api.ReasonQuorumLost, step.Message)
 	default:
@@ -227,6 +241,8 @@ func conditions(
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
 	degraded, reason, message := degradation(want, seen)
+	_, hasLeader := seen.Leader()
+	noKnownFailure := reason == api.ReasonQuorumHealthy || (reason == api.ReasonMemberUnreachable && hasLeader)
 	short := describeShortage(want, status.Members, seen)
 	switch {
 	case short != "" && degraded:
@@ -235,7 +251,7 @@ func conditions(
 		degraded = true
 		reason = api.ReasonLowDiskSpace
 		message = short
-	case reason == api.ReasonQuorumHealthy: // a placement lasts, and must not hide a new problem
+	case noKnownFailure: // a placement lasts, and must not hide a new problem
 		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
 			degraded = true
 			reason = crowded
@@ -258,10 +274,14 @@ func conditions(
 		reason = api.ReasonAlarmActive
 		message = alarms
 	}
-	set(api.ConditionDegraded, degraded, reason, message)
+	if reason == api.ReasonMemberUnreachable {
+		setStatus(api.ConditionDegraded, metav1.ConditionUnknown, reason, message)
+	} else {
+		set(api.ConditionDegraded, degraded, reason, message)
+	}
 
 	encrypted, reason, message := encryption(seen)
-	set(api.ConditionEncrypted, encrypted, reason, message)
+	setStatus(api.ConditionEncrypted, encrypted, reason, message)
 
 	if seen.Persisted.Initialized {
 		set(api.ConditionInitialized, true, api.ReasonQuorumHealthy,
@@ -295,17 +315,19 @@ func describeAlarms(seen Observation) string {
 }
 
 // degradation reports whether the cluster tolerates fewer failures than it should with its replicas, and why: voters
-// are down, unhealthy or lag behind, or desired members do not vote.
+// are down, unhealthy or lag behind, or desired members do not vote. With ReasonMemberUnreachable that is unknown.
 func degradation(want Spec, seen Observation) (bool, string, string) {
 	leader, ok := seen.Leader()
 	switch {
+	case want.Deleting:
+		return false, api.ReasonDeleting, "the RaftCluster is being deleted: no members are expected"
 	case want.Replicas == 0:
 		return false, api.ReasonHibernated, "replicas is 0: no members are expected"
 	case !ok && !seen.Persisted.Initialized:
 		return false, api.ReasonForming, "the cluster is still being bootstrapped"
 	case !ok:
 		reason, why := leaderless(seen)
-		return true, reason, why
+		return reason == api.ReasonQuorumLost, reason, why
 	}
 
 	voters := leader.membership().Voters()
@@ -320,6 +342,15 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 		if why := seen.claimDeletion(want.Pod(n)); why != "" {
 			return true, api.ReasonMemberUnhealthy, why
 		}
+	}
+
+	answers := func(id string) bool {
+		_, ok := seen.podOfMember(id)
+		return ok
+	}
+	if silent := slices.DeleteFunc(voters, answers); len(silent) > 0 {
+		return false, api.ReasonMemberUnreachable,
+			"the health of voters that answer only the leader is unknown: " + leader.membership().names(silent)
 	}
 
 	return false, api.ReasonQuorumHealthy, "all voters are healthy"
@@ -345,6 +376,16 @@ func describeFailures(seen Observation, leader Pod) (reason, why string) {
 		// A new learner is unhealthy until it has caught up, which is no failure.
 		if p.unhealthy() != nil && slices.Contains(voters, p.Report.MemberID) {
 			failures = append(failures, describeUnhealthy(p))
+		}
+	}
+
+	// Kubernetes may notice a failure before the leader does, and also notices a frozen disk. A node that is not ready
+	// may have lost only its kubelet.
+	for _, e := range leader.membership().Members {
+		p, _ := seen.pod(e.Name)
+		failsSilently := p.Report == nil && !p.probe().MayServe() && !p.NodeNotReady && leader.Report.Open
+		if failsSilently && isVoter(e) && keepsUp(leader, e.ID) {
+			failures = append(failures, e.Name+" does not answer, and serves no clients")
 		}
 	}
 	return reason, strings.Join(failures, "; ")

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
@@ -52,10 +54,10 @@ func (o Observation) PolicyOutdated() bool {
 }
 
 // encryption returns the condition Encrypted.
-func encryption(seen Observation) (is bool, reason, message string) {
+func encryption(seen Observation) (is metav1.ConditionStatus, reason, message string) {
 	status, published := seen.TLS.Status, seen.TLS.PublishedClients
 	if status.Clients == "" {
-		return false, api.ReasonUpdatingTLS, "not all members have reported their TLS settings"
+		return metav1.ConditionUnknown, api.ReasonUpdatingTLS, "not all members have reported their TLS settings"
 	}
 
 	leavingRequire := published != "" && published != api.TLSRequire
@@ -63,7 +65,7 @@ func encryption(seen Observation) (is bool, reason, message string) {
 		message = fmt.Sprintf("members use TLS, but clients may connect in plain text, and %d addresses do "+
 			"(status.tls.plainTextClients): give them certificates, then set spec.tls.clients to Require",
 			len(status.PlainTextClients))
-		return false, api.ReasonPlainTextAllowed, message
+		return metav1.ConditionFalse, api.ReasonPlainTextAllowed, message
 	}
-	return true, api.ReasonTLSRequired, "all ports require TLS"
+	return metav1.ConditionTrue, api.ReasonTLSRequired, "all ports require TLS"
 }

@@ -147,6 +147,7 @@ func (w *world) pod(s *snapshot, n int) Pod {
 		r.ClusterID = g.id
 		r.ClusterVersion = clusterVersionOf(g.minor)
 		r.Term = g.term
+		r.Leader = g.leader
 		r.Open = g.openToClients
 		r.Ready = w.serves(n)
 		r.Last = g.membership.Index

@@ -166,6 +166,7 @@ func ruleCases() []ruleCase {
 			"RaftsmanRequestsDenied"),
 
 		fires("stalled", values{`raftsman_cluster_condition{condition="Stalled"}`: "1"}, "RaftsmanStalled"),
+		fires("the operator reaches no member", values{available: "_", degraded: "_"}, "RaftsmanDegraded"),
 		fires("degraded", values{degraded: "1"}, "RaftsmanDegraded"),
 		fires("no operator", values{"raftsman_operator_active": "_"}, "RaftsmanOperatorDown"),
 	}

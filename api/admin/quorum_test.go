@@ -1,0 +1,41 @@
+package admin
+
+import "testing"
+
+// TestVerdictWithSilentMembers covers a member that is cut off from the others, which no random world has.
+func TestVerdictWithSilentMembers(t *testing.T) {
+	lagging := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseLagging}}
+	tests := []struct {
+		name string
+		a    Status
+		b, c Probe
+		want Quorum
+	}{
+		{"a reads", Status{Quorate: true}, ProbeUnknown, ProbeUnknown, QuorumPresent},
+		{"a may be cut off", Status{}, ProbeUnknown, ProbeUnknown, QuorumUnknown},
+		{"c may vote for b", Status{}, ProbeReady, ProbeNotReady, QuorumUnknown},
+		{"a may vote for b", lagging, ProbeReady, ProbeStopped, QuorumUnknown},
+		{"b is alone", Status{}, ProbeReady, ProbeStopped, QuorumLost},
+		{"no member serves", Status{}, ProbeNotReady, ProbeNotReady, QuorumLost},
+	}
+
+	membership := &Membership{}
+	for _, name := range []string{"a", "b", "c"} {
+		membership.Members = append(membership.Members, Member{ID: name, Name: name, Suffrage: SuffrageVoter})
+	}
+
+	for _, test := range tests {
+		test.a.MemberID = "a"
+		test.a.State = StateJoined
+		test.a.Membership = membership
+		o := Observation{Complete: true, Members: []ObservedMember{
+			{Name: "a", Report: &test.a},
+			{Name: "b", Probe: test.b},
+			{Name: "c", Probe: test.c},
+		}}
+
+		if got := o.Verdict(); got.Quorum != test.want || got.Survives != nil {
+			t.Errorf("%s: got %+v, want %v", test.name, got, test.want)
+		}
+	}
+}
