@@ -38,9 +38,9 @@ func (p plugin) newStatusCommand() *cobra.Command {
 		Long: `Show whether a cluster serves, how many failures it survives, its backups, its certificates and each
 member. Without a NAME, show one line for each cluster.
 
-The command prints what the RaftCluster says at once, and asks the members for at most 3 s. It needs
-neither the operator nor a quorum. With the role view, it shows what the RaftCluster and the Pods
-say.
+The command prints what the RaftCluster says at once, and asks the members for 3 s, or for
+--request-timeout. It needs neither the operator nor a quorum. With the role view, it shows what the
+RaftCluster and the Pods say.
 
 ` + status.ExitHelp,
 		Example: `  kubectl raft status demo
@@ -151,7 +151,8 @@ func (p plugin) newCheckCommand() *cobra.Command {
 		Use:   "check [NAME]",
 		Short: "Run all checks of a cluster, and name the runbook for each problem",
 		Long: `Check quorum, members, disks, versions, placement, certificates, backups, archive and operator.
-Unlike status, also list the checks that have passed. The runbooks are in docs/guides/runbooks.md.
+Unlike status, also list the checks that have passed or are unknown. The runbooks are in
+docs/guides/runbooks.md.
 
 ` + status.ExitHelp,
 		Args: takes(0, 1),

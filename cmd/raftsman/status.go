@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,8 +14,9 @@ import (
 
 // statusOptions are the flags of `raftsman status`.
 type statusOptions struct {
-	client clientFlags
-	format output.Format
+	client  clientFlags
+	format  output.Format
+	timeout time.Duration
 }
 
 // newStatusCommand is `raftsman status`.
@@ -25,7 +27,7 @@ func newStatusCommand() *cobra.Command {
 		Short: "Show whether a cluster serves, how many failures it survives, and each member",
 		Long: `Show whether a cluster serves, how many failures it survives, and each member.
 
-The command asks the metrics ports of all members, for at most 3 s. One endpoint is enough if the metrics port of
+The command asks the metrics ports of all members at the same time. One endpoint is enough if the metrics port of
 every member is at the same distance from its peer port. The default endpoints match raftsman local.
 
 ` + status.ExitHelp,
@@ -37,6 +39,7 @@ every member is at the same distance from its peer port. The default endpoints m
 	cmd.Flags().StringSliceVar(&o.client.endpoints, "metrics-endpoints", local,
 		"comma-separated URLs of the members' metrics ports")
 	cmd.Flags().Lookup("metrics-endpoints").DefValue = "[]" // too long for a line of the help, which describes it
+	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "how long the members have to answer")
 	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
 	return cmd
@@ -56,7 +59,7 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 		cfg.Endpoints[i] = withScheme(endpoint, tlsConfig)
 	}
 
-	ctx, cancel := context.WithTimeout(cmd.Context(), status.Timeout)
+	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}

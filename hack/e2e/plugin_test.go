@@ -176,8 +176,10 @@ func (s *suite) pluginStatus(t *testing.T) {
 	p.status(t, nil, 3, `^failed +Unavailable: no member that answers has a quorum`,
 		`no Pod of the operator is ready`, survivor.Name+`: no answer in time`)
 
-	c.awaitNotReady(t, survivor.Name)
-	p.status(t, viewer, 3, `^failed +Unavailable: \d of 3 members are ready`, `the RaftCluster still says Available`)
+	for i := range 3 {
+		c.awaitNotReady(t, c.pod(i).Name)
+	}
+	p.status(t, viewer, 3, `^failed +Unavailable: 0 of 3 members are ready`, `the RaftCluster still says Available`)
 
 	if err := s.dev.Signal(t.Context(), survivor, "CONT"); err != nil {
 		s.say("  %s was restarted in the meantime: %v", survivor.Name, err) // because its liveness probe failed

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -71,7 +72,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	case c.Status.ObservedGeneration != c.Generation:
 		s.Add(topicSpec, status.Note, "", "the operator has not seen the last change of the spec yet")
 	case ready.Status == metav1.ConditionTrue:
-		s.Pass(topicSpec, "the cluster is as its spec says")
+		passOnRecord(s, topicSpec, "the cluster is as its spec says")
 	case slices.Contains(api.Runbooks(), ready.Reason) && !slices.Contains(aboutMembers, ready.Reason):
 		c.warn(s, topicSpec, ready)
 	}
@@ -82,18 +83,58 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 		c.warn(s, topicPlacement, degraded)
 	case api.ReasonMissingVoters:
 		c.warn(s, topicSpec, degraded)
+	case api.ReasonQuorumHealthy:
+		passOnRecord(s, topicPlacement, "no problem is reported")
+	}
+
+	s.Undetermined(topicSpec, "the operator has not confirmed that the cluster matches its spec")
+	s.Undetermined(topicPlacement, "the operator checks it only while it reports no other problem")
+}
+
+// passOnRecord adds a check that has passed according to the RaftCluster, unless its status is out of date.
+func passOnRecord(s *status.Cluster, topic, message string) {
+	if s.Outdated || s.Recorded.State != s.Verdict.State {
+		s.Undetermined(topic, "the status of the RaftCluster is out of date")
+	}
+	s.Pass(topic, "%s (according to the operator)", message)
+}
+
+func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBackupSchedule]) {
+	const topic = status.TopicArchive
+	if !c.Archives() {
+		return
 	}
 
 	archiving := c.condition(api.ConditionArchiving)
 	switch {
-	case archiving.Type == "" || s.Has(status.TopicArchive):
+	case s.Has(topic):
 	case archiving.Status == metav1.ConditionFalse:
-		c.warn(s, status.TopicArchive, archiving)
+		c.warn(s, topic, archiving)
 	case archiving.Status == metav1.ConditionTrue:
-		s.Pass(status.TopicArchive, "%s", archiving.Message)
+		passOnRecord(s, topic, archiving.Message)
 	default:
-		s.Add(status.TopicArchive, status.Note, "", "%s", archiving.Message)
+		s.Undetermined(topic, "%s", cmp.Or(archiving.Message, "the operator has not reported it yet"))
 	}
+
+	switch {
+	case schedules.err != nil:
+		s.Add(topic, status.Undetermined, "", "it is not known whether a schedule deletes its old parts")
+	case !slices.ContainsFunc(schedules.value, c.prunesArchive):
+		s.Add(topic, status.Warning, "", "the archive grows without limit, because no active RaftBackupSchedule with "+
+			"spec.keep uses its target: see docs/guides/backup.md")
+	}
+}
+
+// prunesArchive reports whether a schedule deletes old backups beside the archive, and with them its old parts.
+func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
+	archive := &c.Spec.Backup.Target
+	target := cmp.Or(schedule.Spec.Backup.Target, archive)
+
+	// The credentials may differ.
+	sameBucket := target.S3 != nil && archive.S3 != nil && target.S3.Endpoint == archive.S3.Endpoint &&
+		target.S3.Bucket == archive.S3.Bucket
+	sameTarget := reflect.DeepEqual(target, archive) || (sameBucket && target.S3.Prefix == archive.S3.Prefix)
+	return sameTarget && !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
 }
 
 func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
@@ -102,13 +143,18 @@ func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {
 		s.Add(topic, status.Warning, api.EventCertificateProblem, "%s", problem)
 	}
 	if encrypted := c.condition(api.ConditionEncrypted); encrypted.Reason == api.ReasonPlainTextAllowed {
-		risk := "and then have full access"
-		if c.condition(api.ConditionAccessControlled).Status == metav1.ConditionTrue {
+		risk := "and it is not known whether their permissions are checked"
+		access := c.condition(api.ConditionAccessControlled)
+		switch {
+		case access.Reason == api.ReasonNotEnforced:
+			risk = "and then have full access"
+		case access.Status == metav1.ConditionTrue:
 			risk = "which does not protect their passwords"
 		}
 		s.Add(topic, status.Note, "", "clients may connect in plain text, %s", risk)
 	}
 	if s.CertificatesExpireAt.IsZero() {
+		s.Undetermined(topic, "the operator has not reported when they expire")
 		return
 	}
 
@@ -127,16 +173,19 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 	runs := slices.ContainsFunc(operators.value, func(p corev1.Pod) bool {
 		return isReady(&p) && !c.HasOtherOperator(p.Namespace)
 	})
+	admitsUnknown := c.condition(api.ConditionAvailable).Status == metav1.ConditionUnknown
 
 	switch {
 	case operators.err == nil && !runs:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"no Pod of the operator is ready: the RaftCluster shows its last known state, and nothing is repaired")
-	case recorded != actual && !c.isRefused():
+	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still says %s: if this does not change within a minute, check the operator", recorded)
 	case runs:
 		s.Pass(topicOperator, "its Pod is ready")
+	default:
+		s.Undetermined(topicOperator, "its Pods cannot be listed: %v", operators.err)
 	}
 }
 
@@ -188,6 +237,7 @@ func (c Cluster) checkBackups(
 ) {
 	if err := cmp.Or(backups.err, schedules.err); err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the backups are not known: %v", err)
+		s.Undetermined(topicBackups, "they cannot be listed")
 		return
 	}
 
@@ -216,5 +266,7 @@ func (c Cluster) checkBackups(
 		s.Pass(topicBackups, "%s", s.Backups)
 	case !s.Has(topicBackups) && !c.Archives():
 		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/guides/backup.md")
+	default:
+		s.Undetermined(topicBackups, "no RaftBackup is complete, and the archive's own backups are not listed")
 	}
 }

@@ -48,16 +48,19 @@ func start[T any](ctx context.Context, read func(context.Context) (T, error)) fu
 	}
 }
 
-// Inspect returns the status of the cluster within status.Timeout. What cannot be read in that time becomes a check.
+func (c *Client) timeout() time.Duration { return cmp.Or(c.Timeout, status.Timeout) }
+
+// Inspect returns the status of the cluster within Client.Timeout. What cannot be read in that time becomes a check.
 // Unless head is nil, it is called with what the RaftCluster and its backups say, without waiting for the members.
 func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *status.Cluster {
-	ctx, cancel := context.WithTimeout(ctx, status.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, c.client.timeout())
 	defer cancel()
 
 	backups := start(ctx, c.backups)
 	schedules := start(ctx, c.schedules)
 	operators := start(ctx, c.client.operatorPods)
-	members := start(ctx, c.askMembers)
+	pods := start(ctx, c.pods)
+	members := start(ctx, func(ctx context.Context) ([]status.Member, error) { return c.askMembers(ctx, pods) })
 
 	now := time.Now()
 	s := c.describe(now)
@@ -67,9 +70,12 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	}
 
 	s.Members = members().value
+	s.Complete = pods().err == nil
+	s.Outdated = s.Complete && slices.ContainsFunc(s.Members, c.differsFromRecord)
 	s.Assess()
 
 	c.checkConditions(s)
+	c.checkArchive(s, schedules())
 	c.checkCertificates(s, now)
 	c.checkBackups(s, backups(), schedules())
 	c.checkOperator(s, operators())
@@ -77,6 +83,12 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 		s.Add(topicAccess, accessResult(err), "", "the members were not asked: %v", err)
 	}
 	return s
+}
+
+// differsFromRecord reports whether the readiness of a member's Pod has changed since the operator wrote the status.
+func (c Cluster) differsFromRecord(m status.Member) bool {
+	wasReady := func(recorded api.MemberStatus) bool { return recorded.Name == m.Name && recorded.Ready }
+	return m.Ready != slices.ContainsFunc(c.Status.Members, wasReady)
 }
 
 // describe returns what the RaftCluster says about the cluster as a whole.
@@ -87,6 +99,10 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 		ClusterID: c.Status.ClusterID,
 		Recorded:  new(c.recordedVerdict()),
 		Operation: c.describeOperation(now),
+		Rollback:  c.describeRollback(),
+	}
+	if upgrade := c.Status.Upgrade; upgrade != nil {
+		s.UpgradeTo = upgrade.To
 	}
 
 	if lag, known := c.Status.Archive.Lag(now); known {
@@ -104,6 +120,26 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 	return s
 }
 
+// describeRollback says until when an upgrade that is not finalized can be taken back.
+func (c Cluster) describeRollback() string {
+	const until = "the members can go back until "
+	upgrade := cmp.Or(c.Status.Upgrade, &api.UpgradeStatus{})
+
+	switch {
+	case upgrade.Finalizing:
+		return "the members can no longer go back, because the operator is finalizing it"
+	case upgrade.Problem != "":
+		return "the members can still go back, because " + upgrade.Problem
+	case upgrade.To != "" && c.Annotations[api.AnnotationFinalizeUpgrade] == upgrade.To:
+		return until + "the operator finalizes it, which has been requested and may happen at any moment"
+	case c.Spec.AutoFinalize.Delay() == 0:
+		return until + "you run kubectl raft finalize-upgrade " + c.Name
+	case !upgrade.FinalizeAt.IsZero():
+		return until + "the operator finalizes it, which is due at " + upgrade.FinalizeAt.UTC().Format(time.RFC3339)
+	}
+	return until + "the operator finalizes it, for which no time is known yet"
+}
+
 func describeExpiry(at, now time.Time) string {
 	if at.Before(now) {
 		return fmt.Sprintf("expired %s ago", output.Duration(now.Sub(at)))
@@ -119,34 +155,26 @@ func (c Cluster) condition(kind string) metav1.Condition {
 func (c Cluster) recordedVerdict() status.Verdict {
 	v := status.Verdict{Source: status.SourceOperator}
 	available := c.condition(api.ConditionAvailable)
+	forms := c.condition(api.ConditionInitialized).Status == metav1.ConditionFalse && c.Status.ReadyReplicas == 0
 
 	switch {
+	case available.Status == metav1.ConditionTrue && forms: // it has a quorum, but is not open to clients
+		v.State, v.Why = status.Unavailable, api.ReasonForming
 	case available.Status == metav1.ConditionTrue:
 		v.State = status.Available
-		v.Survives = c.recordedTolerance()
-	case available.Reason == api.ReasonHibernated:
+		if n := c.Status.FailureTolerance; n != nil {
+			v.Survives = new(int(*n))
+		}
+	case available.Status == metav1.ConditionFalse && available.Reason == api.ReasonHibernated:
 		v.State = status.Hibernated
 	case available.Status == metav1.ConditionFalse:
 		v.State, v.Why = status.Unavailable, available.Reason
 		v.Runbook = runbookOf(available)
 	default:
 		v.State, v.Why = status.Unknown, cmp.Or(available.Reason, "the RaftCluster has no status yet")
+		v.Runbook = cmp.Or(runbookOf(available), api.RunbookOperatorNotRunning)
 	}
 	return v
-}
-
-func (c Cluster) recordedTolerance() *int {
-	if c.Status.Leader == "" {
-		return nil
-	}
-
-	healthy := 0
-	for _, m := range c.Status.Members {
-		if m.Ready && m.Lag == "ok" && (m.Role == status.RoleLeader || m.Role == status.RoleVoter) {
-			healthy++
-		}
-	}
-	return new(status.Survives(int(c.Status.VotingMembers), healthy))
 }
 
 // describeOperation returns what the operator does; empty if it does nothing.
@@ -166,9 +194,9 @@ func (c Cluster) describeOperation(now time.Time) string {
 
 // askMembers returns the members with their reports. An error says why they could not be asked; they are then returned
 // as Kubernetes knows them.
-func (c Cluster) askMembers(ctx context.Context) ([]status.Member, error) {
+func (c Cluster) askMembers(ctx context.Context, pods func() reading[[]corev1.Pod]) ([]status.Member, error) {
 	reach := start(ctx, c.metricsPorts)
-	members, running := c.members(ctx)
+	members := c.members(ctx, pods())
 
 	ports := reach()
 	if apierrors.IsForbidden(ports.err) {
@@ -180,7 +208,7 @@ func (c Cluster) askMembers(ctx context.Context) ([]status.Member, error) {
 
 	asked := status.Cluster{Members: slices.Clone(members)}
 	asked.Ask(ctx, admin.Client{HTTP: ports.value.http}, func(m status.Member) string {
-		if !running[m.Name] {
+		if m.Probe == admin.ProbeStopped {
 			return ""
 		}
 		return ports.value.url(m.Name)
@@ -199,9 +227,8 @@ type missingRight string
 
 func (r missingRight) Error() string { return "that needs the right to " + string(r) }
 
-// members returns the members as the RaftCluster, their Pods and their nodes describe them, and the names of those
-// whose process may run.
-func (c Cluster) members(ctx context.Context) (members []status.Member, running map[string]bool) {
+// members returns the members as the RaftCluster, their Pods and their nodes describe them.
+func (c Cluster) members(ctx context.Context, pods reading[[]corev1.Pod]) (members []status.Member) {
 	for _, m := range c.Status.Members {
 		members = append(members, status.Member{
 			Name:    m.Name,
@@ -215,16 +242,11 @@ func (c Cluster) members(ctx context.Context) (members []status.Member, running 
 		})
 	}
 
-	running = map[string]bool{}
-	pods, err := c.pods(ctx)
-	if err != nil { // the RaftCluster alone has to do
-		for _, m := range members {
-			running[m.Name] = true
-		}
-		return members, running
+	if pods.err != nil { // the RaftCluster alone has to do
+		return members
 	}
 
-	for _, pod := range pods {
+	for _, pod := range pods.value {
 		if !slices.ContainsFunc(members, func(m status.Member) bool { return m.Name == pod.Name }) {
 			members = append(members, status.Member{Name: pod.Name})
 		}
@@ -234,17 +256,17 @@ func (c Cluster) members(ctx context.Context) (members []status.Member, running 
 	})
 
 	for i := range members {
-		running[members[i].Name] = c.addPod(ctx, &members[i], pods)
+		members[i].Probe = c.addPod(ctx, &members[i], pods.value)
 	}
-	return members, running
+	return members
 }
 
-// addPod adds the state of a member's Pod, and reports whether its process may run.
-func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod) (running bool) {
+// addPod adds the state of a member's Pod, and returns what it shows about the member.
+func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod) admin.Probe {
 	i := slices.IndexFunc(pods, func(p corev1.Pod) bool { return p.Name == m.Name })
 	if i < 0 {
 		m.Ready, m.Silence = false, "it has no Pod"
-		return false
+		return admin.ProbeStopped
 	}
 
 	pod := &pods[i]
@@ -256,14 +278,22 @@ func (c Cluster) addPod(ctx context.Context, m *status.Member, pods []corev1.Pod
 	if !m.Ready && c.client.nodeIsNotReady(ctx, pod) {
 		m.Silence = fmt.Sprintf("its node %s is not ready", m.Node)
 		m.Runbook = api.ReasonNodeNotReady
-		return false // port-forwarding needs the kubelet
+		return admin.ProbeStopped // port-forwarding needs the kubelet
 	}
 
 	m.Silence = whyNotRunning(pod)
 	if podCondition(pod, corev1.PodScheduled).Status == corev1.ConditionFalse {
 		m.Runbook = api.ReasonPodBlocked
 	}
-	return m.Silence == ""
+
+	memberIsReady := func(s corev1.ContainerStatus) bool { return s.Name == memberContainer && s.Ready }
+	switch {
+	case m.Silence != "":
+		return admin.ProbeStopped
+	case m.Ready || slices.ContainsFunc(pod.Status.ContainerStatuses, memberIsReady): // whatever a sidecar does
+		return admin.ProbeReady
+	}
+	return admin.ProbeNotReady
 }
 
 func podCondition(pod *corev1.Pod, kind corev1.PodConditionType) corev1.PodCondition {

@@ -15,6 +15,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -39,6 +40,8 @@ const fieldOwner = client.FieldOwner("kubectl-raft")
 type Client struct {
 	Namespace string
 	Objects   client.Client
+	// Timeout is how long Inspect waits; 0 means status.Timeout.
+	Timeout time.Duration
 	// Dial connects to a port of a Pod.
 	Dial func(ctx context.Context, pod client.ObjectKey, port int) (net.Conn, error)
 	// Logs opens the log of a Pod.
@@ -70,6 +73,7 @@ func New(config *rest.Config, namespace string) (*Client, error) {
 	return &Client{
 		Namespace: namespace,
 		Objects:   objects,
+		Timeout:   config.Timeout,
 		Dial:      newForwarder(config, core.RESTClient()).dial,
 		Logs: func(ctx context.Context, pod client.ObjectKey, options *corev1.PodLogOptions) (io.ReadCloser, error) {
 			return core.Pods(pod.Namespace).GetLogs(pod.Name, options).Stream(ctx)

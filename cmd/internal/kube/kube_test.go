@@ -42,6 +42,7 @@ func newWorld() *world {
 	w := &world{cluster: &api.RaftCluster{ObjectMeta: object("demo")}}
 	s := &w.cluster.Status
 	s.Leader, s.VotingMembers = "demo-0", 3
+	s.FailureTolerance = new(int32(1))
 	s.TLS.Clients = api.TLSAllow
 	s.Conditions = []metav1.Condition{
 		{Type: api.ConditionAvailable, Status: metav1.ConditionTrue},
@@ -89,6 +90,21 @@ func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 	schedule.Spec.Backup.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(claim)}}
 	w.others = append(w.others, schedule)
 	return schedule
+}
+
+// addPrunedArchive enables the archive, and returns the spec of a schedule that deletes its old parts.
+func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
+	w.cluster.Spec.Backup = &api.BackupSpec{Target: api.Location{S3: &api.S3Location{Bucket: "own"}}}
+	spec := &w.addSchedule("nightly", "").Spec
+	spec.Backup.Target = nil
+	spec.Keep.Count = 7
+	return spec
+}
+
+// upgrade begins an upgrade that the operator finalizes by itself.
+func (w *world) upgrade() *api.UpgradeStatus {
+	w.cluster.Status.Upgrade = &api.UpgradeStatus{To: "0.3"}
+	return w.cluster.Status.Upgrade
 }
 
 func (w *world) open(t *testing.T) Cluster {
@@ -166,6 +182,34 @@ func TestHeadDoesNotWaitForSilentMembers(t *testing.T) {
 	})
 }
 
+func TestRequestTimeoutExtendsTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newWorld().open(t)
+		c.client.Timeout = time.Minute
+
+		began := time.Now()
+		c.Inspect(t.Context(), nil)
+		if took := time.Since(began); took != time.Minute {
+			t.Errorf("the members had %v to answer", took)
+		}
+	})
+}
+
+// TestPodsThatCannotBeListedProveNothing uses the status during a replacement, which has one name twice.
+func TestPodsThatCannotBeListedProveNothing(t *testing.T) {
+	w := newWorld()
+	w.viewer = true
+	w.cluster.Status.Members = append(w.cluster.Status.Members, api.MemberStatus{Name: "demo-2", ID: "old"})
+
+	c := w.open(t)
+	c.client.Objects = interceptor.NewClient(c.client.Objects.(client.WithWatch), interceptor.Funcs{
+		List: func(context.Context, client.WithWatch, client.ObjectList, ...client.ListOption) error { return io.EOF },
+	})
+	if v := c.Inspect(t.Context(), nil).Verdict; v.Source != status.SourceOperator {
+		t.Errorf("%s, according to the %s", v, v.Source)
+	}
+}
+
 func TestStatusWithTheRoleView(t *testing.T) {
 	tests := []struct {
 		want   string
@@ -173,9 +217,14 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		change func(*world)
 	}{
 		{`note +the members were not asked: .* get the Secret demo-metrics`, nil, func(*world) {}},
-		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*another failure would stop it`, status.ExitWarning,
-			func(w *world) { w.loseNode(1) }},
-		{`(?s)Unavailable: 1 of 3 members are ready.*still says Available`, status.ExitFailed, func(w *world) {
+		{`(?s)node-demo-1 is not ready +runbook: NodeNotReady.*Available \(according to the Pods`,
+			status.ExitWarning, func(w *world) { w.loseNode(1) }},
+		{`unknown +Unknown: 1 of 3 members are ready`, status.ExitUnknown, func(w *world) {
+			w.loseNode(1)
+			w.loseNode(2)
+		}},
+		{`(?s)Unavailable: 0 of 3 members are ready.*still says Available`, status.ExitFailed, func(w *world) {
+			w.loseNode(0)
 			w.loseNode(1)
 			w.loseNode(2)
 		}},
@@ -183,6 +232,26 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.Conditions[0].Status = metav1.ConditionFalse
 			w.cluster.Status.Conditions[0].Reason = api.ReasonRestoring
 		}},
+		{`go back until the operator finalizes it, which is due at 1970-01-02T`, nil, func(w *world) {
+			w.upgrade().FinalizeAt = metav1.Unix(24*3600, 0)
+		}},
+		{`no time is known yet`, nil, func(w *world) { w.upgrade() }},
+		{`still go back, because it is too new`, nil, func(w *world) { w.upgrade().Problem = "it is too new" }},
+		{`can no longer go back`, nil, func(w *world) { w.upgrade().Finalizing = true }},
+		{`at any moment`, nil, func(w *world) {
+			w.cluster.Annotations = map[string]string{api.AnnotationFinalizeUpgrade: w.upgrade().To}
+		}},
+		{`until you run kubectl raft finalize-upgrade demo`, nil, func(w *world) {
+			w.upgrade()
+			w.cluster.Spec.AutoFinalize.Enabled = new(false)
+		}},
+		{`grows without limit`, status.ExitWarning, func(w *world) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
+		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Suspend = true }},
+		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Keep.Count = 0 }},
+		{`grows without limit`, status.ExitWarning, func(w *world) {
+			w.addPrunedArchive().Backup.Target = &api.Location{S3: &api.S3Location{Bucket: "other"}}
+		}},
+		{`Available`, nil, func(w *world) { w.addPrunedArchive() }},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
 		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
 		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) {

@@ -17,7 +17,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/cmd/internal/status"
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/node/backup/etcdclient"
 )
@@ -72,7 +71,7 @@ func (c Cluster) metricsPorts(ctx context.Context) (metricsPorts, error) {
 			member, _, _ := strings.Cut(address, ":")
 			return c.client.Dial(ctx, c.key(member), resource.MetricsPort)
 		},
-		TLSHandshakeTimeout: 2 * status.Timeout, // a handshake outlives its request
+		TLSHandshakeTimeout: 2 * c.client.timeout(), // a handshake outlives its request
 	}
 
 	ports := metricsPorts{http: &http.Client{Transport: transport}, scheme: "https"}

@@ -3,12 +3,14 @@ package kube
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/internal/page"
+	"raftsman.dev/cmd/internal/status"
 )
 
 // slowReadInterval is how often the page's source reads the events and the certificate again.
@@ -49,10 +51,21 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 		described.Operator = "Operator: " + admin.RedactKeys(operation) + "."
 	}
 
-	members, running := c.members(ctx)
-	for _, m := range members {
-		row := page.Member{Name: m.Name, Node: m.Node, Zone: m.Zone, Problem: m.Silence}
-		if running[m.Name] {
+	pods, err := c.pods(ctx)
+	described.Complete = err == nil
+	members := c.members(ctx, reading[[]corev1.Pod]{pods, err})
+
+	// During a replacement the RaftCluster lists a name with two IDs. The page has one row for each Pod.
+	sameName := func(a, b status.Member) bool { return a.Name == b.Name }
+	for _, m := range slices.CompactFunc(members, sameName) {
+		row := page.Member{
+			Name:    m.Name,
+			Node:    m.Node,
+			Zone:    m.Zone,
+			Problem: m.Silence,
+			Probe:   m.Probe,
+		}
+		if m.Probe != admin.ProbeStopped {
 			row.URL, row.HTTP = s.ports.url(m.Name), s.ports.http
 		}
 		described.Members = append(described.Members, row)

@@ -15,7 +15,12 @@ const maxOperations = 200
 
 // describeCluster is the page.Source.
 func (g *group) describeCluster(context.Context) (page.Cluster, error) {
-	cluster := page.Cluster{Name: "local", Location: "processes on this machine", Writing: g.writing.Load()}
+	cluster := page.Cluster{
+		Name:     "local",
+		Location: "processes on this machine",
+		Complete: true,
+		Writing:  g.writing.Load(),
+	}
 	for _, m := range g.members() {
 		described := page.Member{
 			Name:      m.Name,

@@ -212,7 +212,7 @@ func (e *election) countVotes(voters []admin.Member, events []admin.Event) {
 		Time:  e.Time,
 		Kind:  admin.EventVote,
 		Title: "Votes",
-		Text:  fmt.Sprintf("%d of %d (%d needed)", granted, len(voters), majority(len(voters))),
+		Text:  fmt.Sprintf("%d of %d (%d needed)", granted, len(voters), admin.Majority(len(voters))),
 	})
 }
 

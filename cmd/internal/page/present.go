@@ -17,6 +17,10 @@ type present struct {
 	leaderID string
 	leader   *memberState
 	term     uint64
+
+	// complete says that no other members run.
+	complete bool
+	verdict  admin.Verdict
 }
 
 // memberState is a member of the Cluster with its last report.
@@ -30,8 +34,15 @@ type memberState struct {
 func (m *memberState) status() *admin.Status { return &m.activity.Status }
 
 func newPresent(o *observation, now time.Time) *present {
-	p := &present{}
+	p := &present{complete: o.cluster.Complete && o.sourceError == nil}
 	for _, member := range o.cluster.Members {
+		switch {
+		case member.isHalted():
+			member.Probe = admin.ProbeStopped
+		case o.sourceError != nil: // the probe is out of date
+			member.Probe = admin.ProbeUnknown
+		}
+
 		r := o.reports[member.Name]
 		isRecent := r.err == nil && now.Sub(r.received) < answerLifetime
 		p.members = append(p.members, memberState{Member: member, report: r, answers: isRecent && !member.isHalted()})
@@ -45,7 +56,25 @@ func newPresent(o *observation, now time.Time) *present {
 	if p.leader != nil && p.leader.status().Membership != nil {
 		p.membership = *p.leader.status().Membership // another member's may be one that was never committed
 	}
+
+	p.verdict = p.observedMembers().Verdict()
 	return p
+}
+
+// observedMembers returns the input of the verdict. The page causes no reads, so heartbeats must prove the quorum.
+func (p *present) observedMembers() admin.Observation {
+	seen := admin.Observation{
+		Complete: p.complete,
+		Active:   func(id string) bool { return p.leaderID != "" && p.isUp(id) },
+	}
+	for _, m := range p.members {
+		observed := admin.ObservedMember{Name: m.Name, Probe: m.Probe}
+		if m.answers {
+			observed.Report = m.status()
+		}
+		seen.Members = append(seen.Members, observed)
+	}
+	return seen
 }
 
 // findLeader finds the leader of the highest term that says so itself, or that a follower is in contact with.
@@ -84,6 +113,10 @@ func (p *present) mayLeadUnseen(id string) bool {
 
 // find returns the member with an ID, or nil. A member that has never answered is recognised by its name.
 func (p *present) find(id string) *memberState {
+	if id == "" { // it would match every member that has never answered
+		return nil
+	}
+
 	for i := range p.members {
 		m := &p.members[i]
 		if m.status().MemberID == id || (m.received.IsZero() && m.Name == p.name(id)) {
@@ -108,13 +141,7 @@ func (p *present) progress(id string) (admin.Progress, bool) {
 	if p.leader == nil {
 		return admin.Progress{}, false
 	}
-
-	all := p.leader.status().Progress
-	i := slices.IndexFunc(all, func(x admin.Progress) bool { return x.ID == id })
-	if i < 0 {
-		return admin.Progress{}, false
-	}
-	return all[i], true
+	return p.leader.status().ProgressOf(id)
 }
 
 // isUp reports whether a member works with the leader. Without a leader it reports whether the member answers.
@@ -136,6 +163,13 @@ func (p *present) isUp(id string) bool {
 	return answers && m.activity.LeaderContact && m.status().Leader == p.leaderID
 }
 
+// isDown reports whether a member is known not to be up. Only the leader can tell that of a silent member that runs.
+func (p *present) isDown(id string) bool {
+	m := p.find(id)
+	isKnown := p.leader != nil || (m != nil && (m.answers || m.Probe == admin.ProbeStopped))
+	return isKnown && !p.isUp(id)
+}
+
 // impairment says why a member that is up could not stand in for a failed one, or returns "".
 func (p *present) impairment(id string) string {
 	progress, _ := p.progress(id)
@@ -144,31 +178,15 @@ func (p *present) impairment(id string) string {
 		status = m.status()
 	}
 
+	lacksRoom := status.Disk != nil && (status.Disk.Out || status.Disk.UnfitSnapshotBytes > 0)
 	switch {
 	case progress.Diverged != nil:
 		return "has a state that differs from the majority's"
-	case status.Disk != nil && status.Disk.UnfitSnapshotBytes > 0:
-		return "has no room for a snapshot"
-	case status.Disk != nil && status.Disk.Out:
-		return "has a full disk"
-	case status.Lost > 0:
-		return "repairs its log"
-	case progress.Mode == "snapshot":
+	case progress.Mode == "snapshot" && !lacksRoom:
 		return "receives a snapshot"
-	case status.Unhealthy != nil:
-		return "is unhealthy: " + status.Unhealthy.Message
 	}
-	return ""
+	return status.Impairment()
 }
-
-// canAcknowledge reports whether a member is up and can write its log, as a commit needs it of a majority.
-func (p *present) canAcknowledge(id string) bool {
-	m := p.find(id)
-	fails := m != nil && m.answers && m.status().DiskFails()
-	return p.isUp(id) && !fails
-}
-
-func (p *present) isHealthy(id string) bool { return p.isUp(id) && p.impairment(id) == "" }
 
 // voters returns the members that vote in either half of the membership.
 func (p *present) voters() []admin.Member { return votersOf(p.membership.Members) }
@@ -177,26 +195,3 @@ func votersOf(members []admin.Member) []admin.Member {
 	isLearner := func(m admin.Member) bool { return m.Suffrage == admin.SuffrageLearner }
 	return slices.DeleteFunc(slices.Clone(members), isLearner)
 }
-
-// spare returns how many more voters meet a condition than a majority needs; it is negative without a majority. A
-// joint configuration needs a majority of each half.
-func (p *present) spare(condition func(id string) bool) int {
-	spareWithout := func(otherHalf admin.Suffrage) int {
-		voters, met := 0, 0
-		for _, voter := range p.voters() {
-			if voter.Suffrage == otherHalf {
-				continue
-			}
-
-			voters++
-			if condition(voter.ID) {
-				met++
-			}
-		}
-		return met - majority(voters)
-	}
-
-	return min(spareWithout(admin.SuffrageIncoming), spareWithout(admin.SuffrageOutgoing))
-}
-
-func majority(voters int) int { return voters/2 + 1 }

@@ -99,13 +99,15 @@ func (p *present) row(m *memberState) row {
 }
 
 // idOf returns the ID of a member, or "" if neither it nor the membership has reported one.
+// During a replacement, the name of a silent member has two IDs. The ID that is up belongs to the running process.
 func (p *present) idOf(m *memberState) string {
+	id := m.status().MemberID
 	for _, member := range p.membership.Members {
-		if p.find(member.ID) == m {
-			return member.ID
+		if p.find(member.ID) == m && (id == "" || p.isUp(member.ID)) {
+			id = member.ID
 		}
 	}
-	return m.status().MemberID
+	return id
 }
 
 func (p *present) describeAnswering(m *memberState) (level, string) {
@@ -141,6 +143,8 @@ func (p *present) describeSilent(m *memberState, id string) (level, string) {
 		return levelUnknown, cmp.Or(m.Problem, "has not answered yet")
 	case p.isUp(id):
 		return levelUnknown, "is up, but this page cannot reach it: " + m.silence()
+	case m.Probe.MayServe() && !p.isDown(id):
+		return levelUnknown, m.silence()
 	}
 	return levelCritical, m.silence()
 }

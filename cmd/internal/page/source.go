@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"raftsman.dev/api/admin"
 )
 
 // Source returns what the caller knows about the cluster without asking its members. It is called once per second
@@ -16,8 +18,9 @@ type Cluster struct {
 	// Name is the title of the page. Location is shown next to it, such as "namespace default".
 	Name     string
 	Location string
-	// Members are shown in this order.
-	Members []Member
+	// Members are shown in this order. Complete says that no others run.
+	Members  []Member
+	Complete bool
 	// Operator is one sentence about what the operator does now, such as "The operator restarts demo-1."; it may be
 	// empty.
 	Operator string
@@ -45,6 +48,8 @@ type Member struct {
 	// Problem is shown if the member does not answer, in place of the error of the request: a few words, such as "its
 	// node is not ready". It may be empty.
 	Problem string
+	// Probe is what the caller knows about a member whose process it does not run itself.
+	Probe admin.Probe
 	// Process is set only by a caller that runs the member's process itself.
 	Process ProcessState
 }

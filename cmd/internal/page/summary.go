@@ -19,16 +19,24 @@ type summary struct {
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
 	Voters int    `json:"voters"`
-	Up     int    `json:"up"`
-	// Survives is the number of further failures that the cluster survives; nil if it is not known to serve.
+	Quorum int    `json:"quorum"`
+	// Up is the number of voters that are known to be up. Unknown is the number of further voters that may be up.
+	Up      int `json:"up"`
+	Unknown int `json:"unknown"`
+	// Survives is the number of further failures that the cluster survives; nil if that is not known.
 	Survives *int `json:"survives"`
 }
 
 func (p *present) summary(operator string) summary {
-	s := summary{Leader: p.name(p.leaderID), Term: p.term, Voters: len(p.voters())}
+	s := summary{Term: p.term, Voters: len(p.voters()), Quorum: admin.Majority(len(p.voters()))}
+	if p.verdict.Quorum != admin.QuorumLost { // otherwise the leader steps down within seconds
+		s.Leader = p.name(p.leaderID)
+	}
 	for _, voter := range p.voters() {
 		if p.isUp(voter.ID) {
 			s.Up++
+		} else if !p.isDown(voter.ID) {
+			s.Unknown++
 		}
 	}
 
@@ -36,14 +44,10 @@ func (p *present) summary(operator string) summary {
 	s.Level, s.Text = p.outage(s)
 	switch s.Level {
 	case "":
-		s.Survives = new(max(0, p.spare(p.isHealthy)))
-		s.Level, s.Text = p.service(*s.Survives, len(problems) > 0)
+		s.Survives = p.verdict.Survives
+		s.Level, s.Text = p.service(len(problems) > 0)
 	case levelUnknown:
 		problems = nil
-	case levelCritical:
-		if p.spare(p.isUp) < 0 { // it steps down within seconds
-			s.Leader = ""
-		}
 	}
 
 	s.Detail = strings.TrimSpace(strings.Join(append(problems, operator), " "))
@@ -53,46 +57,62 @@ func (p *present) summary(operator string) summary {
 // outage says why the cluster is not known to serve. It returns empty values if it serves.
 func (p *present) outage(s summary) (level, string) {
 	answers := func(m memberState) bool { return m.answers }
-	mayRun := func(m memberState) bool { return !m.isHalted() }
-	isReady := func(m memberState) bool { return m.answers && m.status().Ready }
-	hasQuorum := p.spare(p.isUp) >= 0
+	mayBeReady := func(m memberState) bool { return !m.answers && m.Probe.MayServe() }
+	isReady := func(m memberState) bool {
+		return (m.answers && m.status().Ready) || (!m.answers && m.Probe == admin.ProbeReady)
+	}
+	hasQuorum := p.verdict.Quorum == admin.QuorumPresent
 
 	switch {
 	case len(p.members) == 0:
 		return levelUnknown, "The cluster has no members to ask."
-	case !slices.ContainsFunc(p.members, mayRun):
-		return levelCritical, "The cluster is not serving: no member runs."
+	case p.verdict.Quorum == admin.QuorumLost:
+		return levelCritical, p.describeLostQuorum(s)
+	case p.verdict.DisksFail:
+		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
+	case hasQuorum && slices.ContainsFunc(p.members, isReady):
+		return "", ""
+	case hasQuorum && p.complete && !slices.ContainsFunc(p.members, mayBeReady):
+		return levelCritical, "The cluster is not serving: it has a leader, but no member is ready for clients."
 	case !slices.ContainsFunc(p.members, answers):
 		return levelUnknown, "It is unknown whether the cluster is serving: no member answers this page."
-	case s.Voters == 0:
-		return levelCritical, "The cluster is not serving: no member that answers belongs to a cluster."
-	case !hasQuorum && p.leaderID != "" && p.leader == nil:
-		return levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page."
-	case !hasQuorum:
-		return levelCritical, fmt.Sprintf("The cluster is not serving: it has no quorum, with %d of %s up.",
-			s.Up, count(s.Voters, "voter"))
-	case p.spare(p.canAcknowledge) < 0:
-		return levelCritical, "The cluster is not serving writes: too few voters can write to their disks."
-	case p.leaderID == "":
-		return levelCritical, "The cluster is not serving at the moment: it has to elect a leader."
-	case !slices.ContainsFunc(p.members, isReady):
-		return levelCritical, "The cluster is not serving: it has a leader, but no member is ready for clients."
 	}
-	return "", ""
+	return levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page."
+}
+
+func (p *present) describeLostQuorum(s summary) string {
+	mayRun := func(m memberState) bool { return m.Probe != admin.ProbeStopped }
+
+	switch {
+	case !slices.ContainsFunc(p.members, mayRun):
+		return "The cluster is not serving: no member runs."
+	case s.Voters == 0:
+		return "The cluster is not serving: no member is ready for clients."
+	case p.membership.Spare(func(e admin.Member) bool { return p.isUp(e.ID) }) >= 0:
+		return "The cluster is not serving at the moment: it has to elect a leader."
+	case s.Unknown > 0:
+		return "The cluster is not serving: it has no quorum."
+	}
+	return fmt.Sprintf("The cluster is not serving: it has no quorum, with %d of %s up.",
+		s.Up, count(s.Voters, "voter"))
 }
 
 // service describes a cluster that serves.
-func (p *present) service(survives int, hasProblems bool) (level, string) {
+func (p *present) service(hasProblems bool) (level, string) {
 	serves := "The cluster is serving"
 	if p.anyReports(func(s *admin.Status) bool { return s.NoSpace }) {
 		serves = "The cluster is serving only reads and deletes"
 	}
 
-	if survives == 0 {
+	survives := p.verdict.Survives
+	switch {
+	case survives == nil:
+		return levelWarning, serves + ", but it is unknown how many failures it can survive."
+	case *survives == 0:
 		return levelWarning, serves + ", but cannot survive the next failure of a member."
 	}
 
-	text := fmt.Sprintf("%s, and can survive the failure of %s.", serves, count(survives, "member"))
+	text := fmt.Sprintf("%s, and can survive the failure of %s.", serves, count(*survives, "member"))
 	if hasProblems {
 		return levelWarning, text
 	}
@@ -103,8 +123,10 @@ func (p *present) service(survives int, hasProblems bool) (level, string) {
 func (p *present) problems() []string {
 	var down, sentences []string
 	for _, voter := range p.voters() {
-		if !p.isUp(voter.ID) {
+		if p.isDown(voter.ID) {
 			down = append(down, voter.Name)
+		} else if !p.isUp(voter.ID) {
+			sentences = append(sentences, voter.Name+" does not answer this page.")
 		} else if impairment := p.impairment(voter.ID); impairment != "" {
 			sentences = append(sentences, voter.Name+" "+impairment+".")
 		}
@@ -133,14 +155,14 @@ func (p *present) problems() []string {
 // singlePointOfFailure returns a node, or one of several zones, whose loss would stop a cluster that survives the
 // failure of any one member. It returns "" if there is none.
 func (p *present) singlePointOfFailure() string {
-	if p.spare(p.isHealthy) < 1 {
+	if n := p.verdict.Survives; n == nil || *n == 0 {
 		return ""
 	}
 
 	survivesLoss := func(isLost func(*memberState) bool) bool {
-		return p.spare(func(id string) bool {
-			m := p.find(id)
-			return p.isHealthy(id) && (m == nil || !isLost(m))
+		return p.membership.Spare(func(e admin.Member) bool {
+			m := p.find(e.ID)
+			return slices.Contains(p.verdict.Healthy, e.ID) && (m == nil || !isLost(m))
 		}) >= 0
 	}
 

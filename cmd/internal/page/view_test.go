@@ -22,8 +22,10 @@ func newWorld(names ...string) *world {
 	w := &world{now: time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), answers: map[string]*admin.Activity{}}
 	membership := &admin.Membership{Index: 1, Committed: true, Members: voters(names...)}
 
+	w.cluster.Complete = true
 	for _, name := range names {
-		w.cluster.Members = append(w.cluster.Members, Member{Name: name, URL: "http://" + name})
+		member := Member{Name: name, URL: "http://" + name, Probe: admin.ProbeReady}
+		w.cluster.Members = append(w.cluster.Members, member)
 		w.answers[name] = &admin.Activity{
 			Time:          w.now,
 			LeaderContact: true,
@@ -43,7 +45,8 @@ func newWorld(names ...string) *world {
 	leader.LeaderContact = false
 	leader.Status.Role = admin.RoleLeader
 	for _, voter := range membership.Members[1:] {
-		leader.Status.Progress = append(leader.Status.Progress, admin.Progress{ID: voter.ID, Active: true})
+		progress := admin.Progress{ID: voter.ID, Active: true, Mode: "stream"}
+		leader.Status.Progress = append(leader.Status.Progress, progress)
 	}
 	return w
 }
@@ -108,8 +111,9 @@ func (w *world) view() *view { return newView(w.observe(), false, w.now) }
 
 func TestSummary(t *testing.T) {
 	const (
-		survivesOne  = "The cluster is serving, and can survive the failure of 1 member."
-		survivesNone = "The cluster is serving, but cannot survive the next failure of a member."
+		survivesOne     = "The cluster is serving, and can survive the failure of 1 member."
+		survivesNone    = "The cluster is serving, but cannot survive the next failure of a member."
+		survivesUnknown = "The cluster is serving, but it is unknown how many failures it can survive."
 	)
 
 	tests := []struct {
@@ -125,7 +129,15 @@ func TestSummary(t *testing.T) {
 			levelOK, survivesOne + " The operator restarts c.",
 		},
 		{"only the page misses a follower", func(w *world) { w.hide("c") }, levelOK, survivesOne},
-		{"only the page misses the leader", func(w *world) { w.hide("a") }, levelOK, survivesOne},
+		{"only the page misses the leader", func(w *world) { w.hide("a") }, levelWarning, survivesUnknown},
+		{
+			"the page reaches only a follower that is cut off",
+			func(w *world) {
+				w.cutOff("c")
+				w.hide("a", "b")
+			},
+			levelUnknown, "It is unknown whether the cluster is serving: too few members answer this page.",
+		},
 		{
 			"a follower answers, but is cut off",
 			func(w *world) { w.cutOff("c") },
@@ -189,7 +201,8 @@ func TestSummary(t *testing.T) {
 		{
 			"the leader fails",
 			(*world).loseLeader,
-			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. a is down or cut off.",
+			levelCritical, "The cluster is not serving at the moment: it has to elect a leader. " +
+				"a does not answer this page.",
 		},
 		{
 			"the leader is alone",

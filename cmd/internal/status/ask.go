@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"raftsman.dev/api/admin"
 )
@@ -34,6 +35,7 @@ func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Mem
 				m.Report, m.Silence = &report, ""
 			case m.Silence == "":
 				m.Silence = explain(err)
+				m.refused = errors.Is(err, syscall.ECONNREFUSED)
 			}
 		})
 	}
@@ -44,7 +46,7 @@ func (c *Cluster) Ask(ctx context.Context, client admin.Client, baseURL func(Mem
 func explain(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		return "no answer in time: it is frozen, overloaded or cut off"
+		return "no answer in time; if it or the connection may only be slow, raise --request-timeout"
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "connection refused: its process does not run, or its --listen-metrics-urls lack this address"
 	case strings.Contains(err.Error(), "403 Forbidden"):
@@ -84,8 +86,32 @@ func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cl
 	for _, e := range first.members() {
 		c.Members = append(c.Members, asked.rowOf(e, guessed[e.ID]))
 	}
+	c.markStopped(asked, endpoints, guessed)
 	slices.SortFunc(c.Members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return c, nil
+}
+
+// markStopped marks the members whose endpoints refuse connections. A URL that is only guessed proves nothing, because
+// the member may listen elsewhere.
+func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[string]string) {
+	var refused []string
+	unanswered := 0
+	for _, m := range asked.Members {
+		if m.Report == nil && slices.Contains(endpoints, m.Name) {
+			unanswered++
+			if m.refused {
+				refused = append(refused, m.Name)
+			}
+		}
+	}
+
+	// If every silent member has an endpoint that refuses, it does not matter which member has which.
+	allRefuse := len(refused) == unanswered && len(refused) == len(c.silent())
+	for i, m := range c.Members {
+		if m.Report == nil && (allRefuse || slices.Contains(refused, guessed[m.ID])) {
+			c.Members[i].Probe = admin.ProbeStopped
+		}
+	}
 }
 
 // rowOf returns the row of a member from rows by URL. base is where it was expected.
@@ -124,7 +150,11 @@ func (a answer) members() []admin.Member {
 
 // firstAnswer returns the first answer of a member that belongs to a cluster; otherwise the answer of any member.
 func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (answer, error) {
-	ctx, cancel := context.WithTimeout(ctx, Timeout/2)
+	timeout := Timeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = time.Until(deadline)
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout/2) // the other half is for the requests to all members
 	defer cancel()
 
 	answers := make(chan answer, len(endpoints))

@@ -31,18 +31,18 @@ const (
 	runbookAlarmActive        = "AlarmActive"
 	runbookArchiveFailing     = "ArchiveFailing"
 	runbookCertificateProblem = "CertificateProblem"
-	runbookOperatorNotRunning = "OperatorNotRunning"
+	runbookMemberUnreachable  = "MemberUnreachable"
 )
 
 // Assess replaces what the caller knows about the members by what they report, and sets the verdict and the checks.
 func (c *Cluster) Assess() {
-	leader := c.leader()
-	membership := c.membership(leader)
+	seen := c.observation()
+	leader, membership := seen.Leader(), seen.Membership()
 	for i := range c.Members {
 		c.Members[i].update(leader, membership)
 	}
 
-	c.Verdict = c.verdict(leader)
+	c.Verdict = c.verdict(seen.Verdict(), leader)
 	c.checkQuorum()
 	if c.Verdict.State == Hibernated {
 		return
@@ -55,46 +55,52 @@ func (c *Cluster) Assess() {
 	c.checkArchive(leader)
 }
 
+func (c *Cluster) observation() admin.Observation {
+	seen := admin.Observation{ClusterID: c.ClusterID, Complete: c.Complete}
+	for _, m := range c.Members {
+		seen.Members = append(seen.Members, admin.ObservedMember{Name: m.Name, Report: m.Report, Probe: m.Probe})
+	}
+	return seen
+}
+
 // joined returns the reports of the members that belong to this cluster.
 func (c *Cluster) joined() (reports []*admin.Status) {
+	seen := c.observation()
 	for _, m := range c.Members {
-		r := m.Report
-		if r != nil && r.State == admin.StateJoined && r.ClusterID == cmp.Or(c.ClusterID, r.ClusterID) {
-			reports = append(reports, r)
+		if seen.Joined(m.Report) {
+			reports = append(reports, m.Report)
 		}
 	}
 	return reports
 }
 
-// leader returns the report of the leader that has a quorum; nil if it has not answered.
-func (c *Cluster) leader() (leader *admin.Status) {
-	for _, r := range c.joined() {
-		leads := r.Role == admin.RoleLeader && reachesQuorum(r) && r.Membership != nil
-		if leads && (leader == nil || r.Term > leader.Term) {
-			leader = r
+// silent returns the names of the members without a report.
+func (c *Cluster) silent() (names []string) {
+	for _, m := range c.Members {
+		if m.Report == nil {
+			names = append(names, m.Name)
 		}
 	}
-	return leader
+	return names
 }
 
-// membership returns the leader's membership, or else the newest one; nil if no member reports one.
-func (c *Cluster) membership(leader *admin.Status) (newest *admin.Membership) {
-	if leader != nil {
-		return leader.Membership
-	}
-	for _, r := range c.joined() {
-		if r.Membership != nil && (newest == nil || r.Membership.Index > newest.Index) {
-			newest = r.Membership
+func (c *Cluster) countReady() (n int) {
+	for _, m := range c.Members {
+		if m.Ready {
+			n++
 		}
 	}
-	return newest
+	return n
 }
+
+// isUnknown reports whether nothing shows if a member serves clients now.
+func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.ProbeUnknown }
 
 func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
 		m.Role = string(r.State)
-		m.Ready = r.Ready && reachesQuorum(r) // its probe fails only some seconds after it has lost the leader
+		m.Ready = r.Ready && r.CompletesReads() // its probe fails only some seconds after it has lost the leader
 		m.Version = r.Version
 		m.Disk = diskState(r.Disk)
 	}
@@ -110,11 +116,13 @@ func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if m.ID == leader.MemberID {
 		m.Role = RoleLeader
 	}
-	if p, ok := progressOf(leader, m.ID); ok {
+	if p, ok := leader.ProgressOf(m.ID); ok {
 		if p.Match > 0 { // a new leader knows nothing of a member that has not answered it
 			m.Behind = new(leader.Commit - min(p.Match, leader.Commit))
 		}
-		m.Ready = m.Ready && (m.Report != nil || p.Active) // Kubernetes notices a failed node much later
+		if m.Report == nil && !p.Active && m.Probe.MayServe() { // Kubernetes notices a failed node much later
+			m.Ready, m.Probe = false, admin.ProbeNotReady
+		}
 	}
 }
 
@@ -132,24 +140,10 @@ func (m *Member) updateRole(membership *admin.Membership) {
 	}
 }
 
-func progressOf(leader *admin.Status, id string) (admin.Progress, bool) {
-	i := slices.IndexFunc(leader.Progress, func(p admin.Progress) bool { return p.ID == id })
-	if i < 0 {
-		return admin.Progress{}, false
-	}
-	return leader.Progress[i], true
-}
-
 // repliesToLeader reports whether the leader has had a reply from a member within the last election timeout.
 func repliesToLeader(leader *admin.Status, id string) bool {
-	p, _ := progressOf(leader, id)
+	p, _ := leader.ProgressOf(id)
 	return id == leader.MemberID || p.Active
-}
-
-// keepsUp reports whether a member would count for a quorum now.
-func keepsUp(leader *admin.Status, id string) bool {
-	p, _ := progressOf(leader, id)
-	return id == leader.MemberID || (p.Active && (p.Caught || p.Mode == "stream"))
 }
 
 // diskState returns the words of status.members[].disk of a RaftCluster.
@@ -167,106 +161,76 @@ func diskState(d *admin.Disk) string {
 	return "ok"
 }
 
-func (c *Cluster) verdict(leader *admin.Status) Verdict {
+// verdict puts what the observation proves into words.
+func (c *Cluster) verdict(proven admin.Verdict, leader *admin.Status) Verdict {
 	joined := c.joined()
-	if c.Recorded != nil && (len(joined) == 0 || c.Recorded.State == Hibernated) {
-		return c.verdictWithoutMembers()
+	if c.Recorded != nil && len(joined) == 0 {
+		return c.verdictWithoutMembers(proven.Quorum)
 	}
 
 	v := Verdict{State: Unavailable, Source: SourceMembers}
+	if proven.Quorum == admin.QuorumUnknown {
+		v.State = Unknown
+	}
+
 	switch {
 	case len(joined) == 0:
 		v.Why = "no member that answers belongs to a cluster"
-	case !slices.ContainsFunc(joined, reachesQuorum):
+	case proven.Quorum == admin.QuorumUnknown:
+		v.Why = "no member has confirmed a quorum in time, but the cluster may have one"
+	case proven.Quorum == admin.QuorumLost && c.Recorded != nil && c.Recorded.State == Hibernated:
+		return *c.Recorded
+	case proven.Quorum == admin.QuorumLost:
 		v.Why = "no member that answers has a quorum"
 	case !slices.ContainsFunc(joined, func(r *admin.Status) bool { return r.Open }):
 		v.Why = "the cluster is not open to clients yet"
-	case leader == nil:
-		v.State = Available
-	case c.spare(leader, canAcknowledge) < 0 && slices.ContainsFunc(joined, (*admin.Status).DiskFails):
+	case proven.DisksFail:
 		v.Why = "too few voters can write to their disks"
 	default:
 		v.State = Available
-		v.Survives = new(max(c.spare(leader, canLead), 0))
-		if leader.NoSpace {
-			v.Why = "only for reads and deletes, because disk space is low"
-		}
-		if leader.NoSpace && (!hasSpace(leader) || c.spare(leader, hasSpace) < 0) {
-			v.Why = "only for reads and for deletes by root, because disks are full"
-		}
-		if len(leader.Alarms) > 0 {
-			v.Why = "an alarm blocks writes"
-		}
+		v.Survives = proven.Survives
+		v.Why = c.restriction(leader)
 	}
 	return v
 }
 
-// reachesQuorum reports whether a member completes linearizable reads. On a slow member they outlast a status request.
-func reachesQuorum(r *admin.Status) bool {
-	return r.Quorate || (r.Slow() && r.Leader != "")
-}
-
-// canAcknowledge reports whether a member can write its log. It answers heartbeats even if it cannot.
-func canAcknowledge(r *admin.Status) bool { return !r.DiskFails() }
-
-// hasSpace reports whether a member's disk is not full.
-func hasSpace(r *admin.Status) bool { return r.Disk == nil || !r.Disk.Out }
-
-// canLead reports whether a member could take the place of a failed leader.
-func canLead(r *admin.Status) bool {
-	return r.Unhealthy == nil && hasSpace(r) && r.Lost == 0
-}
-
-// spare returns how many more voters are up than a majority needs, without those whose own report fails a condition. It
-// is negative without a majority. A joint configuration needs a majority of each half.
-func (c *Cluster) spare(leader *admin.Status, condition func(*admin.Status) bool) int {
-	spareIn := func(half admin.Suffrage) int {
-		voters, healthy := 0, 0
-		for _, e := range leader.Membership.Members {
-			if e.Suffrage != admin.SuffrageVoter && e.Suffrage != half {
-				continue
-			}
-
-			voters++
-			fails := func(r *admin.Status) bool { return r.MemberID == e.ID && !condition(r) }
-			if keepsUp(leader, e.ID) && !slices.ContainsFunc(c.joined(), fails) {
-				healthy++
-			}
-		}
-		return healthy - (voters/2 + 1)
-	}
-
-	return min(spareIn(admin.SuffrageIncoming), spareIn(admin.SuffrageOutgoing))
-}
-
-// verdictWithoutMembers corrects the recorded verdict by the readiness of the Pods, which is known without an operator.
-func (c *Cluster) verdictWithoutMembers() Verdict {
-	v := *c.Recorded
-	if v.State != Available {
-		return v
-	}
-
-	voters, ready := 0, 0
-	for _, m := range c.Members {
-		silentMember := m.Role == RoleUnknown && m.ID != ""
-		if m.Role != RoleLeader && m.Role != RoleVoter && !silentMember {
-			continue
-		}
-
-		voters++
-		if m.Ready {
-			ready++
-		}
+// restriction says which requests an available cluster refuses; empty if none are known.
+func (c *Cluster) restriction(leader *admin.Status) string {
+	isFull := func(r *admin.Status) bool { return r.Disk != nil && r.Disk.Out }
+	hasSpace := func(e admin.Member) bool {
+		reportsFull := func(r *admin.Status) bool { return r.MemberID == e.ID && isFull(r) }
+		return leader.KeepsUp(e.ID) && !slices.ContainsFunc(c.joined(), reportsFull)
 	}
 
 	switch {
-	case ready <= voters/2:
-		why := fmt.Sprintf("%d of %d members are ready", ready, voters)
-		return Verdict{State: Unavailable, Source: SourcePods, Why: why}
-	case v.Survives != nil && Survives(voters, ready) < *v.Survives:
-		return Verdict{State: Available, Source: SourcePods, Survives: new(Survives(voters, ready))}
+	case leader == nil:
+		return ""
+	case len(leader.Alarms) > 0:
+		return "an alarm blocks writes"
+	case leader.NoSpace && (isFull(leader) || leader.Membership.Spare(hasSpace) < 0):
+		return "only for reads and for deletes by root, because disks are full"
+	case leader.NoSpace:
+		return "only for reads and deletes, because disk space is low"
 	}
-	return v
+	return ""
+}
+
+// verdictWithoutMembers corrects the recorded verdict by the readiness of the Pods, which is known without an operator.
+func (c *Cluster) verdictWithoutMembers(quorum admin.Quorum) Verdict {
+	recorded := *c.Recorded
+	ready := fmt.Sprintf("%d of %d members are ready", c.countReady(), len(c.Members))
+	explainsOutage := recorded.State == Unavailable || recorded.State == Hibernated || len(c.Members) == 0
+
+	switch {
+	case quorum == admin.QuorumLost && !explainsOutage:
+		return Verdict{State: Unavailable, Source: SourcePods, Why: ready}
+	case quorum == admin.QuorumLost || !c.Outdated:
+		return recorded
+	case c.countReady() >= admin.Majority(len(c.Members)):
+		return Verdict{State: Available, Source: SourcePods}
+	}
+	// A Pod stays ready for a while after its member has lost the quorum, or its node has failed.
+	return Verdict{State: Unknown, Source: SourcePods, Why: ready}
 }
 
 func (c *Cluster) checkQuorum() {
@@ -281,7 +245,7 @@ func (c *Cluster) checkQuorum() {
 	case Hibernated:
 		c.Add(TopicQuorum, Note, "", "%s", message)
 	default:
-		c.Add(TopicQuorum, Warning, runbookOperatorNotRunning, "%s", message)
+		c.Add(TopicQuorum, Undetermined, cmp.Or(v.Runbook, runbookMemberUnreachable), "%s", message)
 	}
 }
 
@@ -296,7 +260,11 @@ func (c *Cluster) outageRunbook() string {
 func (c *Cluster) checkMembers(leader *admin.Status) {
 	for _, m := range c.Members {
 		if problem := c.problemOf(m, leader); problem != "" {
-			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, runbookMemberUnhealthy), "%s: %s", m.Name, problem)
+			runbook := runbookMemberUnhealthy
+			if m.Report == nil && m.Probe.MayServe() {
+				runbook = runbookMemberUnreachable
+			}
+			c.Add(TopicMembers, Warning, cmp.Or(m.Runbook, runbook), "%s: %s", m.Name, problem)
 		}
 		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Problem != "" {
 			c.Add(TopicCertificates, Warning, runbookCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
@@ -307,8 +275,27 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 		c.Add(TopicMembers, Warning, runbookMemberUnhealthy,
 			"the states of the members differ at index %d, and no majority agrees", leader.Suspected)
 	}
-	if len(c.Members) > 0 {
+
+	switch {
+	case len(c.Members) == 0 || slices.ContainsFunc(c.Members, Member.isUnknown):
+		c.Undetermined(TopicMembers, "neither their answers nor their Pods show whether all members are ready")
+	case c.countReady() < len(c.Members):
+		c.Undetermined(TopicMembers, "%d of %d are ready, and no leader reports why", c.countReady(), len(c.Members))
+	default:
 		c.Pass(TopicMembers, "%d of %[1]d are ready", len(c.Members))
+	}
+}
+
+// passIfAllAnswer adds a check that has passed if it rests on the reports of all members, and else an unknown check.
+func (c *Cluster) passIfAllAnswer(topic, message string) {
+	silent := c.silent()
+	switch {
+	case len(silent) == len(c.Members):
+		c.Undetermined(topic, "no member has answered")
+	case len(silent) > 0:
+		c.Undetermined(topic, "there is no answer from %s", strings.Join(silent, ", "))
+	default:
+		c.Pass(topic, "%s", message)
 	}
 }
 
@@ -316,11 +303,11 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 	r := m.Report
 	switch {
-	case m.Silence != "" && leader != nil && keepsUp(leader, m.ID):
+	case m.Silence != "" && leader != nil && leader.KeepsUp(m.ID):
 		return m.Silence + "; it has recently answered the leader"
 	case m.Silence != "":
 		return m.Silence
-	case r == nil && !m.Ready:
+	case r == nil && !m.Ready && !m.isUnknown():
 		return "it is not ready"
 	case r == nil:
 		return ""
@@ -347,7 +334,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return "it is a learner, and does not vote yet"
 	case !repliesToLeader(leader, m.ID):
 		return "the leader gets no replies from it"
-	case !keepsUp(leader, m.ID):
+	case !leader.KeepsUp(m.ID):
 		return "it has not caught up with the leader"
 	case !m.Ready:
 		return "it does not serve clients"
@@ -364,6 +351,11 @@ func (c *Cluster) checkAlarms() {
 			return
 		}
 	}
+
+	if slices.ContainsFunc(c.joined(), func(r *admin.Status) bool { return r.Quorate }) {
+		c.Pass(TopicAlarms, "no alarm is active")
+	}
+	c.Undetermined(TopicAlarms, "no member with a quorum has answered")
 }
 
 func (c *Cluster) checkDisks() {
@@ -371,14 +363,12 @@ func (c *Cluster) checkDisks() {
 		c.Add(TopicDisks, Failed, runbookLowDiskSpace, "puts are refused, because too little disk space is left")
 	}
 
-	known := false
 	for _, m := range c.Members {
-		known = known || m.Disk != ""
 		if m.Disk == "" || m.Disk == "ok" {
 			continue
 		}
 
-		space := ""
+		space := " (according to the operator)"
 		if m.Report != nil {
 			space = fmt.Sprintf(": %s are free, and puts are refused below %s",
 				output.Bytes(m.Report.Disk.FreeBytes), output.Bytes(m.Report.Disk.LowBytes))
@@ -386,9 +376,10 @@ func (c *Cluster) checkDisks() {
 		c.Add(TopicDisks, Warning, runbookLowDiskSpace, "%s: its disk is %s%s", m.Name, m.Disk, space)
 	}
 
-	if known {
-		c.Pass(TopicDisks, "no disk is filling up")
+	if slices.ContainsFunc(c.Members, func(m Member) bool { return m.Report != nil && m.Report.Disk == nil }) {
+		c.Undetermined(TopicDisks, "not all members report their disk space")
 	}
+	c.passIfAllAnswer(TopicDisks, "no disk is filling up")
 }
 
 func (c *Cluster) checkVersions(leader *admin.Status) {
@@ -403,11 +394,14 @@ func (c *Cluster) checkVersions(leader *admin.Status) {
 	case len(versions) > 1:
 		c.Add(TopicVersions, Note, "", "the members run different versions: %s", strings.Join(versions, ", "))
 	case leader != nil && leader.Open && leader.ClusterVersion != leader.Supports.Highest:
-		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized: the cluster version is %s, "+
-			"and the members can go back to that release until finalize-upgrade has run",
-			leader.Version, leader.ClusterVersion)
-	case len(versions) == 1:
-		c.Pass(TopicVersions, "the members run %s", versions[0])
+		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized: the cluster version is %s, and %s",
+			leader.Version, leader.ClusterVersion,
+			cmp.Or(c.Rollback, "the members can go back until finalize-upgrade or an operator finalizes it"))
+	case leader == nil && c.UpgradeTo != "":
+		c.Add(TopicVersions, Note, "", "the upgrade to %s is not finalized, and %s (according to the operator)",
+			c.UpgradeTo, c.Rollback)
+	default:
+		c.passIfAllAnswer(TopicVersions, "the members run "+cmp.Or(versions...))
 	}
 }
 

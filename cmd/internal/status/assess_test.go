@@ -87,6 +87,15 @@ func TestAssess(t *testing.T) {
 		{"b: timeout; it has recently answered the leader", ExitWarning, func(c *Cluster, _ *admin.Status) {
 			c.Members[1] = Member{Name: "b", Silence: "timeout"}
 		}},
+		{"Unknown: no member has confirmed", ExitUnknown, func(c *Cluster, _ *admin.Status) {
+			c.Members[0] = Member{Name: "a", Silence: "timeout"}
+			c.Members[1] = Member{Name: "b", Silence: "timeout"}
+			c.Members[2].Report.Quorate = false
+		}},
+		{"is 0.2, and it is too late", nil, func(c *Cluster, l *admin.Status) {
+			l.ClusterVersion = "0.2"
+			c.Rollback = "it is too late"
+		}},
 		{"Unavailable: no member that answers has a quorum", ExitFailed, func(c *Cluster, l *admin.Status) {
 			l.ClusterID = "2" // its quorum belongs to another cluster
 			c.Members[1].Report.Quorate = false
@@ -121,7 +130,7 @@ func TestRunbooksAreThoseOfTheAPI(t *testing.T) {
 		runbookAlarmActive,
 		runbookArchiveFailing,
 		runbookCertificateProblem,
-		runbookOperatorNotRunning,
+		runbookMemberUnreachable,
 	} {
 		if !slices.Contains(api.Runbooks(), name) {
 			t.Errorf("api/v1beta1 has no runbook %s", name)

@@ -14,7 +14,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// Timeout is how long the members have to answer. A member without a quorum needs half of it.
+// Timeout is how long the members have to answer by default. A member without a quorum needs half of it.
 const Timeout = 3 * time.Second
 
 // Cluster is the status of a cluster, and the output of -o json.
@@ -38,6 +38,14 @@ type Cluster struct {
 
 	Members []Member `json:"members"`
 	Checks  []Check  `json:"checks"`
+
+	// Complete says that no other members run. Outdated says that other Pods are ready than when Recorded was written.
+	Complete bool `json:"-"`
+	Outdated bool `json:"-"`
+	// UpgradeTo is the version of an upgrade that the operator has not finalized. Rollback says until when an upgrade
+	// can be taken back. Each is empty if it is not known.
+	UpgradeTo string `json:"-"`
+	Rollback  string `json:"-"`
 }
 
 // Member is one member.
@@ -58,8 +66,12 @@ type Member struct {
 	// Report is the member's answer. Silence says why a member has not answered, or cannot.
 	Report  *admin.Status `json:"report,omitempty"`
 	Silence string        `json:"silence,omitempty"`
+	// Probe is what is known about it without a Report. Without both, Ready is only the last known state.
+	Probe admin.Probe `json:"probe,omitempty"`
 	// Runbook is the one for the Silence, if it is known better than by "a member is unhealthy".
 	Runbook string `json:"-"`
+
+	refused bool // the connection
 }
 
 // The roles of members, as in status.members[].role of a RaftCluster.
@@ -97,7 +109,7 @@ type Verdict struct {
 	Survives *int `json:"survives,omitempty"`
 	// Why explains a State other than Available. From the operator, it is the reason of a condition.
 	Why string `json:"why,omitempty"`
-	// Runbook is the runbook for the reason that the operator gives for Unavailable; empty if it needs no person.
+	// Runbook is the runbook for the reason that the operator gives; empty if it needs no person.
 	Runbook string `json:"-"`
 }
 
@@ -114,9 +126,6 @@ func (v Verdict) String() string {
 	return fmt.Sprintf("%s; survives %s", v.State, output.Count(*v.Survives, "failure"))
 }
 
-// Survives returns how many of the healthy voters may fail before the voters have no quorum.
-func Survives(voters, healthy int) int { return max(healthy-(voters/2+1), 0) }
-
 // Result is the outcome of a Check.
 type Result string
 
@@ -124,6 +133,8 @@ const (
 	Passed Result = "ok"
 	// Note is worth knowing, but is no fault.
 	Note Result = "note"
+	// Undetermined means that the information for the check is missing.
+	Undetermined Result = "unknown"
 	// Warning needs attention, while the cluster still serves its clients.
 	Warning Result = "warning"
 	// Failed means that clients cannot read or write.
@@ -139,14 +150,15 @@ type Check struct {
 	Runbook string `json:"runbook,omitempty"`
 }
 
-// The exit codes of a command that shows a status. 1 is any other error.
+// The exit codes of a command that shows a status. Any other error is also 1.
 const (
+	ExitUnknown output.ExitCode = 1
 	ExitWarning output.ExitCode = 2
 	ExitFailed  output.ExitCode = 3
 )
 
 // ExitHelp describes the exit codes.
-const ExitHelp = `Exit codes: 0 all is well, 1 the status could not be read, 2 the cluster serves but needs attention,
+const ExitHelp = `Exit codes: 0 no problem was found, 1 the status is unknown, 2 the cluster serves but needs attention,
 3 clients cannot read or write.`
 
 // Exit returns the exit code for the worst check of some clusters; nil for 0.
@@ -160,6 +172,8 @@ func Exit(clusters ...*Cluster) error {
 	switch {
 	case has(Failed):
 		return ExitFailed
+	case slices.ContainsFunc(clusters, func(c *Cluster) bool { return c.Verdict.State == Unknown }):
+		return ExitUnknown
 	case has(Warning):
 		return ExitWarning
 	}
@@ -185,5 +199,12 @@ func (c *Cluster) Has(topic string) bool {
 func (c *Cluster) Pass(topic, format string, args ...any) {
 	if !c.Has(topic) {
 		c.Add(topic, Passed, "", format, args...)
+	}
+}
+
+// Undetermined adds a check whose information is missing, unless the topic has a finding.
+func (c *Cluster) Undetermined(topic, format string, args ...any) {
+	if !c.Has(topic) {
+		c.Add(topic, Undetermined, "", format, args...)
 	}
 }

@@ -56,7 +56,9 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 	var findings []Check
 	for _, check := range c.Checks {
 		correctsHead := check.Topic == TopicQuorum && c.Recorded != nil && c.Recorded.String() != c.Verdict.String()
-		if check.Result != Passed || correctsHead {
+		// One missing source leaves many checks unknown. The screen names only that cause.
+		isConsequence := check.Result == Undetermined && check.Topic != TopicQuorum
+		if (check.Result != Passed && !isConsequence) || correctsHead {
 			findings = append(findings, check)
 		}
 	}
@@ -70,7 +72,9 @@ func (c *Cluster) WriteMembers(w io.Writer) {
 	}
 }
 
-func (r Result) rank() int { return slices.Index([]Result{Passed, Note, Warning, Failed}, r) }
+func (r Result) rank() int {
+	return slices.Index([]Result{Passed, Note, Undetermined, Warning, Failed}, r)
+}
 
 func (c Check) text() string {
 	if c.Runbook == "" {
@@ -119,6 +123,8 @@ func (c *Cluster) writeTable(w io.Writer) {
 
 func (m Member) readyCell() string {
 	switch {
+	case m.isUnknown():
+		return "unknown"
 	case m.Ready && m.Silence != "":
 		return "silent"
 	case m.Ready:

@@ -6,14 +6,14 @@ import { icon } from "./icons.js";
 
 export function renderSummary(view) {
   const { summary, election } = view;
-  const quorum = Math.floor(summary.voters / 2) + 1;
+  const up = summary.unknown > 0 ? `at least ${summary.up}` : summary.up;
   const isKnown = summary.level !== "unknown" && summary.voters > 0;
 
   renderVerdict(summary.level, summary.text, summary.detail);
   render(
     "figures",
     figure("Leader", summary.leader || (isKnown ? "none" : none), summary.term > 0 && `term ${integer(summary.term)}`),
-    figure("Voters up", isKnown ? `${summary.up} of ${summary.voters}` : none, isKnown && `quorum is ${quorum}`),
+    figure("Voters up", isKnown ? `${up} of ${summary.voters}` : none, isKnown && `quorum is ${summary.quorum}`),
     figure("Failures it survives", summary.survives ?? none),
     figure("Last election", ...electionFigure(election, view.time)),
   );
