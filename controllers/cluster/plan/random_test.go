@@ -138,6 +138,11 @@ func (w *world) checkDone() error {
 
 // runWorld runs one random world with faults and then until it is in its desired state. The seed determines everything.
 func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error) {
+	w := newRandomWorld(seed, into, story)
+	return w, w.runWithFaults(all, func() {})
+}
+
+func newRandomWorld(seed uint64, into *tally, story bool) *world {
 	rng := rand.New(rand.NewPCG(seed, 7))
 	sizes := []int32{1, 3, 3, 5, 5, 7, 11}
 	w := newWorld(rng, Spec{Name: "db", Replicas: sizes[rng.IntN(len(sizes))], KeepVolumes: rng.IntN(4) == 0})
@@ -153,10 +158,16 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 	if rng.IntN(3) > 0 {
 		w.startCluster()
 	}
+	return w
+}
 
+// runWithFaults calls afterTick while faults occur, whenever the members have reacted to the last fault.
+func (w *world) runWithFaults(all []fault, afterTick func()) error {
+	rng := w.rng
 	iterations, hurry := 15+rng.IntN(30), 3+rng.IntN(8)
 	for range iterations {
 		w.tick()
+		afterTick()
 		if rng.IntN(hurry) == 0 {
 			w.injectFault(all)
 		}
@@ -165,15 +176,15 @@ func runWorld(seed uint64, all []fault, into *tally, story bool) (*world, error)
 		}
 		w.operate(rng.IntN(10) == 0)
 		if len(w.violations) > 0 {
-			return w, fmt.Errorf("broken: %v", w.violations)
+			return fmt.Errorf("broken: %v", w.violations)
 		}
 	}
 
 	w.heal()
 	if err := w.runUntilDone(); err != nil {
-		return w, err
+		return err
 	}
-	return w, w.checkDone()
+	return w.checkDone()
 }
 
 // maxFailures is the number of failed worlds that ends a run. One long run can thus find several rare faults.

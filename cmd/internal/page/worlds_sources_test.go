@@ -1,0 +1,162 @@
+package page_test
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/worlds"
+)
+
+var errMissing = errors.New("this source is missing")
+
+// sources is the API server and the network of a moment, with gaps.
+type sources struct {
+	client.Client // only Get and List are used
+	moment        worlds.Moment
+	recorded      api.RaftClusterStatus
+	gaps
+}
+
+// gaps is the information that is missing.
+type gaps struct {
+	staleStatus, noPods, noBackups, noOperator, noForwarding bool
+	// late are the members that do not answer in time.
+	late []string
+}
+
+// drawSources returns the sources of a moment. earlier is the status that an operator has left which no longer runs.
+func drawSources(m worlds.Moment, earlier api.RaftClusterStatus) *sources {
+	rng := rand.New(rand.NewPCG(m.Seed, uint64(m.Iteration)))
+	s := &sources{moment: m, recorded: m.Status}
+	for _, gap := range []*bool{&s.staleStatus, &s.noPods, &s.noBackups, &s.noOperator, &s.noForwarding} {
+		*gap = rng.IntN(5) == 0
+	}
+
+	lateThirds := rng.IntN(4)
+	for _, p := range m.Pods {
+		if rng.IntN(3) < lateThirds {
+			s.late = append(s.late, p.Name)
+		}
+	}
+
+	if s.staleStatus {
+		s.recorded = earlier
+	}
+	return s
+}
+
+func (s *sources) Get(_ context.Context, key client.ObjectKey, into client.Object, _ ...client.GetOption) error {
+	c, ok := into.(*api.RaftCluster)
+	if !ok {
+		return errMissing
+	}
+
+	c.Name, c.Namespace = key.Name, key.Namespace
+	c.Status = s.recorded
+	c.Status.TLS.Clients = api.TLSAllow
+	return nil
+}
+
+func (s *sources) List(_ context.Context, into client.ObjectList, options ...client.ListOption) error {
+	pods, isPods := into.(*corev1.PodList)
+	isOperator := (&client.ListOptions{}).ApplyOptions(options).Namespace == ""
+
+	switch {
+	case isOperator && !s.noOperator:
+		pods.Items = []corev1.Pod{podOf(worlds.Pod{Ready: !s.staleStatus})}
+	case isOperator, isPods && s.noPods, !isPods && s.noBackups:
+		return errMissing
+	case isPods:
+		for _, p := range s.moment.Pods {
+			pods.Items = append(pods.Items, podOf(p))
+		}
+	}
+	return nil
+}
+
+// podOf returns a Pod as Kubernetes shows it. The kubelet of a lost node has last reported a ready container.
+func podOf(p worlds.Pod) corev1.Pod {
+	value := map[bool]corev1.ConditionStatus{true: corev1.ConditionTrue, false: corev1.ConditionFalse}
+	container := corev1.ContainerStatus{Name: api.MemberContainer, Ready: p.Ready || p.NodeLost}
+	if p.Report != nil || p.NodeLost {
+		container.State.Running = &corev1.ContainerStateRunning{}
+	}
+
+	return corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: p.Name},
+		Spec:       corev1.PodSpec{NodeName: "node-" + p.Name},
+		Status: corev1.PodStatus{
+			ContainerStatuses: []corev1.ContainerStatus{container},
+			Conditions: []corev1.PodCondition{
+				{Type: corev1.PodReady, Status: value[p.Ready]},
+				{Type: corev1.ContainersReady, Status: value[container.Ready]},
+			},
+		},
+	}
+}
+
+// forward is the plugin's way to a member.
+func (s *sources) forward(ctx context.Context, pod client.ObjectKey, _ int) (net.Conn, error) {
+	if s.noForwarding {
+		return nil, errors.New(`cannot create resource "pods/portforward"`)
+	}
+	return s.dial(ctx, "tcp", pod.Name+":2381")
+}
+
+func (s *sources) dial(_ context.Context, _, address string) (net.Conn, error) {
+	name, _, _ := net.SplitHostPort(address)
+	p := s.pod(name)
+	switch {
+	case p.NodeLost || slices.Contains(s.late, name):
+		return nil, context.DeadlineExceeded
+	case p.Report == nil:
+		return nil, syscall.ECONNREFUSED
+	}
+
+	near, far := net.Pipe()
+	go answerOnce(far, *p.Report)
+	return near, nil
+}
+
+// pod returns the Pod with a name; the zero value if there is none.
+func (s *sources) pod(name string) worlds.Pod {
+	for _, p := range s.moment.Pods {
+		if p.Name == name {
+			return p
+		}
+	}
+	return worlds.Pod{}
+}
+
+func answerOnce(conn net.Conn, report admin.Status) {
+	defer conn.Close()
+	request, err := http.ReadRequest(bufio.NewReader(conn))
+	if err != nil {
+		return
+	}
+
+	var body any = report
+	if request.URL.Path == "/v1/activity" {
+		report.Quorate = false // this request causes no read
+		follows := report.Leader != "" && report.Role != admin.RoleLeader
+		body = admin.Activity{Status: report, Time: time.Now(), LeaderContact: follows}
+	}
+
+	fmt.Fprint(conn, "HTTP/1.0 200 OK\r\n\r\n")
+	_ = json.NewEncoder(conn).Encode(body) // the client reports an incomplete answer
+}

@@ -1,0 +1,136 @@
+package plan
+
+import (
+	"cmp"
+	"encoding/json"
+	"flag"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+	exported "raftsman.dev/hack/worlds"
+)
+
+var printMoments = flag.Bool("plan.print", false, "print moments of the random worlds, for hack/worlds")
+
+// TestPrintMoments is the source of TestStatementsAreTrue in cmd/internal/page.
+func TestPrintMoments(t *testing.T) {
+	if !*printMoments {
+		t.Skip("only hack/worlds runs it")
+	}
+
+	out := json.NewEncoder(os.Stdout)
+	for i := range uint64(*worlds) {
+		w := newRandomWorld(*seed+i, newTally(), false)
+		rng := rand.New(rand.NewPCG(*seed+i, 8))
+
+		_ = w.runWithFaults(faults(), func() { // TestRandomWorlds judges the planner's steps
+			if rng.IntN(4) > 0 { // neighbouring moments differ little
+				return
+			}
+			if err := out.Encode(w.moment(*seed+i, rng)); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+// moment returns the state of the world, with the status of an operator that reaches all members, some, or none.
+func (w *world) moment(seed uint64, rng *rand.Rand) exported.Moment {
+	m := exported.Moment{
+		Seed:         seed,
+		Iteration:    w.tally.iterations,
+		Deleting:     w.want.Deleting,
+		HasPasswords: seed%2 == 0,
+	}
+	w.addTruth(&m)
+
+	reachable := *w
+	clear(reachable.snapshots[:])
+	clear(reachable.unreachable[:])
+	s := reachable.observe()
+	s.seen.TLS.Status.Clients = api.TLSAllow
+
+	missedThirds := rng.IntN(4)
+	for i, p := range s.seen.Pods {
+		if p.Report != nil {
+			p.Report.Name = p.Name
+			p.Report.Disk = cmp.Or(p.Report.Disk, &admin.Disk{})
+			p.Report.Access = &admin.AccessStatus{Enabled: m.HasPasswords, UsersDigest: admin.UsersDigest(nil)}
+		}
+		m.Pods = append(m.Pods, exported.Pod{Name: p.Name, Ready: p.Ready, NodeLost: p.NodeNotReady, Report: p.Report})
+
+		if rng.IntN(3) < missedThirds {
+			s.seen.Pods[i].Report = nil
+		}
+	}
+
+	m.Status.ClusterID = w.persisted.ClusterID
+	Describe(&m.Status, 0, s.want, s.seen, s.plan(w.now), w.now)
+	return m
+}
+
+func (w *world) addTruth(m *exported.Moment) {
+	g := w.currentGroup()
+	if g == nil {
+		return
+	}
+
+	up := w.healthyMembers(g)
+	var writing, healthy ids
+	for n, p := range w.pods {
+		if p == nil || !up.has(w.claims[n].member) {
+			continue
+		}
+
+		c := w.claims[n]
+		leads := c.member == g.leader
+		if leads {
+			m.Leader = w.names[n]
+		}
+		m.Serves = m.Serves || w.serves(n)
+
+		hasLog := c.caughtUp || leads
+		if hasLog && w.sicknessOf(n) != frozen {
+			writing = append(writing, c.member)
+		}
+		if hasLog && w.sicknessOf(n) == notSick {
+			healthy = append(healthy, c.member)
+		}
+	}
+
+	m.Writes = m.Serves && hasQuorum(g.membership, writing)
+	m.SurvivesAtLeast = survivedFailures(g.membership, healthy)
+	m.SurvivesAtMost = survivedFailures(g.membership, writing)
+
+	for _, e := range g.membership.Members {
+		if (votes(e) || voted(e)) && !up.has(e.ID) {
+			m.Down = append(m.Down, e.Name)
+		}
+		if votes(e) && !healthy.has(e.ID) {
+			m.Unhealthy = append(m.Unhealthy, e.Name)
+		}
+	}
+}
+
+// survivedFailures lets the voters of each configuration fail one by one, until the quorum is lost.
+func survivedFailures(m *Membership, up ids) int {
+	survived := func(isVoter func(admin.Member) bool) (n int) {
+		left := slices.Clone(up)
+		for _, e := range m.Members {
+			if !isVoter(e) || !left.has(e.ID) {
+				continue
+			}
+
+			left = slices.DeleteFunc(left, func(id string) bool { return id == e.ID })
+			if hasQuorum(m, left) {
+				n++
+			}
+		}
+		return n
+	}
+	return min(survived(votes), survived(voted))
+}
