@@ -24,6 +24,13 @@ func (c *cluster) fillQuota(t *testing.T, hard, used string) {
 		"-p", "status: {hard: "+hard+", used: "+used+"}")
 }
 
+func (c *cluster) waitRefusedTemplate(t *testing.T, refusal string) {
+	t.Helper()
+	c.waitFor(t, "the template is refused", func(r *api.RaftCluster) bool {
+		return strings.Contains(condition(r, api.ConditionStalled).Message, refusal)
+	})
+}
+
 // TestPodSecurityStopsRollout lets the namespace forbid what its members do, first with a warning.
 func TestPodSecurityStopsRollout(t *testing.T) {
 	const (
@@ -37,9 +44,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 	set, pods := c.statefulSet(t), c.podUIDs(t)
 
 	c.setSpec(t, unsafe)
-	c.waitFor(t, "the template is refused", func(r *api.RaftCluster) bool {
-		return strings.Contains(condition(r, api.ConditionStalled).Message, violates)
-	})
+	c.waitRefusedTemplate(t, violates)
 	if c.statefulSet(t).Generation != set.Generation || !maps.Equal(c.podUIDs(t), pods) {
 		t.Fatal("the StatefulSet or a Pod was changed for a template whose Pods are refused")
 	}
@@ -50,7 +55,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 
 	c.kubectl(t, "label", "namespace", c.namespace, label+"enforce=restricted")
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	c.waitReason(t, api.ReasonRequestRefused, violates)
+	c.waitRefusedTemplate(t, violates)
 	if !maps.Equal(c.podUIDs(t), pods) {
 		t.Fatal("a member was stopped although its successor is refused")
 	}
@@ -69,7 +74,7 @@ func TestQuotaAndSuccessors(t *testing.T) {
 
 	c.fillQuota(t, one, one)
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	c.waitReason(t, api.ReasonRequestRefused, "Pod demo-0 is not restarted, because a new Pod is refused")
+	c.waitRefusedTemplate(t, "exceeded quota")
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}

@@ -12,6 +12,7 @@ import (
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
@@ -92,8 +93,9 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 // StatefulSet; nil if there is none.
 //
 // The API server accepts StatefulSets whose Pods it refuses. With such a template, no member returns after the drain of
-// its node. So a template must be valid, and must not be refused where the present one is accepted. If both are
-// refused, nothing is lost, and the new one may be the first half of a correction.
+// its node. So a refused template is applied only if nothing is lost by that: Pods are missing already, and the present
+// template is refused too. The new template may then be the first half of a correction. While all Pods exist, a refusal
+// of the present template proves nothing, because a quota may merely be full.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
 		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))
@@ -103,11 +105,19 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 	if live != nil {
 		next.UID, next.Status = live.UID, live.Status
 	}
+
 	err := try(next)
-	if err == nil || namesField(err) || (live != nil && try(live) == nil) {
+	switch {
+	case err == nil || namesField(err):
 		return err
+	case live == nil:
+		return nil
+	case live.Annotations[api.AnnotationChecksum] == set.Annotations[api.AnnotationChecksum]:
+		return nil // it is applied again together with another object
+	case live.Status.Replicas < ptr.Deref(live.Spec.Replicas, 1) && try(live) != nil:
+		return nil
 	}
-	return nil
+	return err
 }
 
 // namesField reports whether an error comes from the validation of an object, not from admission.
