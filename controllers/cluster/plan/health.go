@@ -34,9 +34,6 @@ func (p Pod) isImpaired() bool {
 	return p.unhealthy() != nil && p.unhealthy().Cause != admin.CauseStarting
 }
 
-// isSlow reports whether the member of a Pod is unhealthy, but still serves clients.
-func (p Pod) isSlow() bool { return p.isImpaired() && p.Report.Slow() }
-
 // isHealthy reports whether a member keeps up with the leader, and does not report that it is unhealthy.
 func (o Observation) isHealthy(leader Pod, id string) bool {
 	p, _ := o.podOfMember(id)

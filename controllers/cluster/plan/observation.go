@@ -235,8 +235,8 @@ type Pod struct {
 	ClientURL   string
 	// DataDir is the member's data directory in its container.
 	DataDir string
-	// Report is nil if the member did not answer; UnreachableReason is then the reason. It is empty if a finding reports
-	// the reason: for a node that is not ready, and for the first of Observation.Blocked.
+	// Report is nil if the member did not answer; UnreachableReason is then the reason. It is empty if a finding
+	// reports the reason: for a node that is not ready, and for the first of Observation.Blocked.
 	Report            *admin.Status
 	UnreachableReason string
 }
