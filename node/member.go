@@ -305,7 +305,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 			ElectionTicks:       election,
 			HeartbeatTicks:      1,
 			TailBytes:           sizes.RecentBytes,
-			MaxUncommittedBytes: sizes.PendingBytes,
+			MaxUncommittedBytes: sizes.PendingBytes + m.cfg.Limits.RequestBytes, // as for MaxProposalBytes
 			MaxInflightBytes:    sizes.InflightBytes,
 			Rand:                newRand(),
 		},

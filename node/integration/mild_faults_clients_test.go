@@ -207,6 +207,9 @@ func (w *witness) judgeRequest(
 	if x.localWait() > 0 {
 		explained += 2 * x.election
 	}
+	if x.has(heavyRequest) {
+		explained += x.sharedWait() // a large entry before it may fill the window for replication
+	}
 
 	timedOut := errors.Is(err, rpctypes.ErrGRPCTimeout)
 	noLeader := errors.Is(err, rpctypes.ErrGRPCNoLeader)

@@ -66,6 +66,19 @@ func TestMildFaults(t *testing.T) {
 	}
 }
 
+// TestLargePutsStarveNoSmallPut keeps a scenario that once failed: on small members with slow disks, each of a series
+// of large puts filled the leader's limit on uncommitted bytes by itself.
+func TestLargePutsStarveNoSmallPut(t *testing.T) {
+	s := newScenario(3902066977)
+	if !s.has(heavyRequest) {
+		t.Fatalf("the seed has another scenario now: %v", s)
+	}
+
+	s.length = time.Minute
+	s.duration = 2 * time.Minute
+	nodetest.InVirtualTime(t, func(t *testing.T) { newTrial(t, s).run() })
+}
+
 // trial is one run of a scenario.
 type trial struct {
 	scenario
