@@ -24,7 +24,7 @@ import (
 //	b        any          manages the cluster; so an annotation that names no operator does no harm
 //	none     none         adopts it, but lets an operator that has the CAs go first
 //	none     b            adopts it
-//	a        b            adopts it, unless its copy of the CAs is outdated
+//	a        b            adopts it once it has a current copy of the CAs, or is told to replace them
 //	otherwise             leaves it alone, and says so
 //
 // The record never expires: an operator that is gone looks like one that is being installed again.
@@ -46,19 +46,27 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	later := ctrl.Result{RequeueAfter: r.Poll}
 
 	if cmp.Or(requested, previous, own) != own {
-		r.recordOtherOperator(c, "Ignore", fmt.Sprintf("to move it, copy its CAs and set the annotation %s=%s",
-			api.AnnotationOperatorNamespace, own))
+		if requested == "" || requested != previous { // otherwise the cluster is where the user wants it
+			r.recordOtherOperator(c, "Ignore", fmt.Sprintf("to move it, copy its CAs and set the annotation %s=%s",
+				api.AnnotationOperatorNamespace, own))
+		}
 		return later, nil
 	}
 
-	if err := r.Observer.Secrets.Load(ctx, c).CheckCAs(); err != nil {
-		if previous != "" && !errors.Is(err, secrets.ErrNoCAs) { // lost CAs are replaced as in a rotation
-			r.recordOtherOperator(c, "Adopt", err.Error())
-			return later, nil
-		}
+	err := r.Observer.Secrets.Load(ctx, c).CheckCAs()
+	switch {
+	case err == nil:
+	case previous == "":
 		if requested == "" && time.Since(c.CreationTimestamp.Time) < pollsBeforeAdoption*r.Poll {
 			return later, nil
 		}
+	case !errors.Is(err, secrets.ErrNoCAs):
+		r.recordOtherOperator(c, "Adopt", err.Error())
+		return later, nil
+	case c.Annotations[api.AnnotationRotateRoots] != own: // the copy may only be late, as under GitOps
+		r.recordOtherOperator(c, "AwaitCAs", fmt.Sprintf("copy its CAs or, if they are lost, set the annotation %s=%s",
+			api.AnnotationRotateRoots, own))
+		return later, nil
 	}
 
 	if err := r.adopt(ctx, c); err != nil {

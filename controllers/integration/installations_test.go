@@ -84,6 +84,10 @@ func TestSecondInstallation(t *testing.T) {
 
 	c.requestOperator(t, c.namespace)
 	c.runOperator(t, c.asSecondInstallation)
+	c.waitEventMessage(t, api.EventOtherOperator, "if they are lost")
+	c.checkNoEvent(t, api.EventOperatorChanged)
+
+	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationRotateRoots+"="+c.namespace)
 	c.waitFor(t, "new CAs", func(r *api.RaftCluster) bool { return r.Status.TLS.Rotation != "" })
 	c.waitReady(t)
 	c.waitJob(t, "first-backup")
@@ -120,12 +124,12 @@ func TestMoveToSecondInstallation(t *testing.T) {
 
 	c.copyCAs(t)
 	c.waitEventMessage(t, api.EventOperatorChanged, "to the operator in namespace "+c.namespace)
-	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system leaves this cluster")
 	c.endJob(t, job, admin.JobResult{Location: "s3://one/a.db"})
 	c.waitBackup(t, "first", api.BackupReasonSucceeded, "")
 	c.waitGone(t, job.Name, job)
 
 	c.kubectl(t, "annotate", "raftcluster/demo", api.AnnotationOperatorNamespace+"-")
+	c.waitEventMessage(t, api.EventOtherOperator, "raftsman-system leaves this cluster")
 	c.setSpec(t, "{replicas: 1, tls: {extraHosts: [store.example.com]}, progressDeadline: 1h}")
 	if r := c.waitReady(t); r.Status.OperatorNamespace != c.namespace {
 		t.Errorf("without the annotation the cluster has returned to %s", r.Status.OperatorNamespace)
