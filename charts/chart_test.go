@@ -286,6 +286,7 @@ func TestRefusals(t *testing.T) {
 		"operator.logLevel=loud", "operator.concurrency=0", "operator.pollInterval=often", "metrics.port=80",
 		"metrics.port=8081",
 		"crds.kept=true", "replica=2", "nodeSelector.a=1", "imagePullSecrets={a}",
+		"global.imageRegistry=https://registry.example", "extraEnv[0].name=A,extraEnv[0].value=1",
 		"image.digest=abc", "extraEnv={a}", "podDisruptionBudget.minAvailable=1,podDisruptionBudget.maxUnavailable=1",
 	} {
 		out, err := helm(t, "template", "raftsman", "raftsman", operatorImage, "--set="+set)

@@ -11,6 +11,7 @@ annotations: {}
 
 # The spec of the RaftCluster, with backups, access and all other fields: see kubectl explain raftcluster.spec. Its strings
 # may use templates, such as "{{ .Release.Name }}". Templates of other programs, such as Vault, stay as they are.
+# In a string with both kinds, quote the other program's braces: {{ "{{" }} with secret "kv/{{ .Release.Name }}" }}
 spec:
   # Number of members; odd.
   replicas: 3

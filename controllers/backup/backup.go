@@ -135,6 +135,9 @@ func (c *Controller) advance(ctx context.Context, b *api.RaftBackup, job *plan.J
 		}
 	case job.Foreign:
 		setState(b, api.BackupReasonPending, job.Problem)
+	case job.Blocked != "" && b.Spec.Verify:
+		setState(b, api.BackupReasonPending, fmt.Sprintf("Job %s cannot run: %s; if it lacks storage, "+
+			"check size and storageClassName in verifyStorage", job.Name, job.Blocked))
 	case job.Blocked != "":
 		setState(b, api.BackupReasonPending, fmt.Sprintf("Job %s cannot run: %s", job.Name, job.Blocked))
 	case job.Problem != "":

@@ -74,7 +74,7 @@ func TestQuotaAndSuccessors(t *testing.T) {
 
 	c.fillQuota(t, one, one)
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	c.waitRefusedTemplate(t, "exceeded quota")
+	c.waitRefusedTemplate(t, "raise the quota")
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}

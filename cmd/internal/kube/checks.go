@@ -64,6 +64,9 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	aboutMembers := []string{api.ReasonQuorumLost, api.ReasonMemberUnhealthy, api.ReasonNodeNotReady}
 
 	switch {
+	case c.DeletionTimestamp != nil:
+		s.Add(topicSpec, status.Warning, "", "the RaftCluster is being deleted, and waits for its finalizers: %s",
+			strings.Join(c.Finalizers, ", "))
 	case c.Spec.Paused && !c.isRefused():
 		s.Add(topicSpec, status.Note, "",
 			"the operator changes and repairs nothing until: kubectl raft resume %s", c.Name)
@@ -175,15 +178,27 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 	})
 	admitsUnknown := c.condition(api.ConditionAvailable).Status == metav1.ConditionUnknown
 
+	owner := c.Status.OperatorNamespace
+	if requested := c.Annotations[api.AnnotationOperatorNamespace]; requested != "" && requested != owner {
+		s.Add(topicOperator, status.Warning, "", "no operator in namespace %s has taken the cluster: "+
+			"check the annotation %s, and the events of the RaftCluster", requested, api.AnnotationOperatorNamespace)
+	}
+
+	where := ""
+	if owner != "" {
+		where = " in namespace " + owner
+	}
+
 	switch {
 	case operators.err == nil && !runs:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
-			"no Pod of the operator is ready: the RaftCluster shows its last known state, and nothing is repaired")
+			"no Pod of the operator is ready%s: the RaftCluster shows its last known state, and nothing is repaired",
+			where)
 	case recorded != actual && actual != status.Unknown && !admitsUnknown:
 		s.Add(topicOperator, status.Warning, api.RunbookOperatorNotRunning,
 			"the RaftCluster still says %s: if this does not change within a minute, check the operator", recorded)
 	case runs:
-		s.Pass(topicOperator, "its Pod is ready")
+		s.Pass(topicOperator, "its Pod is ready%s", where)
 	default:
 		s.Undetermined(topicOperator, "its Pods cannot be listed: %v", operators.err)
 	}

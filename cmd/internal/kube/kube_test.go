@@ -254,7 +254,14 @@ func TestStatusWithTheRoleView(t *testing.T) {
 		{`Available`, nil, func(w *world) { w.addPrunedArchive() }},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
 		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
-		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) {
+		{`no operator in namespace mistyped`, status.ExitWarning, func(w *world) {
+			w.cluster.Annotations = map[string]string{api.AnnotationOperatorNamespace: "mistyped"}
+		}},
+		{`being deleted.*example.com/hold`, status.ExitWarning, func(w *world) {
+			w.cluster.DeletionTimestamp = new(metav1.Now())
+			w.cluster.Finalizers = []string{"example.com/hold"}
+		}},
+		{`no Pod of the operator is ready in namespace uninstalled`, status.ExitWarning, func(w *world) {
 			w.cluster.Status.OperatorNamespace = "uninstalled"
 		}},
 		{`a certificate expired \S+ ago`, status.ExitWarning, func(w *world) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -136,5 +137,8 @@ func namesField(err error) bool {
 // Security in the mode warn, refuse nothing.
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
+	if apierrors.IsForbidden(err) && strings.Contains(err.Error(), quotaExceeded) {
+		return fmt.Errorf("%w; raise the quota, so that it has room for one more such object", err)
+	}
 	return client.IgnoreAlreadyExists(err)
 }
