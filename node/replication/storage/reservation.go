@@ -83,6 +83,9 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	isLowAlone := d.Space.State().Low && !cluster.Space.Low
 	if others > 0 && bytes > (room-others)/2 && !preferred && !isLowAlone {
 		d.Release(bytes)
+		if cluster.Space.Low && c.Grows() { // the leader would refuse it too, so "busy" would invite a useless retry
+			return 0, outcome.ErrNoSpace
+		}
 		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
 	}
 

@@ -126,8 +126,10 @@ func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 	if _, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3}); err != nil {
 		t.Errorf("while the others have space: %v", err)
 	}
-	if _, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3, Space: d.Space.State()}); err == nil {
-		t.Error("a write gets space while all disks are full")
+
+	_, err := d.ReserveFor(t.Context(), put, Cluster{Members: 3, Space: d.Space.State()})
+	if !errors.Is(err, outcome.ErrNoSpace) {
+		t.Errorf("while all disks are full: %v", err)
 	}
 }
 
