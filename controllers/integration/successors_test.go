@@ -73,6 +73,11 @@ func TestQuotaAndSuccessors(t *testing.T) {
 	before := c.pod(t, "demo-0").UID
 
 	c.fillQuota(t, one, one)
+	c.kubectl(t, "annotate", "--overwrite", "statefulset/demo", api.AnnotationChecksum+"=outdated")
+	c.waitFor(t, "the unchanged template is applied again", func(*api.RaftCluster) bool {
+		return c.statefulSet(t).Annotations[api.AnnotationChecksum] != "outdated"
+	})
+
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
 	c.waitRefusedTemplate(t, "raise the quota")
 	if c.pod(t, "demo-0").UID != before {

@@ -151,14 +151,22 @@ func (a Actor) applyOne(ctx context.Context, c *api.RaftCluster, o client.Object
 		}
 	}
 
+	_, err := a.apply(ctx, o)
+	return rejected("apply "+what, err)
+}
+
+// apply sends an object by server-side apply, and returns its resulting generation.
+func (a Actor) apply(ctx context.Context, o client.Object, options ...client.ApplyOption) (int64, error) {
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(o)
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", what, err)
+		return 0, fmt.Errorf("encode: %w", err)
 	}
 	delete(fields, "status")
-	configuration := client.ApplyConfigurationFromUnstructured(&unstructured.Unstructured{Object: fields})
-	err = a.Objects.Apply(ctx, configuration, client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
-	return rejected("apply "+what, err)
+
+	result := &unstructured.Unstructured{Object: fields}
+	options = append(options, client.FieldOwner(resource.FieldOwner), client.ForceOwnership)
+	err = a.Objects.Apply(ctx, client.ApplyConfigurationFromUnstructured(result), options...)
+	return result.GetGeneration(), err
 }
 
 // checkPods returns an error if a StatefulSet must not get a template, because its Pods would be refused.
@@ -169,7 +177,17 @@ func (a Actor) checkPods(ctx context.Context, set *appsv1.StatefulSet) error {
 	} else if err != nil {
 		return err
 	}
-	return observe.CheckTemplate(ctx, a.Objects, set, live)
+
+	refusal := observe.CheckTemplate(ctx, a.Objects, set, live)
+	if refusal == nil || live == nil {
+		return refusal
+	}
+
+	// The StatefulSet is also applied with an unchanged template, for example after scaling has filled a quota.
+	if generation, err := a.apply(ctx, set, client.DryRunAll); err == nil && generation == live.Generation {
+		return nil
+	}
+	return refusal
 }
 
 // prepareApply checks the owner of an existing object, takes over the fields that others have added to it, and copies

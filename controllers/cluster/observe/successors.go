@@ -13,7 +13,6 @@ import (
 	"k8s.io/utils/ptr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
@@ -94,9 +93,9 @@ func (o Observer) tryClaim(ctx context.Context, s *Observation, set *appsv1.Stat
 // StatefulSet; nil if there is none.
 //
 // The API server accepts StatefulSets whose Pods it refuses. With such a template, no member returns after the drain of
-// its node. So a refused template is applied only if nothing is lost by that: Pods are missing already, and the present
-// template is refused too. The new template may then be the first half of a correction. While all Pods exist, a refusal
-// of the present template proves nothing, because a quota may merely be full.
+// its node. So a refused template is applied only if a member is down already, and the present template is refused
+// too. The new template may then be the correction. While all Pods are ready, a refusal of the present template proves
+// nothing, because a quota may merely be full.
 func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1.StatefulSet) error {
 	try := func(set *appsv1.StatefulSet) error {
 		return tryCreate(ctx, objects, resource.Pod(set, set.Name+"-0"))
@@ -113,9 +112,7 @@ func CheckTemplate(ctx context.Context, objects client.Writer, set, live *appsv1
 		return err
 	case live == nil:
 		return nil
-	case live.Annotations[api.AnnotationChecksum] == set.Annotations[api.AnnotationChecksum]:
-		return nil // it is applied again together with another object
-	case live.Status.Replicas < ptr.Deref(live.Spec.Replicas, 1) && try(live) != nil:
+	case live.Status.ReadyReplicas < ptr.Deref(live.Spec.Replicas, 1) && try(live) != nil:
 		return nil
 	}
 	return err
@@ -138,7 +135,7 @@ func namesField(err error) bool {
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
 	if apierrors.IsForbidden(err) && strings.Contains(err.Error(), quotaExceeded) {
-		return fmt.Errorf("%w; raise the quota, so that it has room for one more such object", err)
+		return fmt.Errorf("%w; raise the quota to hold all of them at their new size, and one more", err)
 	}
 	return client.IgnoreAlreadyExists(err)
 }

@@ -40,8 +40,7 @@ func TestCheckTemplate(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		next, present error
-		pods          int32 // of 1
-		unchanged     bool
+		ready         int32 // of 1
 		first         bool
 		accepted      bool
 	}{
@@ -49,8 +48,7 @@ func TestCheckTemplate(t *testing.T) {
 		{name: "a correction", next: taken, present: denied, accepted: true},
 		{name: "denied", next: denied, present: taken},
 		{name: "both are denied", next: denied, present: denied, accepted: true},
-		{name: "a full quota", next: denied, present: denied, pods: 1},
-		{name: "unchanged under it", next: denied, present: denied, pods: 1, unchanged: true, accepted: true},
+		{name: "a full quota", next: denied, present: denied, ready: 1},
 		{name: "the first is denied", next: denied, first: true, accepted: true},
 		{name: "the first is invalid", next: invalid, first: true},
 		{name: "invalid instead of denied", next: invalid, present: denied},
@@ -65,10 +63,7 @@ func TestCheckTemplate(t *testing.T) {
 
 		live := &appsv1.StatefulSet{}
 		live.Spec.Template.Annotations = map[string]string{"present": "yes"}
-		live.Status.Replicas = c.pods
-		if !c.unchanged {
-			live.Annotations = map[string]string{api.AnnotationChecksum: "earlier"}
-		}
+		live.Status.ReadyReplicas = c.ready
 		if c.first {
 			live = nil
 		}
