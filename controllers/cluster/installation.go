@@ -29,8 +29,8 @@ import (
 //
 // The record never expires: an operator that is gone looks like one that is being installed again.
 
-// pollsBeforeAdoption is how many polls a RaftCluster that was created again without its status waits for the operator
-// that has its CAs: 30 s by default. It cannot wait for ever, because after a disaster no operator has them.
+// pollsBeforeAdoption is how many polls a RaftCluster that has lost its status waits for the operator that has its
+// CAs: 30 s by default. It cannot wait for ever, because after a disaster no operator has them.
 const pollsBeforeAdoption = 3
 
 // manages reports whether the status of a cluster names this operator.
@@ -46,6 +46,7 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	later := ctrl.Result{RequeueAfter: r.Poll}
 
 	if cmp.Or(requested, previous, own) != own {
+		r.unmanagedSince.Delete(c.UID)
 		if requested == "" || requested != previous { // otherwise the cluster is where the user wants it
 			r.recordOtherOperator(c, "Ignore", fmt.Sprintf("to move it, copy its CAs and set the annotation %s=%s",
 				api.AnnotationOperatorNamespace, own))
@@ -57,7 +58,8 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	switch {
 	case err == nil:
 	case previous == "":
-		if requested == "" && time.Since(c.CreationTimestamp.Time) < pollsBeforeAdoption*r.Poll {
+		since, _ := r.unmanagedSince.LoadOrStore(c.UID, time.Now())
+		if requested == "" && time.Since(since.(time.Time)) < pollsBeforeAdoption*r.Poll {
 			return later, nil
 		}
 	case !errors.Is(err, secrets.ErrNoCAs):
@@ -72,6 +74,7 @@ func (r *Reconciler) tryAdoption(ctx context.Context, c *api.RaftCluster) (ctrl.
 	if err := r.adopt(ctx, c); err != nil {
 		return r.retry(ctx, err)
 	}
+	r.unmanagedSince.Delete(c.UID)
 	return ctrl.Result{RequeueAfter: retryInterval}, nil
 }
 

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/go-logr/logr"
@@ -35,6 +36,8 @@ type Reconciler struct {
 	Poll time.Duration
 
 	backoff writeBackoff
+	// unmanagedSince has, by UID, the time at which this process first saw a cluster without an operator.
+	unmanagedSince sync.Map
 }
 
 // Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step,
