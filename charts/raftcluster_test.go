@@ -78,6 +78,8 @@ func TestTemplatesInValues(t *testing.T) {
 	const vault = "{{- with secret \"x\" -}}\n{{ .Data.Values }}\n{{- end }}"
 	cases := map[string]struct{ value, want string }{
 		"vault":    {vault, vault},
+		"escaped":  {`{{ "{{" }} secret "x" }}`, `{{ secret "x" }}`},
+		"raw":      {"{{`{{ .Data.a }}`}}", "{{ .Data.a }}"},
 		"unclosed": {"{{ a", "{{ a"},
 		"outside":  {"{{ .a }} .Release", "{{ .a }} .Release"},
 		"release":  {"{{.Release.Name}}-tls", "shop-tls"},

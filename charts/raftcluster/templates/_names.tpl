@@ -49,7 +49,7 @@ annotations:
 
 {{/*
 A value as JSON with its templates expanded, from a list of the top context and the value. Other programs have templates with the
-same braces, so a string is expanded only if it uses one of Helm's objects, or include:
+same braces, so a string is expanded only if it uses one of Helm's objects or include, or quotes braces:
 
   {{ .Release.Name }}-tls                        shop-tls
   {{ with secret "x" }}{{ .Data.a }}{{ end }}    unchanged, for Vault
@@ -57,7 +57,7 @@ same braces, so a string is expanded only if it uses one of Helm's objects, or i
 {{- define "raftcluster.expand" -}}
 {{- $top := index . 0 -}}
 {{- $value := index . 1 -}}
-{{- $usesHelm := `\{\{([^}]*[^\w})])?(\.(Release|Values|Chart|Capabilities)\b|include\s+")` -}}
+{{- $usesHelm := `\{\{([^}]*[^\w})])?(\.(Release|Values|Chart|Capabilities|Files|Template)\b|include\s+["(])|\{\{-?\s*["\x60]\{\{` -}}
 {{- $parts := list -}}
 {{- if kindIs "map" $value -}}
   {{- range $key, $field := $value -}}
