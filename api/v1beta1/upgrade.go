@@ -52,7 +52,7 @@ type RolloutStatus struct {
 	// Image is the operator's image.
 	Image string `json:"image"`
 	// Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-	// that was unhealthy before. The others do not wait for a hibernated cluster, or a paused cluster that is healthy.
+	// that was unhealthy before. The others do not wait while a healthy cluster is paused, or its Pods are refused.
 	// +optional
 	Blocking bool `json:"blocking,omitempty"`
 }

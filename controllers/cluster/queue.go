@@ -32,19 +32,19 @@ type RolloutQueue struct {
 	found atomic.Pointer[client.ObjectKey]
 }
 
-// isBlocking reports whether the other clusters must wait for a cluster. A pause may last for weeks, and says nothing
-// about the image unless a member is down.
+// isBlocking reports whether the other clusters must wait for a cluster. A pause or a full quota may last for weeks,
+// and says nothing about the image unless a member is down.
 func (q *RolloutQueue) isBlocking(c *api.RaftCluster) bool {
+	refused := shows(c, api.ConditionStalled, api.ReasonInvalidSpec) ||
+		shows(c, api.ConditionProgressing, api.ReasonRequestRefused)
 	allReady := c.Status.ReadyReplicas >= max(c.Status.Replicas, c.Status.VotingMembers)
-	if isStopped(c) && allReady {
+	if (c.Spec.Paused || refused) && allReady {
 		return false
 	}
 
 	rollout := c.Status.Rollout
 	return rollout != nil && rollout.Blocking && rollout.Image == q.Image && !c.HasOtherOperator(q.Namespace)
 }
-
-func isStopped(c *api.RaftCluster) bool { return c.Spec.Paused || c.DesiredReplicas() == 0 }
 
 // blocking returns the cluster of the last search if it still blocks. unlessBlocked finds those that it misses.
 func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
@@ -54,9 +54,10 @@ func (q *RolloutQueue) blocking(ctx context.Context) plan.BlockingCluster {
 		return plan.BlockingCluster{}
 	}
 
+	stopped := c.Spec.Paused || c.DesiredReplicas() == 0
 	return plan.BlockingCluster{
 		Name:    key.String(),
-		Stalled: isStopped(c) || meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
+		Stalled: stopped || meta.IsStatusConditionTrue(c.Status.Conditions, api.ConditionStalled),
 	}
 }
 

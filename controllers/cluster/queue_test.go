@@ -22,6 +22,7 @@ func TestStoppedRollout(t *testing.T) {
 	}
 
 	const name = "team/first"
+	stalled := plan.BlockingCluster{Name: name, Stalled: true}
 	for _, c := range []struct {
 		name        string
 		spec        api.RaftClusterSpec
@@ -30,8 +31,8 @@ func TestStoppedRollout(t *testing.T) {
 	}{
 		{"running", api.RaftClusterSpec{}, 3, 3, plan.BlockingCluster{Name: name}},
 		{"paused", api.RaftClusterSpec{Paused: true}, 3, 3, plan.BlockingCluster{}},
-		{"failed and paused", api.RaftClusterSpec{Paused: true}, 3, 2, plan.BlockingCluster{Name: name, Stalled: true}},
-		{"hibernated", api.RaftClusterSpec{Replicas: new(int32(0))}, 0, 0, plan.BlockingCluster{}},
+		{"failed and paused", api.RaftClusterSpec{Paused: true}, 3, 2, stalled},
+		{"failed and hibernated", api.RaftClusterSpec{Replicas: new(int32(0))}, 0, 0, stalled},
 	} {
 		first := &api.RaftCluster{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "team", Name: "first"},
@@ -50,6 +51,22 @@ func TestStoppedRollout(t *testing.T) {
 
 		if got := queue.blocking(t.Context()); got != c.want {
 			t.Errorf("%s: blocking = %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+// TestRefusedRollout: a full quota in one namespace does not keep the other namespaces on the old image.
+func TestRefusedRollout(t *testing.T) {
+	c := &api.RaftCluster{Status: api.RaftClusterStatus{
+		Replicas:   3,
+		Rollout:    &api.RolloutStatus{Image: "new", Blocking: true},
+		Conditions: []metav1.Condition{{Type: api.ConditionStalled, Reason: api.ReasonInvalidSpec}},
+	}}
+
+	for ready, want := range map[int32]bool{2: true, 3: false} {
+		c.Status.ReadyReplicas = ready
+		if got := (&RolloutQueue{Image: "new"}).isBlocking(c); got != want {
+			t.Errorf("with %d ready Pods it blocks: %v", ready, got)
 		}
 	}
 }

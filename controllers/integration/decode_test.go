@@ -30,6 +30,7 @@ func TestUndecodableValuesAreRejected(t *testing.T) {
 		{`{podTemplate: {spec: {securityContext: {runAsUser: %s}}}}`, "10000000000000000000", "1000"},
 		{`{jobPodTemplate: {spec: {containers: [{name: raftsman, %s}]}}}`, "livenessProbe: {exec: 1}", "tty: true"},
 		{`{jobPodTemplate: {spec: {containers: [%s]}}}`, "{name: a, livenessProbe: {exec: 1}}", ""},
+		{`{autoCompaction: {revisions: %s}}`, "110000.00000000001", "110000"},
 		{spread, "3000000000", "3"},
 		{probe, "80808080808", "8080"},
 		{probe, "80.8", "http"},

@@ -121,6 +121,13 @@ func requireDecodable(path string, schema object) {
 		schema["minimum"] = cmp.Or[any](schema["minimum"], math.MinInt32)
 		schema["maximum"] = cmp.Or[any](schema["maximum"], math.MaxInt32)
 	}
+
+	// The API server takes 110000.00000000001 for an integer, but any validation rule fails on it. The hundreds of
+	// integers in templates get no rule, because every API server would have to compile them all.
+	isOwn := strings.HasPrefix(path, ".spec.") && !strings.Contains(path, "Template.spec.")
+	if schema["type"] == "integer" && isOwn && schema["x-kubernetes-validations"] == nil {
+		schema["x-kubernetes-validations"] = []any{object{"rule": "self == self"}}
+	}
 }
 
 // makeContainersOptional allows the template of a Pod without containers. The operator adds its own.

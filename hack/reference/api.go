@@ -181,7 +181,9 @@ func defaultOf(s schema) string {
 func describe(s schema) string {
 	text := s.Description
 	for _, rule := range s.Rules {
-		text += " *Rule: " + strings.ReplaceAll(rule.Message, "*", `\*`) + ".*"
+		if rule.Message != "" {
+			text += " *Rule: " + strings.ReplaceAll(rule.Message, "*", `\*`) + ".*"
+		}
 	}
 	return text
 }

@@ -276,6 +276,8 @@ spec:
                     format: int64
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                 type: object
                 x-kubernetes-validations:
                 - message: 'autoCompaction.retention and autoCompaction.revisions
@@ -731,6 +733,8 @@ spec:
                         format: int64
                         minimum: 1
                         type: integer
+                        x-kubernetes-validations:
+                        - rule: self == self
                       skipHashCheck:
                         description: SkipHashCheck accepts a file without a checksum,
                           such as etcd's member/snap/db. It may lack the last writes.
@@ -7906,6 +7910,8 @@ spec:
                 maximum: 15
                 minimum: 0
                 type: integer
+                x-kubernetes-validations:
+                - rule: self == self
               requestLimits:
                 description: RequestLimits bound the requests of clients.
                 properties:
@@ -7916,6 +7922,8 @@ spec:
                     maximum: 2000000
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                   maxSize:
                     anyOf:
                     - type: integer
@@ -7936,6 +7944,8 @@ spec:
                     maximum: 65536
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                   maxTxnWork:
                     description: MaxTxnWork is how many keys a transaction that writes
                       may visit repeatedly. Empty means 1000000.
@@ -7943,6 +7953,8 @@ spec:
                     maximum: 2147483647
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                 type: object
               resources:
                 description: |-
@@ -9013,7 +9025,7 @@ spec:
                   blocking:
                     description: |-
                       Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-                      that was unhealthy before. The others do not wait for a hibernated cluster, or a paused cluster that is healthy.
+                      that was unhealthy before. The others do not wait while a healthy cluster is paused, or its Pods are refused.
                     type: boolean
                   image:
                     description: Image is the operator's image.

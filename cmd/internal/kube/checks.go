@@ -50,12 +50,6 @@ func runbookOf(condition metav1.Condition) string {
 	return ""
 }
 
-// isRefused reports whether the operator has refused to manage the RaftCluster, for example because of its size.
-func (c Cluster) isRefused() bool {
-	available := c.condition(api.ConditionAvailable)
-	return available.Status == metav1.ConditionUnknown && available.Reason == api.ReasonInvalidSpec
-}
-
 // checkConditions adds what only the operator knows.
 func (c Cluster) checkConditions(s *status.Cluster) {
 	ready := c.condition(api.ConditionReady)
@@ -67,7 +61,7 @@ func (c Cluster) checkConditions(s *status.Cluster) {
 	case c.DeletionTimestamp != nil:
 		s.Add(topicSpec, status.Warning, "", "the RaftCluster is being deleted, and waits for its finalizers: %s",
 			strings.Join(c.Finalizers, ", "))
-	case c.Spec.Paused && !c.isRefused():
+	case c.Spec.Paused:
 		s.Add(topicSpec, status.Note, "",
 			"the operator changes and repairs nothing until: kubectl raft resume %s", c.Name)
 	case stalled.Status == metav1.ConditionTrue:

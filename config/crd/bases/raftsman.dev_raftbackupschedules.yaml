@@ -337,6 +337,8 @@ spec:
                     maximum: 100000
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                   maxAge:
                     description: MaxAge is the greatest age of a backup, counted from
                       the newest one.

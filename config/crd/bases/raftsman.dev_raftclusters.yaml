@@ -262,6 +262,8 @@ spec:
                     format: int64
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                 type: object
                 x-kubernetes-validations:
                 - message: 'autoCompaction.retention and autoCompaction.revisions
@@ -717,6 +719,8 @@ spec:
                         format: int64
                         minimum: 1
                         type: integer
+                        x-kubernetes-validations:
+                        - rule: self == self
                       skipHashCheck:
                         description: SkipHashCheck accepts a file without a checksum,
                           such as etcd's member/snap/db. It may lack the last writes.
@@ -7892,6 +7896,8 @@ spec:
                 maximum: 15
                 minimum: 0
                 type: integer
+                x-kubernetes-validations:
+                - rule: self == self
               requestLimits:
                 description: RequestLimits bound the requests of clients.
                 properties:
@@ -7902,6 +7908,8 @@ spec:
                     maximum: 2000000
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                   maxSize:
                     anyOf:
                     - type: integer
@@ -7922,6 +7930,8 @@ spec:
                     maximum: 65536
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                   maxTxnWork:
                     description: MaxTxnWork is how many keys a transaction that writes
                       may visit repeatedly. Empty means 1000000.
@@ -7929,6 +7939,8 @@ spec:
                     maximum: 2147483647
                     minimum: 1
                     type: integer
+                    x-kubernetes-validations:
+                    - rule: self == self
                 type: object
               resources:
                 description: |-
@@ -8999,7 +9011,7 @@ spec:
                   blocking:
                     description: |-
                       Blocking is true if the other clusters wait until this one is healthy with the image. It is false for a cluster
-                      that was unhealthy before. The others do not wait for a hibernated cluster, or a paused cluster that is healthy.
+                      that was unhealthy before. The others do not wait while a healthy cluster is paused, or its Pods are refused.
                     type: boolean
                   image:
                     description: Image is the operator's image.

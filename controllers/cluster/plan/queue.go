@@ -76,6 +76,9 @@ func rolloutStatus(want Spec, seen Observation) (string, *api.RolloutStatus) {
 		return seen.Image(want), nil
 	case !want.FollowsOperator || want.Deleting:
 		return seen.Persisted.Image, nil
+	case want.Replicas == 0 && seen.Persisted.Rollout != nil && seen.allMembersHealthy():
+		// Once the Pods have stopped, nothing shows whether the image has failed.
+		return seen.Persisted.Image, &api.RolloutStatus{Image: seen.Persisted.Rollout.Image}
 	}
 	return seen.Persisted.Image, seen.Persisted.Rollout
 }

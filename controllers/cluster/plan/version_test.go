@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 )
 
 // TestUnsupportedUpgrade checks which version the members may be updated to.
@@ -167,6 +168,26 @@ func TestEditedImageIsNotAdopted(t *testing.T) {
 		want := Spec{Image: image(tag), Version: tag, FollowsOperator: true}
 		if got := seen.Image(want); got != seen.Persisted.Image {
 			t.Errorf("%s: the members get %s", name, got)
+		}
+	}
+}
+
+// TestHibernationDuringRollout: the other clusters keep waiting only if a member was down before the Pods stopped.
+func TestHibernationDuringRollout(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
+		w.requireDone(t)
+		w.unreachable[0] = failed
+		w.persisted.Rollout = &api.RolloutStatus{Image: w.want.Image, Blocking: true}
+		w.want.FollowsOperator = true
+		w.want.Replicas = 0
+
+		for range 10 {
+			w.tick()
+			w.operate(false)
+		}
+		if blocks := w.persisted.Rollout.Blocking; blocks != failed {
+			t.Errorf("a member has failed: %v; the rollout blocks: %v", failed, blocks)
 		}
 	}
 }
