@@ -24,7 +24,7 @@ import (
 //	b        any          manages the cluster; so an annotation that names no operator does no harm
 //	none     none         adopts it, but lets an operator that has the CAs go first
 //	none     b            adopts it
-//	a        b            adopts it once it has a current copy of the CAs, or is told to replace them
+//	a        b            adopts it with a current copy of the CAs, or if the user requests new CAs
 //	otherwise             leaves it alone, and says so
 //
 // The record never expires: an operator that is gone looks like one that is being installed again.
