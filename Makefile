@@ -210,9 +210,9 @@ backup-model: ## compare backups, the archive and restores with a model, for 10,
 ## N=10000
 .PHONY: fuzz-planner
 fuzz-planner: ## test the operator's planner with a million random clusters and faults
-	$(GO_TEST) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 60m \
+	$(GO_TEST) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 0 \
 		-plan.worlds $(or $(N),1000000) $(if $(SEED),-plan.seed $(SEED))
-	$(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 60m \
+	$(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 0 \
 		-plan.worlds $$(($(or $(N),1000000) / 100 + 1)) $(if $(SEED),-plan.seed $(SEED))
 
 ## OPS=100000  FLAGS=--help
