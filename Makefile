@@ -239,7 +239,7 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 
 ##@ Measure
 
-## RUN=kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
+## RUN=small|kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
 .PHONY: bench
 bench: ## compare throughput, latency and CPU time with etcd
 	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)

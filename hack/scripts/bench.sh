@@ -8,7 +8,8 @@ usage() {
 usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
 
   (no RUN)  compare throughput, latency and CPU time with etcd, for small values
-              SMOKE=1        90 seconds instead of 45 minutes: a check that it works
+              SMOKE=1        90 seconds instead of two hours: a check that it works
+  small     compare with etcd what a small or idle cluster costs
   kube      compare with etcd on the work of a kube-apiserver, with plots
               SIZE=short     one pair with shorter loads; SIZE=smoke is a check that it works
               ENCRYPTED=yes  values that do not compress, as with encryption at rest
@@ -20,7 +21,7 @@ usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
               CLUSTERS=20    number of RaftClusters (default 100)
               IDLE=1m        duration of the idle phase (default 10m)
 
-FLAGS=--help lists the flags of the first four. See also doc.go in hack/stress/bench and hack/stress/capacity.
+FLAGS=--help lists the flags of the first five. See also doc.go in hack/stress/bench and hack/stress/capacity.
 END
 }
 
@@ -44,6 +45,8 @@ case $name in
     etcd=$(tool etcd)
     "$bin/bench" --raftsman "$bin/raftsman" --etcd "$etcd" ${SMOKE:+--quick} "$@"
     ;;
+
+  small) exec hack/scripts/bench.sh "" --parts idle,steady,burst,fanout --pairs 3 "$@" ;;
 
   kube)
     build bench

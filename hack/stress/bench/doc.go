@@ -7,7 +7,8 @@
 //
 // # How to run
 //
-//	make bench                          builds everything; five pairs of all rows, about 45 minutes
+//	make bench                          builds everything; five pairs of all rows, about two hours
+//	make bench RUN=small                three pairs of the rows for a small cluster, about 35 minutes
 //	make bench SMOKE=1                  one short pair with few keys, about 90 s: checks that it works
 //	make bench FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench FLAGS='--parts mutex,list --pairs 1 --measure 2s'
@@ -58,8 +59,17 @@
 //	mutex  Lock and Unlock of one concurrency.Mutex: fresh, and among the deleted keys of 50,000 earlier sessions
 //	queue  the first of 100 keys: fresh, after 50,000 keys were consumed, and 15 s after a physical compaction
 //	list   1,000 keys with values of 100 bytes: fresh, and after 100 updates of each
-//	10kb   10,000 keys: updates and random gets by 64 clients, then lists of 30 adjacent keys by 8 clients
+//	10kb   15,000 keys: updates and random gets by 64 clients, lists of 30 adjacent keys by 8, of all keys by one
 //	500kb  puts to 100 keys by 8 clients
+//	past   the first page of 100,000 keys, at a revision from before their deletion
+//	txn    a transaction with one put and 19 ranges of limit 1 over 30,000 keys
+//
+// The last four parts are a small cluster (RUN=small). The first three measure its CPU time and memory.
+//
+//	idle    no keys and no requests, for 20 s
+//	steady  2,000 keys of 4 KB and 80 puts a second, for two minutes
+//	burst   the minute after 100,000 puts to 10,000 keys, and the minute after 200,000 more and a compaction
+//	fanout  one writer, and 1,000 watchers of its prefix on 100 connections
 //
 // --clients sets the number that is 256 above. The clients share --conns clientv3 clients. They call the methods of
 // clientv3 or, for watches and keep-alive, the generated gRPC stubs on the same connections. The balancer of each
@@ -73,6 +83,7 @@
 //	written to disk  bytes per operation that the whole disk counts, so nothing else should write to it
 //	anonymous        memory (RssAnon) of the three members with that many keys; peak: the largest sum;
 //	                 at rest: after the members are idle
+//	with the program anonymous memory and the mapped pages of files, which the three members share
 //	resident         sum of the members' peaks (VmHWM)
 //	cgroup peak      peak memory of a control group that contains only the members, and for Raftsman the program that
 //	                 starts them. It includes the page cache of the files that they write. Needs the right to create a
@@ -84,7 +95,8 @@
 // by the figure of etcd in the same pair. The last column shows the bar for the ratio, and whether it is met. The bars
 // are: at least etcd's rate and at most its p99 in every row; at most 60 % of its CPU per put (80 % with one client);
 // at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
-// memory. A row with history must also reach half of Raftsman's own fresh rate. A missed bar is not an error.
+// memory. A row with history must also reach half of Raftsman's own fresh rate. The rows for a small
+// cluster and for large values have further bars. A missed bar is not an error.
 //
 // # The work of a kube-apiserver
 //

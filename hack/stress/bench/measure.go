@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +106,9 @@ func (p *plan) measurePart(ctx context.Context, s system, seed uint64, pt part, 
 		defer func() { err = errors.Join(err, cgroup.Remove()) }()
 	}
 
-	g, err := p.start(ctx, s, cgroup)
+	where := p.place
+	where.conns = cmp.Or(pt.conns, p.conns)
+	g, err := where.start(ctx, s, cgroup)
 	if err != nil {
 		return err
 	}
@@ -243,6 +246,12 @@ func (t *trial) fill(ctx context.Context) (sum tally, err error) {
 
 // row runs one workload and records its figures.
 func (t *trial) row(ctx context.Context, wl workload) (err error) {
+	if wl.observe != nil {
+		ctx, cancel := context.WithTimeout(ctx, t.sizes.quiet.steady+rowTimeout)
+		defer cancel()
+		return wl.observe(ctx, t)
+	}
+
 	ctx, cancel := context.WithTimeout(ctx, t.warm+t.measured+rowTimeout)
 	defer cancel()
 
@@ -270,7 +279,9 @@ func (t *trial) row(ctx context.Context, wl workload) (err error) {
 func (t *trial) record(wl workload, got tally) {
 	p50, p99 := percentile(got.latencies, 0.50), percentile(got.latencies, 0.99)
 	us := func(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-	t.add(rateOf(wl.name), got.perSecond())
+	rate := rateOf(wl.name)
+	rate.bar = cmp.Or(wl.rate, rate.bar)
+	t.add(rate, got.perSecond())
 	if fresh, ok := t.values[rateOf(wl.baseline)]; ok {
 		t.add(figure{wl.name, "rate / fresh rate", "", 2, ownAtLeast(0.5)}, got.perSecond()/fresh)
 	}

@@ -6,6 +6,8 @@ import "slices"
 type part struct {
 	name string
 	rows []workload
+	// conns is the number of clientv3 clients; 0 means --conns.
+	conns int
 }
 
 // smallPart is the part with values of up to 1 KiB. It begins with the row loadName, which is not a workload. The part
@@ -14,12 +16,18 @@ const smallPart = "small"
 
 func (p *plan) allParts() []part {
 	return []part{
-		{smallPart, distinct(workloads(p.keys, p.clients))},
-		{"mutex", lockRows(p.sizes)},
-		{"queue", queueRows(p.sizes)},
-		{"list", listRows(p.sizes)},
-		{"10kb", largeRows(p.sizes.largeKeys)},
-		{"500kb", []workload{incompressiblePuts("500 KB, puts", 100, 500_000, 8)}},
+		{name: smallPart, rows: distinct(workloads(p.keys, p.clients))},
+		{name: "mutex", rows: lockRows(p.sizes)},
+		{name: "queue", rows: queueRows(p.sizes)},
+		{name: "list", rows: listRows(p.sizes)},
+		{name: "10kb", rows: largeRows(p.sizes.largeKeys)},
+		{name: "500kb", rows: []workload{incompressiblePuts("500 KB, puts", 100, 500_000, 8)}},
+		{name: "past", rows: []workload{pastRow(p.sizes.pastKeys)}},
+		{name: "txn", rows: []workload{txnRangesRow(p.sizes.countedKeys)}},
+		{name: "idle", rows: []workload{idleRow(p.sizes.quiet)}},
+		{name: "steady", rows: []workload{steadyRow(p.sizes.quiet)}},
+		{name: "burst", rows: burstRows(p.sizes.quiet)},
+		{name: "fanout", rows: []workload{fanOutRow()}, conns: watchStreams},
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -27,6 +28,9 @@ type dataSizes struct {
 	updatesPerKey   int           // of a list
 	afterCompaction time.Duration // from the compaction of a queue to the warm-up of its row
 	largeKeys       keys          // with values of 10 KB
+	pastKeys        keys          // of pastRow
+	countedKeys     keys          // of txnRangesRow
+	quiet           quietSizes
 }
 
 var (
@@ -34,9 +38,30 @@ var (
 		deletedKeys:     50_000,
 		updatesPerKey:   100,
 		afterCompaction: 15 * time.Second,
-		largeKeys:       10_000,
+		largeKeys:       15_000,
+		pastKeys:        100_000,
+		countedKeys:     30_000,
+		quiet: quietSizes{
+			idle:      20 * time.Second,
+			steady:    2 * time.Minute,
+			burstPuts: 100_000,
+			rest:      time.Minute,
+		},
 	}
-	quickSizes = dataSizes{deletedKeys: 500, updatesPerKey: 2, afterCompaction: time.Second, largeKeys: 200}
+	quickSizes = dataSizes{
+		deletedKeys:     500,
+		updatesPerKey:   2,
+		afterCompaction: time.Second,
+		largeKeys:       200,
+		pastKeys:        1000,
+		countedKeys:     300,
+		quiet: quietSizes{
+			idle:      time.Second,
+			steady:    time.Second,
+			burstPuts: 1000,
+			rest:      time.Second,
+		},
+	}
 )
 
 // lockRows returns the rows in which clients compete for one lock. An operation is a Lock and an Unlock.
@@ -137,8 +162,8 @@ func (q queue) readFirst(ctx context.Context, c *clientv3.Client, _ *worker) err
 	return nil
 }
 
-// compactAndWait removes all history by a physical compaction, and waits for a fixed time.
-func compactAndWait(ctx context.Context, t *trial) error {
+// compactAll removes all history by a physical compaction.
+func compactAll(ctx context.Context, t *trial) error {
 	c := t.group.clients[0]
 	revision, err := currentRevision(ctx, c.ActiveConnection())
 	if err != nil {
@@ -146,6 +171,14 @@ func compactAndWait(ctx context.Context, t *trial) error {
 	}
 	if _, err := c.Compact(ctx, revision, clientv3.WithCompactPhysical()); err != nil {
 		return fmt.Errorf("compact to revision %d: %w", revision, err)
+	}
+	return nil
+}
+
+// compactAndWait is compactAll, and then waits for a fixed time.
+func compactAndWait(ctx context.Context, t *trial) error {
+	if err := compactAll(ctx, t); err != nil {
+		return err
 	}
 
 	pause(ctx, t.sizes.afterCompaction)
@@ -172,4 +205,48 @@ func listRows(sizes dataSizes) []workload {
 	}
 
 	return []workload{fresh, updated}
+}
+
+// pastRow reads the first page of a list at a revision after which all of its keys were deleted. The response includes
+// the number of keys at that revision.
+func pastRow(k keys) workload {
+	var revision int64
+	return workload{
+		name:    fmt.Sprintf("first page before %d deletions", k),
+		clients: 1,
+		cpu:     atMost(2),
+		setUp: func(ctx context.Context, t *trial) (err error) {
+			if err := t.writeKeys(ctx, int(k), putKey(k.key, entryBytes)); err != nil {
+				return err
+			}
+			if revision, err = currentRevision(ctx, t.group.clients[0].ActiveConnection()); err != nil {
+				return err
+			}
+			return t.writeKeys(ctx, int(k), deleteKey(k.key))
+		},
+		do: func(ctx context.Context, c *clientv3.Client, _ *worker) error {
+			page := clientv3.OpGet(keyPrefix,
+				clientv3.WithPrefix(), clientv3.WithRev(revision), clientv3.WithLimit(listPage))
+			return readKeys(ctx, c, page, listPage, entryBytes)
+		},
+	}
+}
+
+// txnRangesRow sends transactions with one put and 19 ranges, each of which returns one key and counts all of them.
+func txnRangesRow(k keys) workload {
+	first := clientv3.OpGet(keyPrefix, clientv3.WithPrefix(), clientv3.WithLimit(1))
+	ops := append([]clientv3.Op{clientv3.OpPut(k.key(0), "")}, slices.Repeat([]clientv3.Op{first}, 19)...)
+
+	return workload{
+		name:    fmt.Sprintf("txn, 19 ranges over %d keys", k),
+		clients: 1,
+		writes:  true,
+		setUp: func(ctx context.Context, t *trial) error {
+			return t.writeKeys(ctx, int(k), putKey(k.key, entryBytes))
+		},
+		do: func(ctx context.Context, c *clientv3.Client, _ *worker) error {
+			_, err := c.Txn(ctx).Then(ops...).Commit()
+			return err
+		},
+	}
 }

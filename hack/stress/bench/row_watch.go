@@ -22,6 +22,17 @@ const (
 	eventTimeout = 20 * time.Second
 )
 
+// fanOutRow has a single writer, so that no response carries more than one event.
+func fanOutRow() workload {
+	return workload{
+		name:    "1 writer, 1000 watchers",
+		clients: 1,
+		writes:  true,
+		rate:    atLeast(1.3),
+		prepare: watcherGroup{watchers: 1000, keys: 1, prefix: true}.prepare,
+	}
+}
+
 // watcherGroup is a group of watchers, each on one key or all on the prefix. A client puts its own key and waits until
 // all watchers of the key have received the event.
 type watcherGroup struct {

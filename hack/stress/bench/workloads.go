@@ -20,11 +20,14 @@ type workload struct {
 	writes  bool
 	// size is the size of a value in bytes; 0 means valueBytes.
 	size int
-	// cpu is the bar for the CPU time per operation. The bars of other figures are the same for every row.
-	cpu bar
-	do  operation
+	// cpu is the bar for the CPU time per operation. rate is the bar for the rate, if that is not etcd's rate.
+	cpu  bar
+	rate bar
+	do   operation
 	// prepare, if not nil, sets up what the clients need until ctx ends, and returns the operation.
 	prepare func(ctx context.Context, clients []*clientv3.Client) (operation, error)
+	// observe, if not nil, measures a row whose clients do not repeat an operation, and records its figures.
+	observe func(context.Context, *trial) error
 	// setUp, if not nil, writes the data for this row and the later rows of its part.
 	setUp func(context.Context, *trial) error
 	// skipSettle starts the row right after setUp, even if the members are not idle.
@@ -134,6 +137,8 @@ func newWorker(seed uint64, i, size int) *worker {
 // keys is the size of the loaded set; key returns the name of key i.
 type keys int
 
-func (k keys) key(i int) string { return fmt.Sprintf("bench/%08d", i) }
+const keyPrefix = "bench/"
+
+func (k keys) key(i int) string { return fmt.Sprintf(keyPrefix+"%08d", i) }
 
 func (k keys) random(w *worker) string { return k.key(w.rng.IntN(int(k))) }

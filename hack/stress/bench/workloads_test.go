@@ -15,7 +15,7 @@ import (
 	"raftsman.dev/hack/stress/members"
 )
 
-// TestTable: every row has a unique name, at least one client, and either do or prepare.
+// TestTable: every row has a unique name, and either observe, or clients with one of do and prepare.
 func TestTable(t *testing.T) {
 	p := plan{keys: 10, clients: 256, sizes: fullSizes}
 	var rows []workload
@@ -29,7 +29,8 @@ func TestTable(t *testing.T) {
 			t.Errorf("row %q has no name or a duplicate one", wl.name)
 		}
 		seen[wl.name] = true
-		if wl.clients < 1 || (wl.do == nil) == (wl.prepare == nil) {
+		repeats := wl.clients > 0 && (wl.do == nil) != (wl.prepare == nil)
+		if repeats == (wl.observe != nil) {
 			t.Errorf("row %q: %d clients, or not one of do and prepare", wl.name, wl.clients)
 		}
 	}

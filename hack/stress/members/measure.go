@@ -59,17 +59,39 @@ func (g *Group) CPU() (sum time.Duration, err error) {
 // Memory returns the total peak resident memory and the total current anonymous memory of the members, in bytes.
 func (g *Group) Memory() (peak, anonymous uint64, err error) {
 	for _, pid := range g.pids {
-		p, err := procfs.NewProc(pid)
+		s, err := processStatus(pid)
 		if err != nil {
 			return 0, 0, err
-		}
-		s, err := p.NewStatus()
-		if err != nil {
-			return 0, 0, fmt.Errorf("memory of member process %d: %w", pid, err)
 		}
 		peak, anonymous = peak+s.VmHWM, anonymous+s.RssAnon
 	}
 	return peak, anonymous, nil
+}
+
+// ProgramMemory returns the most resident pages of mapped files that any member has, in bytes. In members without data
+// these are the pages of the program, which they share.
+func (g *Group) ProgramMemory() (bytes uint64, err error) {
+	for _, pid := range g.pids {
+		s, err := processStatus(pid)
+		if err != nil {
+			return 0, err
+		}
+		bytes = max(bytes, s.RssFile)
+	}
+	return bytes, nil
+}
+
+func processStatus(pid int) (procfs.ProcStatus, error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return procfs.ProcStatus{}, err
+	}
+
+	s, err := p.NewStatus()
+	if err != nil {
+		return s, fmt.Errorf("memory of member process %d: %w", pid, err)
+	}
+	return s, nil
 }
 
 // Cgroup is a control group that measures or limits the memory of its processes, including their page cache and kernel
