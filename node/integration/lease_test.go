@@ -11,6 +11,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"raftsman.dev/hack/memnet"
+	"raftsman.dev/node"
 	"raftsman.dev/node/metrics/metricstest"
 	"raftsman.dev/node/nodetest"
 )
@@ -170,5 +172,29 @@ func TestRenewalsOfAStreamShareRounds(t *testing.T) {
 		if messages := sent() - before; messages == 0 || messages > requests {
 			t.Errorf("through %s, the leader sends %v messages for %d renewals", name, messages, requests)
 		}
+	}
+}
+
+// TestRenewalBehindSlowLink: a follower that is slow, but healthy, can open its first connection for renewals.
+func TestRenewalBehindSlowLink(t *testing.T) { inVirtualTime(t, testRenewalBehindSlowLink) }
+
+func testRenewalBehindSlowLink(t *testing.T) {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.ElectionTimeout = 2 * time.Second }, "a", "b", "c")
+	ctx := nodetest.Context(t)
+	leader := cluster.Leader()
+	follower := cluster.Follower()
+	leases := pb.NewLeaseClient(cluster.Dial(follower))
+	lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 15})
+	nodetest.NoError(t, err)
+
+	slow := memnet.Link{Delay: time.Second}
+	cluster.Network.SetLink(leader, follower, slow)
+	cluster.Network.SetLink(follower, leader, slow)
+
+	stream, err := leases.LeaseKeepAlive(ctx)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: lease.ID}))
+	if r, err := stream.Recv(); err != nil || r.TTL != lease.TTL {
+		t.Errorf("the renewal returns %v, %v", r, err)
 	}
 }

@@ -165,12 +165,16 @@ func (l *leaderConn) close() {
 // detected while requests wait for it. gRPC servers accept one ping every 5 s at most, gRPC clients send one every 10 s
 // at most.
 const (
-	minRetryDelay  = 100 * time.Millisecond
-	maxRetryDelay  = 2 * time.Second
-	connectTimeout = 5 * time.Second
-	pingInterval   = 10 * time.Second
-	pingTimeout    = 5 * time.Second
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+	pingInterval  = 10 * time.Second
+	pingTimeout   = 5 * time.Second
 )
+
+// connectTimeout must not end a dial that the transport would complete. TCP, TLS, the two steps of the peers' handshake
+// and HTTP/2 take a round trip each. Behind a slow link, a member with a shorter timeout would serve reads and writes,
+// and so keep its clients, but never renew their leases. The transport has its own timeout for each step.
+const connectTimeout = 20 * time.Second
 
 // dialMember creates a connection to another member's server for forwarded requests.
 func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
