@@ -132,6 +132,7 @@ func (c *Core) Tick() {
 	c.now++
 	c.elapsed++
 	c.tickRepair()
+	c.trim() // Replicated may have advanced since the last entry was applied
 	if c.role == RoleLeader {
 		c.tickLeader()
 		return

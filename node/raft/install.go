@@ -75,8 +75,8 @@ func (c *Core) compact(start LogStart) {
 	c.updateConfig() // the membership at start may have been among the lost entries
 }
 
-// trim drops applied entries from memory, except for lost ones and the last TailBytes. While the store is being rebuilt
-// it drops committed entries instead; they are read back from the log once the store can apply them.
+// trim drops applied entries from memory, except for lost ones and the tail that followers may need. While the store is
+// being rebuilt it drops committed entries instead; they are read back from the log once the store can apply them.
 func (c *Core) trim() {
 	upTo := min(c.applied, c.writer.durable)
 	if c.applying < c.log.start.Position.Index {
@@ -86,4 +86,9 @@ func (c *Core) trim() {
 		upTo = min(upTo, c.repair.lost[0]-1)
 	}
 	c.log.trim(upTo, c.cfg.TailBytes)
+	c.log.trim(min(upTo, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
 }
+
+// replicatedTailShare is TailBytes divided by the part of it that stays in memory when no follower lags. These entries
+// serve a follower after a short break, and memlog.differs compares their checksums.
+const replicatedTailShare = 32

@@ -16,7 +16,7 @@ type memlog struct {
 	termStarts []Position // first position of each run of one term, beginning with start.Position
 	configs    []configAt // memberships since the start, beginning with the one in force there
 	bytes      int        // payload bytes of entries
-	dropped    int        // dropped entries that the array still holds before entries
+	dropped    int        // bytes of the dropped entries that the array still holds before entries
 }
 
 type configAt struct {
@@ -181,11 +181,13 @@ func (l *memlog) trim(upTo Index, maxBytes int) {
 	n := 0
 	for n < len(l.entries) && l.entries[n].Index <= upTo && l.bytes > maxBytes {
 		l.bytes -= len(l.entries[n].Payload)
+		l.dropped += l.entries[n].Size()
 		n++
 	}
-	l.entries, l.dropped = l.entries[n:], l.dropped+n
+	l.entries = l.entries[n:]
+
 	// Move to a new array once most of this one is unused, so that old payloads can be freed.
-	if l.dropped > len(l.entries)+256 {
+	if l.dropped > l.bytes+len(l.entries)*EntryHeaderSize {
 		l.entries, l.dropped = slices.Clone(l.entries), 0
 	}
 }

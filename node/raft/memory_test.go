@@ -43,6 +43,29 @@ func TestMemoryAfterTheStart(t *testing.T) {
 	runtime.KeepAlive(c)
 }
 
+// TestMemoryComesBack: a member keeps the tail of its log while a follower lacks it, and frees it afterwards without a
+// further write. A few large entries are freed like many small ones.
+func TestMemoryComesBack(t *testing.T) {
+	const tail = 8 << 20
+	for _, size := range []int{1 << 10, 500 << 10} {
+		before := heap()
+		l := harnessOf(t, Config{ID: 1, TailBytes: tail}, restored(tail/size, size))
+		c := l.Core // the harness holds the entries, too
+
+		c.Tick()
+		if c.log.bytes < tail-size {
+			t.Errorf("entries of %d bytes: only %d bytes are kept for the followers", size, c.log.bytes)
+		}
+
+		c.handleHeartbeat(2, Heartbeat{Replicated: c.log.last.Index})
+		c.Tick()
+		if held := heap() - before; held > tail/8 {
+			t.Errorf("entries of %d bytes: the core holds %d bytes that no follower needs", size, held)
+		}
+		runtime.KeepAlive(c)
+	}
+}
+
 // TestMemoryOfALeaderWithASlowFollower: entries that a follower has not acknowledged do not stay in memory. The leader
 // reads them from the log when it sends them.
 func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
