@@ -44,14 +44,8 @@ func newLifecycle() *lifecycle {
 // every calls f periodically until the member stops.
 func (l *lifecycle) every(interval time.Duration, f func()) {
 	l.background.Go(func() {
-		tick := time.Tick(interval)
-		for {
-			select {
-			case <-l.running.Done():
-				return
-			case <-tick:
-				f()
-			}
+		for wait.Sleep(l.running, wait.Aligned(interval)) == nil {
+			f()
 		}
 	})
 }

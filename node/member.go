@@ -455,7 +455,7 @@ func (m *Member) startBackgroundWork(guard *intercept.Guard) {
 	m.background.Go(func() { m.repair.Run(m.running) })
 	m.background.Go(func() { m.leases.Run(m.running) })
 	m.background.Go(func() { m.archiver.Run(m.running) })
-	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.HeartbeatInterval) })
+	m.background.Go(func() { m.membership.Maintain(m.running, m.cfg.ElectionTimeout/4) })
 
 	m.every(time.Second, func() { m.watch.Tick(time.Now()) })
 	m.every(m.cfg.ElectionTimeout, guard.CheckLeader)

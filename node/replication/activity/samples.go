@@ -22,12 +22,7 @@ type Counters struct {
 // seconds.
 func (r *Recorder) Sample(ctx context.Context, read func() Counters) {
 	before := read()
-	for {
-		nextSecond := time.Now().Truncate(time.Second).Add(time.Second)
-		if wait.Sleep(ctx, time.Until(nextSecond)) != nil {
-			return
-		}
-
+	for wait.Sleep(ctx, wait.Aligned(time.Second)) == nil {
 		now := read()
 		sample := admin.Sample{
 			Time:   time.Now().Round(time.Second),

@@ -8,19 +8,12 @@ import (
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/runner"
+	"raftsman.dev/node/replication/wait"
 )
 
 // Maintain makes the changes that need no request while this member leads, until ctx ends.
 func (s *Service) Maintain(ctx context.Context, interval time.Duration) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-
+	for wait.Sleep(ctx, wait.Aligned(interval)) == nil {
 		if now := s.Runner.Status(); now.Leads() {
 			s.publishClientURLs(ctx, now)
 			s.completeReplacements(ctx, now)

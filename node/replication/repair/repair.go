@@ -106,7 +106,7 @@ func (s *Service) Run(ctx context.Context) {
 	var checks sync.WaitGroup
 	checks.Go(func() { s.checker.run(ctx, s.cfg.CheckInterval) })
 
-	for wait.Sleep(ctx, s.cfg.ElectionTimeout) == nil && s.decision.Load() == nil {
+	for wait.Sleep(ctx, wait.Aligned(s.cfg.ElectionTimeout)) == nil && s.decision.Load() == nil {
 		s.makeRoom(ctx)
 		if damage := s.cfg.Disk.Store.Damage(); damage != nil {
 			s.cfg.Logger.Error(outcome.OneLine(damage),

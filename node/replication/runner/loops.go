@@ -10,6 +10,7 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
+	"raftsman.dev/node/replication/wait"
 )
 
 // runReplica is the main loop.
@@ -181,13 +182,11 @@ func (r *Runner) applyAll() error {
 
 // runDiskWatch measures free space and reports it to the replica.
 func (r *Runner) runDiskWatch() {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
 	for {
 		select {
 		case <-r.running.Done():
 			return
-		case <-ticker.C:
+		case <-time.After(wait.Aligned(time.Second)):
 		case <-r.disk.Space.MeasureRequested():
 		}
 

@@ -191,8 +191,8 @@
 //	16    ping              no array, but a clock that only the sender interprets (8 bytes), and the sender's report
 //	                        in milliseconds: its wait plus one (4) and its round trip to a quorum (4), or zeros for
 //	                        none (see Contact); sent twice a second
-//	17    pong              as a ping, with the clock of the ping, or 0 if other bytes have arrived; the only frame of
-//	                        the acceptor
+//	17    pong              as a ping, with the clock of the ping, or 0 if other bytes arrive while a ping is overdue;
+//	                        the only frame of the acceptor
 //
 // Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
 // of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.

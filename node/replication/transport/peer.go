@@ -315,7 +315,7 @@ func (p *peer) setConnected(up bool, answer hello) {
 func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) error {
 	enc := newEncoder()
 	var spare []raft.Message
-	ping := time.NewTicker(p.t.cfg.PingInterval)
+	ping := time.NewTimer(wait.Aligned(p.t.cfg.PingInterval))
 	defer ping.Stop()
 
 	for idle := true; ; {
@@ -323,6 +323,7 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-ping.C:
+			ping.Reset(wait.Aligned(p.t.cfg.PingInterval))
 			if _, err := c.Write(p.t.ping(l)); err != nil {
 				return err
 			}

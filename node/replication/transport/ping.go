@@ -12,8 +12,8 @@ import (
 )
 
 // A slow connection and a dead one look the same to their writer. So the receiver reports that bytes arrive: it answers
-// each ping with a pong on the same connection, and sends pongs of its own while it reads other data. A ping may wait
-// behind megabytes, but the pongs continue for as long as any of them arrive. With the default interval:
+// each ping with a pong on the same connection, and sends pongs of its own while a ping is overdue and other data
+// arrives. A ping may wait behind megabytes, but the pongs continue. With the default interval:
 //
 //	1.5 s without a pong   the lane is stalled. If it is the data lane, heartbeats are dropped
 //	4 s without a pong     both lanes are closed and dialed again
@@ -116,13 +116,15 @@ func (p *peer) receivePong(l lane, frame []byte) error {
 type pongingConn struct {
 	net.Conn
 	peer     *peer
+	lastPing time.Time
 	lastPong time.Time
 }
 
 // Read implements net.Conn.
 func (c *pongingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if err == nil && time.Since(c.lastPong) >= progressInterval {
+	pingIsOverdue := time.Since(c.lastPing) >= c.peer.t.cfg.PingInterval+progressInterval
+	if err == nil && pingIsOverdue && time.Since(c.lastPong) >= progressInterval {
 		err = c.pong(0)
 	}
 	return n, err
@@ -134,6 +136,7 @@ func (c *pongingConn) answerPing(kind uint8, body []byte) error {
 		return nil
 	}
 
+	c.lastPing = time.Now()
 	c.peer.contact.recordReport(binary.LittleEndian.Uint64(body[8:]))
 	return c.pong(binary.LittleEndian.Uint64(body))
 }

@@ -1,5 +1,5 @@
-// Package wait has the two ways in which a goroutine of a member waits: Sleep for a duration, and Signal for a
-// condition.
+// Package wait has the ways in which a goroutine of a member waits: Sleep for a duration, Aligned for its next periodic
+// task, and Signal for a condition.
 package wait
 
 import (
@@ -21,6 +21,24 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 	}
 	return ctx.Err()
+}
+
+// Aligned returns the time until the clock reaches the next multiple of an interval: more than 0, and at most the
+// interval.
+//
+// An idle member spends its CPU time on waking up, and hardly any on the work that follows. Periodic tasks that wait
+// for this time share their wake-ups, whenever they began and however long they take:
+//
+//	clock                  .000  .250  .500  .750  .000
+//	health check           x     x     x     x     x
+//	pings, health reads    x           x           x
+//	disk space, watches    x                       x
+//
+// Raft's ticks must not be aligned. If the members ticked together, their election timeouts would end together more
+// often, and split the vote.
+func Aligned(interval time.Duration) time.Duration {
+	now := time.Now()
+	return now.Truncate(interval).Add(interval).Sub(now)
 }
 
 // Signal wakes the goroutines that wait for a condition on some shared state. Code that changes it calls Notify

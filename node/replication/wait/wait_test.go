@@ -138,3 +138,16 @@ func TestNotifyWithoutWaitersDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations for each call", allocations)
 	}
 }
+
+// TestAlignedTasksWakeTogether: tasks that begin at different times wake at the same time, and none spins.
+func TestAlignedTasksWakeTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		next := time.Now().Add(time.Second) // virtual time begins at a full second
+		for range 10 {
+			if at := time.Now().Add(Aligned(time.Second)); !at.Equal(next) {
+				t.Errorf("a task that begins at %v wakes at %v, want %v", time.Now(), at, next)
+			}
+			<-time.After(100 * time.Millisecond)
+		}
+	})
+}

@@ -38,7 +38,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		case <-ctx.Done():
 			probes.Wait()
 			return
-		case <-time.After(interval):
+		case <-time.After(wait.Aligned(interval)):
 		case <-firstRead:
 			firstRead = nil
 		}
@@ -121,7 +121,7 @@ func (p *probe) run(ctx context.Context) {
 			default:
 			}
 		}
-		_ = wait.Sleep(ctx, p.period/2)
+		_ = wait.Sleep(ctx, wait.Aligned(p.period/2))
 	}
 }
 
