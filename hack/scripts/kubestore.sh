@@ -13,6 +13,7 @@ usage: make kubestore [RUN=NAME] [OPTION=VALUE ...]
   migration  move an API server from etcd to Raftsman and back (root)
   start      start an API server with 20,000 Pods and 100 CRDs on small members (root)
                KUBERNETES=1.37  version of Kubernetes
+  small      run a small API server on members with 128 MiB for 11 minutes (root)
   tenants    run two API servers as tenants of one cluster, set up as by Kamaji
 END
 }
@@ -37,6 +38,11 @@ case ${1:-} in
   start)
     build
     RAFTSMAN_KUBESTORE_START=$raftsman run_tests -timeout 30m -run TestLargeStart
+    ;;
+
+  small)
+    build
+    RAFTSMAN_KUBESTORE_SMALL=$raftsman run_tests -timeout 30m -run TestSmallCluster
     ;;
 
   tenants)

@@ -66,6 +66,7 @@ func runAPIServer(t *testing.T, store []string, files certs.Files, flags ...stri
 	config := &rest.Config{
 		Host:            server.url,
 		BearerToken:     token,
+		QPS:             -1,                                   // the tests set their own pace
 		TLSClientConfig: rest.TLSClientConfig{Insecure: true}, // the API server signs its own certificate
 		ContentConfig:   rest.ContentConfig{ContentType: machinery.ContentTypeProtobuf},
 	}

@@ -10,6 +10,8 @@
 // `make kubestore RUN=start` starts an API server on members with 512 MiB that hold 20,000 Pods of 10 KB and 100 CRDs,
 // and checks that it fills its caches.
 //
+// `make kubestore RUN=small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods for 11 minutes.
+//
 // `make kubestore RUN=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji.
 // It does not need root.
 //

@@ -28,18 +28,23 @@ const (
 	// envStart names the Raftsman binary, and enables TestLargeStart.
 	envStart = "RAFTSMAN_KUBESTORE_START"
 
-	startMemory = 512 << 20 // of each member
-	startCRDs   = 100
-	startPods   = 20_000
-	podBytes    = 10_000
+	podBytes = 10_000
 	// startTimeout is the time limit of each step. Decoding the Pods alone takes the API server many seconds.
 	startTimeout = 3 * time.Minute
 	crdGroup     = "kubestore.example.com"
 )
 
-// largeStart is the state of TestLargeStart.
-type largeStart struct {
+// storeSize is the size of the members and of their data.
+type storeSize struct {
+	memory int64 // of each member, in bytes
+	pods   int
+	crds   int
+}
+
+// filledStore is an API server on members that held objects before it started.
+type filledStore struct {
 	stage
+	size  storeSize
 	t     *testing.T
 	group *members.Limited
 	kv    pb.KVClient
@@ -54,28 +59,38 @@ func TestLargeStart(t *testing.T) {
 		t.Skip("NOT RUN: this test needs root and Linux: run `make kubestore RUN=start`")
 	}
 
-	s := &largeStart{stage: stage{out: os.Stderr}, t: t}
+	s := startFilled(t, binary, storeSize{memory: 512 << 20, pods: 20_000, crds: 100})
+	s.checkCaches()
+}
+
+// startFilled returns when the API server has filled its caches.
+func startFilled(t *testing.T, binary string, size storeSize) *filledStore {
+	s := &filledStore{stage: stage{out: os.Stderr}, size: size, t: t}
 	s.startMembers(binary)
 	s.storeObjects()
 	s.say("three members with %d MiB hold %d Pods of %d bytes and %d CRDs",
-		startMemory>>20, startPods, len(encodePod(0)), startCRDs)
+		s.size.memory>>20, s.size.pods, len(encodePod(0)), s.size.crds)
 
 	began := time.Now()
 	s.startAPIServer()
 	s.await("the cache has all Pods", func(ctx context.Context) error {
 		list, err := s.core.Pods("").List(ctx, metav1.ListOptions{ResourceVersion: "0"})
-		if err == nil && len(list.Items) != startPods {
+		if err == nil && len(list.Items) != s.size.pods {
 			err = fmt.Errorf("it lists %d", len(list.Items))
 		}
 		return err
 	})
 
 	// The first request for a custom resource creates its cache.
-	for n := range startCRDs {
+	for n := range s.size.crds {
 		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), "first")
 	}
 	s.say("the caches were filled after %v", time.Since(began).Round(time.Second))
+	return s
+}
 
+// checkCaches checks that the caches follow the store, and have done so since the start.
+func (s *filledStore) checkCaches() {
 	s.checkWatches()
 	s.await("the API server is ready", func(ctx context.Context) error {
 		_, err := get(ctx, s.web, s.url+"/readyz")
@@ -84,13 +99,13 @@ func TestLargeStart(t *testing.T) {
 	s.checkMetrics()
 }
 
-func (s *largeStart) must(err error) {
+func (s *filledStore) must(err error) {
 	s.t.Helper()
 	must(s.t, err)
 }
 
 // await polls a condition. It fails the test at once if a member exits.
-func (s *largeStart) await(what string, check func(context.Context) error) {
+func (s *filledStore) await(what string, check func(context.Context) error) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
 	defer cancel()
@@ -109,7 +124,7 @@ func (s *largeStart) await(what string, check func(context.Context) error) {
 }
 
 // awaitCached waits until the cache behind a path lists an object.
-func (s *largeStart) awaitCached(path, name string) {
+func (s *filledStore) awaitCached(path, name string) {
 	s.t.Helper()
 	s.await("the cache of "+path+" has "+name, func(ctx context.Context) error {
 		text, err := get(ctx, s.web, s.url+path+"?resourceVersion=0&fieldSelector=metadata.name="+name)
@@ -120,11 +135,11 @@ func (s *largeStart) awaitCached(path, name string) {
 	})
 }
 
-func (s *largeStart) startMembers(binary string) {
+func (s *filledStore) startMembers(binary string) {
 	system := members.Raftsman([]string{binary})
 	system.TLS = true
 
-	group, err := members.StartLimited(s.t.Context(), system, s.t.TempDir(), members.Limits{Memory: startMemory})
+	group, err := members.StartLimited(s.t.Context(), system, s.t.TempDir(), members.Limits{Memory: s.size.memory})
 	s.must(err)
 	s.group = group
 	s.t.Cleanup(func() {
@@ -142,14 +157,14 @@ func (s *largeStart) startMembers(binary string) {
 }
 
 // storeObjects writes the objects as an API server would have stored them, which is much faster than creating them.
-func (s *largeStart) storeObjects() {
+func (s *filledStore) storeObjects() {
 	writers, ctx := errgroup.WithContext(s.t.Context())
 	writers.SetLimit(64)
 
-	for n := 0; n < startPods && ctx.Err() == nil; n++ {
+	for n := 0; n < s.size.pods && ctx.Err() == nil; n++ {
 		writers.Go(func() error { return s.putPod(ctx, n) })
 	}
-	for n := range startCRDs {
+	for n := range s.size.crds {
 		key := fmt.Sprintf("/registry/apiextensions.k8s.io/customresourcedefinitions/%s.%s", plural(n), crdGroup)
 		writers.Go(func() error { return s.put(ctx, key, encodeCRD(n)) })
 		writers.Go(func() error { return s.putCustom(ctx, n, "first") })
@@ -158,18 +173,18 @@ func (s *largeStart) storeObjects() {
 	s.must(writers.Wait())
 }
 
-func (s *largeStart) put(ctx context.Context, key string, value []byte) error {
+func (s *filledStore) put(ctx context.Context, key string, value []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
 	_, err := s.kv.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: value})
 	return err
 }
 
-func (s *largeStart) putPod(ctx context.Context, n int) error {
+func (s *filledStore) putPod(ctx context.Context, n int) error {
 	return s.put(ctx, "/registry/pods/"+namespace+"/"+podName(n), encodePod(n))
 }
 
-func (s *largeStart) putCustom(ctx context.Context, crd int, name string) error {
+func (s *filledStore) putCustom(ctx context.Context, crd int, name string) error {
 	object := fmt.Appendf(nil, `{"apiVersion": "%s/v1", "kind": "Thing%d", "metadata": {"name": %q, "uid": %q}}`,
 		crdGroup, crd, name, uuid.NewUUID())
 	return s.put(ctx, fmt.Sprintf("/registry/%s/%s/%s", crdGroup, plural(crd), name), object)
@@ -231,7 +246,7 @@ func encodeCRD(n int) []byte {
 }
 
 // startAPIServer starts the API server of the version in KUBERNETES, and waits until it responds.
-func (s *largeStart) startAPIServer() {
+func (s *filledStore) startAPIServer() {
 	server := runAPIServer(s.t, s.group.URLs(), s.group.RootFiles())
 	s.url = server.url
 	s.web = server.web
@@ -251,28 +266,28 @@ func (s *largeStart) startAPIServer() {
 }
 
 // checkWatches checks that all caches follow the store at the same time.
-func (s *largeStart) checkWatches() {
-	s.must(s.putPod(s.t.Context(), startPods))
-	for n := range startCRDs {
+func (s *filledStore) checkWatches() {
+	s.must(s.putPod(s.t.Context(), s.size.pods))
+	for n := range s.size.crds {
 		s.must(s.putCustom(s.t.Context(), n, "second"))
 	}
 
-	s.awaitCached("/api/v1/pods", podName(startPods))
-	for n := range startCRDs {
+	s.awaitCached("/api/v1/pods", podName(s.size.pods))
+	for n := range s.size.crds {
 		s.awaitCached(fmt.Sprintf("/apis/%s/v1/%s", crdGroup, plural(n)), "second")
 	}
 }
 
 // checkMetrics checks that the lists came from caches, and that no cache has lost its watch and was filled again.
-func (s *largeStart) checkMetrics() {
+func (s *filledStore) checkMetrics() {
 	m, err := scrape(s.t.Context(), s.web, s.url+"/metrics")
 	s.must(err)
 
 	pods := m.sum(cacheStarts, `group=""`, `resource="pods"`)
 	custom := m.sum(cacheStarts, fmt.Sprintf("group=%q", crdGroup))
-	if pods != 1 || custom != startCRDs {
+	if pods != 1 || int(custom) != s.size.crds {
 		s.t.Errorf("the cache of Pods was filled %v times, and the caches of the CRDs %v times; want 1 and %d",
-			pods, custom, startCRDs)
+			pods, custom, s.size.crds)
 	}
 
 	memory, err := s.group.Anonymous()

@@ -74,6 +74,9 @@ const million = 1_000_000
 // rowTimeout is how much longer than its measured time a row may take before it fails.
 const rowTimeout = 2 * time.Minute
 
+// setUpTimeout is the time limit for writing the data of a row.
+const setUpTimeout = 10 * time.Minute
+
 // trial is one run of one part on one system.
 type trial struct {
 	*plan
@@ -171,7 +174,7 @@ func (t *trial) setUp(ctx context.Context, wl workload) error {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, rowTimeout+t.settling)
+	ctx, cancel := context.WithTimeout(ctx, setUpTimeout+t.settling)
 	defer cancel()
 
 	if err := wl.setUp(ctx, t); err != nil || wl.skipSettle {

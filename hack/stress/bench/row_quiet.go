@@ -127,18 +127,16 @@ func restRow(name string, rest time.Duration, memory bar) workload {
 	}
 }
 
-// putEach sends the writes 0 to n-1 from 64 clients, each in a request of its own. Transactions would raise the memory
-// of etcd, which keeps a fixed number of log entries.
+// putEach sends the writes 0 to n-1 from many clients, each in a request of its own. Transactions would raise the
+// memory of etcd, which keeps a fixed number of log entries.
 func (t *trial) putEach(ctx context.Context, n int, write keyWrite) error {
-	const clients = 64
-
 	all, ctx := errgroup.WithContext(ctx)
-	for first := range clients {
+	for first := range t.clients {
 		all.Go(func() error {
 			c := t.group.clients[first%len(t.group.clients)]
 			random := rand.New(rand.NewPCG(t.seed, uint64(first)))
 
-			for i := first; i < n; i += clients {
+			for i := first; i < n; i += t.clients {
 				if _, err := c.Do(ctx, write(i, random)); err != nil {
 					return fmt.Errorf("put %d of %d: %w", i, n, err)
 				}
