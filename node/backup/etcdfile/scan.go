@@ -28,15 +28,25 @@ func layoutError() error {
 // temporary file, and its memory does not depend on the number of keys.
 //
 // Scan reads the whole stream. The versions of the contents come from a second one with the same bytes, which again
-// passes to its argument. They end with an error if that stream differs.
+// passes to its argument. They end with an error if the pages of that stream differ.
 //
 // The error matches ErrInvalid for a file that is damaged, or that another program has written or changed. A file of
 // etcd is usually rejected at its first pages. Other errors are those of the stream and of Open.
 func Scan(stream io.Reader, again func(read func(io.Reader) error) error) (*File, error) {
-	s := survey{File: &File{leases: map[int64]bool{}}, others: map[string][]record{}, keysOfLease: map[int64]int{}}
-	sum, err := readStream(stream, s.add)
+	key, err := newFingerprintKey()
 	if err != nil {
 		return nil, err
+	}
+
+	hash := sha256.New()
+	first := newFingerprint(key)
+	s := survey{File: &File{leases: map[int64]bool{}}, others: map[string][]record{}, keysOfLease: map[int64]int{}}
+	sum, err := readStream(stream, io.MultiWriter(hash, first), s.add)
+	if err != nil {
+		return nil, err
+	}
+	if !bytes.Equal(sum, hash.Sum(nil)) {
+		return nil, fmt.Errorf("the checksum is wrong: %w", ErrInvalid)
 	}
 	if err := s.finish(); err != nil {
 		return nil, err
@@ -44,15 +54,16 @@ func Scan(stream io.Reader, again func(read func(io.Reader) error) error) (*File
 
 	f := s.File
 	f.Contents.Versions = sequence(func(visit func(kv.KeyValue) error) error {
-		return again(func(stream io.Reader) error { return f.rescan(stream, sum, visit) })
+		return again(func(stream io.Reader) error { return f.rescan(stream, first, visit) })
 	})
 	return f, nil
 }
 
-// rescan calls visit for the versions in a stream that must have a checksum.
-func (f *File) rescan(stream io.Reader, want []byte, visit func(kv.KeyValue) error) error {
+// rescan calls visit for the versions in a stream that must have the pages of the first stream.
+func (f *File) rescan(stream io.Reader, first *fingerprint, visit func(kv.KeyValue) error) error {
 	message := &mvccpb.KeyValue{}
-	sum, err := readStream(stream, func(bucket string, r record) error {
+	second := newFingerprint(first.mac)
+	_, err := readStream(stream, second, func(bucket string, r record) error {
 		if bucket != bucketKeys {
 			return nil
 		}
@@ -70,8 +81,8 @@ func (f *File) rescan(stream io.Reader, want []byte, visit func(kv.KeyValue) err
 		return visit(v)
 	})
 
-	if err == nil && !bytes.Equal(sum, want) {
-		return errors.New("the snapshot was replaced while it was read: try again")
+	if err == nil && !bytes.Equal(second.sum(), first.sum()) {
+		return errors.New("the snapshot was replaced or damaged while it was read: try again")
 	}
 	return err
 }
@@ -149,9 +160,9 @@ func (s *survey) finish() error {
 	return nil
 }
 
-// readStream passes the records of a file to visit, which must not keep them, and returns the file's checksum after it
-// has verified it.
-func readStream(stream io.Reader, visit func(bucket string, r record) error) (sum []byte, err error) {
+// readStream passes the records of a file to visit, which must not keep them, and writes its pages to hash. It returns
+// the checksum that follows them, which it does not verify.
+func readStream(stream io.Reader, hash io.Writer, visit func(bucket string, r record) error) (sum []byte, err error) {
 	in := bufio.NewReaderSize(stream, leafBytes)
 	if format := packingOf(in); format == packingGzip || format == packingZstd {
 		content, err := decompress(in, format)
@@ -162,23 +173,20 @@ func readStream(stream io.Reader, visit func(bucket string, r record) error) (su
 		in = bufio.NewReaderSize(content, leafBytes)
 	}
 
-	hash := sha256.New()
-	pages := pageReader{in: io.TeeReader(in, hash)}
+	pages := pageReader{in: in, hash: hash}
 	if err := pages.readDatabase(visit); err != nil {
 		return nil, err
 	}
 
-	sum, err = io.ReadAll(io.LimitReader(in, sha256.Size+1))
-	if err == nil && !bytes.Equal(sum, hash.Sum(nil)) {
-		err = fmt.Errorf("the checksum is wrong: %w", ErrInvalid)
-	}
-	return sum, err
+	return io.ReadAll(io.LimitReader(in, sha256.Size+1))
 }
 
 // pageReader is the reverse of pageWriter.
 type pageReader struct {
 	in   io.Reader
 	next int64 // number of the next page
+	// hash receives all pages, in parts that depend only on their content and not on how they arrive.
+	hash io.Writer
 	// node has the pages that were read last.
 	node []byte
 }
@@ -307,5 +315,10 @@ func (p *pageReader) readPages(keep, count int) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("the file is truncated: %w", ErrInvalid)
 	}
+	if err != nil || count == 0 {
+		return err
+	}
+
+	_, err = p.hash.Write(p.node[keep*pageBytes:])
 	return err
 }

@@ -8,14 +8,17 @@ import (
 	"reflect"
 	"slices"
 	"testing"
+	"testing/iotest"
 
 	"github.com/klauspost/compress/zstd"
 	"go.etcd.io/bbolt"
 )
 
-// scan is Scan for a file whose second stream has the bytes again.
+// scan is Scan for a file whose second stream has the bytes again, and delivers them in other parts.
 func scan(file, again []byte) (*File, error) {
-	return Scan(bytes.NewReader(file), func(read func(io.Reader) error) error { return read(bytes.NewReader(again)) })
+	return Scan(bytes.NewReader(file), func(read func(io.Reader) error) error {
+		return read(iotest.HalfReader(bytes.NewReader(again)))
+	})
 }
 
 // TestScanEqualsOpen covers an empty bucket, one with a single full leaf, and one with a branch.
@@ -70,10 +73,21 @@ func TestScanRejectsOtherFiles(t *testing.T) {
 
 // TestScanOfAReplacedFile: only the first stream was verified by the caller, so the second must be the same.
 func TestScanOfAReplacedFile(t *testing.T) {
-	f, err := scan(export(t, sample(t, 3, 10)), export(t, sample(t, 2, 10)))
-	must(t, err)
-	if versions, err := collect(f.Contents.Versions); err == nil {
-		t.Errorf("the versions are %+v", versions)
+	s := sample(t, 3, 10)
+	s.versions[1].Value = []byte("signed")
+	file := export(t, s)
+	forged := bytes.Replace(file, []byte("signed"), []byte("forged"), 1)
+
+	for name, again := range map[string][]byte{
+		"other keys":                      export(t, sample(t, 2, 10)),
+		"another value":                   forged,
+		"another value with its checksum": withSum(slices.Clone(forged[:len(forged)-sha256.Size])),
+	} {
+		f, err := scan(file, again)
+		must(t, err)
+		if versions, err := collect(f.Contents.Versions); err == nil {
+			t.Errorf("%s: the versions are %+v", name, versions)
+		}
 	}
 }
 

@@ -50,7 +50,8 @@ func (r restorer) openBackup(ctx context.Context, m format.Manifest) (*etcdfile.
 func (r restorer) scanObject(ctx context.Context, object string, want expectation) (file *etcdfile.File, err error) {
 	var get catalog.Getter
 	again := func(use func(io.Reader) error) error {
-		decode := func(stored io.Reader) error { return r.Keys.Decode(want.name, stored, use) }
+		read := func(content io.Reader) error { return readAhead(content, use) }
+		decode := func(stored io.Reader) error { return r.Keys.Decode(want.name, stored, read) }
 		if err := catalog.UseObject(ctx, get, object, decode); err != nil {
 			return fmt.Errorf("read %s again: %w", r.URL(object), err)
 		}
@@ -85,7 +86,7 @@ func (r restorer) download(ctx context.Context, stored io.Reader, want expectati
 	in := io.TeeReader(io.LimitReader(stored, want.bytes+1), io.MultiWriter(hash, watcher{ctx, meter}))
 
 	decodeErr := r.Keys.Decode(want.name, in, func(content io.Reader) error {
-		return use(io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)))
+		return readAhead(io.LimitReader(content, cmp.Or(want.decodedBytes, math.MaxInt64)), use)
 	})
 	if want.sha256 == "" {
 		return decodeErr
