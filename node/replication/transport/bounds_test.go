@@ -100,7 +100,7 @@ func FuzzFrames(f *testing.F) {
 				}
 			}
 		})
-		if n > uint64(4*len(b)+3<<20) { // the reader allocates in steps of 1 MiB
+		if n > uint64(4*len(b)+3<<20) { // the reader allocates in steps of bodyStepBytes
 			t.Fatalf("%d bytes allocated for a stream of %d", n, len(b))
 		}
 	})

@@ -17,6 +17,9 @@ import (
 const (
 	frameHeader = 12
 	maxFrame    = 64 << 20
+	// bodyStepBytes is how much of a body is allocated before it has arrived, and so what a wrong length can cost. A
+	// frame with a request of the default maximum size fits, so it is not copied while it grows.
+	bodyStepBytes = 2 << 20
 )
 
 // The kinds of frames, frozen.
@@ -53,9 +56,21 @@ type envelope struct {
 	ToBoot   uint64
 	A, B, C  uint64 // integers, depending on the kind
 	Flags    uint8
-	Raw      []byte   // encoded entries, or one flag byte for each proposal
+	Raw      rawBytes // encoded entries, or one flag byte for each proposal
 	Refs     []uint64 // references of proposals, or index and checksum of the state
 	Payloads [][]byte
+}
+
+// rawBytes is a byte string that aliases the body from which it is decoded. The library would copy a plain []byte.
+type rawBytes []byte
+
+// MarshalBinary implements encoding.BinaryMarshaler, without which the library does not call UnmarshalBinary.
+func (r *rawBytes) MarshalBinary() ([]byte, error) { return *r, nil }
+
+// UnmarshalBinary keeps its argument, which is a part of the body. No body is reused.
+func (r *rawBytes) UnmarshalBinary(b []byte) error {
+	*r = b
+	return nil
 }
 
 // encoder encodes messages as frames in one buffer.
@@ -231,9 +246,9 @@ func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
 		return 0, nil, fmt.Errorf("frame has a length of %d bytes, the maximum is %d: %w", n, maxFrame, ErrFrame)
 	}
 
-	for len(body) < int(n) { // grows as data arrives: a wrong length alone does not allocate memory
+	for len(body) < int(n) {
 		at := len(body)
-		body = append(body, make([]byte, min(int(n)-at, max(16*at, readBufferBytes), 2<<20))...)
+		body = append(body, make([]byte, min(int(n)-at, bodyStepBytes))...)
 		if _, err := io.ReadFull(r, body[at:]); err != nil {
 			return 0, nil, err
 		}

@@ -7,7 +7,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// TestLargeAppendIsCopiedOnce: the cost of decoding does not grow with the square of the size of a frame.
+// TestLargeAppendIsCopiedOnce: entries stay in the buffer into which their frame is read.
 func TestLargeAppendIsCopiedOnce(t *testing.T) {
 	a := raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6}
 	for i := range 1000 {
@@ -41,6 +41,10 @@ func TestLargeAppendIsCopiedOnce(t *testing.T) {
 
 	if n := len(got.Body.(raft.Append).Entries); n != len(a.Entries) {
 		t.Errorf("%d entries decoded, want %d", n, len(a.Entries))
+	}
+	clear(body)
+	if got.Body.(raft.Append).Entries[1].Payload[0] != 0 {
+		t.Error("the entries are copies of the body")
 	}
 	if allocations > 50 {
 		t.Errorf("decoding a frame of %d bytes took %v allocations: it is copied repeatedly", len(frame), allocations)

@@ -154,7 +154,7 @@
 // accepted connection for messages is closed after a minute without a frame.
 //
 // Frames above 64 KiB share the budget Config.ReceiveBytes until the handler has handled them. Of smaller frames, a
-// connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow as data arrives. Each send
+// connection holds at most 128 KiB. These are encoded sizes, see maxGrowth. Buffers grow in 2 MiB steps. Each send
 // queue of a member accepts messages up to 64 MiB, mostly entries that the core holds anyway, and the queue of another
 // peer up to 1 MiB. One snapshot chunk is received at a time. The listener limits the number of connections.
 //

@@ -139,7 +139,7 @@ func (m *meter) scalar() error {
 	return m.malformed()
 }
 
-// bytes skips n bytes, which the decoder will copy.
+// bytes skips n bytes, which the decoder may copy.
 func (m *meter) bytes(n int, err error) error {
 	if err != nil {
 		return err
