@@ -18,5 +18,6 @@
 //   - The deprecated decompressor leaves requests in gzip compressed for as long. Its successor is global, and would
 //     compress responses without a charge. TestCompressedFlood in node/integration.
 //
-// Sending a message of more than 256 KiB removes the messages that are nested in it.
+// Sending a message of more than 256 KiB removes the messages that are nested in it. The values of such a range may
+// be sent without a copy, so they must not change afterwards.
 package grpclimit

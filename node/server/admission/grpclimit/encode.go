@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -60,7 +61,7 @@ const chunkBytes = 256 << 10
 // encode encodes a message of the given size. It removes the parts of a large message as it encodes them, so that the
 // message and its encoded form together never take much more memory than one of them.
 func encode(m proto.Message, size int) (mem.BufferSlice, error) {
-	e := encoder{chunks: make(mem.BufferSlice, 0, 1), buffer: make([]byte, 0, min(size, chunkBytes)), left: size}
+	e := encoder{chunks: make(mem.BufferSlice, 0, 1), left: size}
 	err := e.message(m, size)
 	e.endChunk()
 	return e.chunks, err
@@ -74,6 +75,11 @@ type encoder struct {
 
 func (e *encoder) message(m proto.Message, size int) (err error) {
 	if size > chunkBytes {
+		if page, ok := m.(*pb.RangeResponse); ok && size >= len(page.Kvs)*largeValueBytes {
+			if err := e.largeValues(page); err != nil {
+				return err
+			}
+		}
 		if err := e.nestedMessages(m.ProtoReflect()); err != nil {
 			return err
 		}
@@ -84,6 +90,48 @@ func (e *encoder) message(m proto.Message, size int) (err error) {
 	e.makeRoom(size)
 	e.buffer, err = proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(e.buffer, m)
 	return err
+}
+
+// largeValueBytes is the average size from which the values of a range are not copied. The two chunks of a key take
+// about 100 bytes without a charge, which must be little beside its value.
+const largeValueBytes = 2 << 10
+
+// The numbers of the fields RangeResponse.Kvs and KeyValue.Value.
+const (
+	kvsField   = 2
+	valueField = 5
+)
+
+// largeValues encodes and removes the keys of a range. The store has copied each value for this response, so the value
+// itself becomes a chunk, after a chunk with all that precedes it:
+//
+//	[tag and size of the KeyValue, its other fields, tag and size of the value] [value]
+func (e *encoder) largeValues(page *pb.RangeResponse) (err error) {
+	e.endChunk()
+
+	var head []byte
+	for i, kv := range page.Kvs {
+		head = protowire.AppendTag(head[:0], kvsField, protowire.BytesType)
+		head = protowire.AppendVarint(head, uint64(proto.Size(kv)))
+
+		value := kv.Value
+		kv.Value = nil
+		head, err = proto.MarshalOptions{}.MarshalAppend(head, kv)
+		if err != nil {
+			return err
+		}
+		if len(value) > 0 {
+			head = protowire.AppendTag(head, valueField, protowire.BytesType)
+			head = protowire.AppendVarint(head, uint64(len(value)))
+		}
+
+		e.addChunk(bytes.Clone(head))
+		e.addChunk(value)
+		page.Kvs[i] = nil
+	}
+
+	page.Kvs = nil
+	return nil
 }
 
 // nestedMessages encodes and removes the fields that hold messages. Protocol buffers allow fields in any order.
@@ -113,7 +161,7 @@ func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 func (e *encoder) unknownFields(m protoreflect.Message) {
 	if encoded := m.GetUnknown(); len(encoded) > 0 {
 		e.endChunk()
-		e.chunks = append(e.chunks, mem.SliceBuffer(encoded))
+		e.addChunk(encoded)
 		m.SetUnknown(nil)
 	}
 }
@@ -146,7 +194,13 @@ func (e *encoder) endChunk() {
 	if len(chunk) < cap(chunk)-cap(chunk)/16 {
 		chunk = bytes.Clone(chunk)
 	}
-	e.chunks = append(e.chunks, mem.SliceBuffer(chunk))
+	e.addChunk(chunk)
 	e.buffer = nil
-	e.left -= len(chunk)
+}
+
+func (e *encoder) addChunk(chunk []byte) {
+	if len(chunk) > 0 {
+		e.chunks = append(e.chunks, mem.SliceBuffer(chunk))
+		e.left -= len(chunk)
+	}
 }

@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
@@ -15,7 +16,11 @@ import (
 func page(sizes ...int) *pb.RangeResponse {
 	r := &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 7}, More: true, Count: 9}
 	for i, size := range sizes {
-		r.Kvs = append(r.Kvs, &mvccpb.KeyValue{Key: []byte{byte(i)}, Value: bytes.Repeat([]byte{byte(i)}, size)})
+		r.Kvs = append(r.Kvs, &mvccpb.KeyValue{
+			Key:   []byte{byte(i)},
+			Value: bytes.Repeat([]byte{byte(i)}, size),
+			Lease: int64(i),
+		})
 	}
 	return r
 }
@@ -41,6 +46,7 @@ func TestEncode(t *testing.T) {
 		"many":        page(slices.Repeat([]int{10}, 50_000)...),
 		"half chunks": page(slices.Repeat([]int{chunkBytes/2 + 1}, 8)...),
 		"mixed":       page(slices.Repeat([]int{0, chunkBytes + 1, 10, chunkBytes - 20}, 4)...),
+		"deleted":     &pb.DeleteRangeResponse{PrevKvs: page(0, chunkBytes+1, 10, chunkBytes/2+1, chunkBytes-20).Kvs},
 		"nested":      inTxn(page(1), page(chunkBytes, chunkBytes), page(), page(3*chunkBytes)),
 		"only bytes":  &pb.SnapshotResponse{Header: &pb.ResponseHeader{Revision: 1}, Blob: make([]byte, chunkBytes)},
 	} {
@@ -64,6 +70,20 @@ func TestEncode(t *testing.T) {
 		}
 		if size > 2*chunkBytes && proto.Size(m) > 100 {
 			t.Errorf("%s: the message still has %d bytes", name, proto.Size(m))
+		}
+	}
+}
+
+// TestLargeValuesAreNotCopied: only small values are, because their chunks would take much memory without a charge.
+func TestLargeValuesAreNotCopied(t *testing.T) {
+	for size, wantShared := range map[int]bool{largeValueBytes / 2: false, largeValueBytes: true} {
+		m := page(slices.Repeat([]int{size}, 500)...)
+		value := m.Kvs[7].Value
+		chunks, err := encode(m, proto.Size(m))
+
+		shared := slices.ContainsFunc(chunks, func(b mem.Buffer) bool { return &b.ReadOnlyData()[0] == &value[0] })
+		if err != nil || shared != wantShared {
+			t.Errorf("a value of %d bytes is a chunk: %v, error %v", size, shared, err)
 		}
 	}
 }
