@@ -54,9 +54,9 @@ func testGoldenState(t *testing.T, g testEngine) {
 		"020162000502020100760101630005030301007601016400050404010076010162020200" +
 		"0c6b620001fffffffffffffffa00" + "0c6b620001fffffffffffffffd050202010076" +
 		"0c6b630001fffffffffffffffc050303010076" + "0c6b640001fffffffffffffffb050404010076" +
-		"026d6122020005020505000000000000c602fb9a3bbf6608325c0120487d356d656d62657273" + "017303020105" +
-		"097700000000000000010a01031800000000000000" +
-		"097700000000000000020a01000200000000000000"
+		"026d6122020005020505000000000000c602fb9a3bbf6608325c0120487d356d656d62657273" +
+		"096e00000000000000010a01031800000000000000" +
+		"096e00000000000000020a01000200000000000000" + "017303020105"
 	if got := hex.EncodeToString(state); got != want {
 		t.Errorf("the layout has changed (it is frozen): %s, want %s", got, want)
 	}
@@ -260,7 +260,7 @@ func TestGoldenForms(t *testing.T) {
 		"applied row":      {m.append(nil), "0200ac0202054d0a01000000000000000000000000000104030201616263"},
 		"lease's key":      {rowLease(nil, -2), "6cfffffffffffffffe"},
 		"lease":            {appendLease(nil, &Lease{ID: -2, TTL: 60, RemainingTTL: 7, Granted: 300}), "780eac02"},
-		"window row's key": {rowWindow(258), "770000000000000102"},
+		"window row's key": {rowWindow(258), "6e0000000000000102"},
 		"window row":       {w.appendTo(nil), "034102000000000000000000000000000080"},
 		"origin row":       {(&Origin{300, 9, []uint64{7, 8}}).append(rowOrigin()), "6d6fac02090708"},
 		"version row":      {append(rowVersion(), byte(version.First)), "5602"},

@@ -13,9 +13,14 @@ import (
 	"raftsman.dev/node/version"
 )
 
+// The kinds of rows. All sort before mvcc.KindValue, because a compaction of level 0 also takes the neighbouring tables
+// that overlap nothing below. If the windows, which change with every flush, were rows w:
+//
+//	level 0:               [v7] [v8] [v9] [w]    the compaction of w rewrites the new values v7 to v9
+//	level 6:  [v1 ... v6]                 [w]
 const (
 	prefixMeta   = 'm'
-	prefixWindow = 'w'
+	prefixWindow = 'n'
 	prefixLease  = 'l'
 	prefixAuth   = 'u'
 )

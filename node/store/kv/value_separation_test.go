@@ -211,3 +211,24 @@ func BenchmarkRangeSeparatedValues(b *testing.B) {
 		})
 	}
 }
+
+// TestValuesAreTheLastRows: the compactions of any later row would rewrite all new values.
+func TestValuesAreTheLastRows(t *testing.T) {
+	onEachEngine(t, func(t *testing.T, g testEngine) {
+		s := mustOpen(t, "s", g.options("s"))
+		defer mustClose(t, s)
+		mustApply(t, s, []Entry{new(entryBuilder).put("a", value("1"))})
+
+		v := s.View()
+		defer mustClose(t, v)
+
+		var kinds []byte
+		must(t, v.rows(nil, func(key, _ []byte) error {
+			kinds = append(kinds, key[0])
+			return nil
+		}))
+		if !slices.Contains(kinds, prefixWindow) || slices.Max(kinds) > mvcc.KindValue {
+			t.Errorf("the kinds of the rows are %q", kinds)
+		}
+	})
+}

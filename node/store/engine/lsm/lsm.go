@@ -79,6 +79,11 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 	return db{p, number, e, new(closedSnapshots)}, nil
 }
 
+// level0Tables is the number of tables from which level 0 is compacted although they do not overlap, as the tables of
+// new large values do. Pebble merges such neighbours if they are smaller than 50 tables together. Otherwise it moves
+// them down one by one, which writes nothing. Its default of 500 would leave a gigabyte for one later compaction.
+const level0Tables = 64
+
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
@@ -89,6 +94,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		MaxOpenFiles:                e.opts.OpenFiles,
 		MemTableStopWritesThreshold: 4,
 		L0CompactionThreshold:       4,
+		L0CompactionFileThreshold:   level0Tables,
 		L0StopWritesThreshold:       24,
 		FormatMajorVersion:          Format,
 		Logger:                      e.opts.Logger,

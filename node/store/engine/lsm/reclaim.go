@@ -19,6 +19,10 @@ const (
 // limitTables makes tables and levels smaller on a small volume. A compaction frees its input only when it ends, so
 // its output must fit into the reserve.
 func (p DiskFullPolicy) limitTables(o *pebble.Options) {
+	if p.ReserveBytes > 0 && p.ReserveBytes < level0Tables*defaultTableBytes {
+		o.L0CompactionFileThreshold = tablesPerBaseLevel
+	}
+
 	table := int64(p.ReserveBytes / tablesPerBaseLevel)
 	if table == 0 || table >= defaultTableBytes {
 		return
