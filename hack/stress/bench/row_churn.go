@@ -224,9 +224,11 @@ func pastRow(k keys) workload {
 			}
 			return t.writeKeys(ctx, int(k), deleteKey(k.key))
 		},
-		do: func(ctx context.Context, c *clientv3.Client, _ *worker) error {
+		do: func(ctx context.Context, c *clientv3.Client, w *worker) error {
+			// Raftsman remembers the count of a range for the next pages. With another end, each page is a first page.
+			end := fmt.Sprint(k.key(int(k)-1), w.rng.Uint64())
 			page := clientv3.OpGet(keyPrefix,
-				clientv3.WithPrefix(), clientv3.WithRev(revision), clientv3.WithLimit(listPage))
+				clientv3.WithRange(end), clientv3.WithRev(revision), clientv3.WithLimit(listPage))
 			return readKeys(ctx, c, page, listPage, entryBytes)
 		},
 	}
