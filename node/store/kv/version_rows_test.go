@@ -80,6 +80,27 @@ func TestPastPages(t *testing.T) {
 	}
 }
 
+// TestFirstPageBeforeDeletions: the first page does not seek each key that was deleted since. Nor does the page of a
+// small range read the events of all these keys.
+func TestFirstPageBeforeDeletions(t *testing.T) {
+	const keys = 2000
+	w, s := &entryBuilder{}, openCounted(t)
+	defer mustClose(t, s)
+
+	mustApply(t, s, w.keys(0, keys))
+	at := s.Revision()
+	for i := 0; i < keys; i += 10 {
+		mustApply(t, s, []Entry{w.entry(Op{Delete: &DeleteRequest{Key: numbered(i), End: numbered(i + 10)}})})
+	}
+
+	for end, maxSteps := range map[int]int{keys: keys / 4, 5: keys / 20} {
+		res, steps := readCounted(t, s, &RangeRequest{Key: numbered(0), End: numbered(end), Limit: 1, Revision: at})
+		if res.Count != int64(end) || steps > maxSteps {
+			t.Errorf("%d keys are counted in %d steps, want %d in at most %d", res.Count, steps, end, maxSteps)
+		}
+	}
+}
+
 // TestPastCountsOfOddRanges: a remembered count does not falsify the count of a range without a first key, or of one
 // that begins after its end.
 func TestPastCountsOfOddRanges(t *testing.T) {

@@ -29,7 +29,7 @@ func (s Reader) countPast(keys Span) (int64, error) {
 	return n, err
 }
 
-// countDistantPast is countPast after many events. If they are more than the keys, it scans the keys instead.
+// countDistantPast is countPast after many events. If a scan of the keys costs less, it scans them instead.
 func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if earlier, ok := s.store.pastCounts.nearest(s.at, keys); ok {
 		if bytes.Equal(earlier.Lo, keys.Lo) { // also if both are nil, which would be no upper bound
@@ -42,13 +42,31 @@ func (s Reader) countDistantPast(keys Span) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	lost, ok, err := s.lostKeys(keys, now)
+	lost, ok, err := s.lostKeys(keys, now+eventsPerDeletedKey*s.deletedSince(keys))
 	if ok || err != nil {
 		return now + lost, err
 	}
 
 	n, _, err := s.countKeys(keys, math.MaxInt64)
 	return n, err
+}
+
+// eventsPerDeletedKey is how many events can be read in the time in which a scan of the past finds a key that was
+// deleted since. The scan needs a seek for it, whereas hundreds of events share a row.
+const eventsPerDeletedKey = 4
+
+// deletedSince estimates how many keys of a span were deleted after the reader's revision. It errs on the high side.
+func (s Reader) deletedSince(keys Span) (n int64) {
+	for seg := s.nextSegment(keys); seg != nil; seg = s.nextSegment(keys) {
+		if seg.lastDeletion > s.at {
+			n += seg.deleted
+		}
+		if seg.Hi == nil {
+			break
+		}
+		keys.Lo = seg.Hi
+	}
+	return n
 }
 
 // pageKeys is a number of keys that the pages of a list rarely exceed.
@@ -83,6 +101,10 @@ func (s Reader) countByEvents(keys Span, maxEvents int64) (n int64, ok bool, err
 // lostKeys returns how many more keys of a span were deleted than created after the state's revision. ok is false if
 // there are more than maxEvents since then.
 func (s Reader) lostKeys(keys Span, maxEvents int64) (n int64, ok bool, err error) {
+	if int64(s.revision-s.at) > maxEvents { // each revision has an event
+		return 0, false, nil
+	}
+
 	events := int64(0)
 	err = EachStoredEvent(s.r, s.at+1, func(e Event) error {
 		events++

@@ -36,7 +36,7 @@ type segment struct {
 	Span
 	live int64
 	// deleted is at least the number of deleted keys that still have rows, unless GC is about to remove them. It only
-	// decides about splits, merges and caching.
+	// decides about splits, merges, caching and the way to count the past.
 	deleted int64
 	// lastDeletion is a revision after which none of its absent keys was deleted.
 	lastDeletion Revision

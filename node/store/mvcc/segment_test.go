@@ -198,6 +198,9 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 	if want := scanned(t, Reader{r: v.Rows(), at: at}, lo, hi); !slices.Equal(got, want) {
 		t.Fatalf("[%s, %s) at revision %d of %d has %v, want %v", lo, hi, at, v.Revision(), got, want)
 	}
+	if n, err := v.At(at).Count(lo, hi); err != nil || n != int64(len(got)) {
+		t.Fatalf("[%s, %s) at revision %d of %d counts %d keys of %v: %v", lo, hi, at, v.Revision(), n, got, err)
+	}
 
 	last := 1 + rng.IntN(10)
 	start := v.At(0).StartOfLast(lo, hi, int64(last))
