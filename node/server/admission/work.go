@@ -114,9 +114,9 @@ func (s *Slot) stepOfScan() error {
 }
 
 // Release returns the processor, if the slot has one. It must precede every wait for a client, for memory or for
-// another member.
+// another member. It does nothing for a nil slot.
 func (s *Slot) Release() {
-	if s.ticket.Held() > 0 {
+	if s != nil && s.ticket.Held() > 0 {
 		s.bookOverrun()
 		s.ticket.Add(-1)
 	}

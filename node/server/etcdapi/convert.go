@@ -181,6 +181,14 @@ func toKeyValue(x *kv.KeyValue) *mvccpb.KeyValue {
 	}
 }
 
+func toEvent(e *kv.Event) *mvccpb.Event {
+	out := &mvccpb.Event{Kv: toKeyValue(&e.KV)}
+	if e.Deletion() {
+		out.Type = mvccpb.Event_DELETE
+	}
+	return out
+}
+
 func toKeyValues(all []kv.KeyValue) []*mvccpb.KeyValue {
 	out := make([]*mvccpb.KeyValue, len(all))
 	for i := range all {

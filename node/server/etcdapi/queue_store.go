@@ -84,7 +84,7 @@ func (s queueStore) Follow(ctx context.Context, requests []watch.Request, f func
 		}
 
 		for _, e := range r.Events {
-			if more, err := f(toEvent(&e.Event, nil)); !more || err != nil {
+			if more, err := f(toEvent(&e.Event)); !more || err != nil {
 				return err
 			}
 		}

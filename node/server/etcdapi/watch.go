@@ -8,15 +8,12 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
-	"raftsman.dev/node/server/etcderr"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -76,7 +73,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			err = context.Cause(ctx) // the reason why receive has ended the stream
 		}
 
-		if errors.As(err, new(*admission.TooLargeError)) {
+		if _, tooLarge := errors.AsType[*admission.TooLargeError](err); tooLarge {
 			return watch.ErrTooLarge // it names the remedy for a watcher
 		}
 		if errors.Is(err, context.Canceled) {
@@ -204,7 +201,7 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)
 	}
 	if r.Large != nil {
-		return s.sendLarge(stream, w, r)
+		return s.sendLarge(stream, w, new(*r)) // a copy, so that other responses stay on the stack
 	}
 
 	maximum := math.MaxInt
@@ -212,16 +209,17 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 		maximum = s.limits.RequestBytes
 	}
 
+	head := appendHead(make([]byte, 0, headBytes), s.services.Header(), r)
 	events := r.Events
 	for {
 		count, bytes := nextFragment(events, r.Request, maximum)
 		fragment := events[:count]
 		events = events[count:]
 
-		err := grpclimit.SendLarge(stream, watchResponseOverhead+bytes, func(*admission.Slot) (proto.Message, error) {
-			out := s.response(r)
-			out.Fragment = len(events) > 0
-			return out, addEvents(out, w, fragment, r.Request)
+		size := len(head) + bytes + flagBytes
+		err := grpclimit.SendEncoded(stream, size, func(b []byte, _ *admission.Slot) ([]byte, error) {
+			b, err := appendEvents(append(b, head...), w, fragment, r.Request)
+			return appendMore(b, len(events) > 0), err
 		})
 		if err != nil || len(events) == 0 {
 			return err
@@ -229,72 +227,39 @@ func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watc
 	}
 }
 
-// response converts a response without its events.
-func (s *watchServer) response(r *watch.Response) *pb.WatchResponse {
-	out := &pb.WatchResponse{
-		Header:          header(s.services, r.Revision),
-		WatchId:         r.ID,
-		Created:         r.Created,
-		Canceled:        r.Canceled,
-		CompactRevision: int64(r.CompactRevision),
-	}
-	if r.CompactRevision != 0 {
-		out.Header.Revision = 0 // as in etcd, a watcher that is canceled because of a compaction gets no revision
-	}
-
-	if auth.IsRefusal(r.Err) {
-		out.CancelReason = etcderr.ToStatus(r.Err).Error() // with the code, as in etcd: its clients compare the text
-	} else if r.Err != nil {
-		out.CancelReason = status.Convert(etcderr.ToStatus(r.Err)).Message()
-	}
-
-	return out
-}
-
-// The sizes of the parts of a response, in addition to their keys and values.
-const (
-	watchResponseOverhead = 256 // encoded, with the reason for a cancellation
-	versionOverhead       = 80  // encoded, at most
-	versionMemory         = 200 // as a message, with its part of the event
-)
-
-// nextFragment returns how many of the events fit in the given encoded bytes, at least one, and the memory that they
-// take in a response.
-func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, memory int) {
-	encoded := 0
+// nextFragment returns how many of the events fit in a response of the given size, at least one, and how many bytes
+// they take at most.
+func nextFragment(events []*watch.Event, r *watch.Request, maximum int) (count, bytes int) {
 	for _, e := range events {
-		versions, bytes := 1, len(e.KV.Key)+len(e.KV.Value)
-		if r.PrevKV {
-			versions++
-			bytes += e.DeferredBytes
-			if e.Prev != nil {
-				bytes += len(e.Prev.Key) + len(e.Prev.Value)
-			}
+		var size int
+		switch {
+		case !r.PrevKV:
+			size = eventBytes(&e.Event, nil)
+		case e.DeferredBytes > 0:
+			size = eventBytes(&e.Event, nil) + e.DeferredBytes + versionOverhead
+		default:
+			size = eventBytes(&e.Event, e.Prev)
 		}
 
-		encoded += bytes + versions*versionOverhead
-		if count > 0 && encoded >= maximum {
+		if count > 0 && headBytes+bytes+size >= maximum {
 			break
 		}
 		count++
-		memory += bytes + versions*versionMemory
+		bytes += size
 	}
-	return count, memory
+	return count, bytes
 }
 
-// addEvents adds events to a response. It reads the previous versions that were deferred.
-func addEvents(out *pb.WatchResponse, w *watch.Stream, events []*watch.Event, r *watch.Request) error {
-	out.Events = make([]*mvccpb.Event, len(events))
-	for i, e := range events {
-		next := toEvent(&e.Event, nil)
+// appendEvents appends events to a response. It reads the previous versions that were deferred.
+func appendEvents(b []byte, w *watch.Stream, events []*watch.Event, r *watch.Request) (_ []byte, err error) {
+	for _, e := range events {
+		var prev *kv.KeyValue
 		if r.PrevKV {
-			prev, err := w.Previous(e)
-			if err != nil {
-				return err
+			if prev, err = w.Previous(e); err != nil {
+				return nil, err
 			}
-			next.PrevKv = toKeyValue(prev)
 		}
-		out.Events[i] = next
+		b = appendEvent(b, &e.Event, prev)
 	}
-	return nil
+	return b, nil
 }

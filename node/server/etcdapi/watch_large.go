@@ -6,9 +6,6 @@ import (
 	"math"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
@@ -16,14 +13,8 @@ import (
 	"raftsman.dev/node/store/watch"
 )
 
-// The events of a large revision are encoded one by one, as they are read from the store. As messages they would take
-// about 250 bytes each, several times their encoded size.
-
 // largeFragmentBytes is the size from which a fragment of a large revision is sent.
 const largeFragmentBytes = 256 << 10
-
-// eventsField is the number of the field WatchResponse.Events.
-const eventsField = 11
 
 // sendLarge sends a response with watch.Response.Large, or the cancellation of its watcher.
 func (s *watchServer) sendLarge(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
@@ -81,29 +72,36 @@ func (s *watchServer) sendFragments(stream pb.Watch_WatchServer, w *watch.Stream
 	defer release()
 	defer s.services.limitView(stream.Context())()
 
+	head := appendHead(nil, s.services.Header(), r)
 	var events []byte
+	send := func(more bool) error {
+		size := len(head) + len(events) + flagBytes
+		return grpclimit.SendEncoded(stream, size, func(b []byte, _ *admission.Slot) ([]byte, error) {
+			b = append(b, head...)
+			b = append(b, events...)
+			return appendMore(b, more), nil
+		})
+	}
+
 	slot := longSlotOf(stream.Context())
-	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
-		event := toEvent(e, prev)
-		full := len(events) > 0 && len(events)+eventBytes(event) > min(largeFragmentBytes, s.limits.RequestBytes)
+	err = readLarge(slot, w, r, func(e *kv.Event, prev *kv.KeyValue) error {
+		full := len(events) > 0 && len(events)+eventBytes(e, prev) > min(largeFragmentBytes, s.limits.RequestBytes)
 		if full {
-			out := s.responseWith(r, events)
-			out.Fragment = true
 			slot.Release()
-			if err := stream.Send(out); err != nil {
+			if err := send(true); err != nil {
 				return err
 			}
-			events = nil
+			events = events[:0]
 		}
 
-		events, err = appendEvent(events, event)
-		return err
+		events = appendEvent(events, e, prev)
+		return nil
 	})
 	if err != nil {
 		return err
 	}
 
-	return stream.Send(s.responseWith(r, events))
+	return send(false)
 }
 
 // sendWhole sends a large revision in one message. It measures the message first, and creates it when there is room.
@@ -115,7 +113,7 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 
 	size := 0
 	err = readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
-		size += eventBytes(toEvent(e, prev))
+		size += eventBytes(e, prev)
 		return nil
 	})
 	release()
@@ -123,42 +121,14 @@ func (s *watchServer) sendWhole(stream pb.Watch_WatchServer, w *watch.Stream, r 
 		return err
 	}
 
-	bytes := proto.Size(s.response(r)) + size
-	return grpclimit.SendLarge(stream, bytes, func(short *admission.Slot) (proto.Message, error) {
+	head := appendHead(nil, s.services.Header(), r)
+	return grpclimit.SendEncoded(stream, len(head)+size, func(b []byte, short *admission.Slot) ([]byte, error) {
 		short.Release() // this is long work
-		events := make([]byte, 0, size)
-		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) (err error) {
-			events, err = appendEvent(events, toEvent(e, prev))
-			return err
+		b = append(b, head...)
+		err := readLarge(longSlotOf(stream.Context()), w, r, func(e *kv.Event, prev *kv.KeyValue) error {
+			b = appendEvent(b, e, prev)
+			return nil
 		})
-		return s.responseWith(r, events), err
+		return b, err
 	})
-}
-
-// responseWith returns a response with encoded events. The encoder copies unknown fields as they are.
-func (s *watchServer) responseWith(r *watch.Response, events []byte) *pb.WatchResponse {
-	out := s.response(r)
-	out.ProtoReflect().SetUnknown(events)
-	return out
-}
-
-// toEvent converts an event. prev may be nil.
-func toEvent(e *kv.Event, prev *kv.KeyValue) *mvccpb.Event {
-	out := &mvccpb.Event{Kv: toKeyValue(&e.KV), PrevKv: toKeyValue(prev)}
-	if e.Deletion() {
-		out.Type = mvccpb.Event_DELETE
-	}
-	return out
-}
-
-// eventBytes returns how many bytes appendEvent appends.
-func eventBytes(e *mvccpb.Event) int {
-	return protowire.SizeTag(eventsField) + protowire.SizeBytes(proto.Size(e))
-}
-
-// appendEvent appends an event as an element of the field WatchResponse.Events.
-func appendEvent(b []byte, e *mvccpb.Event) ([]byte, error) {
-	b = protowire.AppendTag(b, eventsField, protowire.BytesType)
-	b = protowire.AppendVarint(b, uint64(proto.Size(e)))
-	return proto.MarshalOptions{}.MarshalAppend(b, e)
 }

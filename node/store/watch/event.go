@@ -131,6 +131,7 @@ type Response struct {
 	// Err is why a request was rejected, or ErrTooLarge.
 	Err error
 	// Events are ordered by revision. They include all events of each revision that this watcher has to receive.
+	// Responses may share the slice, so it must not be modified.
 	Events []*Event
 	// Large, if not nil, stands for the events of Revision, and Events is empty.
 	Large *Large

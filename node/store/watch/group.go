@@ -303,6 +303,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 	r.events++
 	r.bytes += len(e.KV.Key) + len(e.KV.Value)
 	var shared *Event
+	var alone []*Event // the list of all watchers whose first event this is; it is full, so an append copies it
 
 	r.group.match(e, func(w *watcher) {
 		r.matches++
@@ -311,6 +312,7 @@ func (r *groupRead) process(e *kv.Event) bool {
 		}
 		if shared == nil {
 			shared = copyEvent(e)
+			alone = []*Event{shared}
 			r.heldBytes += shared.bytes()
 		}
 
@@ -326,9 +328,10 @@ func (r *groupRead) process(e *kv.Event) bool {
 		if len(w.batch) == 0 {
 			r.touched = append(r.touched, w)
 			w.first = r.number
+			w.batch = alone
+		} else {
+			w.batch = append(w.batch, shared)
 		}
-
-		w.batch = append(w.batch, shared)
 		r.heldBytes += pointerBytes
 	})
 	if shared != nil {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
@@ -152,34 +153,46 @@ func (c *call) respond(response proto.Message) (*outgoing, error) {
 	return out, nil
 }
 
-// SendLarge builds and sends a message that takes at most the given bytes of memory. It builds the message only when
-// there is room, and a large one in a slot, because many clients may ask for one at the same time. The error is
-// admission.ErrSlowClient if there is no room in time, *admission.TooLargeError, or comes from build, the stream or its
-// context.
-func SendLarge(s grpc.ServerStream, bytes int, build func(*admission.Slot) (proto.Message, error)) error {
-	c := callOf(s.Context())
-	reserved := c.cost(bytes)
-	err := c.account.AwaitMessage(s.Context(), reserved)
-	if errors.Is(err, admission.ErrFull) {
-		return admission.ErrSlowClient
-	}
+// SendEncoded sends a message of at most the given size, which encode appends to an empty buffer. It calls encode only
+// when there is room, and for a large message in a slot, because many clients may ask for one at the same time.
+// Otherwise the slot is nil. The error is admission.ErrSlowClient if there is no room in time,
+// *admission.TooLargeError, or comes from encode, the stream or its context.
+func SendEncoded(s grpc.ServerStream, size int, encode func([]byte, *admission.Slot) ([]byte, error)) error {
+	out, err := admitMessage(s.Context(), size)
 	if err != nil {
 		return err
 	}
-
-	out := &outgoing{call: c, slot: c.account.MessageSlot(s.Context()), reserved: reserved}
 	defer out.slot.Release()
-	if bytes > admission.LargeMessageBytes {
-		err = out.slot.Step()
-	}
-	if err == nil {
-		out.message, err = build(out.slot)
-	}
+
+	encoded, err := encode(make([]byte, 0, size), out.slot)
 	if err != nil {
-		c.account.Release(reserved)
+		out.call.account.Release(out.reserved)
 		return err
 	}
 
-	out.size = proto.Size(out.message)
+	out.encoded = mem.BufferSlice{mem.SliceBuffer(encoded)}
 	return s.SendMsg(out)
+}
+
+// admitMessage waits for the memory and the slot of a stream's next message. The caller must release the slot.
+func admitMessage(ctx context.Context, size int) (*outgoing, error) {
+	c := callOf(ctx)
+	out := &outgoing{call: c, size: size, reserved: c.cost(size)}
+	err := c.account.AwaitMessage(ctx, out.reserved)
+	if errors.Is(err, admission.ErrFull) {
+		return nil, admission.ErrSlowClient
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if size > admission.LargeMessageBytes {
+		out.slot = c.account.MessageSlot(ctx)
+		if err := out.slot.Step(); err != nil {
+			out.slot.Release()
+			c.account.Release(out.reserved)
+			return nil, err
+		}
+	}
+	return out, nil
 }

@@ -16,8 +16,9 @@ import (
 // outgoing is a response with the memory that is reserved for it.
 type outgoing struct {
 	call     *call
-	message  proto.Message // nil once it is encoded
-	size     int           // of the encoded message
+	message  proto.Message   // nil once it is encoded
+	encoded  mem.BufferSlice // instead of message, from SendEncoded
+	size     int             // of the encoded message, or of its buffer
 	reserved int64
 	slot     *admission.Slot // nil, or held until the message is encoded
 }
@@ -31,18 +32,19 @@ func (codec) Name() string { return "proto" }
 // Marshal implements encoding.CodecV2.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	out := v.(*outgoing)
-	message := out.message
-	out.message = nil
-	if out.slot != nil {
-		defer out.slot.Release() // gRPC may wait for the client next
-	}
+	defer out.slot.Release() // gRPC may wait for the client next
 
-	chunks, err := encode(message, out.size)
-	if err != nil {
-		out.call.account.Release(out.reserved)
-		return nil, fmt.Errorf("encode %T: %w", message, err)
+	chunks := out.encoded
+	if message := out.message; message != nil {
+		out.message = nil
+
+		var err error
+		if chunks, err = encode(message, out.size); err != nil {
+			out.call.account.Release(out.reserved)
+			return nil, fmt.Errorf("encode %T: %w", message, err)
+		}
 	}
-	c.traffic.sent.Add(uint64(out.size))
+	c.traffic.sent.Add(uint64(chunks.Len()))
 
 	// The encoded form is smaller than the structures from which it was made.
 	kept := min(out.reserved, out.call.cost(out.size))

@@ -157,12 +157,19 @@ func (s chargedStream) RecvMsg(m any) error {
 	return s.call.receive(s.ServerStream.RecvMsg, m.(proto.Message))
 }
 
-// SendMsg reserves memory before it encodes a message. It fails like SendLarge.
+// SendMsg reserves memory before it encodes a message. It fails like SendEncoded.
 func (s chargedStream) SendMsg(m any) error {
 	if _, charged := m.(*outgoing); charged {
 		return s.ServerStream.SendMsg(m)
 	}
 
 	message := m.(proto.Message)
-	return SendLarge(s, proto.Size(message), func(*admission.Slot) (proto.Message, error) { return message, nil })
+	out, err := admitMessage(s.call, proto.Size(message))
+	if err != nil {
+		return err
+	}
+	defer out.slot.Release()
+
+	out.message = message
+	return s.ServerStream.SendMsg(out)
 }

@@ -1,0 +1,102 @@
+package etcdapi
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/store/watch"
+)
+
+// TestWatchEncoding: random responses decode to the generated messages, have their size, and fit into the bytes that
+// are reserved for them.
+func TestWatchEncoding(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	flag := func() bool { return rng.IntN(2) == 0 }
+	number := func() int64 { return int64(rng.Uint64()) >> rng.IntN(64) * rng.Int64N(2) }
+	content := func() []byte {
+		b := make([]byte, rng.IntN(1<<rng.IntN(16)))
+		for i := range b {
+			b[i] = byte(len(b) + i)
+		}
+		return b
+	}
+	version := func() kv.KeyValue {
+		return kv.KeyValue{
+			Key:            content(),
+			Value:          content(),
+			CreateRevision: kv.Revision(number()),
+			ModRevision:    kv.Revision(number() | 1),
+			Version:        number(),
+			Lease:          number(),
+		}
+	}
+
+	for i := range 1000 {
+		h := Header{ClusterID: uint64(number()), MemberID: uint64(number()), Term: uint64(number())}
+		r := &watch.Response{
+			ID:              number(),
+			Revision:        kv.Revision(number()),
+			Created:         flag(),
+			Canceled:        flag(),
+			CompactRevision: kv.Revision(number()),
+			Request:         &watch.Request{PrevKV: flag()},
+		}
+		if flag() {
+			r.Err = watch.ErrTooLarge
+		}
+		for range rng.IntN(4) {
+			e := &watch.Event{Event: kv.Event{KV: version()}}
+			if flag() {
+				e.Prev = new(version())
+			}
+			r.Events = append(r.Events, e)
+		}
+
+		want := generatedResponse(h, r)
+		want.Fragment = flag()
+
+		head := appendHead(nil, h, r)
+		encoded, err := appendEvents(head, nil, r.Events, r.Request)
+		_, reserved := nextFragment(r.Events, r.Request, 1<<30)
+		if err != nil || len(encoded) != len(head)+reserved {
+			t.Fatalf("response %d: the events take %d bytes of %d: %v", i, len(encoded)-len(head), reserved, err)
+		}
+		encoded = appendMore(encoded, want.Fragment)
+
+		got := &pb.WatchResponse{}
+		err = proto.Unmarshal(encoded, got)
+		if err != nil || !proto.Equal(got, want) || len(encoded) != proto.Size(want) {
+			t.Fatalf("response %d: %v\n have %.500v\n want %.500v", i, err, got, want)
+		}
+	}
+}
+
+// generatedResponse converts a response to a generated message.
+func generatedResponse(h Header, r *watch.Response) *pb.WatchResponse {
+	out := &pb.WatchResponse{
+		Header:          &pb.ResponseHeader{ClusterId: h.ClusterID, MemberId: h.MemberID, RaftTerm: h.Term},
+		WatchId:         r.ID,
+		Created:         r.Created,
+		Canceled:        r.Canceled,
+		CompactRevision: int64(r.CompactRevision),
+	}
+	if r.CompactRevision == 0 {
+		out.Header.Revision = int64(r.Revision)
+	}
+	if r.Err != nil {
+		out.CancelReason = cancelReason(r.Err)
+	}
+
+	for _, e := range r.Events {
+		event := toEvent(&e.Event)
+		if r.Request.PrevKV {
+			event.PrevKv = toKeyValue(e.Prev)
+		}
+		out.Events = append(out.Events, event)
+	}
+	return out
+}
