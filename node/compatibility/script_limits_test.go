@@ -19,12 +19,16 @@ func (s *script) work() {
 		txn(remove("e", "")), fill)
 
 	work := &s.limits.Work
-	all := getWith("a", "z", command.RangeRequest{CountOnly: true})
+	all := getWith("a", "z", command.RangeRequest{KeysOnly: true})
+	count := getWith("a", "z", command.RangeRequest{CountOnly: true})
+	page := getWith("a", "z", command.RangeRequest{Limit: 1})
 	past := command.RangeRequest{Revision: 4, KeysOnly: true}
 	byValue := command.RangeRequest{Target: command.SortByValue, Order: command.SortAscend, Limit: 1}
 	for _, s.limits.FreePass = range []bool{false, true} {
 		s.addAtLimit("work of a scan", work, txn(all))
 		s.addAtLimit("work of four passes", work, txn(all, all, all, all))
+		s.addAtLimit("work of four counts", work, txn(count, count, count, count))
+		s.addAtLimit("work of four pages after a put", work, txn(put("c", "3"), page, page, page, page))
 		s.addAtLimit("work of a scan of the past", work, txn(getWith("a", "z", past)))
 		s.addAtLimit("work of single keys of the past", work, txn(all, all, getWith("d", "", past)))
 		s.addAtLimit("work of sorting by value", work, txn(getWith("a", "z", byValue)))

@@ -17,8 +17,10 @@ func KeyWork(bytes int) int { return 1 + bytes/BytesPerKey }
 const (
 	// PlainPasses is how often a transaction may pass over a key without PassWork: for a compare and a read.
 	PlainPasses = 2
-	// PassWork is the work of each further pass.
+	// PassWork is the most that each further pass costs for the deleted keys in its way, which cannot be counted.
 	PassWork = 30_000
+	// SegmentWork is the work to scan a segment (package mvcc) of the largest size, with its live and deleted keys.
+	SegmentWork = 1024
 )
 
 // LargeValueBytes is how much of a value counts towards Limits.ResponseBytes while a sorted range with a limit may

@@ -75,6 +75,11 @@ func (d countedDB) NewSnapshot() engine.Snapshot {
 	return countedSnapshot{d.DB.NewSnapshot(), d.rows}
 }
 
+func (d countedDB) NewIter(lo, hi []byte) (engine.Iterator, error) {
+	it, err := d.DB.NewIter(lo, hi)
+	return countedIterator{it, d.rows}, err
+}
+
 func (s countedSnapshot) NewIter(lo, hi []byte) (engine.Iterator, error) {
 	it, err := s.Snapshot.NewIter(lo, hi)
 	return countedIterator{it, s.rows}, err

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine/memory"
 	"raftsman.dev/node/store/limit"
 )
@@ -79,6 +80,14 @@ func rangeOn(prefix string, revision Revision) Op {
 	return Op{Range: &RangeRequest{Key: []byte(prefix), End: prefixEnd(prefix), Revision: revision, Limit: 1}}
 }
 
+// oldestOn returns a read that must visit all keys of a prefix.
+func oldestOn(prefix string) Op {
+	op := rangeOn(prefix, 0)
+	op.Range.Target = command.SortByCreate
+	op.Range.Order = command.SortAscend
+	return op
+}
+
 func deleteOn(prefix string) Op {
 	return Op{Delete: &DeleteRequest{Key: []byte(prefix), End: prefixEnd(prefix)}}
 }
@@ -129,7 +138,10 @@ func TestLimitsAtApply(t *testing.T) {
 		{"compares of many keys", comparesOn("many", 32), limit.ErrWork},
 		{"compares of deleted keys", comparesOn("gone", 32), nil},
 		{"compares of one value", Txn{Compares: slices.Repeat([]Compare{largeValue}, 300)}, limit.ErrWork},
-		{"ranges of many keys", times(32, rangeOn("many", 0)), limit.ErrWork},
+		{"ranges of many keys", times(32, oldestOn("many")), limit.ErrWork},
+		{"127 pages of them", times(127, rangeOn("many", 0)), nil},
+		{"more pages of them", times(150, rangeOn("many", 0)), limit.ErrWork},
+		{"many pages of an empty range", times(200, rangeOn("empty", 0)), limit.ErrWork},
 		{"ranges of large values", times(20, rangeOn("large", 0)), limit.ErrResponseBytes},
 		{"ranges of its own puts", ownPuts, limit.ErrWork},
 		{"ranges of keys that were deleted since", times(32, rangeOn("gone", 3)), limit.ErrWork},

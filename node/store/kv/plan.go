@@ -36,7 +36,7 @@ type planner struct {
 
 	// The costs so far; see work.go.
 	work                  int
-	passes                []mvcc.Coverage
+	passes                []pass
 	responseBytes         int
 	keptValues, keptBytes int
 }

@@ -10,6 +10,7 @@ import (
 
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/engine"
+	"raftsman.dev/node/store/mvcc"
 )
 
 // answerBytes returns about how many bytes a key takes in a response.
@@ -57,10 +58,37 @@ func (r *rangeRead) readKey(key []byte) error {
 	return r.visit(&kv)
 }
 
-// scan visits the keys of a span that may belong to the result, and counts the others. A write visits all keys, because
-// its work must not depend on the segments, in which members differ.
+// scan visits the keys of a span that may belong to the result, and counts the others.
 func (r *rangeRead) scan(lo, hi []byte) error {
-	view, canCount := r.src.(viewState)
+	if plan, writes := r.src.(*plannedState); writes {
+		return r.scanPlan(plan, mvcc.Span{Lo: lo, Hi: hi})
+	}
+	return r.scanView(r.src.(viewState), lo, hi)
+}
+
+// scanPlan is scan in a write. The keys that it visits must not depend on the segments, in which members differ. So it
+// visits either a number of first keys that the request determines, or all keys.
+func (r *rangeRead) scanPlan(plan *plannedState, keys mvcc.Span) error {
+	visit := func(kv KeyValue) error { return r.visit(&kv) }
+	isPage := r.CountOnly || (r.endsAtLimit() && !r.filtered())
+	if !isPage || !plan.canCount(keys) {
+		return plan.Scan(keys.Lo, keys.Hi, visit)
+	}
+
+	others, err := plan.scanFirst(keys, r.neededKeys(), visit)
+	r.res.Count += others
+	return err
+}
+
+// neededKeys returns how many keys a count or a page needs. One more than the limit shows whether it cuts off any.
+func (r *rangeRead) neededKeys() int64 {
+	if r.CountOnly {
+		return 0
+	}
+	return min(r.Limit, math.MaxInt64-1) + 1
+}
+
+func (r *rangeRead) scanView(view viewState, lo, hi []byte) error {
 	skip := func(lo, hi []byte) error {
 		n, err := view.Count(lo, hi)
 		r.res.Count += n
@@ -68,11 +96,10 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 	}
 
 	switch {
-	case canCount && r.CountOnly:
+	case r.CountOnly:
 		return skip(lo, hi)
-	case canCount && r.takesLastKeys():
-		// One more key shows whether the limit cuts off any.
-		start := view.StartOfLast(lo, hi, min(r.Limit, math.MaxInt64-1)+1)
+	case r.takesLastKeys():
+		start := view.StartOfLast(lo, hi, r.neededKeys())
 		if !bytes.Equal(start, lo) {
 			if err := skip(lo, start); err != nil {
 				return err
@@ -81,8 +108,8 @@ func (r *rangeRead) scan(lo, hi []byte) error {
 		}
 	}
 
-	err := r.src.Scan(lo, hi, func(kv KeyValue) error {
-		if err := r.visit(&kv); err != nil || !canCount || !r.isComplete() {
+	err := view.Scan(lo, hi, func(kv KeyValue) error {
+		if err := r.visit(&kv); err != nil || !r.isComplete() {
 			return err
 		}
 		lo = append(bytes.Clone(kv.Key), 0)

@@ -43,7 +43,8 @@ type Options struct {
 	// KiB.
 	ExportChunkBytes int
 	// SegmentKeys is the number of keys in a new segment, a part of the key space whose keys are counted together (see
-	// package mvcc). A segment takes about 200 bytes and one key of memory. Members may differ in it. Default 256.
+	// package mvcc). A segment takes about 200 bytes and one key of memory. Members may differ in it. Default 256,
+	// for which command.SegmentWork is chosen.
 	SegmentKeys int
 	// ValueSeparationThreshold is the smallest value size, in bytes, that is stored in a row of its own. Members may
 	// differ in it. Default 512.

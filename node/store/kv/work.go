@@ -2,9 +2,11 @@ package kv
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 
 	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/engine"
 	"raftsman.dev/node/store/limit"
 	"raftsman.dev/node/store/mvcc"
 )
@@ -20,6 +22,23 @@ import (
 //
 // The other keys may take time as well. Only the number of passes over them can be bounded. Ranges that do not overlap
 // make up one pass, and each pass after the second counts as command.PassWork.
+//
+// A page needs only its first keys, and takes the number of the others from the segments. Members differ in their
+// segments, so it counts what the worst segments would cost. This is a page with a limit of 1, of 30,000 keys:
+//
+//	begin the scan                                                                        100
+//	visit two keys; the second shows that there are more                                    2
+//	count 29,998 keys, of which at most two segments are scanned                        2,048
+//	after the second pass: the deleted keys of five segments, instead of PassWork       5,120
+
+// countedSegments is how many segments a count scans: one at each end of its range.
+const countedSegments = 2
+
+// pass is a set of ranges that do not overlap.
+type pass struct {
+	keys mvcc.Coverage
+	work int // counted for its deleted keys, at most command.PassWork
+}
 
 func (p *planner) addWork(work int) error {
 	p.work += work
@@ -29,18 +48,24 @@ func (p *planner) addWork(work int) error {
 	return nil
 }
 
-// addToPass adds a span to the first pass that has none of its keys, and reports whether that is a plain one.
-func (p *planner) addToPass(s mvcc.Span) (plain bool, err error) {
-	i := slices.IndexFunc(p.passes, func(pass mvcc.Coverage) bool { return !pass.Overlaps(s) })
+// addToPass adds a span to the first pass that has none of its keys, and reports whether that is a plain pass.
+// deletedWork is what the deleted keys of the span may cost.
+func (p *planner) addToPass(s mvcc.Span, deletedWork int) (plain bool, err error) {
+	i := slices.IndexFunc(p.passes, func(other pass) bool { return !other.keys.Overlaps(s) })
 	if i < 0 {
 		i = len(p.passes)
-		p.passes = append(p.passes, nil)
-		if i >= command.PlainPasses {
-			err = p.addWork(command.PassWork)
-		}
+		p.passes = append(p.passes, pass{})
 	}
-	p.passes[i].Add(s)
-	return i < command.PlainPasses, err
+
+	found := &p.passes[i]
+	found.keys.Add(s)
+	if i < command.PlainPasses {
+		return true, nil
+	}
+
+	work := min(deletedWork, command.PassWork-found.work)
+	found.work += work
+	return false, p.addWork(work)
 }
 
 func (p *planner) addResponse(bytes int) error {
@@ -110,17 +135,63 @@ func (s *plannedState) findPast(key []byte) (KeyValue, bool, error) {
 
 	kv, err := s.b.keys.VersionAt(key, s.at)
 	if err == nil && kv.Version == 0 { // the lookup may have passed all removed versions
-		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)})
+		_, err = s.addToPass(mvcc.Span{Lo: key, Hi: append(bytes.Clone(key), 0)}, command.PassWork)
 	}
 	return kv, kv.Version > 0, err
 }
 
 func (s *plannedState) Scan(lo, hi []byte, f func(KeyValue) error) error {
-	free, err := s.beginScan(mvcc.Span{Lo: lo, Hi: hi})
+	free, err := s.beginScan(mvcc.Span{Lo: lo, Hi: hi}, command.PassWork)
 	if err != nil {
 		return err
 	}
+	return s.visitKeys(lo, hi, free, f)
+}
 
+// canCount reports whether scanFirst can read a span. The segments have neither the past nor the deleted ranges of the
+// plan.
+func (s *plannedState) canCount(keys mvcc.Span) bool {
+	return s.at <= 0 && !s.deleting && !s.deleted.Overlaps(keys)
+}
+
+// scanFirst is Scan for the first n keys of a span. It returns the number of the other keys.
+func (s *plannedState) scanFirst(keys mvcc.Span, n int64, f func(KeyValue) error) (others int64, err error) {
+	// The scan may find nothing in its first segment, and then each key in another segment.
+	segments := 1 + int(min(n, command.PassWork)) + countedSegments
+	free, err := s.beginScan(keys, segments*command.SegmentWork)
+	if err == nil {
+		err = s.indexWrites()
+	}
+	if err == nil && !free { // the count looks up whether each written key is new
+		err = s.addWork(s.written.Count(keys) * command.LookupWork)
+	}
+	if err != nil {
+		return 0, err
+	}
+
+	if n > 0 {
+		err := s.visitKeys(keys.Lo, keys.Hi, free, func(kv KeyValue) error {
+			n--
+			if err := f(kv); err != nil || n > 0 {
+				return err
+			}
+			keys.Lo = append(bytes.Clone(kv.Key), 0)
+			return engine.ErrStop
+		})
+		if !errors.Is(err, engine.ErrStop) {
+			return 0, err
+		}
+	}
+
+	others, err = s.b.keys.CountWith(&s.written, keys)
+	if err != nil || free {
+		return others, err
+	}
+	return others, s.addWork(int(min(others, countedSegments*command.SegmentWork)))
+}
+
+// visitKeys is Scan after beginScan.
+func (s *plannedState) visitKeys(lo, hi []byte, free bool, f func(KeyValue) error) error {
 	hidesDeleted := s.at <= 0 && !s.deleting && s.deleted.Overlaps(mvcc.Span{Lo: lo, Hi: hi})
 	visit := func(newest *KeyValue) (err error) {
 		deletedBefore := newest.Version == 0 && (s.at <= 0 || newest.ModRevision <= s.b.meta.Compacted)
@@ -154,11 +225,11 @@ func (s *plannedState) Scan(lo, hi []byte, f func(KeyValue) error) error {
 }
 
 // beginScan counts the beginning of a scan, and reports whether Limits.FreePass exempts its keys.
-func (s *plannedState) beginScan(keys mvcc.Span) (free bool, err error) {
+func (s *plannedState) beginScan(keys mvcc.Span, deletedWork int) (free bool, err error) {
 	if err := s.addWork(command.SeekWork); err != nil || s.deleting { // the deleted spans do not overlap
 		return s.limits.FreePass, err
 	}
-	plain, err := s.addToPass(keys)
+	plain, err := s.addToPass(keys, deletedWork)
 	return plain && s.limits.FreePass, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"raftsman.dev/hack/seeds"
@@ -120,7 +121,7 @@ func TestFreePass(t *testing.T) {
 	s.want(nil, commandOf(numberedPuts("p", 1000, nil)...))
 
 	const work = 3 * command.SeekWork
-	ops := []Op{{Txn: new(comparesOn("p", 1))}, rangeOn("p", 0), deleteOn("p")}
+	ops := []Op{{Txn: new(comparesOn("p", 1))}, oldestOn("p"), deleteOn("p")}
 	for i, op := range ops {
 		s.batch.begin()
 		got, err := costOf(&s.batch, &Txn{Success: []Op{op}}, Limits{Work: work}, true)
@@ -129,6 +130,55 @@ func TestFreePass(t *testing.T) {
 		}
 	}
 	s.want(nil, limited(Limits{Work: work, FreePass: true}, ops...))
+}
+
+// TestPagesOfWrite: the pages of a write count the keys of the database, of their batch and of their transaction. They
+// read no more rows than they count as work.
+func TestPagesOfWrite(t *testing.T) {
+	const keys, pages = 10_000, 10
+	rows := &atomic.Int64{}
+	s := mustOpen(t, "s", Options{Engine: rowCounter{memory.New(), rows}})
+	defer mustClose(t, s)
+
+	w := &entryBuilder{}
+	mustApply(t, s, []Entry{w.entry(numberedPuts("p", keys, nil)...)})
+
+	earlier := w.entry(putOf([]byte("pa")), putOf([]byte("pb")), putOf([]byte("p7")), deleteOf([]byte("p8")))
+	own := []Op{
+		putOf([]byte("pa")),
+		putOf([]byte("p8")),
+		putOf([]byte("pc")),
+		deleteOf([]byte("pb")),
+		deleteOf([]byte("pz")),
+	}
+	limits := Limits{Work: keys * pages * 2 / 3}
+	reading := w.command(limited(limits, slices.Concat(own, slices.Repeat([]Op{rangeOn("p", 0)}, pages))...))
+
+	rows.Store(0)
+	res := mustApply(t, s, []Entry{earlier, reading})[1]
+	must(t, res.Err)
+	for _, r := range res.Responses[len(own):] {
+		if r.Range.Count != keys+2 || !r.Range.More || len(r.Range.KVs) != 1 {
+			t.Fatalf("count %d, more %v, %d keys", r.Range.Count, r.Range.More, len(r.Range.KVs))
+		}
+	}
+	if n := rows.Load(); n == 0 || n > pages*countedSegments*command.SegmentWork {
+		t.Errorf("%d rows were read", n)
+	}
+}
+
+// TestPagesShareTheirPass: pages that do not overlap cost no more than one pass of other ranges.
+func TestPagesShareTheirPass(t *testing.T) {
+	var pages []Op
+	for i := range 100 {
+		pages = append(pages, rangeOn(fmt.Sprint(i, "/"), 0))
+	}
+	pages = slices.Repeat(pages, command.PlainPasses+1)
+
+	s := newLimitStore(t)
+	work := len(pages)*command.SeekWork + command.PassWork
+	s.want(nil, limited(Limits{Work: work}, pages...))
+	s.want(limit.ErrWork, limited(Limits{Work: work - 1}, pages...))
 }
 
 // TestDeletedKeysCountOnlyInThePast: a lock needs no higher limit after many earlier ones.

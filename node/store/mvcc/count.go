@@ -24,6 +24,33 @@ func (s Reader) Count(lo, hi []byte) (int64, error) {
 	return s.countPresent(keys)
 }
 
+// CountWith returns the number of keys in a span after the writes of the batch, and after further writes that the
+// caller plans.
+func (b *Batch) CountWith(planned *WriteSet, keys Span) (int64, error) {
+	n, err := b.Stored().Count(keys.Lo, keys.Hi)
+	if err != nil {
+		return 0, err
+	}
+
+	for _, i := range b.writes.within(keys.Lo, keys.Hi) {
+		p := &b.writes.list[i]
+		n += addedKeys(&p.before, &p.kv)
+	}
+	for _, i := range planned.within(keys.Lo, keys.Hi) {
+		before, err := b.Newest(planned.key(i))
+		if err != nil {
+			return 0, err
+		}
+		n += addedKeys(&before, &planned.list[i].kv)
+	}
+	return n, nil
+}
+
+// addedKeys returns 1 for a write that creates a key, -1 for a write that removes a key, and otherwise 0.
+func addedKeys(before *Meta, after *KeyValue) int64 {
+	return min(after.Version, 1) - min(before.Version, 1)
+}
+
 // countPresent counts a span at the newest revision, whatever the reader's own is.
 func (s Reader) countPresent(keys Span) (int64, error) {
 	s.at = Latest

@@ -122,6 +122,9 @@ func (w *WriteSet) within(lo, hi []byte) []int32 {
 	return own[min(from, len(own)):]
 }
 
+// Count returns the number of written keys in a span, including deleted keys.
+func (w *WriteSet) Count(keys Span) int { return len(w.within(keys.Lo, keys.Hi)) }
+
 // replacedBy returns the version before p, or nil if the set does not have it.
 func (w *WriteSet) replacedBy(p *pending) *pending {
 	if p.replaced == 0 {
