@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime/debug"
 	"strings"
 
 	"github.com/coreos/go-systemd/v22/daemon"
@@ -257,9 +256,6 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 			"usable", memory.Memory, "needed", config.MinMemory)
 	}
 	cfg.Sizes = config.SizesWithin(memory)
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(config.GCPercent)
-	}
 
 	// gRPC and its JSON gateway log errors of clients as errors of the server, in their own format.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, debugLines{cfg.Log}))

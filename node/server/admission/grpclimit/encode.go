@@ -85,7 +85,6 @@ func (e *encoder) message(m proto.Message, size int) (err error) {
 		if err := e.nestedMessages(m.ProtoReflect()); err != nil {
 			return err
 		}
-		e.unknownFields(m.ProtoReflect())
 		size = proto.Size(m)
 	}
 
@@ -157,15 +156,6 @@ func (e *encoder) nestedMessages(m protoreflect.Message) (err error) {
 		return err == nil
 	})
 	return err
-}
-
-// unknownFields removes the fields that are encoded already, and makes them a chunk without copying them.
-func (e *encoder) unknownFields(m protoreflect.Message) {
-	if encoded := m.GetUnknown(); len(encoded) > 0 {
-		e.endChunk()
-		e.addChunk(encoded)
-		m.SetUnknown(nil)
-	}
 }
 
 func (e *encoder) field(number protowire.Number, m proto.Message) error {

@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -36,11 +35,7 @@ func TestEncode(t *testing.T) {
 		return txn
 	}
 
-	encoded := page(1)
-	encoded.ProtoReflect().SetUnknown(protowire.AppendBytes([]byte{9<<3 | 2}, make([]byte, 3*chunkBytes)))
-
 	for name, m := range map[string]proto.Message{
-		"encoded":     encoded,
 		"empty":       &pb.RangeResponse{},
 		"small":       page(1, 2),
 		"many":        page(slices.Repeat([]int{10}, 50_000)...),
