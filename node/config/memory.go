@@ -6,11 +6,6 @@ import "raftsman.dev/node/config/memorylimit"
 // the sizes for MinMemory, and logs this.
 const MinMemory = 96 << 20
 
-// GCPercent is a member's default for GOGC: by how much the heap grows between two garbage collections. Go's default of
-// 100 assumes that the cost of a collection grows with the heap. But most of a member's heap is memtables and cached
-// blocks, which hold no pointers: the collector does not scan them, and would only double their memory.
-const GCPercent = 40
-
 // Sizes are the limits of a member's parts, in bytes unless stated otherwise.
 type Sizes struct {
 	// ClientBytes bounds the memory of clients: connections, requests, responses, watchers and their queued events. See
@@ -44,9 +39,9 @@ const cachedKeyBytes = 96
 const unlimitedBlockCacheBytes = 64 << 20
 
 // unlimitedMemTableBytes is the size of a memtable without a memory limit, where no memory is set aside for the member.
-// Once Pebble has filled a few memtables it keeps two for good, however small the store is. Smaller ones would save
-// more, but each flush and compaction would then rewrite the same tables for less new data.
-const unlimitedMemTableBytes = 8 << 20
+// Once Pebble has filled a few memtables it keeps two for good, however small the store is. They are on Go's heap, so
+// the garbage collector allows as much garbage again: each MiB here costs a quiet member four.
+const unlimitedMemTableBytes = 4 << 20
 
 // SizesWithin returns the sizes for a process with this limit.
 func SizesWithin(limit memorylimit.Limit) Sizes {

@@ -84,6 +84,20 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 // them down one by one, which writes nothing. Its default of 500 would leave a gigabyte for one later compaction.
 const level0Tables = 64
 
+// A compaction of level 0 rewrites most of the level below it, however little it adds. So it waits for as many flushes
+// as make up level0Bytes, but not for more than maxLevel0Flushes, because a read looks into the tables of each flush.
+const (
+	level0Bytes      = 24 << 20
+	minLevel0Flushes = 2
+	maxLevel0Flushes = 6
+)
+
+// level0Threshold returns Pebble's L0CompactionThreshold, which is twice the number of overlapping flushes.
+func level0Threshold(memTableBytes uint64) int {
+	flushes := level0Bytes / max(memTableBytes, 1)
+	return 2 * int(min(max(flushes, minLevel0Flushes), maxLevel0Flushes))
+}
+
 // options returns the Pebble options that all databases share.
 func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 	options := &pebble.Options{
@@ -93,7 +107,7 @@ func (e *Engine) options(onCorruption func(error)) *pebble.Options {
 		MemTableSize:                e.opts.MemTableBytes,
 		MaxOpenFiles:                e.opts.OpenFiles,
 		MemTableStopWritesThreshold: 4,
-		L0CompactionThreshold:       4,
+		L0CompactionThreshold:       level0Threshold(e.opts.MemTableBytes),
 		L0CompactionFileThreshold:   level0Tables,
 		L0StopWritesThreshold:       24,
 		FormatMajorVersion:          Format,
