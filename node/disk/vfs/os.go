@@ -104,7 +104,16 @@ func lockFile(name string, flags, kind int) (io.Closer, error) {
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
 
-	return f, nil
+	return fileLock{f}, nil
+}
+
+// fileLock is a locked file.
+type fileLock struct{ file *os.File }
+
+// Close releases the lock. Closing the file is not enough: a child process that is starting has a copy of the
+// descriptor until its exec, and would keep the lock for that long.
+func (l fileLock) Close() error {
+	return errors.Join(unix.Flock(int(l.file.Fd()), unix.LOCK_UN), l.file.Close())
 }
 
 func (f osFile) Preallocate(size int64) error {
