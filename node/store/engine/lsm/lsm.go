@@ -24,7 +24,7 @@ type Options struct {
 	FS vfs.FS
 	// MemTableBytes is the size of a memtable, which is what one flush makes durable.
 	MemTableBytes uint64
-	// BlockCacheBytes is the size of the block cache, without the memtables.
+	// BlockCacheBytes is the largest size of the block cache, without the memtables.
 	BlockCacheBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
@@ -63,12 +63,11 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, err
 	}
 
-	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
-	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
+	cache := newBlockCache(e.opts)
 	defer cache.Unref()
 
 	options := e.options(onCorruption)
-	options.Cache = cache
+	options.Cache = cache.Cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
 	p, err := pebble.Open(dir, options)
@@ -76,7 +75,13 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
-	return db{p, number, e, new(closedSnapshots)}, nil
+	return db{
+		DB:     p,
+		number: number,
+		e:      e,
+		closed: new(closedSnapshots),
+		cache:  cache,
+	}, nil
 }
 
 // level0Tables is the number of tables from which level 0 is compacted although they do not overlap, as the tables of
@@ -189,6 +194,7 @@ type db struct {
 	number uint64
 	e      *Engine
 	closed *closedSnapshots
+	cache  *blockCache
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
