@@ -100,7 +100,7 @@ type RaftClusterSpec struct {
 	Storage StorageSpec `json:"storage,omitempty"`
 
 	// Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
-	// and 256Mi. A member sizes its caches and queues from its memory limit.
+	// and 128Mi. A member sizes its caches and queues from its memory limit.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="!has(self.limits) || !('memory' in self.limits) || !quantity(string(self.limits['memory'])).isLessThan(quantity('96Mi'))",message="a member needs a memory limit of at least 96Mi: write for example 512Mi or 2Gi"
 	Resources corev1.ResourceRequirements `json:"resources,omitempty"`

@@ -66,7 +66,7 @@ func TestPodSecurityStopsRollout(t *testing.T) {
 
 // TestQuotaAndSuccessors restarts a member under a quota that is full, and then has room for one more Pod.
 func TestQuotaAndSuccessors(t *testing.T) {
-	const one = "{pods: 1, requests.memory: 256Mi}"
+	const one = "{pods: 1, requests.memory: 128Mi}"
 	c := newCluster(t, "replicas: 1")
 	c.runOperator(t)
 	c.waitReady(t)
@@ -84,7 +84,7 @@ func TestQuotaAndSuccessors(t *testing.T) {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}
 
-	c.fillQuota(t, "{pods: 2, requests.memory: 512Mi}", one)
+	c.fillQuota(t, "{pods: 2, requests.memory: 256Mi}", one)
 	c.waitReady(t)
 	if c.pod(t, "demo-0").UID == before {
 		t.Fatal("the member was not restarted")

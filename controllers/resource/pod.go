@@ -78,7 +78,7 @@ func resources(c *api.RaftCluster) corev1.ResourceRequirements {
 		all.Requests = corev1.ResourceList{}
 	}
 
-	defaults := map[corev1.ResourceName]string{corev1.ResourceCPU: "100m", corev1.ResourceMemory: "256Mi"}
+	defaults := map[corev1.ResourceName]string{corev1.ResourceCPU: "100m", corev1.ResourceMemory: "128Mi"}
 	for name, amount := range defaults {
 		_, requested := all.Requests[name]
 		_, limited := all.Limits[name]

@@ -288,8 +288,8 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 // TestDefaultRequests checks that a default request never replaces what the spec says, nor exceeds its limit.
 func TestDefaultRequests(t *testing.T) {
 	for spec, want := range map[string]string{
-		"{}":                        "{requests: {cpu: 100m, memory: 256Mi}}",
-		"{requests: {cpu: 2}}":      "{requests: {cpu: 2, memory: 256Mi}}",
+		"{}":                        "{requests: {cpu: 100m, memory: 128Mi}}",
+		"{requests: {cpu: 2}}":      "{requests: {cpu: 2, memory: 128Mi}}",
 		"{limits: {memory: 128Mi}}": "{requests: {cpu: 100m}, limits: {memory: 128Mi}}",
 	} {
 		c := &api.RaftCluster{}

@@ -7959,7 +7959,7 @@ spec:
               resources:
                 description: |-
                   Resources of each member's container. CPU and memory with neither a request nor a limit get a request of 100m
-                  and 256Mi. A member sizes its caches and queues from its memory limit.
+                  and 128Mi. A member sizes its caches and queues from its memory limit.
                 properties:
                   claims:
                     description: |-

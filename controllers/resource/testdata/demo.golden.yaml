@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: e279d18a9efc695d
+    raftsman.dev/applied: db7265611405b801
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -252,7 +252,7 @@ spec:
         resources:
           requests:
             cpu: 100m
-            memory: 256Mi
+            memory: 128Mi
         securityContext:
           allowPrivilegeEscalation: false
           capabilities:
