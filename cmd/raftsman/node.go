@@ -20,6 +20,7 @@ import (
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/store/compactor"
@@ -252,7 +253,7 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 	if memory.Memory < config.MinMemory {
-		cfg.Log.Info("this member has less memory than it needs: raise its memory limit",
+		logging.Warn(cfg.Log, "this member has less memory than it needs: raise its memory limit",
 			"usable", memory.Memory, "needed", config.MinMemory)
 	}
 	cfg.Sizes = config.SizesWithin(memory)

@@ -21,7 +21,8 @@ type TooLargeError struct {
 // Error names the limit and the remedies.
 func (e *TooLargeError) Error() string {
 	what := "response"
-	remedy := "read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv)"
+	remedy := "read fewer keys at a time (set a limit, use RangeStream, or delete without prev_kv), " +
+		"use gRPC if this is HTTP, which takes four times the memory"
 	if e.Request {
 		what = "request"
 		remedy = "send less at a time"
