@@ -28,21 +28,13 @@ const minCompressedBytes = 512
 
 // compress returns a value as a block of S2, or nil if that saves less than an eighth.
 func compress(value []byte) []byte {
-	if len(value) < minCompressedBytes || !mayCompress(value) {
+	if len(value) < minCompressedBytes {
 		return nil
 	}
 	if block := s2.Encode(nil, value); len(block) <= len(value)-len(value)/8 {
 		return block
 	}
 	return nil
-}
-
-// mayCompress reports whether a value has repetitions, without allocating. s2.Encode would copy an encrypted value to a
-// new buffer in vain, once in the member that receives it and once more in every store. An estimate skips quickly over
-// random bytes, but on text it is nearly as slow as compressing. So the beginning of the value is tried first.
-func mayCompress(value []byte) bool {
-	const headBytes = 1 << 10
-	return s2.EstimateBlockSize(value[:min(len(value), headBytes)]) > 0 || s2.EstimateBlockSize(value) > 0
 }
 
 // CompressValue returns a value as a block of S2 for the store, or nil if that saves little. The block is at most 16
