@@ -3,6 +3,7 @@ package etcdfile
 import (
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/fips140"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/binary"
@@ -24,8 +25,13 @@ type fingerprint struct {
 	tag   [16]byte // scratch
 }
 
-// newFingerprintKey returns the key for fingerprints that are compared with each other.
+// newFingerprintKey returns the key for fingerprints that are compared with each other. It is nil in Go's strict FIPS
+// mode, which forbids this use of GCM: the fingerprint is then the SHA-256 of the stream.
 func newFingerprintKey() (cipher.AEAD, error) {
+	if fips140.Enforced() {
+		return nil, nil
+	}
+
 	key := make([]byte, 16)
 	rand.Read(key)
 
@@ -40,6 +46,10 @@ func newFingerprint(key cipher.AEAD) *fingerprint { return &fingerprint{mac: key
 
 // Write implements io.Writer. It never fails.
 func (f *fingerprint) Write(part []byte) (int, error) {
+	if f.mac == nil {
+		return f.tags.Write(part)
+	}
+
 	f.writes++
 	binary.LittleEndian.PutUint64(f.nonce[:], f.writes)
 	f.tags.Write(f.mac.Seal(f.tag[:0], f.nonce[:], nil, part))
