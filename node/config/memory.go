@@ -14,7 +14,7 @@ type Sizes struct {
 	// MemTableBytes is the size of one memtable of the store. Up to four exist while the disk is slower than the
 	// clients.
 	MemTableBytes uint64
-	// BlockCacheBytes is the largest size of the store's cache of blocks. A small store uses less.
+	// BlockCacheBytes is the largest size of the store's cache of blocks.
 	BlockCacheBytes int64
 	// CachedKeys is how many keys' newest versions the store caches at most, at cachedKeyBytes each.
 	CachedKeys int

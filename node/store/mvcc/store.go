@@ -81,7 +81,6 @@ type Snapshot struct {
 func (s *Store) snapshotLocked(state State, index *segmentTree) *Snapshot {
 	s.newest = &Snapshot{store: s, rows: s.db.NewSnapshot(), state: state, index: index}
 	s.newest.users.Store(1)
-	s.db.LimitCache(s.newest.workingSetBytes())
 	invariants.Check(s.checkRangeCacheLocked)
 	return s.newest
 }

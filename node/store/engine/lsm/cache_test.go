@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestLimitCache: a scan of 20 MiB fills the cache only up to its limit, which can rise and fall.
-func TestLimitCache(t *testing.T) {
+// TestHoldCache: a scan of 20 MiB does not fill a cache that is held, and holding a cache does not empty it.
+func TestHoldCache(t *testing.T) {
 	const mebibyte = 1 << 20
 	e := New("store", Options{
 		FS:              vfs.NewMem(),
@@ -34,8 +34,11 @@ func TestLimitCache(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, c := range []struct{ limit, least, most int64 }{{0, 4, 10}, {30, 20, 22}, {1, 4, 10}} {
-		opened.LimitCache(c.limit * mebibyte)
+	for _, c := range []struct {
+		hold        bool
+		least, most int64
+	}{{true, 4, 10}, {false, 20, 22}, {true, 19, 22}} {
+		opened.HoldCache(c.hold)
 		for i := range rows {
 			_, closer, err := opened.Get(key(i))
 			if err != nil {
@@ -45,7 +48,7 @@ func TestLimitCache(t *testing.T) {
 		}
 
 		if size := opened.(db).cache.Size() / mebibyte; size < c.least || size > c.most {
-			t.Errorf("with a limit of %d MiB the cache holds %d, want %d to %d", c.limit, size, c.least, c.most)
+			t.Errorf("hold %v: the cache has %d MiB, want %d to %d", c.hold, size, c.least, c.most)
 		}
 	}
 }

@@ -74,8 +74,8 @@ func (d *db) Unflushed() int64 { return 0 }
 // Unmerged returns 0: there are no compactions.
 func (d *db) Unmerged() int64 { return 0 }
 
-// LimitCache does nothing: there is no cache.
-func (d *db) LimitCache(int64) {}
+// HoldCache does nothing: there is no cache.
+func (d *db) HoldCache(bool) {}
 
 // Reclaim flushes, which drops the deleted rows.
 func (d *db) Reclaim(context.Context) error { return d.Flush() }
