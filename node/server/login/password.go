@@ -9,12 +9,19 @@ import (
 	"raftsman.dev/node/store/auth"
 )
 
+// maxPasswordBytes is how much of a password bcrypt uses.
+const maxPasswordBytes = 72
+
 // ErrPasswordTooLong means that a new password has more than 72 bytes.
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong
 
 // Hash returns the hash of a new password. The error is ErrPasswordTooLong.
 // If u is not nil and has this password already, the result is its present hash.
 func (s *Service) Hash(u *auth.User, password string) (string, error) {
+	// The comparison below ignores further bytes, and could take a longer password for the present password.
+	if len(password) > maxPasswordBytes {
+		return "", ErrPasswordTooLong
+	}
 	if u != nil && s.checkPassword(u, password) == nil {
 		return u.Hash, nil
 	}
