@@ -15,8 +15,8 @@ import (
 // allocations for each response, and about 250 bytes for each event. So a WatchResponse is written directly from the
 // events that the watchers share into the buffer that is sent, which costs little more than a copy of keys and values:
 //
-//	header { cluster member revision term }  watch_id ...   events { kv {...} prev_kv {...} }   events ...   fragment
-//	appendHead                                              appendEvent                                      appendMore
+//	header { cluster member revision term }  watch_id ...   events { kv {...} prev_kv {...} }  events ...  fragment
+//	appendHead                                              appendEvent                                    appendMore
 //
 // TestWatchEncoding compares the result with the generated messages.
 
