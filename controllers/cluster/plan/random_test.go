@@ -190,8 +190,11 @@ func (w *world) runWithFaults(all []fault, afterTick func()) error {
 // maxFailures is the number of failed worlds that ends a run. One long run can thus find several rare faults.
 const maxFailures = 10
 
+// progressWorlds is the number of worlds between two lines of progress: about a minute on two cores.
+const progressWorlds = 20_000
+
 // runWorlds runs n worlds on all processors. It returns the seeds that failed.
-func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
+func runWorlds(t *testing.T, first uint64, n int) (sum *tally, failed []uint64) {
 	sum = newTally()
 	var mu sync.Mutex
 	var next atomic.Uint64
@@ -206,7 +209,12 @@ func runWorlds(first uint64, n int) (sum *tally, failed []uint64) {
 				if i >= uint64(n) {
 					break
 				}
+				if i > 0 && i%progressWorlds == 0 {
+					t.Logf("seed=%d: %d of %d worlds", first, i, n)
+				}
+
 				if _, err := runWorld(first+i, all, own, false); err != nil {
+					t.Logf("seed=%d fails: %v", first+i, err)
 					mu.Lock()
 					failed = append(failed, first+i)
 					stop.Store(len(failed) >= maxFailures)
@@ -236,7 +244,7 @@ func TestRandomWorlds(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 
 	began := time.Now()
-	sum, failed := runWorlds(first, *worlds)
+	sum, failed := runWorlds(t, first, *worlds)
 	if len(failed) > 0 {
 		t.Logf("failed seeds: %v", failed)
 		w, err := runWorld(failed[0], faults(), newTally(), true)
