@@ -97,10 +97,13 @@ const (
 	maxLevel0Flushes = 6
 )
 
-// level0Threshold returns Pebble's L0CompactionThreshold, which is twice the number of overlapping flushes.
+// thresholdPerFlush is what each overlapping flush counts towards Pebble's L0CompactionThreshold.
+const thresholdPerFlush = 2
+
+// level0Threshold returns the L0CompactionThreshold for a size of the memtable.
 func level0Threshold(memTableBytes uint64) int {
 	flushes := level0Bytes / max(memTableBytes, 1)
-	return 2 * int(min(max(flushes, minLevel0Flushes), maxLevel0Flushes))
+	return thresholdPerFlush * int(min(max(flushes, minLevel0Flushes), maxLevel0Flushes))
 }
 
 // options returns the Pebble options that all databases share.

@@ -21,7 +21,7 @@ const (
 func (p DiskFullPolicy) limitTables(o *pebble.Options) {
 	if p.ReserveBytes > 0 && p.ReserveBytes < level0Tables*defaultTableBytes {
 		o.L0CompactionFileThreshold = tablesPerBaseLevel
-		o.L0CompactionThreshold = level0Threshold(level0Bytes) // the fewest flushes
+		o.L0CompactionThreshold = thresholdPerFlush * minLevel0Flushes
 	}
 
 	table := int64(p.ReserveBytes / tablesPerBaseLevel)
