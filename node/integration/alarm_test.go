@@ -4,12 +4,14 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/store/limit"
 )
@@ -65,6 +67,78 @@ func TestActivatedAlarms(t *testing.T) {
 		ok(keys.Put(ctx, put))
 	}
 	cluster.AwaitEqual()
+}
+
+// TestFrozenClusterChangesNothing: neither clients, time, elections nor restarts change a cluster with the alarm
+// CORRUPT. Members can still be added. After the alarm, only the lease without renewals expires.
+func TestFrozenClusterChangesNothing(t *testing.T) { inVirtualTime(t, testFrozenClusterChangesNothing) }
+
+func testFrozenClusterChangesNothing(t *testing.T) {
+	const renewed, abandoned = 1, 2
+	const ttl = 2
+	names := []string{"a", "b", "c"}
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.AutoCompaction.Period = time.Second }, names...)
+	ok := nodetest.Expect(t, nil)
+
+	renewForTwoTTLs := func() {
+		t.Helper()
+		ticks := time.Tick(time.Second)
+		for range 2 * ttl {
+			<-ticks
+			if got := keepAlive(nodetest.Context(t), t, cluster, "a", renewed); got != ttl {
+				t.Fatalf("the lease was renewed for %d s", got)
+			}
+		}
+	}
+
+	ctx := nodetest.Context(t)
+	leases := pb.NewLeaseClient(cluster.Dial("a"))
+	for key, id := range map[string]int64{"renewed": renewed, "abandoned": abandoned} {
+		ok(leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: id, TTL: ttl}))
+		ok(cluster.KV("a").Put(ctx, &pb.PutRequest{Key: []byte(key), Lease: id}))
+	}
+	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
+	frozen := cluster.LeaderState()
+
+	rejected := nodetest.Expect(t, rpctypes.ErrGRPCCorrupt)
+	rejected(leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: abandoned}))
+	rejected(cluster.KV("a").Compact(ctx, &pb.CompactionRequest{Revision: 3}))
+	rejected(pb.NewAuthClient(cluster.Dial("a")).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "late"}))
+	renewForTwoTTLs()
+
+	for _, name := range names {
+		cluster.Crash(name)
+		cluster.Restart(name)
+		cluster.AwaitReady(names...)
+	}
+	cluster.Start(cluster.NewConfig("d"))
+	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "d")
+	renewForTwoTTLs()
+
+	if got := cluster.LeaderState(); got != frozen {
+		t.Errorf("the cluster was frozen with\n%s\nand now has\n%s", frozen, got)
+	}
+	ok(cluster.KV("a").Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("renewed"), Revision: 2}))
+
+	setFreeze(t, cluster, pb.AlarmRequest_DEACTIVATE)
+	renewForTwoTTLs()
+	cluster.AwaitKeyCount("a", 1)
+	cluster.AwaitEqual()
+}
+
+// TestOperatorSetsAccessDuringFreeze: a frozen cluster serves reads, so the operator must be able to restrict them.
+func TestOperatorSetsAccessDuringFreeze(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
+	nodetest.NoError(t, cluster.SetAccess("a", true))
+}
+
+// setFreeze activates or deactivates the alarm CORRUPT through the member a.
+func setFreeze(t *testing.T, cluster *nodetest.Cluster, action pb.AlarmRequest_AlarmAction) {
+	t.Helper()
+	request := &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_CORRUPT}
+	nodetest.Expect(t, nil)(pb.NewMaintenanceClient(cluster.Dial("a")).Alarm(nodetest.Context(t), request))
 }
 
 func TestAlarmLimits(t *testing.T) {

@@ -75,7 +75,7 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	}
 
 	others := d.Space.reserved.Add(bytes) - bytes
-	if isExpiry(c) {
+	if c.IsExpiry() {
 		preferred = bytes <= room-others
 	}
 
@@ -89,13 +89,11 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
 	}
 
-	if isExpiry(c) && cluster.Space.Out {
+	if c.IsExpiry() && cluster.Space.Out {
 		d.Space.expired.Add(deletion)
 	}
 	return bytes, nil
 }
-
-func isExpiry(c *command.Command) bool { return c.Kind() == command.KindRevoke && c.IsInternal() }
 
 // Release ends a reservation.
 func (d *Disk) Release(bytes int64) { d.Space.reserved.Add(-bytes) }
@@ -140,7 +138,7 @@ func (d *Disk) measureDeletion(
 	}
 
 	limit := max(room, smallDeletion)
-	if isExpiry(c) {
+	if c.IsExpiry() {
 		limit = max(limit-d.Space.expired.Load(), 0)
 	}
 

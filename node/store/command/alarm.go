@@ -13,7 +13,7 @@ type AlarmType uint8
 const (
 	// AlarmNoSpace forbids the commands that may increase the size of the data.
 	AlarmNoSpace AlarmType = 1
-	// AlarmCorrupt forbids all commands of clients that change keys, leases or the history.
+	// AlarmCorrupt freezes the store: clients cannot change keys, leases, users or the history, and no lease expires.
 	AlarmCorrupt AlarmType = 2
 )
 

@@ -110,3 +110,6 @@ func (c *Command) IsInternal() bool {
 	}
 	return false
 }
+
+// IsExpiry reports whether the command is the leader's revocation of expired leases.
+func (c *Command) IsExpiry() bool { return c.Kind() == KindRevoke && c.IsInternal() }

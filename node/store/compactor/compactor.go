@@ -98,6 +98,8 @@ type Store interface {
 	Revision() kv.Revision
 	// Compacted is the revision of the last compaction.
 	Compacted() kv.Revision
+	// Frozen reports whether an alarm forbids compactions.
+	Frozen() bool
 }
 
 // Log is the part of the replicated log that the compactor uses.
@@ -125,7 +127,7 @@ func Run(ctx context.Context, retention Retention, store Store, replicated Log, 
 		}
 
 		at := h.next(time.Since(began), store.Revision())
-		if at <= store.Compacted() || !replicated.Leads() {
+		if at <= store.Compacted() || store.Frozen() || !replicated.Leads() {
 			continue
 		}
 

@@ -63,10 +63,12 @@ type enablingLeader struct {
 	state     *auth.State
 	compacted kv.Revision
 	callers   []auth.Caller
+	frozen    bool
 }
 
 func (l *enablingLeader) Revision() kv.Revision  { return 10 }
 func (l *enablingLeader) Compacted() kv.Revision { return l.compacted }
+func (l *enablingLeader) Frozen() bool           { return l.frozen }
 func (l *enablingLeader) Leads() bool            { return true }
 
 func (l *enablingLeader) Propose(_ context.Context, c command.Command) (res kv.Result, err error) {
@@ -90,6 +92,20 @@ func TestCompactsAsRoot(t *testing.T) {
 		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
 		if l.compacted != 9 || !slices.Equal(l.callers, []auth.Caller{{Name: auth.Root}}) {
 			t.Fatalf("compacted at %d by %+v", l.compacted, l.callers)
+		}
+	})
+}
+
+// TestFrozenStoreIsNotCompacted: each proposal would be rejected, and logged as a failure.
+func TestFrozenStoreIsNotCompacted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		l := &enablingLeader{state: auth.New(), frozen: true}
+		Run(ctx, Retention{Revisions: 1}, l, l, logr.Discard())
+		if len(l.callers) > 0 {
+			t.Errorf("%d compactions were proposed", len(l.callers))
 		}
 	})
 }

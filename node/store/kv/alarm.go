@@ -17,6 +17,9 @@ var (
 // Alarms returns the active alarms, the oldest first. The caller must not change them.
 func (s *Store) Alarms() []command.Alarm { return s.published.Load().meta.alarms }
 
+// Frozen reports whether the alarm CORRUPT is active. Keys and history cannot change then, and no lease begins or ends.
+func (s *Store) Frozen() bool { return s.published.Load().meta.hasAlarm(command.AlarmCorrupt) }
+
 // changeAlarm replaces the list of alarms, because readers share the previous one.
 func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 	alarms := b.meta.alarms
@@ -36,21 +39,44 @@ func (b *batch) changeAlarm(c *command.AlarmChange) (changed bool, err error) {
 	return true, nil
 }
 
-// checkAlarms returns an error if an alarm forbids a command. Leases still expire: their holders rely on that.
-func (m *meta) checkAlarms(c *command.Command) error {
-	if len(m.alarms) == 0 {
-		return nil
-	}
-
-	has := func(t command.AlarmType) bool {
-		return slices.ContainsFunc(m.alarms, func(a command.Alarm) bool { return a.Type == t })
-	}
-	changesData := c.Kind() != command.KindAuth && c.Kind() != command.KindAlarm && !c.IsInternal()
+// checkAlarms returns an error if an alarm forbids a command.
+func (b *batch) checkAlarms(c *command.Command) error {
 	switch {
-	case has(command.AlarmCorrupt) && changesData:
+	case b.meta.hasAlarm(command.AlarmCorrupt) && !passesFreeze(c):
+		if c.IsExpiry() {
+			b.noteRejectedExpiry(c.Revoke)
+		}
 		return ErrCorruptAlarm
-	case has(command.AlarmNoSpace) && c.Grows():
+	case b.meta.hasAlarm(command.AlarmNoSpace) && c.Grows():
 		return ErrNoSpaceAlarm
 	}
 	return nil
+}
+
+func (m *meta) hasAlarm(t command.AlarmType) bool {
+	return slices.ContainsFunc(m.alarms, func(a command.Alarm) bool { return a.Type == t })
+}
+
+// passesFreeze reports whether a frozen store applies a command. A migration freezes its source, and the new cluster
+// continues with the next revision. A later change of the source would be lost, and might use that revision, too:
+//
+//	source        put@7  frozen  expiry@8     a watcher receives 8 here,
+//	new cluster   put@7          put@8        resumes here at 9, and never receives the put
+//
+// So only commands pass whose effect the new cluster does not need. Renewals wait for checkpoints. The operator's users
+// follow from its spec, and it must be able to revoke access, or to give root a new password for disarming the alarm.
+func passesFreeze(c *command.Command) bool {
+	return c.Kind() == command.KindAlarm || (c.IsInternal() && !c.IsExpiry())
+}
+
+// noteRejectedExpiry records the leases that an expiry would have revoked, for Changes.RejectedExpiries.
+func (b *batch) noteRejectedExpiry(r *command.Revocation) {
+	if r.Term != b.meta.Term {
+		return
+	}
+	for _, id := range r.Leases {
+		if l, exists := b.lease(id); exists && l.Granted <= r.AppliedIndex {
+			b.leases.rejectedExpiries = append(b.leases.rejectedExpiries, id)
+		}
+	}
 }

@@ -83,7 +83,7 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 
 	err = b.authorize(&c)
 	if err == nil {
-		err = b.meta.checkAlarms(&c)
+		err = b.checkAlarms(&c)
 	}
 	if err == nil {
 		res, err = b.execute(&c, e)

@@ -113,6 +113,8 @@ func (s *Store) commitBatch(b *batch) error {
 		Blocks:      blocks,
 		Leases:      b.leases.changes,
 		AuthChanged: authChanged,
+
+		RejectedExpiries: b.leases.rejectedExpiries,
 	})
 	return nil
 }

@@ -15,6 +15,8 @@ type Changes struct {
 	Blocks [][]byte
 	// Leases are the changes of leases, in order: grants, checkpoints and revocations.
 	Leases []LeaseChange
+	// RejectedExpiries are the leases that the leader has found expired, but that stay because the store is frozen.
+	RejectedExpiries []int64
 	// AuthChanged is set if the batch has changed users or roles.
 	AuthChanged bool
 	// Switched is set if the store has switched to the state of a snapshot. Blocks and Leases are empty then, and the

@@ -39,6 +39,8 @@ func eachLease(r engine.Reader, f func(Lease) bool) error {
 type leaseChanges struct {
 	changes []LeaseChange   // in order
 	latest  map[int64]int32 // by lease: index of its newest change in changes, plus 1
+
+	rejectedExpiries []int64
 }
 
 // maxReusedLeases is the largest number of entries for which a map of leaseChanges is used again. Maps do not shrink,
@@ -52,6 +54,7 @@ func (c *leaseChanges) clear() {
 	}
 	clear(c.latest)
 	c.changes = nil // the receiver of the changes owns them
+	c.rejectedExpiries = nil
 }
 
 func (b *batch) lease(id int64) (Lease, bool) {

@@ -27,6 +27,27 @@ func (le *Lessor) read(now time.Duration) time.Duration {
 	return c.now
 }
 
+// SetFrozen says whether the store is frozen, until the leadership term ends. No lease expires during a freeze, and
+// afterwards each lease gets back the time that the freeze has taken from it.
+func (le *Lessor) SetFrozen(frozen bool, now time.Duration) {
+	if le.term == 0 || frozen == le.frozen {
+		return
+	}
+
+	t := le.read(now)
+	le.frozen = frozen
+	if frozen {
+		le.frozenAt = t
+		return
+	}
+
+	// The positions in the queue become too early, as after a renewal. Work corrects them.
+	for _, l := range le.leases {
+		ifRenewed := addSaturating(t, seconds(l.TTL))
+		l.expiry = max(l.expiry, min(addSaturating(l.expiry, t-le.frozenAt), ifRenewed))
+	}
+}
+
 // deadline returns the time at which a lease expires, with its extension for the latest pause.
 func (le *Lessor) deadline(l *lease) time.Duration {
 	if l.is(extended) {

@@ -46,6 +46,16 @@
 //	paused from 3 to 60               expires at 68: the 7 s that were left, and 1 s
 //	paused for 1.2 s in every 2.2 s   expires at 12.2, or when the process next runs
 //
+// # Freezes
+//
+// A frozen store (kv.Store.Frozen) rejects expiries, so the lessor hands out none. It still confirms renewals. The time
+// of a freeze does not count, because a migration may have sent the clients to another cluster meanwhile. A freeze does
+// not restart the TTL either, or a cut-over that fails repeatedly would keep a dead client's lock forever. For a lease
+// of 10 s that was renewed at 0:
+//
+//	frozen from 3 to 60               expires at 67
+//	and renewed at 30                 expires at 70
+//
 // # Delay of expiry
 //
 // If the leader calls Work in time, a lease is handed out once it has expired and its Granularity is over, unless

@@ -59,6 +59,8 @@ type Lessor struct {
 	checkpointsInFlight int           // checkpoints in flight
 	nextBatch           time.Duration // earliest time of the next batch of expiries
 	checkpointRetry     time.Duration // earliest time of the next checkpoints, after a rejected reset
+	frozen              bool          // see SetFrozen
+	frozenAt            time.Duration // beginning of the freeze
 }
 
 // lease is one lease. Only the first field is valid while the member does not lead.

@@ -129,7 +129,9 @@ func (m *Manager) Applied(c kv.Changes) error {
 	switch {
 	case c.Switched:
 		m.mu.lessor.Reset(all)
-	case len(c.Leases) > 0:
+	case len(c.Leases) > 0 || len(c.RejectedExpiries) > 0:
+		// The result of the proposal cannot replace this report: after a timeout it never arrives.
+		m.mu.lessor.Failed(Work{Term: c.Term, Expired: c.RejectedExpiries}, m.clock.Now())
 		m.mu.lessor.ApplyChanges(c.Leases, m.clock.Now())
 	case !newTerm:
 		return nil
@@ -219,6 +221,7 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 		m.notifyLocked()
 	}
 
+	lessor.SetFrozen(m.store.Frozen(), now)
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()

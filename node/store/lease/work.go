@@ -57,7 +57,7 @@ func (le *Lessor) Work(now time.Duration) (w Work, next time.Duration) {
 
 // nextDue returns the time at which the next change becomes due.
 func (le *Lessor) nextDue() time.Duration {
-	if len(le.queue) == 0 || le.expiriesInFlight >= le.opt.InFlight {
+	if le.frozen || len(le.queue) == 0 || le.expiriesInFlight >= le.opt.InFlight {
 		return never
 	}
 	head := le.queue[0]
@@ -72,7 +72,7 @@ func (le *Lessor) nextDue() time.Duration {
 // expire hands out expired leases and queues due checkpoints. again is set if there is more to do now.
 func (le *Lessor) expire(w *Work, t time.Duration) (again bool) {
 	for range examinedPerBatch * le.opt.Batch {
-		if len(le.queue) == 0 || le.queue[0].wake > t {
+		if le.frozen || len(le.queue) == 0 || le.queue[0].wake > t {
 			return false
 		}
 		l := le.queue[0].l
@@ -150,9 +150,9 @@ func (l *lease) checkpointTTL(t, deadline time.Duration) (left int64, ok bool) {
 	return left, deadline > t && left < l.storedTTL()
 }
 
-// Failed returns work that is certainly not in the log, because it was rejected before it was appended. Work that may
-// be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term ends. Work of any
-// other term is ignored.
+// Failed returns work that certainly has no effect: it was rejected before it was appended, or by a frozen store. Other
+// work that may be in the log must not be returned: either ApplyChanges reports its effect, or the leadership term
+// ends. Work of any other term is ignored.
 //
 // Expiries and resets of checkpoints are handed out again after one Pause. Other checkpoints are dropped: no request
 // waits for them, and the next checkpoint of the lease replaces them.
