@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/node/server/health"
 )
 
-// migrationOrder is the operator's request that a member without a cluster copy an etcd cluster.
+// migrationOrder is the operator's request that a member without a cluster copy another cluster.
 type migrationOrder struct {
 	cluster raft.ClusterID
 	request admin.MigrateRequest

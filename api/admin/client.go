@@ -69,7 +69,7 @@ func (c Client) SetAccess(ctx context.Context, base string, request AccessReques
 	return c.do(ctx, http.MethodPost, base, "/v1/access", request, nil)
 }
 
-// Migrate starts, changes or cancels the migration of an etcd cluster into the member that the request names.
+// Migrate starts, changes or cancels the migration of another cluster into the member that the request names.
 func (c Client) Migrate(ctx context.Context, base string, request MigrateRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/migrate", request, nil)
 }

@@ -26,7 +26,7 @@ type Archive struct {
 	Notice string `json:"notice,omitempty"`
 }
 
-// MigrateRequest makes the unjoined member MemberID copy a running etcd, and then become the first member of cluster
+// MigrateRequest makes the unjoined member MemberID copy another cluster, and then become the first member of cluster
 // ClusterID. It can be repeated with another CutOver or Source.
 type MigrateRequest struct {
 	ClusterID string `json:"clusterID"`
@@ -37,7 +37,7 @@ type MigrateRequest struct {
 	CutOver bool `json:"cutOver,omitempty"`
 }
 
-// Source is an etcd cluster with the credentials for it. The member keeps them only in memory.
+// Source is a cluster of etcd or Raftsman, with its credentials. The member keeps them only in memory.
 type Source struct {
 	Endpoints []string `json:"endpoints"`
 	// CA, Cert and Key are PEM.

@@ -127,7 +127,7 @@ type Status struct {
 	Access *AccessStatus `json:"access,omitempty"`
 	// Archive is set on a leader that archives changes.
 	Archive *Archive `json:"archive,omitempty"`
-	// Migration is set while an unjoined member copies an etcd cluster.
+	// Migration is set while an unjoined member copies another cluster.
 	Migration *Migration `json:"migration,omitempty"`
 }
 

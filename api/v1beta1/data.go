@@ -148,7 +148,7 @@ type BootstrapSpec struct {
 	// Restore begins with the data of a backup, and fails if there is none.
 	// +optional
 	Restore *RestoreSpec `json:"restore,omitempty"`
-	// Migration copies a running etcd, and takes over from it.
+	// Migration copies a running etcd or Raftsman, and takes over from it.
 	// +optional
 	Migration *MigrationSpec `json:"migration,omitempty"`
 }
@@ -323,10 +323,10 @@ type RestoreStatus struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// MigrationSpec describes the etcd cluster that a new cluster takes over.
+// MigrationSpec describes the source: the cluster of etcd or Raftsman that a new cluster takes over.
 type MigrationSpec struct {
-	// Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
-	// Service may have no endpoints.
+	// Endpoints are the client URLs of the source's members. Name the members themselves: a frozen etcd is not ready,
+	// so a Service may have no endpoints.
 	// +kubebuilder:validation:MinItems=1
 	// +kubebuilder:validation:MaxItems=16
 	// +kubebuilder:validation:items:MaxLength=512
@@ -335,7 +335,8 @@ type MigrationSpec struct {
 	// +listType=atomic
 	Endpoints []string `json:"endpoints"`
 	// SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
-	// etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
+	// the source needs them. With authentication they must have the role root. A change of the Secret begins the copy
+	// again.
 	// +optional
 	SecretName ObjectName `json:"secretName,omitempty"`
 	// AcceptAuthBypass permits a migration from etcd before 3.5.36 with authentication enabled. Once the cut-over has
@@ -343,8 +344,8 @@ type MigrationSpec struct {
 	// upgrade etcd. A change of this field begins the copy again.
 	// +optional
 	AcceptAuthBypass bool `json:"acceptAuthBypass,omitempty"`
-	// CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
-	// and this cluster opens to clients.
+	// CutOver ends the migration as soon as the copy is complete: the source is frozen and rejects all writes from
+	// then on, and this cluster opens to clients.
 	// +optional
 	CutOver bool `json:"cutOver,omitempty"`
 }
@@ -363,7 +364,7 @@ type MigrationStatus struct {
 	// Revision is the revision of the copy.
 	// +optional
 	Revision int64 `json:"revision,omitempty"`
-	// Lag is how many revisions the copy was behind etcd when they were last compared.
+	// Lag is how many revisions the copy was behind the source when they were last compared.
 	// +optional
 	Lag int64 `json:"lag"`
 	// Findings are results of the pre-flight checks that do not prevent the migration.

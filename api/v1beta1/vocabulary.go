@@ -121,11 +121,11 @@ const (
 	// ReasonBackupsUnreachable means that a new cluster waits, because its restore cannot list the backups. It is
 	// retried.
 	ReasonBackupsUnreachable = "BackupsUnreachable"
-	// ReasonMigrating means that the first member copies a running etcd.
+	// ReasonMigrating means that the first member copies a running etcd or Raftsman.
 	ReasonMigrating = "Migrating"
 	// ReasonMigrationFailing means that the migration makes no progress, or has begun again. It is retried.
 	ReasonMigrationFailing = "MigrationFailing"
-	// ReasonReadyForCutOver means that the copy of the etcd is up to date, and waits for the cut-over.
+	// ReasonReadyForCutOver means that the copy of the source is up to date, and waits for the cut-over.
 	ReasonReadyForCutOver = "ReadyForCutOver"
 	// ReasonRecoveryRefused means that spec.recovery is not safe or does not match the cluster.
 	ReasonRecoveryRefused = "RecoveryRefused"

@@ -36,16 +36,16 @@ func newMigrateCommand() *cobra.Command {
 	var o migrateOptions
 	cmd := &cobra.Command{
 		Use:   "migrate --endpoints URLS --data-dir DIR --name NAME --initial-advertise-peer-urls URL",
-		Short: "Copy a running etcd into the first member of a new cluster, and cut over",
-		Long: `Copy a running etcd into the first member of a new cluster, with its revisions, history, leases, users
-and roles.
+		Short: "Copy a running etcd or Raftsman into a new cluster, and cut over",
+		Long: `Copy a running etcd or Raftsman into the first member of a new cluster, with its revisions, leases, users
+and roles. From etcd it also copies the history.
 
-The command follows etcd until you type "` + cutOverWord + `". It then freezes etcd with the alarm CORRUPT, so that it
-rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + ` at once,
-and point the clients to it. etcd keeps its data; ` + "`etcdctl alarm disarm`" + ` makes it accept writes again.
+The command follows the source until you type "` + cutOverWord + `". It then freezes the source with the alarm CORRUPT,
+so that it rejects all writes, copies the last changes and exits. Start the member with ` + "`raftsman node`" + `
+at once, and point the clients to it. The source keeps its data; ` + "`etcdctl alarm disarm`" + ` unfreezes it.
 
-If the command fails, is interrupted or is killed, etcd continues as before, and the command can be run again. If its
-machine fails during the cut-over, etcd stays frozen until the command is run again.`,
+If the command fails, is interrupted or is killed, the source continues as before, and the command can be run
+again. If its machine fails during the cut-over, the source stays frozen until the command is run again.`,
 	}
 
 	o.source.register(cmd, defaultEndpoint)
@@ -98,14 +98,14 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 	guard.dismiss() // not deferred, because it is needed after a panic
 
 	if errors.Is(err, datadir.ErrForeign) {
-		return result, fmt.Errorf(
-			"%w; if an earlier migration has filled this one and etcd is still frozen, start the member instead", err)
+		return result, fmt.Errorf("%w; if an earlier migration has filled this one and the source is still frozen, "+
+			"start the member instead", err)
 	}
 	if err != nil {
 		return result, err
 	}
 
-	fmt.Fprintf(cmd.OutOrStdout(), "etcd is frozen at revision %d, and %s has all its data: start %[2]s now\n",
+	fmt.Fprintf(cmd.OutOrStdout(), "the source is frozen at revision %d, and %s has all its data: start %[2]s now\n",
 		result.Revision, o.target.Name)
 	return result, nil
 }

@@ -24,12 +24,12 @@ import (
 const (
 	// guardCommand is the hidden command that a guard runs.
 	guardCommand = "guard-migration"
-	// guardTimeout is how long a guard waits for etcd. Meanwhile the migration cannot be run again.
+	// guardTimeout is how long a guard waits for the source. Meanwhile the migration cannot be run again.
 	guardTimeout = time.Minute
 )
 
-// guard is a second process that unfreezes etcd if the migration cannot: after SIGKILL, a crash, or a lack of memory.
-// It waits for the end of a pipe, which the kernel closes however the migration's process ends.
+// guard is a second process that unfreezes the source if the migration cannot: after SIGKILL, a crash, or a lack of
+// memory. It waits for the end of a pipe, which the kernel closes however the migration's process ends.
 type guard struct {
 	order  guardOrder
 	report *progress.Reporter
@@ -51,15 +51,16 @@ func (g *guard) start() {
 	}
 	g.started = true
 
-	// Ctrl-Z, or output in the background, would suspend the process while etcd is frozen.
+	// Ctrl-Z, or output in the background, would suspend the process while the source is frozen.
 	signal.Ignore(syscall.SIGTSTP, syscall.SIGTTOU)
 
-	const remedy = "etcd may stay frozen: then run the command again with the same directory"
+	const remedy = "the source may stay frozen: then run the command again with the same directory"
 	if err := g.startProcess(); err != nil {
 		g.report.Printf("cannot start the process that guards the cut-over: %v; if this one is killed, %s", err, remedy)
 		return
 	}
-	g.report.Printf("process %d unfreezes etcd if this one is killed; if both are, %s", g.process.Process.Pid, remedy)
+	g.report.Printf("process %d unfreezes the source if this one is killed; if both are, %s",
+		g.process.Process.Pid, remedy)
 }
 
 func (g *guard) startProcess() error {
@@ -94,7 +95,7 @@ func (g *guard) dismiss() {
 func newGuardCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:    guardCommand,
-		Short:  "Unfreeze etcd if raftsman migrate dies; only that command runs it",
+		Short:  "Unfreeze the source if raftsman migrate dies; only that command runs it",
 		Hidden: true,
 		Args:   noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -116,7 +117,7 @@ func newGuardCommand() *cobra.Command {
 	}
 }
 
-// release unfreezes etcd, and returns what a person must do next.
+// release unfreezes the source, and returns what a person must do next.
 func (o guardOrder) release(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, guardTimeout)
 	defer cancel()
@@ -124,9 +125,9 @@ func (o guardOrder) release(ctx context.Context) string {
 	err := migrate.Release(ctx, o.Source, o.Target)
 	switch {
 	case err == nil:
-		return "its alarm is removed from etcd: run the migration again"
+		return "its alarm is removed from the source: run the migration again"
 	case errors.Is(err, datadir.ErrImported):
-		return fmt.Sprintf("the copy was complete, and etcd is frozen: start %s now", o.Target.Name)
+		return fmt.Sprintf("the copy was complete, and the source is frozen: start %s now", o.Target.Name)
 	}
-	return fmt.Sprintf("etcd may be frozen: run the migration again with the same directory: %v", err)
+	return fmt.Sprintf("the source may be frozen: run the migration again with the same directory: %v", err)
 }

@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -180,4 +182,5 @@ func TestMigrationFromRaftsman(t *testing.T) {
 		t.Errorf("the copy has revision %d, the source %d, and a writer %d", revision, source.revision(), acknowledged)
 	}
 	to.wantCopyOf(source)
+	wantError(t, errors.New(strings.Join(steps.status.Findings, "; ")), "the snapshot has no history")
 }

@@ -520,8 +520,8 @@ spec:
                       has backups of this name. Write it as {}.
                     type: object
                   migration:
-                    description: Migration copies a running etcd, and takes over from
-                      it.
+                    description: Migration copies a running etcd or Raftsman, and
+                      takes over from it.
                     properties:
                       acceptAuthBypass:
                         description: |-
@@ -531,13 +531,13 @@ spec:
                         type: boolean
                       cutOver:
                         description: |-
-                          CutOver ends the migration as soon as the copy is complete: etcd is frozen and rejects all writes from then on,
-                          and this cluster opens to clients.
+                          CutOver ends the migration as soon as the copy is complete: the source is frozen and rejects all writes from
+                          then on, and this cluster opens to clients.
                         type: boolean
                       endpoints:
                         description: |-
-                          Endpoints are the client URLs of etcd's members. Name the members themselves: a frozen etcd is not ready, so a
-                          Service may have no endpoints.
+                          Endpoints are the client URLs of the source's members. Name the members themselves: a frozen etcd is not ready,
+                          so a Service may have no endpoints.
                         items:
                           maxLength: 512
                           pattern: ^https?://[^/@?#\s]+$
@@ -552,7 +552,8 @@ spec:
                       secretName:
                         description: |-
                           SecretName names a Secret with the credentials: ca.crt, tls.crt and tls.key, or username and password, as far as
-                          etcd needs them. With authentication they must have the role root. A change of the Secret begins the copy again.
+                          the source needs them. With authentication they must have the role root. A change of the Secret begins the copy
+                          again.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
@@ -8806,8 +8807,8 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   lag:
-                    description: Lag is how many revisions the copy was behind etcd
-                      when they were last compared.
+                    description: Lag is how many revisions the copy was behind the
+                      source when they were last compared.
                     format: int64
                     type: integer
                   phase:

@@ -345,9 +345,7 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 func (c *Cluster) checkAlarms() {
 	for _, r := range c.joined() {
 		if r.Quorate && len(r.Alarms) > 0 {
-			c.Add(TopicAlarms, Failed, runbookAlarmActive,
-				"writes are refused, because a client has activated the alarm %s: end it with etcdctl alarm disarm",
-				strings.Join(r.Alarms, " and "))
+			c.Add(TopicAlarms, Failed, runbookAlarmActive, "%s", admin.DescribeAlarms(r.Alarms))
 			return
 		}
 	}

@@ -59,6 +59,8 @@ func TestAssess(t *testing.T) {
 			l.NoSpace = true
 			l.Disk = &admin.Disk{Out: true}
 		}},
+		{"cluster has taken over", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
+		{"NOSPACE: end it with", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"NOSPACE"} }},
 		{"etcdctl alarm disarm", ExitFailed, func(_ *Cluster, l *admin.Status) { l.Alarms = []string{"CORRUPT"} }},
 		{"c: it is unhealthy (Disk): frozen", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},
 		{"another failure would stop it", ExitWarning, func(c *Cluster, _ *admin.Status) { freeze(c.Members[2]) }},

@@ -308,8 +308,8 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Operation = api.OperationBootstrap
 		s.Message = "waiting for the first member to become leader"
 		if want.Migration != nil && want.Migration.CutOver {
-			s.Message += "; etcd may be frozen: if that member does not return, " +
-				"delete the RaftCluster and its claims, and run etcdctl alarm disarm"
+			s.Message += "; the source may be frozen: if that member does not return, " +
+				"delete the RaftCluster and its claims, and run etcdctl alarm disarm on the source"
 		}
 		return s
 	}

@@ -36,7 +36,7 @@ func awaitMembershipChange(_ Spec, seen Observation, _ Pod, m *Membership) (Step
 }
 
 // initialize persists that the cluster has reached the desired number of voters for the first time. After a migration
-// one voter is enough, because clients wait from the moment that etcd is frozen.
+// one voter is enough, because clients wait from the moment that the source is frozen.
 func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, bool) {
 	if want.Migration != nil && !seen.Persisted.Initialized {
 		return Step{
@@ -44,7 +44,7 @@ func initialize(want Spec, seen Observation, leader Pod, m *Membership) (Step, b
 			Reason:    api.ReasonOpeningToClients,
 			Operation: api.OperationBootstrap,
 			Event:     api.EventMigrated,
-			Message: fmt.Sprintf("etcd is frozen, and %s continues at revision %d",
+			Message: fmt.Sprintf("the source is frozen, and %s continues at revision %d",
 				leader.Name, leader.Report.Revision),
 		}, true
 	}

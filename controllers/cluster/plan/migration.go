@@ -15,10 +15,10 @@ type Migration struct {
 
 // migrate takes the place of requestBootstrap. The first member performs the migration, and this step keeps its request
 // equal to the spec. After the cut-over that member is the only voter, and the cluster is initialized at once, because
-// etcd is frozen.
+// the source is frozen.
 //
 // The cut-over is requested only when the member is ready for it. Only the operator can open the new cluster, so a
-// member must not freeze etcd hours after the request, when no operator may run.
+// member must not freeze the source hours after the request, when no operator may run.
 func migrate(want Spec, seen Observation, first Pod) Step {
 	s := Step{Reason: api.ReasonMigrating, Operation: api.OperationMigrate}
 	spec, report := want.Migration, first.Report.Migration

@@ -307,8 +307,7 @@ func conditions(
 func describeAlarms(seen Observation) string {
 	for _, p := range seen.Pods {
 		if seen.isMember(p) && p.Report.Quorate && len(p.Report.Alarms) > 0 {
-			return fmt.Sprintf("writes are refused, because a client has activated the alarm %s: "+
-				"end it with etcdctl alarm disarm", strings.Join(p.Report.Alarms, " and "))
+			return admin.DescribeAlarms(p.Report.Alarms)
 		}
 	}
 	return ""

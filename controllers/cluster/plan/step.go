@@ -100,7 +100,7 @@ type RunJob struct {
 // DeleteJob deletes a Job with its Pods.
 type DeleteJob struct{ Job Job }
 
-// RequestMigration requests the member in Pod to copy an etcd cluster. Without a Source it cancels that.
+// RequestMigration requests the member in Pod to copy another cluster. Without a Source it cancels that.
 type RequestMigration struct {
 	Pod     Pod
 	Source  *admin.Source

@@ -189,7 +189,7 @@ func migrateKilled(t *testing.T, p programs) {
 	source.expectFrozen(false)
 
 	m, resume = startPaused(source, target, source.frozenAt("LeaseLeases"))
-	guard := regexp.MustCompile(`process (\d+) unfreezes etcd`).FindStringSubmatch(m.output())
+	guard := regexp.MustCompile(`process (\d+) unfreezes the source`).FindStringSubmatch(m.output())
 	pid, err := strconv.Atoi(guard[1])
 	source.must(errors.Join(err, syscall.Kill(pid, syscall.SIGKILL)))
 	m.kill()

@@ -187,7 +187,7 @@ func (m *migration) checkStillFrozen(ctx context.Context) error {
 	return nil
 }
 
-// setAlarm freezes or unfreezes the source. With the alarm CORRUPT, etcd rejects all writes and expires no lease, but
+// setAlarm freezes or unfreezes the source. With the alarm CORRUPT, it rejects all writes and expires no lease, but
 // serves reads and watches. The alarm names the new member, so that another attempt on the same data directory
 // recognizes it.
 func (m *migration) setAlarm(ctx context.Context, action pb.AlarmRequest_AlarmAction) error {

@@ -1,9 +1,9 @@
-// Package migrate copies a running etcd into the first member of a new cluster, at exactly the same revisions.
+// Package migrate copies a running etcd or Raftsman into the first member of a new cluster, at the same revisions.
 //
 //  1. Check the source's members (preflight.go, bypass.go).
 //  2. Watch all keys from the current revision on, and write the events to a file. An open watch needs no history, so
 //     no compaction of the source can overtake a long copy.
-//  3. Load a snapshot with its history, and then the events in the file.
+//  3. Load a snapshot with its history, and then the events in the file. A snapshot of Raftsman has no history.
 //  4. Follow the watch. Compare all keys with the source, a page at a time, each at the revision that is current then.
 //  5. On request, cut over: freeze the source, take its last events and its leases, and finish the member (cutover.go).
 //
@@ -217,6 +217,11 @@ func (m *migration) loadFile(ctx context.Context, file *etcdfile.File) error {
 
 	if m.in.Revision() != file.Head {
 		return fmt.Errorf("it ends at revision %d, not at %d: %w", m.in.Revision(), file.Head, kv.ErrMalformed)
+	}
+
+	lacksHistory := file.Head > 1 && file.Head == file.Contents.Revision
+	if lacksHistory && !m.withoutHistory { // otherwise Run has reported it, with the cause
+		m.addFinding("watchers cannot resume from before revision %d, because the snapshot has no history", file.Head)
 	}
 	return nil
 }

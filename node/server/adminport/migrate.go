@@ -56,9 +56,9 @@ func (i Identity) checkFirstMember(clusterID, memberID string) (raft.ClusterID, 
 }
 
 // ErrMigrating is why a MigratingMember serves nothing else.
-var ErrMigrating = errors.New("this member is copying an etcd cluster")
+var ErrMigrating = errors.New("this member is copying another cluster")
 
-// MigratingMember implements admin.Node while a member copies an etcd cluster.
+// MigratingMember implements admin.Node while a member copies another cluster.
 type MigratingMember struct {
 	UnusableMember
 	Cluster   raft.ClusterID
