@@ -27,6 +27,14 @@ var (
 	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
 	docCopy        = section{"guides/migration.md", "Begin the copy"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
+	docMoveSecrets = section{"guides/move.md", "Copy the credentials"}
+	docMoveCopy    = section{"guides/move.md", "Begin the copy"}
+	docMoveClients = section{"guides/move.md", "Prepare the clients"}
+	docMoveCutOver = section{"guides/move.md", "Cut over"}
+	docMoveSwitch  = section{"guides/move.md", "Switch the clients"}
+	docMoveCheck   = section{"guides/move.md", "Check the new cluster"}
+	docMoveCleanUp = section{"guides/move.md", "Clean up"}
+	docMoveBack    = section{"guides/move.md", "Go back"}
 	docLook        = section{"guides/recovery.md", "1. Look at the disks"}
 	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
 	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
@@ -50,6 +58,10 @@ func TestDocumentedCommandsRun(t *testing.T) {
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}
+	run = append(run,
+		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
+		docMoveBack)
+
 	pages := map[string]bool{}
 	for _, s := range run {
 		pages[s.page] = true

@@ -111,6 +111,7 @@ func (s *suite) scenarios() []scenario {
 			s.dataSafety,
 			false,
 		},
+		{"move: the documented steps move a cluster to another namespace, after going back once", s.moved, false},
 		{"cluster chart: a parent chart installs a cluster with backups, and tests it", s.clusterChart, false},
 		{"production: under policies and a quota, it backs up, grows, rolls back, restores", s.production, false},
 		{"chart with password: its Pod writes, also with a new one and without TLS", s.parentWithPassword, false},
