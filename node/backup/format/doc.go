@@ -28,6 +28,7 @@
 //	8   digest at LAST
 //	8   version of the users and roles at the end (auth.State.Version)
 //	4   checksum of the recipients
+//	4   size of the events without compression, or 2^32-1 if it is larger
 //	4   size of the object
 //	4   beginning of the SHA-256 of the segment that the writer has continued; 0 if it began anew
 //	16  beginning of the object's SHA-256

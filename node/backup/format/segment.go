@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -253,6 +254,7 @@ func (k Keys) EncodeSegment(cluster string, branch int, previous *Segment, d *Dr
 		End:           d.chain.position(),
 		AuthVersion:   d.authVersion,
 		RecipientsSum: RecipientsSum(k.Recipients),
+		EventBytes:    uint32(min(int64(d.eventBytes), math.MaxUint32)),
 		Bytes:         uint32(len(object)),
 		sum:           segmentSum(object),
 	}

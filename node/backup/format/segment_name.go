@@ -35,6 +35,8 @@ type Segment struct {
 	AuthVersion uint64
 	// RecipientsSum identifies the public keys to which it is encrypted.
 	RecipientsSum uint32
+	// EventBytes is the size of its events without compression. The time of a replay follows from it.
+	EventBytes uint32
 	// Previous is the ID of the segment that it continues; 0 if the writer began anew.
 	Previous uint32
 	// Bytes and sum are the size and the checksum of the object.
@@ -54,6 +56,7 @@ type packedFields struct {
 	Start, End  Digest
 	AuthVersion uint64
 	Recipients  uint32
+	EventBytes  uint32
 	Bytes       uint32
 	Previous    uint32
 	Sum         [16]byte
@@ -100,6 +103,7 @@ func (k Keys) segmentPath(cluster string, s Segment) (string, error) {
 		End:         s.End.Digest,
 		AuthVersion: s.AuthVersion,
 		Recipients:  s.RecipientsSum,
+		EventBytes:  s.EventBytes,
 		Bytes:       s.Bytes,
 		Previous:    s.Previous,
 		Sum:         s.sum,
@@ -183,6 +187,7 @@ func ParseSegmentName(cluster, name string) (Segment, error) {
 		End:           Position{Digest: packed.End},
 		AuthVersion:   packed.AuthVersion,
 		RecipientsSum: packed.Recipients,
+		EventBytes:    packed.EventBytes,
 		Bytes:         packed.Bytes,
 		Previous:      packed.Previous,
 		sum:           packed.Sum,

@@ -34,6 +34,12 @@ func TestDirectoryContract(t *testing.T) {
 	})
 }
 
+// TestLongestFileName: the temporary file of an upload needs no longer name than the file system allows.
+func TestLongestFileName(t *testing.T) {
+	t.Parallel()
+	noError(t, open(t, t.TempDir()).PutIfAbsent(t.Context(), strings.Repeat("n", 255), nil))
+}
+
 // testContract checks what the documentation of Store promises. newStore returns an empty store.
 func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	checks := map[string]func(*testing.T, objectstore.Store){

@@ -53,7 +53,11 @@ func (d directory) write(path string, content io.Reader, publish func(from, to s
 	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
 		return err
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".tmp")
+
+	// A file system allows 255 bytes in a name, and the suffix takes up to 14.
+	const maxStemBytes = 255 - 14
+	stem := filepath.Base(path)
+	file, err := os.CreateTemp(filepath.Dir(path), stem[:min(len(stem), maxStemBytes)]+".tmp")
 	if err != nil {
 		return err
 	}
