@@ -300,8 +300,15 @@ func (p *prunePlan) keepBase(b *Branch, first int) {
 //	intact  cold  cold  cold     intact  intact  intact
 //	kept    kept  kept  expired  kept    kept    expired
 func (p *prunePlan) decide(backups []format.Manifest) {
-	for _, m := range slices.Backward(backups) {
-		if m.Schedule != p.schedule && m.Schedule != format.AnySchedule {
+	// Another schedule keeps the archive from its oldest backup on. The archive's own backups there bound the replay,
+	// and continue it after gaps.
+	isOfOther := func(m format.Manifest) bool { return m.Scheduled() && m.Schedule != p.schedule }
+	other := slices.IndexFunc(backups, isOfOther)
+
+	for i, m := range slices.Backward(backups) {
+		keptByOther := other >= 0 && i > other
+		mayExpire := m.Schedule == p.schedule || (m.Schedule == format.AnySchedule && !keptByOther)
+		if !mayExpire {
 			continue
 		}
 

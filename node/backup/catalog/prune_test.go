@@ -56,6 +56,12 @@ func TestPrune(t *testing.T) {
 			keep:      Keep{Count: 2},
 			want:      "b c d",
 		},
+		"the archive of another schedule": {
+			schedules: [4]string{format.AnySchedule, "other", format.AnySchedule},
+			ages:      daily,
+			keep:      Keep{Count: 1},
+			want:      "b c d",
+		},
 		"Object Lock":    {ages: daily, keep: Keep{Count: 1}, locked: true, want: "b c d"},
 		"clock set back": {ages: [4]time.Duration{-3 * day, -4 * day, day, 0}, keep: Keep{Count: 2}, want: "c d"},
 		"copied in some order": {

@@ -78,8 +78,14 @@ type Manifest struct {
 }
 
 // AnySchedule is the Manifest.Schedule of a backup that was made for the archive. Every schedule prunes it, but does
-// not count it.
+// not count it. Without a schedule the leader prunes it.
 const AnySchedule = "*"
+
+// ArchiveBackupPrefix begins the name of a backup that was made for the archive.
+const ArchiveBackupPrefix = "archive-"
+
+// Scheduled reports whether a schedule has taken the backup.
+func (m Manifest) Scheduled() bool { return m.Schedule != "" && m.Schedule != AnySchedule }
 
 // ManifestPath returns the path of a backup's manifest.
 func ManifestPath(cluster, name string) string { return path.Join(cluster, ManifestDir, name+".json") }
