@@ -17,6 +17,13 @@ type Archive struct {
 	// Until is the time of the newest state that can be restored; zero if there is none. RPOSeconds is its age.
 	Until      time.Time `json:"until,omitzero"`
 	RPOSeconds float64   `json:"rpoSeconds,omitempty"`
+	// ReplayBytes is the size of the changes that a restore of Revision replays on its backup, without compression; nil
+	// if the leader knows of no such backup.
+	ReplayBytes *int64 `json:"replayBytes,omitempty"`
+	// Schedule is the schedule of the oldest scheduled backup. The leader prunes the archive only if there is none.
+	Schedule string `json:"schedule,omitempty"`
+	// PruneProblem says why the leader's last attempt to prune has failed. Uploads and restores are not affected.
+	PruneProblem string `json:"pruneProblem,omitempty"`
 	// NeedsBackup says that the leader is taking the backup that the archive needs. If that fails, Problem says why.
 	NeedsBackup bool `json:"needsBackup,omitempty"`
 	// Problem says why the last upload or backup has failed, or that the uploads are too slow, and what to do.

@@ -3,6 +3,7 @@ package v1beta1
 import (
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -124,6 +125,17 @@ type ArchiveStatus struct {
 	// It is absent while the leader knows of no such state.
 	// +optional
 	Until *metav1.Time `json:"until,omitempty"`
+	// ReplaySize is the size of the changes that a restore of the newest state replays on its backup, without
+	// compression and rounded up to a multiple of 1Mi. It is absent while the leader knows of no such backup.
+	// +optional
+	ReplaySize *resource.Quantity `json:"replaySize,omitempty"`
+	// Schedule is the schedule of the oldest scheduled backup at the target. While there is such a backup, only
+	// schedules delete old parts of the archive. Otherwise the leader does, and keeps at least the last 7 days.
+	// +optional
+	Schedule string `json:"schedule,omitempty"`
+	// PruneProblem says why the leader could not delete the old part of the archive. It tries again every hour.
+	// +optional
+	PruneProblem string `json:"pruneProblem,omitempty"`
 }
 
 // Lag returns the age of the oldest writes that a restore could lose. known is false if a is nil, or if no state can be

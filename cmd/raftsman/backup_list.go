@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/output"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/backup/restore"
@@ -107,6 +108,10 @@ func printBranch(out io.Writer, b *catalog.Branch, lineage catalog.Lineage) {
 	}
 	if b.End.Revision > restorable {
 		fmt.Fprintf(out, "    not restorable: the later states up to revision %d\n", b.End.Revision)
+	} else {
+		replay := b.Replay()
+		fmt.Fprintf(out, "    a restore of the newest state loads backup %s (%s), and replays %s\n",
+			replay.Base.Name, output.Bytes(replay.Base.SnapshotBytes), output.Bytes(replay.Bytes))
 	}
 
 	for i, m := range b.OwnBackups() {

@@ -186,7 +186,7 @@ func (w *world) oldestRestorable() *state {
 	if i := slices.IndexFunc(w.backups, func(m format.Manifest) bool { return m.Schedule != "" }); i >= 0 {
 		return &state{since: w.backups[i].Finished, revision: w.backups[i].Revision}
 	}
-	return w.cluster.states[0]
+	return w.oldestPromised()
 }
 
 // anyPoint adds a random part of any history to a point.

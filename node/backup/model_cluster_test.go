@@ -104,6 +104,9 @@ func (w *world) start(v volume, members int, signingKeyFile string) *modelCluste
 		SigningKeyFile: signingKeyFile,
 		Interval:       archiveInterval,
 	}
+	if signingKeyFile == w.signingKeyFile { // a forger that deletes is the fault "lost object"
+		cfg.Policy = w.policy
+	}
 	for i, m := range c.members {
 		m.archiver = archive.New(cfg, m.forArchiver(i))
 		c.running.Go(func() { m.archiver.Run(ctx) })

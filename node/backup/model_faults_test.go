@@ -123,7 +123,8 @@ func (w *world) stepClock() {
 	// A member believes a step back, and one that lasts. A backup believes every step.
 	pause(time.Second)
 	_, healthy := w.healthyStatus()
-	if step < 0 || duration > time.Minute || !healthy || w.faults.timeMayBeWrong(time.Now()) {
+	mayBackUp := !healthy || w.hasTightPolicy()
+	if step < 0 || duration > time.Minute || mayBackUp || w.faults.timeMayBeWrong(time.Now()) {
 		margin := step.Abs() + 2*time.Minute
 		w.faults.wrongTimes = append(w.faults.wrongTimes, period{
 			time.Now().Add(-margin), time.Now().Add(duration + margin),

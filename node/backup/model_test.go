@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/nodetest"
@@ -37,6 +38,7 @@ const archiveInterval = 2 * time.Second
 //     a clean stop every write.
 //   - After the faults have ended, new writes become restorable without a person.
 //   - Half of the seeds have small volumes. What ran on one is restored onto an equal one.
+//   - In a third of the seeds the leaders take frequent backups, and prune them. The promised period stays restorable.
 //
 // A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
 // wake at the same instant.
@@ -47,6 +49,7 @@ func TestModel(t *testing.T) {
 	var totals modelTotals
 	t.Cleanup(func() {
 		t.Logf("%d restores were exact, and %d were refused", totals.exact.Load(), totals.refused.Load())
+		t.Logf("leaders have pruned %d backups", totals.prunedByLeaders.Load())
 	})
 	for _, seed := range seedsToRun() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -81,7 +84,7 @@ func seedsToRun() []uint64 {
 	return list
 }
 
-type modelTotals struct{ exact, refused atomic.Int64 }
+type modelTotals struct{ exact, refused, prunedByLeaders atomic.Int64 }
 
 // modelKeys are the files of the keys that all seeds share.
 type modelKeys struct {
@@ -107,6 +110,9 @@ type world struct {
 	retainBytes atomic.Int64
 	// volumeBytes is the size of every volume; 0 is unlimited.
 	volumeBytes int64
+	policy      archive.Policy
+	// schedules are those from which a backup picks its own; "" is a manual backup.
+	schedules []string
 	// signingKeyFile is "" if the world does not sign.
 	signingKeyFile         string
 	writerKeys, readerKeys format.Keys
@@ -147,6 +153,7 @@ func newWorld(t *testing.T, seed uint64, keys modelKeys, totals *modelTotals) *w
 	}
 	w.retainBytes.Store(1 << 30)
 	w.volumeBytes = volumeBytesOf(seed)
+	w.choosePolicy(seed)
 
 	if w.chance(4) {
 		w.writerKeys.Recipients = keys.encryption.Recipients
@@ -211,6 +218,7 @@ func (w *world) run() {
 	for range 3 {
 		w.checkRandomRestore()
 	}
+	w.checkPolicy()
 }
 
 // finish stops all clusters, and prints the steps after a failure.
@@ -218,6 +226,8 @@ func (w *world) finish() {
 	for _, c := range w.started {
 		c.shutDown(true)
 	}
+	w.checkLeadersDeletions()
+
 	if w.t.Failed() || *modelSeed != 0 {
 		w.t.Logf("steps:\n%s", strings.Join(w.log, "\n"))
 	}
@@ -325,7 +335,7 @@ func (w *world) takeBackup() {
 	created, err := backup.Create(w.t.Context(), r, backup.Request{
 		Source:   pick(w, w.cluster.members).source(),
 		Name:     fmt.Sprint("backup", w.unique()),
-		Schedule: pick(w, []string{"", "often", "often", "seldom"}),
+		Schedule: pick(w, w.schedules),
 	})
 	w.logf("backup %s of schedule %q, branch %d, revision %d: %v",
 		created.Name, created.Schedule, created.Branch, created.Revision, err)

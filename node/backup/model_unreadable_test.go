@@ -29,6 +29,13 @@ func (w *world) hideObject() {
 		hidden = o.name
 		deletedBefore = len(w.bucket.deleted)
 	})
+	if w.hasTightPolicy() { // a leader that has read the object before may still be pruning
+		w.settle()
+		w.bucket.change(func() {
+			deletedBefore = len(w.bucket.deleted)
+			isOnlyFault = isOnlyFault && w.bucket.objects[hidden] != nil
+		})
+	}
 	if !isOnlyFault {
 		return
 	}

@@ -154,7 +154,8 @@ func (s *ClusterSource) Open(ctx context.Context, earlier []int64) (*Snapshot, e
 
 // StoreSource is a store in this process.
 type StoreSource struct {
-	Store *kv.Store
+	// Store opens the view that is backed up.
+	Store interface{ View() *kv.View }
 	// Cluster is the ID of its cluster, and Member its name for messages.
 	Cluster, Member string
 	// SortBytes is the memory for sorting the keys, and Scratch the disk space; see extsort.Resources.

@@ -102,11 +102,14 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBac
 		return
 	}
 
+	recorded := cmp.Or(c.Status.Archive, &api.ArchiveStatus{})
 	archiving := c.condition(api.ConditionArchiving)
 	switch {
 	case s.Has(topic):
 	case archiving.Status == metav1.ConditionFalse:
 		c.warn(s, topic, archiving)
+	case recorded.PruneProblem != "":
+		s.WarnOfPruning(recorded.PruneProblem)
 	case archiving.Status == metav1.ConditionTrue:
 		passOnRecord(s, topic, archiving.Message)
 	default:
@@ -114,11 +117,13 @@ func (c Cluster) checkArchive(s *status.Cluster, schedules reading[[]api.RaftBac
 	}
 
 	switch {
+	case recorded.Schedule == "": // the leader prunes
 	case schedules.err != nil:
 		s.Add(topic, status.Undetermined, "", "it is not known whether a schedule deletes its old parts")
 	case !slices.ContainsFunc(schedules.value, c.prunesArchive):
-		s.Add(topic, status.Warning, "", "the archive grows without limit, because no active RaftBackupSchedule with "+
-			"spec.keep uses its target: see docs/guides/backup.md")
+		s.Add(topic, status.Warning, "", "the archive grows without limit, because it has backups of schedule %s, "+
+			"but no active RaftBackupSchedule with spec.keep uses its target: see docs/concepts/backups.md",
+			recorded.Schedule)
 	}
 }
 

@@ -106,7 +106,11 @@ func (c Cluster) describe(now time.Time) *status.Cluster {
 	}
 
 	if lag, known := c.Status.Archive.Lag(now); known {
-		s.Archive = status.DescribeArchive(c.Status.Archive.Revision, lag)
+		var replayBytes *int64
+		if size := c.Status.Archive.ReplaySize; size != nil {
+			replayBytes = new(size.Value())
+		}
+		s.Archive = status.DescribeArchive(c.Status.Archive.Revision, lag, replayBytes)
 	}
 
 	tls := c.Status.TLS

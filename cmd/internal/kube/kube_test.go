@@ -18,6 +18,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/streaming/pkg/httpstream"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -95,6 +96,7 @@ func (w *world) addSchedule(name, claim string) *api.RaftBackupSchedule {
 // addPrunedArchive enables the archive, and returns the spec of a schedule that deletes its old parts.
 func (w *world) addPrunedArchive() *api.RaftBackupScheduleSpec {
 	w.cluster.Spec.Backup = &api.BackupSpec{Target: api.Location{S3: &api.S3Location{Bucket: "own"}}}
+	w.cluster.Status.Archive = &api.ArchiveStatus{Schedule: "nightly", Revision: 7, Until: new(metav1.Now())}
 	spec := &w.addSchedule("nightly", "").Spec
 	spec.Backup.Target = nil
 	spec.Keep.Count = 7
@@ -245,7 +247,20 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.upgrade()
 			w.cluster.Spec.AutoFinalize.Enabled = new(false)
 		}},
-		{`grows without limit`, status.ExitWarning, func(w *world) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
+		{`Available`, nil, func(w *world) { w.cluster.Spec.Backup = &api.BackupSpec{} }},
+		{`could not delete its old part: denied`, status.ExitWarning, func(w *world) {
+			w.cluster.Spec.Backup = &api.BackupSpec{}
+			w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
+		}},
+		{`revision 7\n`, nil, func(w *world) { w.addPrunedArchive() }},
+		{`revision 7; a restore replays 3.0 MiB`, nil, func(w *world) {
+			w.addPrunedArchive()
+			w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
+		}},
+		{`grows without limit`, status.ExitWarning, func(w *world) {
+			w.addPrunedArchive()
+			w.others = nil // the schedule is deleted
+		}},
 		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Suspend = true }},
 		{`grows without limit`, status.ExitWarning, func(w *world) { w.addPrunedArchive().Keep.Count = 0 }},
 		{`grows without limit`, status.ExitWarning, func(w *world) {

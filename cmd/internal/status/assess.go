@@ -410,7 +410,7 @@ func (c *Cluster) checkArchive(leader *admin.Status) {
 
 	a := leader.Archive
 	if !a.Until.IsZero() {
-		c.Archive = DescribeArchive(a.Revision, time.Duration(a.RPOSeconds*float64(time.Second)))
+		c.Archive = DescribeArchive(a.Revision, time.Duration(a.RPOSeconds*float64(time.Second)), a.ReplayBytes)
 	}
 
 	switch {
@@ -418,10 +418,21 @@ func (c *Cluster) checkArchive(leader *admin.Status) {
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "%s cannot archive changes: %s", leader.Name, a.Problem)
 	case a.NeedsBackup:
 		c.Add(TopicArchive, Warning, runbookArchiveFailing, "the archive cannot be restored until it has a backup")
+	case a.PruneProblem != "":
+		c.WarnOfPruning(a.PruneProblem)
 	}
 }
 
-// DescribeArchive returns the line about an archive whose newest change has an age.
-func DescribeArchive(revision int64, age time.Duration) string {
-	return fmt.Sprintf("has the changes until %s ago, revision %d", output.Duration(age), revision)
+// WarnOfPruning adds the warning that the leader cannot prune the archive.
+func (c *Cluster) WarnOfPruning(problem string) {
+	c.Add(TopicArchive, Warning, runbookArchiveFailing, "the leader could not delete its old part: %s", problem)
+}
+
+// DescribeArchive returns the line about an archive whose newest change has an age. replayBytes is nil if unknown.
+func DescribeArchive(revision int64, age time.Duration, replayBytes *int64) string {
+	text := fmt.Sprintf("has the changes until %s ago, revision %d", output.Duration(age), revision)
+	if replayBytes == nil {
+		return text
+	}
+	return text + "; a restore replays " + output.Bytes(*replayBytes)
 }

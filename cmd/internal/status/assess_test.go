@@ -82,6 +82,9 @@ func TestAssess(t *testing.T) {
 		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{Problem: "denied"}
 		}},
+		{"could not delete its old part: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Archive = &admin.Archive{PruneProblem: "denied"}
+		}},
 		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
 		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {
 			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing // the new half has two voters

@@ -8556,10 +8556,28 @@ spec:
                     description: Notice says that the current leader has begun a new
                       branch, or has found a gap in the archive.
                     type: string
+                  pruneProblem:
+                    description: PruneProblem says why the leader could not delete
+                      the old part of the archive. It tries again every hour.
+                    type: string
+                  replaySize:
+                    anyOf:
+                    - type: integer
+                    - type: string
+                    description: |-
+                      ReplaySize is the size of the changes that a restore of the newest state replays on its backup, without
+                      compression and rounded up to a multiple of 1Mi. It is absent while the leader knows of no such backup.
+                    pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
+                    x-kubernetes-int-or-string: true
                   revision:
                     description: Revision is the newest archived revision.
                     format: int64
                     type: integer
+                  schedule:
+                    description: |-
+                      Schedule is the schedule of the oldest scheduled backup at the target. While there is such a backup, only
+                      schedules delete old parts of the archive. Otherwise the leader does, and keeps at least the last 7 days.
+                    type: string
                   until:
                     description: |-
                       Until is the time of the newest state that can be restored. Its age is the recovery point, unless idle is true.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"raftsman.dev/api/admin"
@@ -45,7 +46,13 @@ const uploadSlack = 2 * time.Minute
 // the status need not be written.
 func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, now time.Time) *api.ArchiveStatus {
 	reported := leader.Archive
-	a := &api.ArchiveStatus{Branch: reported.Branch, Notice: reported.Notice}
+	a := &api.ArchiveStatus{
+		Branch:       reported.Branch,
+		Notice:       reported.Notice,
+		ReplaySize:   replaySize(reported.ReplayBytes),
+		Schedule:     reported.Schedule,
+		PruneProblem: reported.PruneProblem,
+	}
 	if reported.Until.IsZero() {
 		return a
 	}
@@ -61,6 +68,15 @@ func archiveStatus(want Spec, before *api.ArchiveStatus, leader *admin.Status, n
 		a.Until = before.Until
 	}
 	return a
+}
+
+// replaySize rounds up, so that the quantity is written with a unit. An unknown size stays nil.
+func replaySize(bytes *int64) *resource.Quantity {
+	if bytes == nil {
+		return nil
+	}
+	const unit = 1 << 20
+	return resource.NewQuantity((*bytes+unit-1)/unit*unit, resource.BinarySI)
 }
 
 // archiving returns the condition Archiving.

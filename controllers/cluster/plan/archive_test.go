@@ -53,3 +53,13 @@ func TestArchivingCondition(t *testing.T) {
 		}
 	}
 }
+
+// TestReplaySize: an unknown size is absent, and not zero.
+func TestReplaySize(t *testing.T) {
+	for want, bytes := range map[string]*int64{"<nil>": nil, "0": new(int64(0)), "2Mi": new(int64(1<<20 + 1))} {
+		leader := &admin.Status{Archive: &admin.Archive{ReplayBytes: bytes}}
+		if got := archiveStatus(Spec{}, nil, leader, time.Time{}).ReplaySize.String(); got != want {
+			t.Errorf("the size is %s, want %s", got, want)
+		}
+	}
+}

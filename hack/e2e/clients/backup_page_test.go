@@ -191,7 +191,7 @@ func (p *backupPage) awaitArchive(revision int64, after time.Time) (until time.T
 
 		out := p.output(`raftsman backup list --from "$LOCATION"`)
 		match := regexp.MustCompile(`restorable: revisions \d+ to (\d+) \(\S+ to (\S+)\)`).FindStringSubmatch(out)
-		if match != nil {
+		if match != nil && strings.Contains(out, ", and replays ") {
 			newest, _ := strconv.ParseInt(match[1], 10, 64)
 			if until, _ = time.Parse(time.RFC3339, match[2]); newest >= revision && until.After(after) {
 				return nil

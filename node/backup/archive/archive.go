@@ -9,6 +9,9 @@
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
 // lost objects. Whenever its segments do not lead back to a backup, it takes one.
 //
+// The leader also takes a backup when the archive has outgrown the newest backup, which bounds the time of a restore.
+// Unless the cluster has scheduled backups, it deletes the old part of the archive. Policy has the numbers.
+//
 // Writes never wait for the archive. If the location fails, or is slower than the writes, the status and the log say
 // so. Every member keeps compacted history until it is archived, up to a bound. Beyond that bound the archive gets a
 // gap, and begins again from a new backup. So it does at a revision that is too large for a segment
@@ -16,6 +19,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -42,6 +46,8 @@ type Config struct {
 	SigningKeyFile string
 	// Interval is the time between two uploads, unless the history is compacted meanwhile.
 	Interval time.Duration
+	// Policy is DefaultPolicy if it is zero.
+	Policy Policy
 }
 
 // Member is what the archiver needs of its member.
@@ -81,11 +87,14 @@ type Archiver struct {
 	member    Member
 	marks     markLog
 	retention retention
+	boundary  boundary
 
 	mu struct {
 		sync.Mutex
 		term   uint64 // in which the report was made
 		report report
+		// pruneProblem is the error of the last pruning.
+		pruneProblem string
 	}
 }
 
@@ -101,10 +110,13 @@ func New(cfg Config, m Member) *Archiver {
 	if cfg.Location == "" {
 		return nil
 	}
+
+	cfg.Policy = cmp.Or(cfg.Policy, DefaultPolicy())
 	return &Archiver{
 		cfg:       cfg,
 		member:    m,
 		retention: retention{member: m, uploadWanted: make(chan struct{}, 1)},
+		boundary:  boundary{store: m.Store},
 	}
 }
 
@@ -117,6 +129,7 @@ func (a *Archiver) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	background.Go(func() { a.recordMarks(ctx) })
 	background.Go(func() { a.retention.enforceBound(ctx) })
+	background.Go(func() { a.pruneRegularly(ctx) })
 
 	var nextLookup time.Time
 	for wait.Sleep(ctx, leadershipInterval) == nil {
@@ -141,8 +154,8 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 		u.iterate(ctx)
 
 		select {
-		case err := <-u.base.result:
-			u.backupEnded(err)
+		case result := <-u.base.result:
+			u.backupEnded(result)
 		case <-next.C:
 		case <-a.retention.uploadWanted:
 		case <-ctx.Done():
@@ -196,6 +209,7 @@ func (a *Archiver) Status() *admin.Archive {
 	}
 
 	r := a.mu.report
+	r.PruneProblem = a.mu.pruneProblem
 	switch {
 	case !r.untilRecorded.IsZero():
 		r.RPOSeconds = time.Since(r.untilRecorded).Seconds()

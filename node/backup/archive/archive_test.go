@@ -75,6 +75,10 @@ func startSolo(t *testing.T, repository nodetest.Repository) *soloMember {
 }
 
 func startSoloWithInterval(t *testing.T, repository nodetest.Repository, interval time.Duration) *soloMember {
+	return startSoloWith(t, repository, archive.Config{Interval: interval})
+}
+
+func startSoloWith(t *testing.T, repository nodetest.Repository, cfg archive.Config) *soloMember {
 	m := &soloMember{t: t, repository: repository}
 	store, err := kv.Open("store", kv.Options{
 		Engine:        memory.New(),
@@ -86,7 +90,8 @@ func startSoloWithInterval(t *testing.T, repository nodetest.Repository, interva
 	m.retainBytes.Store(1 << 20)
 	m.apply(command.Command{Open: true})
 
-	m.archiver = archive.New(archive.Config{Location: repository.Dir, Interval: interval}, archive.Member{
+	cfg.Location = repository.Dir
+	m.archiver = archive.New(cfg, archive.Member{
 		Store:        store,
 		Purge:        m.purge,
 		RetainBytes:  m.retainBytes.Load,

@@ -18,37 +18,50 @@ const (
 	maxBackupPause = 5 * time.Minute
 )
 
-// maxReplay is the number of segments after the newest backup from which the leader takes another one. It bounds the
-// time of a restore and the memory of a listing. With the default interval, a daily backup prevents it.
-const maxReplay = 20_000
-
 // base is the state of the backup on which the archive is replayed.
 type base struct {
 	// missing says that the segments which the uploader writes do not lead back to a backup.
 	missing bool
-	// outdated says that they do, but that there are more than maxReplay.
-	outdated bool
+	// replay leads from the newest backup to the cursor, unless that backup is missing. Each listing computes it
+	// again, so it includes the segments of earlier leaders, and begins again at a scheduled or manual backup.
+	replay catalog.Replay
+	// neededToPrune is the result of Policy.needsBackupToPrune.
+	neededToPrune bool
 	// problem is the error of the last attempt.
 	problem error
 
 	// result receives the outcome of the running attempt, and cancel ends it. Both are nil while none runs.
-	result chan error
+	result chan backupResult
 	cancel context.CancelFunc
+	// meanwhile are the segments that were uploaded during the running attempt.
+	meanwhile []format.Segment
 
 	pause       time.Duration
 	nextAttempt time.Time
 }
 
-func (b *base) wanted() bool { return b.missing || b.outdated }
+// backupResult is the outcome of an attempt.
+type backupResult struct {
+	manifest format.Manifest
+	err      error
+}
 
-func (b *base) setState(missing, outdated bool) {
-	b.missing = missing
-	b.outdated = outdated
-	if !b.wanted() {
-		b.problem = nil
-		b.pause = 0
-		b.nextAttempt = time.Time{}
+// addSegment counts a segment that the uploader has stored.
+func (b *base) addSegment(s format.Segment) {
+	b.replay.Add(s)
+	if b.result != nil {
+		b.meanwhile = append(b.meanwhile, s)
 	}
+}
+
+func (b *base) forgetAttempts() {
+	b.problem = nil
+	b.pause = 0
+	b.nextAttempt = time.Time{}
+}
+
+func (u *uploader) wantsBackup() bool {
+	return u.base.missing || u.base.neededToPrune || u.cfg.Policy.isTooLong(u.base.replay)
 }
 
 // await waits for the running attempt. It cancels the attempt when ctx ends.
@@ -66,13 +79,13 @@ func (b *base) await(ctx context.Context) {
 func (u *uploader) startBackupIfDue(ctx context.Context) {
 	b := &u.base
 	// With a rival the backup would begin a branch of its own.
-	if !b.wanted() || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
+	if !u.wantsBackup() || b.result != nil || time.Now().Before(b.nextAttempt) || u.rivals.problem != nil {
 		return
 	}
 
 	u.member.Log.Info("taking a backup on which the archive can be replayed", "branch", u.status.Branch)
 	ctx, b.cancel = context.WithCancel(context.WithoutCancel(ctx)) // finish decides when it ends
-	result := make(chan error, 1)
+	result := make(chan backupResult, 1)
 	b.result = result
 	repository := u.repository
 	go func() { result <- u.takeBackup(ctx, repository) }()
@@ -81,42 +94,56 @@ func (u *uploader) startBackupIfDue(ctx context.Context) {
 // pollBackup handles the end of the running attempt, if it has ended.
 func (u *uploader) pollBackup() {
 	select {
-	case err := <-u.base.result:
-		u.backupEnded(err)
+	case result := <-u.base.result:
+		u.backupEnded(result)
 	default:
 	}
 }
 
-// backupEnded handles the result of an attempt. Only the next listing shows whether the backup is enough.
-func (u *uploader) backupEnded(err error) {
+// backupEnded handles the result of an attempt.
+func (u *uploader) backupEnded(result backupResult) {
 	b := &u.base
+	meanwhile := b.meanwhile
 	b.cancel()
 	b.cancel = nil
 	b.result = nil
+	b.meanwhile = nil
+
+	// Under heavy writes this happens every few minutes. A listing of such an archive would hold up the uploads.
+	shortensReplay := result.err == nil && !b.missing && result.manifest.Branch == u.branch
+	if shortensReplay {
+		b.replay = catalog.Replay{Base: result.manifest}
+		b.replay.Add(meanwhile...)
+		b.neededToPrune = false
+		b.forgetAttempts()
+		return
+	}
+
 	b.pause = min(max(2*b.pause, minBackupPause), maxBackupPause)
 	b.nextAttempt = time.Now().Add(b.pause)
 
 	b.problem = nil
-	if err != nil {
-		b.problem = fmt.Errorf("take the backup that the archive needs: %w", err)
+	if result.err != nil {
+		b.problem = fmt.Errorf("take the backup that the archive needs: %w", result.err)
 	}
-	u.relist()
+	u.relist() // only a listing shows whether a backup closes a gap
 }
 
 // takeBackup backs up the member's own store.
-func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository) error {
+func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository) backupResult {
 	m := a.member
 	sortBytes, release, err := m.Reserve(ctx)
 	if err != nil {
-		return fmt.Errorf("reserve its memory: %w", err)
+		return backupResult{err: fmt.Errorf("reserve its memory: %w", err)}
 	}
 	defer release()
 
 	// Two leaders may take one in the same second.
-	name := fmt.Sprintf("archive-%s-%s", m.Clock().UTC().Format("20060102150405"), strings.ToLower(rand.Text()[:4]))
+	random := strings.ToLower(rand.Text()[:4])
+	name := format.ArchiveBackupPrefix + m.Clock().UTC().Format("20060102150405") + "-" + random
 	created, err := backup.Create(ctx, repository, backup.Request{
 		Source: backup.StoreSource{
-			Store:     m.Store,
+			Store:     &a.boundary,
 			Cluster:   m.Cluster(),
 			Member:    m.Name,
 			SortBytes: sortBytes,
@@ -128,9 +155,9 @@ func (a *Archiver) takeBackup(ctx context.Context, repository catalog.Repository
 		Program:  m.Program,
 	})
 	if err != nil {
-		return err
+		return backupResult{err: err}
 	}
 
 	m.Log.Info("backup complete", "backup", name, "branch", created.BranchID(), "revision", created.Revision)
-	return nil
+	return backupResult{manifest: created.Manifest}
 }

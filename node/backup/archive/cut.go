@@ -3,8 +3,10 @@ package archive
 import (
 	"errors"
 	"fmt"
+	"sync"
 
 	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
 )
 
@@ -27,6 +29,42 @@ type segment struct {
 	more bool
 	// beforeGap says that the next revision is too large.
 	beforeGap bool
+	// backupUsers are the users and roles of the backup at which it ends early; nil if it does not.
+	backupUsers *auth.State
+}
+
+// boundary is the state of the member's last backup. A segment ends there, because a listing must download each segment
+// within which a backup lies. With a backup after every 256 MiB, a restore to a time would read 1/64 of the archive.
+type boundary struct {
+	store *kv.Store
+
+	mu       sync.Mutex
+	revision kv.Revision
+	users    *auth.State
+}
+
+// View opens the view of a backup. It holds the lock, so that a cut with a later view finds the boundary.
+func (b *boundary) View() *kv.View {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	view := b.store.View()
+	if users, err := view.Auth(); err == nil { // otherwise the backup fails too
+		b.revision = view.Revision()
+		b.users = users
+	}
+	return view
+}
+
+// segmentEnd returns the last revision of a segment that follows a revision, and its backupUsers.
+func (b *boundary) segmentEnd(after kv.Revision, view *kv.View) (kv.Revision, *auth.State) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	if after < b.revision && b.revision < view.Revision() {
+		return b.revision, b.users
+	}
+	return view.Revision(), nil
 }
 
 // cut collects the next segment. The view is closed before the upload, which may take long. The error matches
@@ -40,7 +78,8 @@ func (u *uploader) cut() (*segment, error) {
 	view := u.member.Store.View()
 	defer view.Close()
 
-	s, err := u.collect(view, view.Revision())
+	until, backupUsers := u.boundary.segmentEnd(u.revision, view)
+	s, err := u.collect(view, until)
 	if errors.Is(err, errTooLarge) { // the states before a large deletion are those that a user may want back
 		tooLarge, _ := s.End()
 		s, err = u.collect(view, tooLarge-1)
@@ -54,6 +93,10 @@ func (u *uploader) cut() (*segment, error) {
 	if !s.more && (last != view.Revision() || sum != view.HistorySum()) {
 		return nil, fmt.Errorf("the events up to revision %d do not add up to the history of revision %d: %w",
 			last, view.Revision(), kv.ErrCorrupt)
+	}
+
+	if last == until {
+		s.backupUsers = backupUsers
 	}
 	return s, s.addMarks(view, marks)
 }
@@ -106,7 +149,7 @@ func (s *segment) addMarks(view *kv.View, marks []mark) error {
 	last, _ := s.End()
 	for _, m := range marks {
 		if m.revision > last {
-			return s.SetAuth(m.auth)
+			return s.endWith(m.auth)
 		}
 		stored := format.Mark{Time: m.time, Revision: int64(m.revision), Repeated: m.repeated}
 		if err := s.AddMark(stored, m.auth); err != nil {
@@ -119,5 +162,17 @@ func (s *segment) addMarks(view *kv.View, marks []mark) error {
 	if err != nil {
 		return err
 	}
-	return s.SetAuth(users)
+	return s.endWith(users)
+}
+
+// endWith sets the users and roles at the end. Those of a backup take precedence over later users and roles, which the
+// cluster may never have had at that revision.
+func (s *segment) endWith(later *auth.State) error {
+	switch {
+	case s.backupUsers == nil:
+		return s.SetAuth(later)
+	case s.backupUsers.Version() < s.AuthVersion(): // a mark has followed the backup at the same revision
+		return nil
+	}
+	return s.SetAuth(s.backupUsers)
 }

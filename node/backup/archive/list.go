@@ -84,6 +84,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 		return err
 	}
 
+	u.status.Schedule = c.Schedule()
 	u.enter(placement, next)
 	return nil
 }
@@ -132,8 +133,15 @@ func (u *uploader) enter(placement catalog.Placement, next cursor) {
 // checkBase finds out whether the segments from a revision on continue a backup. b is nil for a new branch.
 func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 	wasMissing := u.base.missing
-	missing := b == nil || !u.repository.HasBackupSince(b, runStart)
-	u.base.setState(missing, !missing && b.SegmentsAfterBackups() > maxReplay)
+	u.base.missing = b == nil || !u.repository.HasBackupSince(b, runStart)
+	if !u.base.missing {
+		u.base.replay = b.Replay()
+		u.base.neededToPrune = u.status.Schedule == "" && u.cfg.Policy.needsBackupToPrune(b, u.member.Clock())
+	}
+	if !u.wantsBackup() {
+		u.base.forgetAttempts()
+	}
+
 	if !u.base.missing && !u.status.Until.IsZero() && !wasMissing {
 		return
 	}

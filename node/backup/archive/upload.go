@@ -80,6 +80,11 @@ func (u *uploader) relist() { u.nextListing = time.Time{} }
 // reportStatus publishes the state of the archive. uploadErr is the error of the last upload.
 func (u *uploader) reportStatus(uploadErr error) {
 	u.status.NeedsBackup = u.base.missing
+	u.status.ReplayBytes = nil
+	if u.branch != 0 && !u.base.missing {
+		u.status.ReplayBytes = new(u.base.replay.Bytes)
+	}
+
 	u.status.Problem = ""
 	if err := cmp.Or(uploadErr, u.rivals.problem, u.base.problem); err != nil {
 		u.status.Problem = err.Error()
@@ -215,6 +220,7 @@ func (u *uploader) upload(ctx context.Context, s *segment) error {
 
 	u.revision, u.historySum = s.End()
 	u.previous = &stored
+	u.base.addSegment(stored)
 	u.uploaded = time.Now()
 	if n := len(s.marks); n > 0 {
 		u.nextMark = s.marks[n-1].number + 1

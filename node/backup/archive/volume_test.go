@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
 	"raftsman.dev/node/backup/catalog"
 	"raftsman.dev/node/backup/restore"
 	"raftsman.dev/node/nodetest"
@@ -83,4 +84,10 @@ func TestTooLargeRevision(t *testing.T) {
 			}
 		}
 	})
+}
+
+// TestDefaultReplayBound is TestReplayIsBounded with the default policy, and a store of 4 MiB.
+func TestDefaultReplayBound(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) { checkReplayBound(t, archive.DefaultPolicy(), 4<<20) })
 }

@@ -121,14 +121,42 @@ func (b *Branch) recordEnd(ends map[string]format.End) {
 	ends[id] = end
 }
 
-// SegmentsAfterBackups returns the number of segments that the newest backup does not make unnecessary.
-func (b *Branch) SegmentsAfterBackups() (count int) {
-	for _, s := range b.Segments {
-		if len(b.Backups) == 0 || !s.Precedes(b.Backups[len(b.Backups)-1]) {
-			count++
+// Replay is the work of a restore after it has loaded a backup.
+type Replay struct {
+	Base format.Manifest
+	// Segments is the number of segments that the backup does not make unnecessary.
+	Segments int
+	// Bytes is the size of the events that the restore reads, without compression.
+	Bytes int64
+
+	reached int64
+}
+
+// Add counts the next segments of the backup's branch. Like Chain, it skips the events of a segment that ends no later
+// than an earlier segment.
+func (r *Replay) Add(segments ...format.Segment) {
+	for _, s := range segments {
+		if !s.Precedes(r.Base) {
+			r.Segments++
+		}
+		if s.End.Revision > max(r.Base.Revision, r.reached) {
+			r.Bytes += int64(s.EventBytes)
+			r.reached = s.End.Revision
 		}
 	}
-	return count
+}
+
+// Replay returns the replay from the newest intact backup to the end of the branch. It does not look for gaps.
+func (b *Branch) Replay() Replay {
+	var r Replay
+	for _, m := range b.Backups {
+		if m.Intact() {
+			r.Base = m
+		}
+	}
+
+	r.Add(b.Segments...)
+	return r
 }
 
 // replacementOf returns the first of some branches that replaces b; nil if none does.

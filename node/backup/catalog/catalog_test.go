@@ -1,6 +1,9 @@
 package catalog
 
-import "testing"
+import (
+	"os"
+	"testing"
+)
 
 // TestCatalogOfAWriter: it has a bounded number of the segments before the newest backup, all later ones, and the same
 // end.
@@ -18,7 +21,23 @@ func TestCatalogOfAWriter(t *testing.T) {
 	if len(b.Segments) != 10 || b.Segments[0].End.Revision != 21 || !b.End.Equal(f.catalog().Branches[0].End) {
 		t.Errorf("%d segments, of %v", len(b.Segments), b)
 	}
-	if count := b.SegmentsAfterBackups(); count != 6 {
+	if count := b.Replay().Segments; count != 6 {
 		t.Errorf("%d segments follow the backup", count)
+	}
+}
+
+// TestReplay: it begins at the newest intact backup, and counts the same revisions of two leaders once.
+func TestReplay(t *testing.T) {
+	f := newFixture(t)
+	f.segment(2, 10)
+	f.add("intact", "", 10, day)
+	f.segment(11, 20)
+	f.segment(11, 20, at(20, 20))
+	must(t, os.Remove(f.file(f.add("lost", "", 20, 0).DataPath())))
+	f.segment(21, 30)
+
+	want := int64(f.draft(11, 30).EventBytes())
+	if got := f.catalog().Branches[0].Replay(); got.Base.Name != "intact" || got.Bytes != want {
+		t.Errorf("%d bytes follow backup %s, want %d", got.Bytes, got.Base.Name, want)
 	}
 }

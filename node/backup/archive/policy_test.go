@@ -1,0 +1,285 @@
+package archive_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/command"
+	"raftsman.dev/node/store/kv"
+)
+
+// smallPolicy makes a backup due after 10 KiB, whatever the size of the store.
+func smallPolicy() archive.Policy {
+	return archive.Policy{MinReplayBytes: 10 << 10, KeepFor: time.Hour, PruneInterval: time.Minute}
+}
+
+// startLeader starts a leader with a policy, and waits for its first backup.
+func startLeader(t *testing.T, repository nodetest.Repository, policy archive.Policy) *soloMember {
+	m := startSoloWith(t, repository, archive.Config{Interval: uploadInterval, Policy: policy})
+	m.retainBytes.Store(1 << 30)
+	m.term.Store(1)
+	advance(5 * uploadInterval)
+	return m
+}
+
+func (m *soloMember) branch() *catalog.Branch {
+	c, err := m.repository.Catalog(m.t.Context(), clusterID)
+	nodetest.NoError(m.t, err)
+	return c.Branches[0]
+}
+
+func (m *soloMember) backUp(name, schedule string) {
+	source := backup.StoreSource{Store: m.store, Cluster: clusterID, SortBytes: 1 << 20, Barrier: m.barrier}
+	m.repository.MustCreate(backup.Request{Name: name, Schedule: schedule, Source: source})
+}
+
+// archiveKiB writes a value, and waits for its upload.
+func (m *soloMember) archiveKiB(size int) {
+	m.put(strings.Repeat("v", size<<10), "k")
+	advance(uploadInterval)
+}
+
+// wantReplay checks the number of backups, and the whole KiB that the leader reports as the replay.
+func (m *soloMember) wantReplay(backups int, kib int64) {
+	m.t.Helper()
+	got := *m.archiver.Status().ReplayBytes
+	if n := len(m.repository.Files("backups")); n != backups || got>>10 != kib {
+		m.t.Errorf("%d backups and a replay of %d bytes, want %d and %d KiB", n, got, backups, kib)
+	}
+}
+
+// countingLoader counts the keys and values that a restore replays.
+type countingLoader struct {
+	restore.Loader
+	bytes int64
+}
+
+func (l *countingLoader) Replay(event kv.KeyValue) error {
+	l.bytes += int64(len(event.Key) + len(event.Value))
+	return l.Loader.Replay(event)
+}
+
+// replayedBytes restores a revision.
+func (m *soloMember) replayedBytes(revision int64) int64 {
+	into := &countingLoader{Loader: nodetest.NewMemoryLoader(m.t)}
+	req := restore.Request{Point: catalog.Point{Revision: revision}}
+	nodetest.Expect(m.t, nil)(restore.Into(m.t.Context(), m.repository.Repository, into, req))
+	return into.bytes
+}
+
+// TestReplayIsBounded: after 10 and 100 times the store's size in writes, a restore replays at most twice its backup,
+// and the writes of one interval. The values compress to almost nothing, and no leader uploads as much as the bound.
+func TestReplayIsBounded(t *testing.T) {
+	t.Parallel()
+	policy := archive.DefaultPolicy()
+	policy.MinReplayBytes = 0
+	synctest.Test(t, func(t *testing.T) { checkReplayBound(t, policy, 128<<10) })
+}
+
+func checkReplayBound(t *testing.T, policy archive.Policy, storeBytes int64) {
+	const keys = 8
+	m := startLeader(t, nodetest.NewRepository(t), policy)
+	value := strings.Repeat("v", int(storeBytes/keys))
+
+	for times := int64(1); times <= 100; times++ {
+		for key := range keys {
+			m.put(value, fmt.Sprint(key))
+		}
+		m.compact()
+		m.term.Store(uint64(1 + times/2))
+		advance(2 * uploadInterval)
+		if times != 10 && times != 100 {
+			continue
+		}
+
+		b := m.branch()
+		base := b.Replay().Base
+		limit := max(2*base.SnapshotBytes, policy.MinReplayBytes)
+		newest := m.replayedBytes(int64(m.store.Revision()))
+		longest := m.replayedBytes(max(base.Revision-1, 1)) // the last state before a backup
+		reported := *m.archiver.Status().ReplayBytes
+		t.Logf("after %d times: %d backups, limit %d, replayed %d (reported %d), before the last backup %d",
+			times, len(b.Backups), limit, newest, reported, longest)
+
+		if newest > limit || longest > limit+storeBytes {
+			t.Error("a restore has replayed more than the bound")
+		}
+		if reported < newest || reported > newest+newest/100 {
+			t.Error("the status differs from the restore")
+		}
+		if int64(len(b.Backups)) > 2+times*storeBytes/limit { // the first backup is of an empty store
+			t.Error("backups were taken before they were due")
+		}
+	}
+}
+
+// TestOtherBackupsShortenTheReplay: the count begins again at a scheduled backup.
+func TestOtherBackupsShortenTheReplay(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		m := startLeader(t, nodetest.NewRepository(t), smallPolicy())
+		m.archiveKiB(9)
+		m.wantReplay(1, 9)
+
+		m.backUp("scheduled", "daily")
+		advance(time.Minute)
+		m.archiveKiB(9)
+		m.wantReplay(2, 9)
+		if status := m.archiver.Status(); status.Schedule != "daily" {
+			t.Errorf("the status is %+v", status)
+		}
+
+		m.archiveKiB(2)
+		m.wantReplay(3, 0)
+	})
+}
+
+// TestReplayWhileBackupsFail: the replay is unknown without a listing or a backup. If a later backup fails, the status
+// says so, and the archive goes on.
+func TestReplayWhileBackupsFail(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		cfg := archive.Config{Interval: uploadInterval, Policy: smallPolicy()}
+		m := startSoloWith(t, nodetest.NewRepository(t), cfg)
+		m.term.Store(1)
+		for _, fault := range []*atomic.Bool{&m.unreachable, &m.noMemory} {
+			fault.Store(true)
+			advance(uploadInterval)
+			if bytes := m.archiver.Status().ReplayBytes; bytes != nil {
+				t.Errorf("without a backup the replay has %d bytes", *bytes)
+			}
+			fault.Store(false)
+		}
+		advance(time.Minute)
+
+		m.noMemory.Store(true)
+		m.archiveKiB(11)
+		m.archiveKiB(11)
+		m.wantReplay(1, 22)
+		if status := m.archiver.Status(); status.NeedsBackup || !strings.Contains(status.Problem, "no memory") {
+			t.Errorf("the status is %+v", status)
+		}
+
+		m.noMemory.Store(false)
+		advance(10 * time.Second)
+		m.wantReplay(2, 0)
+		if status := m.archiver.Status(); status.Problem != "" {
+			t.Errorf("after a backup the status is %+v", status)
+		}
+	})
+}
+
+// slowSnapshots takes a second to list the archive, and five seconds to store a snapshot.
+type slowSnapshots struct{ objectstore.Store }
+
+func (s slowSnapshots) Each(ctx context.Context, dir string, visit func(objectstore.Object)) error {
+	<-time.After(time.Second)
+	return s.Store.Each(ctx, dir, visit)
+}
+
+func (s slowSnapshots) Put(ctx context.Context, name string, content io.Reader, maxBytes int64) error {
+	<-time.After(5 * time.Second)
+	return s.Store.Put(ctx, name, content, maxBytes)
+}
+
+// TestWritesDuringABackup: they count for the next backup. A segment ends with exactly the state of each backup.
+func TestWritesDuringABackup(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		repository.Store = slowSnapshots{repository.Store}
+		m := startLeader(t, repository, smallPolicy())
+
+		for i := range 60 {
+			m.put(strings.Repeat("v", 300), "k")
+			m.apply(command.Command{Auth: &auth.Change{Op: auth.AddRole, Role: fmt.Sprint(i)}})
+			advance(251 * time.Millisecond)
+		}
+		advance(5 * uploadInterval)
+
+		b := m.branch()
+		replay := b.Replay()
+		if got := *m.archiver.Status().ReplayBytes; len(b.Backups) != 2 || got == 0 || got != replay.Bytes {
+			t.Errorf("with %d backups the leader reports %d bytes, want %d", len(b.Backups), got, replay.Bytes)
+		}
+
+		endsAtBase := func(s format.Segment) bool {
+			return s.End == replay.Base.Position && s.AuthVersion == replay.Base.AuthVersion
+		}
+		if !slices.ContainsFunc(b.Segments, endsAtBase) {
+			t.Errorf("no segment ends with the state of revision %d", replay.Base.Revision)
+		}
+	})
+}
+
+// appendOnly refuses deletions until they are allowed. Its manifests have the times of the simulated clock.
+type appendOnly struct {
+	objectstore.Store
+	mayDelete atomic.Bool
+}
+
+func (s *appendOnly) PutIfAbsent(ctx context.Context, name string, content []byte) error {
+	if err := s.Store.PutIfAbsent(ctx, name, content); err != nil {
+		return err
+	}
+	return os.Chtimes(s.String()+"/"+name, time.Now(), time.Now())
+}
+
+func (s *appendOnly) Delete(ctx context.Context, name string) error {
+	if !s.mayDelete.Load() {
+		return objectstore.ErrInaccessible
+	}
+	return s.Store.Delete(ctx, name)
+}
+
+// TestLeaderPrunes: it does so although manual backups keep the replay short. Credentials that may not delete are
+// reported, and do not make the archive fail.
+func TestLeaderPrunes(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		store := &appendOnly{Store: repository.Store}
+		repository.Store = store
+		policy := smallPolicy()
+		policy.KeepFor = 2 * time.Minute
+		m := startLeader(t, repository, policy)
+
+		const manual = 7
+		for i := range manual {
+			m.archiveKiB(1)
+			m.backUp(fmt.Sprint("manual", i), "")
+			advance(time.Minute)
+		}
+		if status := m.archiver.Status(); status.PruneProblem == "" || status.Problem != "" {
+			t.Errorf("without the right to delete the status is %+v", status)
+		}
+
+		store.mayDelete.Store(true)
+		advance(policy.PruneInterval)
+		b := m.branch()
+		own := b.ArchiveBackups()
+		if own[0].Revision == 1 || b.Segments[0].Start.Revision == 1 || len(b.Backups)-len(own) != manual {
+			t.Errorf("after pruning %v, with the backups %v", b, repository.Files("backups"))
+		}
+		if status := m.archiver.Status(); status.PruneProblem != "" || status.Notice != "" {
+			t.Errorf("after pruning the status is %+v", status)
+		}
+		nodetest.Expect(t, nil)(m.restoredRevision(time.Now().Add(-policy.KeepFor).Truncate(time.Second)))
+	})
+}

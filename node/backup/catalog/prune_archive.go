@@ -1,0 +1,127 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// Schedule returns the schedule of the cluster's oldest scheduled backup; "" if there is no such backup.
+func (c *Catalog) Schedule() string {
+	for _, b := range c.Branches {
+		if i := slices.IndexFunc(b.Backups, format.Manifest.Scheduled); i >= 0 {
+			return b.Backups[i].Schedule
+		}
+	}
+	return ""
+}
+
+// ArchiveBackups returns the backups that leaders have taken for the archive of this branch.
+func (b *Branch) ArchiveBackups() []format.Manifest {
+	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Schedule != format.AnySchedule })
+}
+
+// PruneArchive is Prune for a cluster without a schedule. It deletes those segments and ArchiveBackups of the newest
+// branch that no state of a period needs. A limit on their number would leave only minutes under heavy writes. The
+// period ends at the newest of these backups, so nothing expires while backups fail. With a period of 8 days:
+//
+//	age in days  20       15      12       9        5        0
+//	backup       archive  manual  archive  archive  archive  archive
+//	             deleted  kept    deleted  kept     kept     kept    a restore of day 8 begins at day 9
+//
+// A manual backup is never that beginning, because its owner may delete it. Nothing is deleted if the cluster has a
+// scheduled backup, because only the schedule knows what it has promised, or while two histories compete.
+//
+// It returns an error, and deletes nothing, if a manifest is inaccessible or an object is of a later release. Other
+// errors come from the store. The result then says what was deleted.
+func (r Repository) PruneArchive(ctx context.Context, cluster string, period time.Duration) (Pruned, error) {
+	c, err := r.RecentCatalog(ctx, cluster)
+	if err != nil {
+		return Pruned{}, err
+	}
+	newest := unreplaced(c.Branches)
+	if c.Schedule() != "" || len(newest) != 1 {
+		return Pruned{}, nil
+	}
+
+	if err := c.laterRelease(); err != nil {
+		return Pruned{}, err
+	}
+	if names := c.returningBackups(); len(names) > 0 {
+		return Pruned{}, fmt.Errorf("backup %.128s may belong to a schedule, but its manifest cannot be read: "+
+			"make it readable or delete it", names[0])
+	}
+
+	plan, err := r.planArchivePrune(ctx, newest[0], period)
+	if plan == nil {
+		return Pruned{}, err
+	}
+
+	p := pruner{Repository: r, plan: plan}
+	err = p.runWithoutSchedule(ctx, c)
+	return p.pruned, cmp.Or(err, p.refused)
+}
+
+// planArchivePrune returns the plan of PruneArchive; nil if no readable backup precedes the period.
+func (r Repository) planArchivePrune(ctx context.Context, b *Branch, period time.Duration) (*prunePlan, error) {
+	backups := b.ArchiveBackups()
+	if len(backups) == 0 {
+		return nil, nil
+	}
+	newest := backups[len(backups)-1]
+
+	// The clock of the store or of a leader may have jumped, so a backup must be old by both.
+	firstRecent := slices.IndexFunc(backups, func(m format.Manifest) bool {
+		age := min(newest.Stored.Sub(m.Stored), newest.Started.Sub(m.Started))
+		return age <= max(period, r.Store.LockPeriod())
+	})
+
+	for i, base := range slices.Backward(backups[:firstRecent]) {
+		err := r.probeSnapshot(ctx, base)
+		if base.Suspect || IsLost(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+
+		expired := backups[:i]
+		slices.Reverse(expired)
+		return &prunePlan{
+			lockPeriod: r.Store.LockPeriod(),
+			now:        newest.Stored,
+			expired:    expired,
+			oldest:     map[*Branch]format.Manifest{b: base},
+			continued:  map[*Branch]format.Segment{b: b.continuedSegment()},
+		}, nil
+	}
+	return nil, nil
+}
+
+func (p *pruner) runWithoutSchedule(ctx context.Context, c *Catalog) error {
+	for _, m := range p.plan.expired {
+		if err := p.deleteBackup(ctx, m); err != nil {
+			return err
+		}
+	}
+
+	// Credentials that may not delete would cost a request for every segment, in every attempt.
+	if p.refused != nil && len(p.pruned.Backups) == 0 {
+		return p.refused
+	}
+
+	// Any other snapshot may be a manual backup that has lost its manifest.
+	c.orphans = slices.DeleteFunc(c.orphans, func(o objectstore.Object) bool {
+		return !strings.HasPrefix(o.Name, format.ArchiveBackupPrefix)
+	})
+	if err := p.deleteOrphans(ctx, c); err != nil {
+		return err
+	}
+	return p.deleteSegments(ctx, c)
+}

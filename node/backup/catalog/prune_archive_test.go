@@ -1,0 +1,120 @@
+package catalog
+
+import (
+	"path"
+	"testing"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+)
+
+// newUnscheduled returns an archive with the backups a to e at the revisions 10 to 50, of which b is manual. They are a
+// day apart by the clock of the store, and ten seconds by the writer's clock.
+func newUnscheduled(t *testing.T) fixture {
+	f := newFixture(t)
+	for i, name := range []string{"a", "b", "c", "d", "e"} {
+		schedule := format.AnySchedule
+		if name == "b" {
+			schedule = ""
+		}
+
+		revision := int64(10 * (i + 1))
+		f.add(name, schedule, revision, time.Duration(4-i)*day)
+		f.segment(revision+1, revision+5)
+		f.segment(revision+6, revision+10, at(revision+9, revision+9))
+	}
+	return f
+}
+
+func TestPruneArchive(t *testing.T) {
+	t.Parallel()
+	const all = "a b c d e"
+	refuse := func(prefix string) func(*fixture) {
+		return func(f *fixture) { f.Store = refusingStore{Store: f.Store, prefix: prefix, delErr: errCold} }
+	}
+
+	for name, test := range map[string]struct {
+		period time.Duration
+		change func(*fixture)
+		want   string
+		// from is the revision after which the archive remains.
+		from  int64
+		fails bool
+	}{
+		"never the last two":            {want: "b d e", from: 40},
+		"the backup before the period":  {period: 15 * time.Second, want: "b c d e", from: 30},
+		"a manual backup is no base":    {period: 25 * time.Second, want: all, from: 10},
+		"old only by the store's clock": {period: time.Hour, want: all, from: 10},
+		"old only by the writer's clock": {
+			change: func(f *fixture) { f.add("e", format.AnySchedule, 50, 9*day) },
+			want:   all,
+			from:   10,
+		},
+		"a schedule": {
+			change: func(f *fixture) { f.add("b", "monthly", 20, 3*day) },
+			want:   all,
+			from:   10,
+		},
+		"an unreadable manifest": {
+			change: func(f *fixture) { *f = f.without(format.ManifestPath(testCluster, "b")) },
+			want:   all,
+			from:   10,
+			fails:  true,
+		},
+		"an unreadable snapshot": {
+			change: func(f *fixture) { *f = f.without(path.Join(testCluster, format.DataDir, "d")) },
+			want:   "b c d e",
+			from:   30,
+		},
+		"Object Lock": {
+			change: func(f *fixture) { f.Store = lockedStore{f.Store} },
+			want:   all,
+			from:   10,
+		},
+		"an abandoned branch": {
+			change: func(f *fixture) { f.rolledBackTo(45).add("f", format.AnySchedule, 70, 0) },
+			want:   all + " f",
+			from:   10,
+		},
+		"no backup may be deleted": {
+			change: refuse(path.Join(testCluster, format.ManifestDir)),
+			want:   all,
+			from:   10,
+			fails:  true,
+		},
+		"one backup may not be deleted": {
+			change: refuse(format.ManifestPath(testCluster, "c")),
+			want:   "b c d e",
+			from:   40,
+			fails:  true,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newUnscheduled(t)
+			if test.change != nil {
+				test.change(&f)
+			}
+
+			if _, err := f.PruneArchive(t.Context(), testCluster, test.period); (err != nil) != test.fails {
+				t.Errorf("the error is %v", err)
+			}
+			f.wantBackups(test.want)
+			if from := f.catalog().Branches[0].Segments[0].Start.Revision; from != test.from {
+				t.Errorf("the archive begins after revision %d, want %d", from, test.from)
+			}
+		})
+	}
+}
+
+// TestPruneArchiveOrphans: only the leaders' own snapshots without a manifest are deleted.
+func TestPruneArchiveOrphans(t *testing.T) {
+	f := newUnscheduled(t)
+	for _, name := range []string{format.ArchiveBackupPrefix + "1-x.db.zst", "manual-x.db.zst"} {
+		f.put(path.Join(testCluster, format.DataDir, name), nil, orphanAge+day)
+	}
+
+	_, err := f.PruneArchive(t.Context(), testCluster, time.Second)
+	if got := f.names(format.DataDir); err != nil || got != "b d e manual" {
+		t.Errorf("data %q: %v", got, err)
+	}
+}

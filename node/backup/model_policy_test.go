@@ -1,0 +1,105 @@
+package backup_test
+
+import (
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"raftsman.dev/node/backup/archive"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/nodetest"
+)
+
+// With a tight policy, a restore may begin for any state of the last promisedPeriod, and may take restoreTime.
+const (
+	promisedPeriod = 15 * time.Second
+	restoreTime    = 5 * time.Second
+)
+
+// choosePolicy makes the leaders of every third seed take a backup after about five writes, and prune within seconds.
+// Two thirds of those have no schedules, which would take over the pruning.
+func (w *world) choosePolicy(seed uint64) {
+	w.schedules = []string{"", "often", "often", "seldom"}
+	if seed%3 != 1 {
+		return
+	}
+
+	w.policy = archive.Policy{
+		MinReplayBytes: 120,
+		KeepFor:        promisedPeriod + restoreTime,
+		PruneInterval:  7 * time.Second,
+	}
+	if w.volumeBytes > 0 {
+		w.policy.MinReplayBytes = 6 * bulkyValueBytes
+	}
+	if seed%9 != 1 {
+		w.schedules = []string{""}
+	}
+}
+
+func (w *world) hasTightPolicy() bool { return w.policy != archive.Policy{} }
+
+// oldestPromised returns the oldest state that the leader must keep without a schedule.
+func (w *world) oldestPromised() *state {
+	first := w.cluster.states[0]
+	since := time.Now().Add(-promisedPeriod)
+	if !w.hasTightPolicy() || since.Before(first.since) {
+		return first
+	}
+	return &state{since: since, revision: w.cluster.during(since, since)[0].revision}
+}
+
+// checkPolicy checks a world without faults, once its leader has had the time to take a backup and to prune.
+func (w *world) checkPolicy() {
+	if !w.hasTightPolicy() || w.faults.happened {
+		return
+	}
+	w.restore(catalog.Point{Cluster: w.cluster.cluster, Revision: w.oldestRestorable().revision})
+
+	before := w.listBranch().ArchiveBackups()
+	pause(2 * w.policy.PruneInterval)
+	b := w.listBranch()
+	if replay := b.Replay(); replay.Bytes > w.policy.MinReplayBytes {
+		w.t.Errorf("a restore replays %d bytes on backup %s", replay.Bytes, replay.Base.Name)
+	}
+	if want := len(w.backups); len(b.Backups)-len(b.ArchiveBackups()) != want {
+		w.t.Errorf("some of the %d manual and scheduled backups are gone", want)
+	}
+	if slices.ContainsFunc(w.backups, format.Manifest.Scheduled) {
+		return
+	}
+
+	newest := before[len(before)-1]
+	old := slices.DeleteFunc(b.ArchiveBackups(), func(m format.Manifest) bool {
+		return newest.Started.Sub(m.Stored) <= w.policy.KeepFor
+	})
+	if len(old) > 1 {
+		w.t.Errorf("%d backups precede the period that the leader keeps", len(old))
+	}
+}
+
+// listBranch returns the only branch of a cluster without faults.
+func (w *world) listBranch() *catalog.Branch {
+	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
+	nodetest.NoError(w.t, err)
+	return c.Branches[0]
+}
+
+// checkLeadersDeletions checks that a stopped world without schedules has deleted no manual backup, even after faults.
+func (w *world) checkLeadersDeletions() {
+	if len(w.schedules) > 1 {
+		return
+	}
+
+	for _, o := range w.bucket.deleted {
+		if path.Ext(o.name) != ".json" {
+			continue
+		}
+		w.totals.prunedByLeaders.Add(1)
+		if !strings.HasPrefix(path.Base(o.name), format.ArchiveBackupPrefix) {
+			w.t.Errorf("a leader has deleted %s", o.name)
+		}
+	}
+}
