@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,6 +77,45 @@ func (s *suite) backedUp(t *testing.T) {
 	}
 	if status.Time == nil || status.Time.After(second.Add(time.Second)) || len(status.Unused) == 0 {
 		t.Errorf("the status lacks the time of the state, or the newer data: %+v", status)
+	}
+}
+
+// restoredUnderSameName follows all steps of docs/guides/restore.md.
+func (s *suite) restoredUnderSameName(t *testing.T) {
+	s.objectStore(t)
+	c := s.in(t, "same-name", name)
+	c.documented(t, docCredentials)
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
+	key := string(c.ready(t, 3).Status.Signing.PublicKey)
+
+	c.putArchived(t, "before")
+	second := time.Now().Truncate(time.Second).Add(time.Second)
+	<-time.After(time.Until(second.Add(time.Second + format.MarkTolerance))) // one of the two marks is enough
+	c.putArchived(t, "mistake")
+	at := second.UTC().Format(time.RFC3339)
+
+	c.documented(t, docRestore, exampleTime, at, "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name)
+	trial := cluster{suite: s, namespace: c.namespace, name: "restored"}
+	trial.ready(t, 3)
+	trial.checkKeys(t, "before")
+	c.checkKeys(t, "before", "mistake")
+
+	const exampleFile = "demo-restore.yaml"
+	file := filepath.Join(t.TempDir(), exampleFile)
+	c.documented(t, docPrepare, exampleTime, at, "PUBLIC-KEY", key, exampleFile, file)
+	began := time.Now()
+	c.documented(t, docReplace, exampleFile, file)
+	c.say("  replaced in %v", time.Since(began).Round(time.Second))
+	if got, want := c.verifiedRestore(t).Revision, trial.verifiedRestore(t).Revision; got != want {
+		t.Errorf("restored revision %d, but the trial has revision %d", got, want)
+	}
+
+	c.documented(t, docEndRestore, exampleFile, file)
+	c.ready(t, 3)
+	c.putArchived(t, "later")
+	c.checkKeys(t, "before", "later")
+	if live := c.get(t); !live.ContinuesBackups() || live.Status.Archive.ReplaySize == nil {
+		t.Errorf("the bootstrap is %+v, and the archive %+v", live.Spec.Bootstrap, live.Status.Archive)
 	}
 }
 

@@ -23,7 +23,10 @@ var (
 	docBackup      = section{"guides/backup.md", "Take a backup"}
 	docSchedule    = section{"guides/backup.md", "Schedule backups"}
 	docArchive     = section{"guides/backup.md", "Name the target"}
-	docRestore     = section{"guides/restore.md", "Restore"}
+	docRestore     = section{"guides/restore.md", "1. Try the restore"}
+	docPrepare     = section{"guides/restore.md", "2. Prepare the replacement"}
+	docReplace     = section{"guides/restore.md", "3. Replace the cluster"}
+	docEndRestore  = section{"guides/restore.md", "4. Clean up"}
 	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
 	docCopy        = section{"guides/migration.md", "Begin the copy"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
@@ -55,6 +58,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 // block with a kubectl command.
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
+		docPrepare, docReplace, docEndRestore,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}

@@ -93,6 +93,7 @@ func (s *suite) scenarios() []scenario {
 			s.backedUp,
 			false,
 		},
+		{"same name: a cluster is replaced by its state at an earlier second", s.restoredUnderSameName, false},
 		{"backup to a volume: it is restored by the name of its RaftBackup", s.backupToVolume, false},
 		{"disasters: one manifest restores the newest data after each of three lost namespaces", s.disasters, false},
 		{"branched backup: all volumes are rolled back, and a restore returns the new history", s.rolledBack, false},
