@@ -1,11 +1,9 @@
 package main
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -98,7 +96,7 @@ sets the annotation raftsman.dev/replace-member to the member's ID, and does not
 
 		question := fmt.Sprintf("Replace %s (member %s) in namespace %s, and delete its volume?",
 			m.Name, m.ID, c.Namespace)
-		if !confirmed && !confirm(cmd, question) {
+		if !confirmed && !output.Confirm(cmd, question) {
 			return errors.New("nothing was changed: answer yes, or set --yes")
 		}
 
@@ -142,7 +140,7 @@ raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
 
 		question := fmt.Sprintf("Finalize the upgrade of %s in namespace %s to %s, with no way back to %s?",
 			c.Name, c.Namespace, upgrade.To, c.Status.ClusterVersion)
-		if !confirmed && !confirm(cmd, question) {
+		if !confirmed && !output.Confirm(cmd, question) {
 			return errors.New("nothing was changed: answer yes, or set --yes")
 		}
 
@@ -152,24 +150,6 @@ raftsman.dev/finalize-upgrade to the new cluster version, and does not wait.`,
 		announce(cmd, c, "finalizes the upgrade of "+c.Name)
 		return nil
 	})
-}
-
-// confirm asks a question. The end of the input and a signal mean no.
-func confirm(cmd *cobra.Command, question string) bool {
-	fmt.Fprint(cmd.ErrOrStderr(), question, " [y/N] ")
-
-	answers := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-		answers <- strings.ToLower(strings.TrimSpace(line))
-	}()
-
-	select {
-	case <-cmd.Context().Done():
-		return false
-	case answer := <-answers:
-		return answer == "y" || answer == "yes"
-	}
 }
 
 // backupOptions are the flags of `kubectl raft backup`.

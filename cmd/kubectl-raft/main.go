@@ -100,6 +100,7 @@ Commands that only read need no NAME if the namespace has one RaftCluster.`
 	help.AddCommands(root, "Management",
 		p.newEtcdctlCommand(),
 		p.newBackupCommand(),
+		p.newRevertCommand(),
 		p.newRestartCommand(),
 		p.newPauseCommand(),
 		p.newResumeCommand(),

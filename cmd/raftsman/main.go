@@ -64,6 +64,7 @@ func newRootCommand() *cobra.Command {
 	help.AddCommands(root, "Data",
 		newBackupCommand(),
 		newRestoreCommand(),
+		newRevertCommand(),
 		newSnapshotCommand(),
 		newMigrateCommand(),
 		newNewClusterCommand(),

@@ -51,12 +51,14 @@ func (s *suite) backedUp(t *testing.T) {
 	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p",
 		`{"spec":{"suspend":true}}`)
 
+	c.put(t, undoneKey, "1")
 	c.put(t, "before", "1")
 	second := time.Now().Truncate(time.Second).Add(time.Second)
 	<-time.After(time.Until(second.Add(format.MarkTolerance)))
 	c.put(t, "after", "1")
 	c.archivedUntil(t, time.Now())
 	result := r.judged()
+	c.undoMistakes(t, key, second)
 	c.say("  deleting namespace %s, and restoring %s", c.namespace, second.UTC().Format(time.RFC3339))
 	c.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
 

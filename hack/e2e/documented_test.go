@@ -44,6 +44,16 @@ var (
 	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
 )
 
+// The sections of the guide that undoes a mistake.
+var (
+	docUndoFind     = section{"guides/undo.md", "Find the revision"}
+	docUndo         = section{"guides/undo.md", "Revert"}
+	docUndoCheck    = section{"guides/undo.md", "Check the result"}
+	docUndoCopy     = section{"guides/undo.md", "Restore a copy"}
+	docUndoFromCopy = section{"guides/undo.md", "Revert from the copy"}
+	docUndoCleanUp  = section{"guides/undo.md", "Delete the copy"}
+)
+
 // commandsOf returns the commands of a page by their heading.
 func commandsOf(t *testing.T, page string) map[string]string {
 	t.Helper()
@@ -59,6 +69,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
 		docPrepare, docReplace, docEndRestore,
+		docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}

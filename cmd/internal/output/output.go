@@ -1,14 +1,16 @@
-// Package output is what the commands for people have in common: the flag --output, exit codes, and the way in which
-// they write sizes and times.
+// Package output is what the commands for people have in common: the flag --output, exit codes, confirmations, and
+// the way in which they write sizes and times.
 package output
 
 import (
+	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -90,6 +92,24 @@ func Finish(w io.Writer, program string, err error) int {
 
 	fmt.Fprintf(w, "%s: %v\n", program, err)
 	return 1
+}
+
+// Confirm asks a question. The end of the input and a signal mean no.
+func Confirm(cmd *cobra.Command, question string) bool {
+	fmt.Fprint(cmd.ErrOrStderr(), question, " [y/N] ")
+
+	answers := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
+		answers <- strings.ToLower(strings.TrimSpace(line))
+	}()
+
+	select {
+	case <-cmd.Context().Done():
+		return false
+	case answer := <-answers:
+		return answer == "y" || answer == "yes"
+	}
 }
 
 // Bytes returns a size such as "512 B" or "1.5 GiB".

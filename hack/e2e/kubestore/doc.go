@@ -13,7 +13,7 @@
 // `make kubestore RUN=small` does the same with 128 MiB, 1,000 Pods and 20 CRDs, and then updates Pods for 11 minutes.
 //
 // `make kubestore RUN=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji.
-// It does not need root.
+// One of them loses all its keys, and gets them back with `raftsman revert`. It does not need root.
 //
 // `make kubestore RUN=help` lists the options.
 package kubestore

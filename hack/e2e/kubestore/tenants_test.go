@@ -10,8 +10,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -23,11 +25,13 @@ import (
 	"go.uber.org/zap"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/watch"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/authority"
+	"raftsman.dev/hack/e2e/internal/docpage"
 	"raftsman.dev/hack/recipes"
 	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"
@@ -48,13 +52,15 @@ type kamaji struct {
 type tenant struct {
 	apiServer
 	name string
-	// store has the API server's certificate.
+	// store has the API server's certificate, which is in files.
 	store *clientv3.Client
+	files certs.Files
 }
 
 func (x tenant) prefix() string { return "/" + x.name + "/" }
 
-// TestTenants runs two API servers on one cluster, and removes one. The name of one begins with the name of the other.
+// TestTenants runs two API servers on one cluster, undoes a mistake of one, and removes the other. The name of one
+// begins with the name of the other.
 func TestTenants(t *testing.T) {
 	binary := os.Getenv(envTenants)
 	if binary == "" {
@@ -73,6 +79,8 @@ func TestTenants(t *testing.T) {
 	if k.count(leaves.prefix()) == 0 {
 		t.Error("the tenant has no keys below its prefix")
 	}
+
+	k.undoDeletion(binary, stays, leaves)
 
 	k.remove(leaves)
 	if left := k.count(leaves.prefix()); left != 0 {
@@ -201,9 +209,9 @@ func (k *kamaji) add(name string) tenant {
 	ok(k.root.RoleGrantPermission(ctx, name, x.prefix(), clientv3.GetPrefixRangeEnd(x.prefix()), readWrite))
 	ok(k.root.UserGrantRole(ctx, name, name))
 
-	files := k.store(k.issue(name))
-	x.store = k.dial(files)
-	x.apiServer = runAPIServer(k.t, k.group.URLs(), files, "--etcd-prefix=/"+name, "--etcd-compaction-interval=0")
+	x.files = k.store(k.issue(name))
+	x.store = k.dial(x.files)
+	x.apiServer = runAPIServer(k.t, k.group.URLs(), x.files, "--etcd-prefix=/"+name, "--etcd-compaction-interval=0")
 	return x
 }
 
@@ -248,6 +256,101 @@ func (k *kamaji) createAndList(x tenant, name, want string) {
 		}
 		return nil
 	})
+}
+
+// undoDeletion deletes all keys of a tenant, and brings them back with the tenant's own certificate and the command of
+// docs/guides/undo.md. A watch at its API server must see all objects go and return.
+func (k *kamaji) undoDeletion(binary string, x, other tenant) {
+	const objects = 200 // more than one transaction holds
+	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
+	defer cancel()
+
+	secrets := x.core.Secrets(metav1.NamespacePublic)
+	events, err := secrets.Watch(ctx, metav1.ListOptions{ResourceVersion: "0"})
+	must(k.t, err)
+	defer events.Stop()
+
+	want := map[string]string{}
+	for i := range objects {
+		secret := &corev1.Secret{
+			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("s", i)},
+			StringData: map[string]string{"password": rand.Text()},
+		}
+		k.expect(nil)(secrets.Create(ctx, secret, metav1.CreateOptions{}))
+		maps.Copy(want, k.receiveSecrets(events, watch.Added, 1))
+	}
+
+	done := make(chan struct{})
+	undisturbed := make(chan error, 1)
+	go func() { undisturbed <- other.updateUntil(ctx, done) }()
+
+	mistake, err := x.store.Delete(ctx, x.prefix(), clientv3.WithPrefix())
+	must(k.t, err)
+	k.receiveSecrets(events, watch.Deleted, objects)
+
+	k.revert(binary, x, mistake.Header.Revision-1)
+	if got := k.receiveSecrets(events, watch.Added, objects); !maps.Equal(got, want) {
+		k.t.Errorf("the Secrets are %v, want %v", got, want)
+	}
+
+	close(done)
+	must(k.t, <-undisturbed)
+}
+
+// receiveSecrets requires n events of one type. It returns the UID and the data of each Secret by its name.
+func (k *kamaji) receiveSecrets(events watch.Interface, want watch.EventType, n int) map[string]string {
+	received := map[string]string{}
+	for i := range n {
+		event := <-events.ResultChan()
+		if event.Type != want {
+			k.t.Fatalf("event %d of %d is %v, want %s", i+1, n, event, want)
+		}
+
+		secret := event.Object.(*corev1.Secret)
+		received[secret.Name] = fmt.Sprintf("%s %s", secret.UID, secret.Data)
+	}
+	return received
+}
+
+func (k *kamaji) revert(binary string, x tenant, revision int64) {
+	page, err := docpage.Commands("../../../docs/guides/undo.md")
+	must(k.t, err)
+	line := strings.NewReplacer(
+		"https://HOST-A:2379", strings.Join(k.group.URLs(), ","),
+		"ca.crt", x.files.CA,
+		"tls.crt", x.files.Cert,
+		"tls.key", x.files.Key,
+		"/shop/", x.prefix(),
+		"8811", fmt.Sprint(revision),
+	).Replace(page["Without Kubernetes"][0])
+
+	cmd := exec.CommandContext(k.t.Context(), binary, strings.Fields(line)[1:]...)
+	cmd.Stdin = strings.NewReader("y\n")
+	out, err := cmd.CombinedOutput()
+	k.t.Logf("%s", out)
+
+	// Meanwhile the API server creates its own objects again, such as its namespaces. These may be skipped.
+	if cmd.ProcessState.ExitCode() != 2 {
+		must(k.t, err)
+	}
+}
+
+// updateUntil updates the tenant's ConfigMap again and again. Any other write to it would cause a conflict.
+func (x tenant) updateUntil(ctx context.Context, done <-chan struct{}) error {
+	configMaps := x.core.ConfigMaps(metav1.NamespacePublic)
+	object, err := configMaps.Get(ctx, "of-"+x.name, metav1.GetOptions{})
+
+	for last := false; err == nil && !last; {
+		select {
+		case <-done:
+			last = true
+		default:
+		}
+
+		object.Data = map[string]string{"previous": object.ResourceVersion}
+		object, err = configMaps.Update(ctx, object, metav1.UpdateOptions{})
+	}
+	return err
 }
 
 // checkDenied checks that the certificate of a tenant gives no access to a prefix, to all keys, or to the users.

@@ -1,0 +1,166 @@
+package revert
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"raftsman.dev/cmd/internal/output"
+)
+
+// Summary and Help describe a command that calls Options.Run.
+const (
+	Summary = "Undo a mistake: set the keys below a prefix back to an earlier state"
+	Help    = `Set the keys below a prefix back to an earlier state, while the cluster serves. Without --to-revision or
+--from, list the latest changes below the prefix.
+
+The command prints a plan, and asks for a confirmation. It is not atomic: clients see the keys change in several
+transactions. Keys with a lease are left alone. A key that has changed since the plan is skipped and named, and the
+exit code is then 2. Values are never printed.`
+)
+
+const (
+	// exitSkipped ends a run that has reverted all keys except those that it has named.
+	exitSkipped = output.ExitCode(2)
+	// progressInterval is the time between two lines of progress.
+	progressInterval = 2 * time.Second
+)
+
+// Options are the flags of a command.
+type Options struct {
+	prefix      string
+	allKeys     bool
+	toRevision  int64
+	keepAfter   int64
+	deletedOnly bool
+	dryRun      bool
+	confirmed   bool
+	since       int64
+	limit       int64
+}
+
+// Register adds the flags to a command, and their validation. The command must already have its own flag --from.
+func (o *Options) Register(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.prefix, "prefix", "", "only the keys that begin with this prefix")
+	f.BoolVar(&o.allKeys, "all-keys", false, "all keys of the store, instead of --prefix")
+	f.Int64Var(&o.toRevision, "to-revision", 0, "revision to return to: the last revision before the mistake")
+	f.Int64Var(&o.keepAfter, "keep-after", 0, "keep the changes after this revision (default: the present revision)")
+	f.BoolVar(&o.deletedOnly, "deleted-only", false, "bring back deleted keys, and touch no existing key")
+	f.BoolVar(&o.dryRun, "dry-run", false, "only print the plan")
+	f.BoolVarP(&o.confirmed, "yes", "y", false, "do not ask for a confirmation")
+	f.Int64Var(&o.since, "since-revision", 0,
+		fmt.Sprintf("list the changes from this revision on (default: the last %d revisions)", searchedRevisions))
+	f.Int64Var(&o.limit, "limit", 10, "number of latest changes to list")
+
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error { return o.validate(cmd) }
+}
+
+func (o *Options) validate(cmd *cobra.Command) error {
+	f := cmd.Flags()
+	for _, name := range []string{"to-revision", "keep-after", "since-revision", "limit"} {
+		if value, _ := f.GetInt64(name); f.Changed(name) && value < 1 {
+			return fmt.Errorf("--%s is %d: it must be at least 1", name, value)
+		}
+	}
+
+	reverts := o.toRevision > 0 || f.Changed("from")
+	switch {
+	case o.allKeys == (o.prefix != ""): // an unset variable in a script must not select the whole store
+		return errors.New("set either a --prefix that is not empty, or --all-keys")
+	case o.toRevision > 0 && f.Changed("from"):
+		return errors.New("--from uses the present state of that cluster: leave out --to-revision")
+	case !reverts && (o.confirmed || o.deletedOnly || o.keepAfter > 0):
+		return errors.New("the state to return to is missing: set --to-revision or --from")
+	case reverts && (f.Changed("since-revision") || f.Changed("limit")):
+		return errors.New("--since-revision and --limit apply only to the list of changes: leave them out")
+	case o.keepAfter > 0 && o.keepAfter <= o.toRevision:
+		return errors.New("--keep-after must be above --to-revision: the changes between them are undone")
+	}
+	return nil
+}
+
+// Run lists the changes in a cluster, or reverts them. from has the old state; nil stands for the cluster's own
+// history. Run returns output.ExitCode(2) if it has skipped keys. Other errors say what to do next.
+func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error {
+	ctx := cmd.Context()
+	target, err := open(ctx, cluster, o.prefix)
+	if err != nil {
+		return err
+	}
+	if named := max(o.toRevision, o.keepAfter, o.since); named > target.revision {
+		return fmt.Errorf("revision %d is in the future: %s is at revision %d", named, target.name, target.revision)
+	}
+
+	out := &printer{Writer: cmd.OutOrStdout(), stderr: cmd.ErrOrStderr(), lastProgress: time.Now()}
+	if o.toRevision == 0 && from == nil {
+		return o.list(ctx, target, out)
+	}
+
+	p := &plan{
+		source:       target,
+		target:       target,
+		oldRevision:  o.toRevision,
+		baseRevision: cmp.Or(o.keepAfter, target.revision),
+		deletedOnly:  o.deletedOnly,
+		out:          out,
+	}
+	if from != nil {
+		if p.source, err = openCopy(ctx, *from, target); err != nil {
+			return err
+		}
+		p.oldRevision = p.source.revision
+	}
+
+	if err := p.count(ctx); err != nil {
+		return fmt.Errorf("nothing was changed: %w", err)
+	}
+	p.print()
+
+	switch {
+	case p.writes()+p.counts[skipKey] == 0:
+		fmt.Fprintln(out, "There is nothing to revert.")
+		return nil
+	case o.dryRun:
+		return nil
+	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):
+		return errors.New("nothing was changed: answer yes, or set --yes")
+	}
+	return p.apply(ctx)
+}
+
+// openCopy opens the cluster of --from.
+func openCopy(ctx context.Context, from Cluster, target *store) (*store, error) {
+	source, err := open(ctx, from, target.prefix)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("--from: %w", err)
+	case source.clusterID == target.clusterID:
+		return nil, fmt.Errorf("%s and %s have the same cluster ID: --from must name a restored copy "+
+			"(restore a copy of etcd with another --initial-cluster-token)", source.name, target.name)
+	case source.keys == 0: // the plan would be to delete everything
+		return nil, fmt.Errorf("%s has no key below %q: check the prefix, and restore a time before the mistake",
+			source.name, source.prefix)
+	}
+	return source, nil
+}
+
+// printer is the output of a command. Print keys with %q: they may contain escape sequences for the terminal.
+type printer struct {
+	io.Writer
+	stderr       io.Writer
+	lastProgress time.Time
+}
+
+// progressf prints a line, unless it has just printed one.
+func (p *printer) progressf(format string, args ...any) {
+	if time.Since(p.lastProgress) >= progressInterval {
+		p.lastProgress = time.Now()
+		fmt.Fprintf(p.stderr, format+"\n", args...)
+	}
+}

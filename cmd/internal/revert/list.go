@@ -1,0 +1,192 @@
+package revert
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/cmd/internal/output"
+)
+
+const (
+	// searchedRevisions bounds the default search: a watch transfers all values, and a history may span years.
+	searchedRevisions = 100_000
+	// maxLargest is the number of earlier changes that are listed for their size.
+	maxLargest = 10
+	// progressRequestInterval is how often etcd lets its watchers catch up.
+	progressRequestInterval = 100 * time.Millisecond
+)
+
+// change is what one revision has done below the prefix.
+type change struct {
+	revision                  int64
+	firstKey                  []byte
+	created, changed, deleted int
+}
+
+func (c change) keys() int { return c.created + c.changed + c.deleted }
+
+func (c change) String() string {
+	var parts []string
+	verbs := []string{"created ", "changed ", "deleted "}
+	for i, count := range []int{c.created, c.changed, c.deleted} {
+		if count > 0 {
+			parts = append(parts, verbs[i]+output.Count(count, "key"))
+		}
+	}
+
+	text := fmt.Sprintf("revision %d %s: %q", c.revision, strings.Join(parts, ", "), c.firstKey)
+	if c.keys() > 1 {
+		text += ", ..."
+	}
+	return text
+}
+
+// history selects the changes to list. Below a busy prefix a mistake is among the latest changes only for seconds, so
+// it also keeps the largest of the earlier changes.
+type history struct {
+	limit   int64
+	latest  []change // by revision
+	largest []change // by size; no puts of a single key
+}
+
+func (h *history) add(e *mvccpb.Event) {
+	if len(h.latest) == 0 || h.latest[len(h.latest)-1].revision != e.Kv.ModRevision {
+		h.latest = append(h.latest, change{revision: e.Kv.ModRevision, firstKey: e.Kv.Key})
+	}
+
+	c := &h.latest[len(h.latest)-1]
+	switch {
+	case e.Type == mvccpb.Event_DELETE:
+		c.deleted++
+	case e.Kv.Version == 1:
+		c.created++
+	default:
+		c.changed++
+	}
+
+	if int64(len(h.latest)) > h.limit {
+		h.keepIfLarge(h.latest[0])
+		h.latest = h.latest[1:]
+	}
+}
+
+func (h *history) keepIfLarge(c change) {
+	if c.keys() == 1 && c.deleted == 0 {
+		return
+	}
+
+	h.largest = append(h.largest, c)
+	slices.SortFunc(h.largest, func(a, b change) int {
+		return cmp.Or(cmp.Compare(b.keys(), a.keys()), cmp.Compare(b.revision, a.revision))
+	})
+	h.largest = h.largest[:min(len(h.largest), maxLargest)]
+}
+
+// read adds the events from a revision up to s.revision. If they are compacted, it returns the compacted revision.
+func (h *history) read(ctx context.Context, s *store, first int64, out *printer) (compacted int64, err error) {
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+	defer cancel()
+
+	// etcd's client would join the fragments of a revision, which may have millions of events.
+	stream, err := s.watch.Watch(ctx, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	if err != nil {
+		return 0, err
+	}
+	create := &pb.WatchCreateRequest{Key: s.start, RangeEnd: s.end, StartRevision: first, Fragment: true}
+	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}
+	_ = stream.Send(request) // Recv returns the reason of a failure
+
+	for {
+		r, err := stream.Recv()
+		switch {
+		case err != nil:
+			return 0, err
+		case r.CompactRevision > 0:
+			return r.CompactRevision, nil
+		case r.Canceled:
+			return 0, fmt.Errorf("the watch was canceled: %s", r.CancelReason)
+		case r.Created:
+			go requestProgress(ctx, stream)
+		case len(r.Events) == 0 && r.GetHeader().GetRevision() >= s.revision:
+			return 0, nil
+		}
+
+		for _, e := range r.Events {
+			if e.Kv.ModRevision > s.revision {
+				return 0, nil
+			}
+			h.add(e)
+			out.progressf("read the history up to revision %d of %d", e.Kv.ModRevision, s.revision)
+		}
+	}
+}
+
+// requestProgress asks for a response without events, which is the only sign that a quiet prefix has no more history.
+// It repeats the request, because etcd ignores it while the watcher catches up.
+func requestProgress(ctx context.Context, stream pb.Watch_WatchClient) {
+	progress := &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}
+	for stream.Send(&pb.WatchRequest{RequestUnion: progress}) == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(progressRequestInterval):
+		}
+	}
+}
+
+// list prints the changes that help to choose a revision.
+func (o *Options) list(ctx context.Context, s *store, out *printer) error {
+	first := cmp.Or(o.since, max(s.revision-searchedRevisions+1, 1))
+	earlier := "were not searched: set --since-revision"
+	h := history{limit: o.limit}
+
+	for first <= s.revision {
+		compacted, err := h.read(ctx, s, first, out)
+		if err != nil {
+			return fmt.Errorf("read the history of %s: %w", s.name, withRemedy(err))
+		}
+		if compacted == 0 {
+			break
+		}
+
+		// The change at the compacted revision cannot be undone either: that needs the state before it.
+		first = compacted + 1
+		earlier = "are compacted: to undo them, restore a copy and set --from"
+		h = history{limit: o.limit}
+	}
+
+	fmt.Fprintf(out, "%s is at revision %d, and has %s below %q.\n",
+		s.name, s.revision, output.Count(s.keys, "key"), s.prefix)
+	if first > 1 {
+		fmt.Fprintf(out, "Changes before revision %d %s.\n", first, earlier)
+	}
+	if len(h.latest) == 0 {
+		fmt.Fprintln(out, "No changes were found.")
+		return nil
+	}
+
+	slices.Reverse(h.latest)
+	printChanges(out, "The latest changes:", h.latest)
+	printChanges(out, "The largest changes before them:", h.largest)
+	fmt.Fprintln(out, "To undo a change and all later changes, set --to-revision to its revision minus 1.")
+	return nil
+}
+
+func printChanges(out *printer, title string, changes []change) {
+	if len(changes) > 0 {
+		fmt.Fprintln(out, title)
+	}
+	for _, c := range changes {
+		fmt.Fprintf(out, "  %v\n", c)
+	}
+}

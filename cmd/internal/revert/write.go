@@ -1,0 +1,186 @@
+package revert
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/cmd/internal/output"
+)
+
+const (
+	// maxBatchKeys is the default of --max-txn-ops.
+	maxBatchKeys = 128
+	// maxBatchBytes is a third of the default of --max-request-bytes, because other writes wait for a transaction.
+	// A larger value gets a transaction of its own.
+	maxBatchBytes = 512 << 10
+)
+
+// write sets a key back to its old version, or deletes it if that is nil.
+type write struct {
+	key []byte
+	old *mvccpb.KeyValue
+	// ifRevision is the modification revision that the key must still have: 0 for a missing key.
+	ifRevision int64
+}
+
+// writer is the second pass of a plan.
+type writer struct {
+	plan     *plan
+	reverted int
+	skipped  int
+}
+
+// apply carries out a confirmed plan, and prints the result.
+func (p *plan) apply(ctx context.Context) error {
+	// The confirmation may have taken minutes. An undo should not include what other clients have written meanwhile.
+	now, err := p.target.read(ctx, &pb.RangeRequest{Key: p.target.start, CountOnly: true})
+	if err != nil {
+		return fmt.Errorf("nothing was changed: read from %s: %w", p.target.name, withRemedy(err))
+	}
+
+	// These lines precede the first write, because a process that is killed prints nothing more.
+	fmt.Fprintf(p.out, "To undo this revert, use --to-revision %d.\n", now.GetHeader().GetRevision())
+	fmt.Fprintf(p.out, "If it is interrupted, run it again with --keep-after %d.\n", p.baseRevision)
+
+	w := writer{plan: p}
+	if err := w.writeAll(ctx); err != nil {
+		return fmt.Errorf("the revert is incomplete, after at least %d of %s: %w",
+			w.reverted, output.Count(p.writes(), "key"), cmp.Or(context.Cause(ctx), err))
+	}
+
+	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted, "key"), w.skipped)
+	if w.skipped > 0 {
+		return exitSkipped
+	}
+	return nil
+}
+
+func (w *writer) writeAll(ctx context.Context) error {
+	var batch []write
+	batchBytes := 0
+
+	for r, err := range w.plan.rows(ctx) {
+		if err != nil {
+			return err
+		}
+		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted, w.plan.writes())
+
+		switch w.plan.decide(r) {
+		case noAction, leaveLeased:
+			continue
+		case skipKey:
+			w.skipChanged(r.key)
+			continue
+		}
+
+		size := 2*len(r.key) + len(r.old.GetValue()) // the compare has the key too
+		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
+			if err := w.commit(ctx, batch); err != nil {
+				return err
+			}
+			batch, batchBytes = nil, 0
+		}
+		batch = append(batch, write{key: r.key, old: r.old, ifRevision: r.base.GetModRevision()})
+		batchBytes += size
+	}
+
+	return w.commit(ctx, batch)
+}
+
+// commit writes a batch in one transaction. If a compare fails, or the cluster has lower limits, it halves the batch
+// until it has found the keys that cannot be written. A nested transaction for each key would save these requests, but
+// etcd executes nested puts even beyond its quota.
+func (w *writer) commit(ctx context.Context, batch []write) error {
+	if len(batch) == 0 {
+		return nil
+	}
+
+	target := w.plan.target
+	r, err := retry(ctx, func(ctx context.Context) (*pb.TxnResponse, error) {
+		return target.kv.Txn(ctx, transaction(batch))
+	})
+
+	switch {
+	case err != nil && !exceedsLimit(err):
+		return fmt.Errorf("write to %s: %w", target.name, withRemedy(err))
+
+	case r.GetSucceeded():
+		w.reverted += len(batch)
+		return nil
+
+	case len(batch) > 1:
+		half := len(batch) / 2
+		if err := w.commit(ctx, batch[:half]); err != nil {
+			return err
+		}
+		return w.commit(ctx, batch[half:])
+
+	case err != nil: // a value that just fits into a put does not fit together with a compare
+		w.skip(batch[0].key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
+		return nil
+	}
+	return w.checkConflict(ctx, batch[0])
+}
+
+// checkConflict reads a key whose compare has failed. The cause may be an earlier attempt whose response was lost.
+func (w *writer) checkConflict(ctx context.Context, failed write) error {
+	r, err := w.plan.target.read(ctx, &pb.RangeRequest{Key: failed.key})
+	if err != nil {
+		return fmt.Errorf("read from %s: %w", w.plan.target.name, withRemedy(err))
+	}
+
+	var live *mvccpb.KeyValue
+	if len(r.Kvs) > 0 {
+		live = r.Kvs[0]
+	}
+	if sameContent(live, failed.old) {
+		w.reverted++
+	} else {
+		w.skipChanged(failed.key)
+	}
+	return nil
+}
+
+func (w *writer) skipChanged(key []byte) {
+	w.skip(key, fmt.Sprint("it has changed after revision ", w.plan.baseRevision))
+}
+
+func (w *writer) skip(key []byte, reason string) {
+	w.skipped++
+	fmt.Fprintf(w.plan.out, "skipped %q: %s\n", key, reason)
+}
+
+// exceedsLimit reports whether a request was rejected for its size, by the member or already by gRPC. gRPC's error has
+// the same code as NOSPACE.
+func exceedsLimit(err error) bool {
+	return status.Code(err) == codes.InvalidArgument || strings.Contains(err.Error(), "message larger than max")
+}
+
+func transaction(batch []write) *pb.TxnRequest {
+	txn := &pb.TxnRequest{}
+	for _, w := range batch {
+		unchanged := &pb.Compare{
+			Key:         w.key,
+			Target:      pb.Compare_MOD,
+			Result:      pb.Compare_EQUAL,
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: w.ifRevision},
+		}
+		txn.Compare = append(txn.Compare, unchanged)
+
+		op := &pb.RequestOp{}
+		if w.old == nil {
+			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: w.key}}
+		} else {
+			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: w.key, Value: w.old.Value}}
+		}
+		txn.Success = append(txn.Success, op)
+	}
+	return txn
+}

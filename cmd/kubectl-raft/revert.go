@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/cmd/internal/kube"
+	"raftsman.dev/cmd/internal/revert"
+	"raftsman.dev/cmd/internal/status"
+)
+
+func (p plugin) newRevertCommand() *cobra.Command {
+	var o revert.Options
+	var from string
+	cmd := &cobra.Command{
+		Use:   "revert NAME",
+		Short: revert.Summary,
+		Long:  revert.Help + " It uses the Secret NAME-client.",
+		Example: `  kubectl raft revert demo --prefix /shop/
+  kubectl raft revert demo --prefix /shop/ --to-revision 8811
+  kubectl raft revert demo --prefix /shop/ --from demo-before --deleted-only`,
+		Args: takes(1, 1),
+	}
+	cmd.Flags().StringVar(&from, "from", "", "restored RaftCluster in this namespace that has the state to return to")
+	o.Register(cmd)
+
+	return p.onCluster(cmd, func(cmd *cobra.Command, c kube.Cluster, _ []string) error {
+		ctx := cmd.Context()
+		conn, err := dialLeader(ctx, c)
+		if err != nil {
+			return err
+		}
+		defer conn.Close()
+
+		target := revert.Cluster{Name: c.Namespace + "/" + c.Name, Conn: conn}
+		if !cmd.Flags().Changed("from") {
+			return o.Run(cmd, target, nil)
+		}
+
+		restored, err := p.cluster(ctx, from)
+		if err != nil {
+			return fmt.Errorf("--from: %w", err)
+		}
+		source, err := dialLeader(ctx, restored)
+		if err != nil {
+			return fmt.Errorf("--from: %w", err)
+		}
+		defer source.Close()
+
+		return o.Run(cmd, target, &revert.Cluster{Name: restored.Namespace + "/" + restored.Name, Conn: source})
+	})
+}
+
+// dialLeader connects as the user root to the leader, or else to another member that answers.
+func dialLeader(ctx context.Context, c kube.Cluster) (*grpc.ClientConn, error) {
+	member, err := c.ChooseMember(ctx, status.RoleLeader)
+	if err != nil {
+		return nil, err
+	}
+	return c.DialRoot(ctx, member)
+}

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/cmd/internal/revert"
+)
+
+// revertOptions are the flags of `raftsman revert`.
+type revertOptions struct {
+	client clientFlags
+	from   clientFlags
+	revert revert.Options
+}
+
+// newRevertCommand is `raftsman revert`.
+func newRevertCommand() *cobra.Command {
+	var o revertOptions
+	cmd := &cobra.Command{
+		Use:   "revert",
+		Short: revert.Summary,
+		Long:  revert.Help + " It needs permissions only for the prefix, and also works on etcd.",
+		Example: `  raftsman revert --prefix /shop/
+  raftsman revert --prefix /shop/ --to-revision 8811
+  raftsman revert --prefix /shop/ --from 127.0.0.1:12379 --deleted-only`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+	}
+
+	o.client.register(cmd, defaultEndpoint)
+	f := cmd.Flags()
+	f.Lookup("user").Usage = "user who may read and write the prefix; its password is read from " + passwordVariable
+	f.StringSliceVar(&o.from.endpoints, "from", nil, "client URLs of a restored copy that has the state to return to")
+	f.StringVar(&o.from.ca, "from-cacert", "", "replaces --cacert for --from")
+	f.StringVar(&o.from.cert, "from-cert", "", "replaces --cert for --from")
+	f.StringVar(&o.from.key, "from-key", "", "replaces --key for --from")
+	f.StringVar(&o.from.user, "from-user", "", "replaces --user for --from")
+	o.revert.Register(cmd)
+	return cmd
+}
+
+func (o *revertOptions) run(cmd *cobra.Command) error {
+	ctx, stop := process.UntilSignal(cmd.Context())
+	defer stop()
+	cmd.SetContext(ctx)
+
+	client, err := o.client.dial()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	target := revert.Cluster{Name: strings.Join(o.client.endpoints, ","), Conn: client.ActiveConnection()}
+	if !cmd.Flags().Changed("from") {
+		return o.revert.Run(cmd, target, nil)
+	}
+
+	o.from.ca = cmp.Or(o.from.ca, o.client.ca)
+	o.from.cert = cmp.Or(o.from.cert, o.client.cert)
+	o.from.key = cmp.Or(o.from.key, o.client.key)
+	o.from.user = cmp.Or(o.from.user, o.client.user)
+	source, err := o.from.dial()
+	if err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	defer source.Close()
+
+	from := revert.Cluster{Name: strings.Join(o.from.endpoints, ","), Conn: source.ActiveConnection()}
+	return o.revert.Run(cmd, target, &from)
+}
+
+// dial returns a client for all endpoints.
+func (c *clientFlags) dial() (*clientv3.Client, error) {
+	cfg, err := c.config()
+	if err != nil {
+		return nil, err
+	}
+
+	client, err := cfg.Dial(c.endpoints...)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s: %w", strings.Join(c.endpoints, ","), err)
+	}
+	return client, nil
+}

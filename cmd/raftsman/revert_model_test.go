@@ -1,0 +1,231 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"regexp"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/hack/seeds"
+	"raftsman.dev/node/nodetest"
+)
+
+var errKilled = errors.New("killed")
+
+// revertModel predicts the result of a revert from maps. A request is atomic, so writes between the requests of the
+// command cover all that concurrent writers can do, and a seed repeats them.
+type revertModel struct {
+	revertStore
+	random      *rand.Rand
+	lease       int64
+	prefix      string
+	keys        []string // also the neighbours of the prefix
+	deletedOnly bool
+
+	// written is the state after the test's own writes, as if there were no revert. old and base are copies of it.
+	written, old, base map[string]keyContent
+	// touched has the keys that the test has written since base. reached has the keys that got their old content.
+	touched, reached map[string]bool
+
+	out       strings.Builder
+	steps     int          // requests of this run
+	killAfter int          // steps
+	delayed   func() error // a transaction that has timed out, and may still be executed
+}
+
+func revertRandomHistories(s revertStore) {
+	lease, err := pb.NewLeaseClient(s.conn).LeaseGrant(s.Context(), &pb.LeaseGrantRequest{TTL: 3600})
+	nodetest.NoError(s, err)
+
+	for _, seed := range seeds.Of(s, 300) {
+		s.Run(fmt.Sprint(seed), func(t *testing.T) {
+			m := &revertModel{
+				revertStore: revertStore{T: t, conn: s.conn},
+				random:      rand.New(rand.NewPCG(seed, 0)),
+				lease:       lease.ID,
+				written:     map[string]keyContent{},
+				touched:     map[string]bool{},
+				reached:     map[string]bool{},
+			}
+			m.intercept = m.step
+			m.check(m.revertUntilDone(m.makeHistory()))
+		})
+	}
+}
+
+func (m *revertModel) oneIn(n int) bool { return m.random.IntN(n) == 0 }
+
+// makeHistory returns the flags that return to the middle of a random history.
+func (m *revertModel) makeHistory() (flags string) {
+	m.deleteAll()
+	m.deletedOnly = m.oneIn(4)
+	m.prefix = []string{"p/", "p\xff", "\xff\xff"}[m.random.IntN(3)]
+	m.keys = []string{"p", "p0", "q", "\xff", m.prefix, m.prefix + "\x00", m.prefix + "\xff"}
+	for i := range []int{3, 10, 40, 400}[m.random.IntN(4)] {
+		m.keys = append(m.keys, fmt.Sprint(m.prefix, i))
+	}
+
+	var revision int64
+	for range 1 + m.random.IntN(8) {
+		revision = m.writeRandomKeys(128)
+	}
+	m.old = maps.Clone(m.written)
+	for range 1 + m.random.IntN(8) {
+		m.writeRandomKeys(128)
+	}
+	return fmt.Sprintf("-y --prefix %s --to-revision %d --deleted-only=%v", m.prefix, revision, m.deletedOnly)
+}
+
+func (m *revertModel) writeRandomKeys(most int) (revision int64) {
+	var ops []*pb.RequestOp
+	count := 1 + m.random.IntN(min(most, len(m.keys)))
+
+	for _, i := range m.random.Perm(len(m.keys))[:count] {
+		key := m.keys[i]
+		content := keyContent{exists: true, value: strings.Repeat("v", m.random.IntN(4))}
+		op := nodetest.OpPut(key, content.value)
+
+		// A key that was missing in the plan and is missing again counts as unchanged, as the guide says.
+		mayDelete := m.base == nil || m.base[key].exists
+		switch {
+		case mayDelete && m.oneIn(3):
+			content, op = keyContent{}, nodetest.OpDelete(key, "")
+		case m.oneIn(8):
+			content.lease = m.lease
+			op.GetRequestPut().Lease = m.lease
+		}
+
+		ops = append(ops, op)
+		m.written[key] = content
+		m.touched[key] = true
+		m.reached[key] = m.reached[key] || content == m.old[key]
+	}
+	return m.write(ops...)
+}
+
+// revertUntilDone runs the command again as its output says, until it is not killed. It returns the last exit code.
+func (m *revertModel) revertUntilDone(flags string) int {
+	resume := ""
+	for run := 1; ; run++ {
+		if resume == "" {
+			m.base = maps.Clone(m.written)
+			clear(m.touched)
+			clear(m.reached)
+		}
+
+		m.out.Reset()
+		m.steps = 0
+		m.killAfter = 1 + m.random.IntN(50*run)
+		code := m.revert(&m.out, flags+" "+resume)
+		if m.steps < m.killAfter {
+			return code
+		}
+
+		if printed := regexp.MustCompile(`--keep-after \d+`).FindString(m.out.String()); printed != "" {
+			resume = printed
+		}
+	}
+}
+
+// step surrounds a request of the command with other writes and with faults.
+func (m *revertModel) step(request any, send func() error) error {
+	m.steps++
+	txn, writes := request.(*pb.TxnRequest)
+	if writes {
+		if !strings.Contains(m.out.String(), "To undo") {
+			m.Fatal("a write precedes the revision that undoes it")
+		}
+		send = m.recordingWrites(txn, send)
+	}
+
+	isPlanned := m.steps > 1 // the first request chooses the base
+	if isPlanned && (m.oneIn(12) || (writes && m.oneIn(3))) {
+		m.writeRandomKeys(2)
+	}
+	if m.delayed != nil && m.oneIn(4) {
+		nodetest.NoError(m, m.delayed())
+		m.delayed = nil
+	}
+
+	var fault error
+	switch {
+	case m.steps >= m.killAfter:
+		fault = errKilled
+	case isPlanned && m.oneIn(100), writes && m.steps < 80 && m.oneIn(6):
+		fault = rpctypes.ErrGRPCTimeout
+	default:
+		return send()
+	}
+
+	if m.oneIn(2) {
+		nodetest.NoError(m, send())
+	} else if writes {
+		m.delayed = m.recordingWrites(txn, func() error {
+			_, err := pb.NewKVClient(m.conn).Txn(m.Context(), txn)
+			return err
+		})
+	}
+	return fault
+}
+
+// recordingWrites checks that a transaction has only planned keys. The result also records whether send writes them.
+func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) func() error {
+	var keys []string
+	for _, op := range txn.Success {
+		key := string(op.GetRequestPut().GetKey()) + string(op.GetRequestDeleteRange().GetKey())
+		if !m.planned(key) {
+			m.Fatalf("the command writes %q", key)
+		}
+		keys = append(keys, key)
+	}
+
+	return func() error {
+		before := m.write()
+		err := send()
+		if m.write() > before {
+			for _, key := range keys {
+				m.reached[key] = true
+			}
+		}
+		return err
+	}
+}
+
+func (m *revertModel) planned(key string) bool {
+	old, base := m.old[key], m.base[key]
+	leftAlone := old.lease != 0 || base.lease != 0 || (m.deletedOnly && base.exists)
+	return strings.HasPrefix(key, m.prefix) && old != base && !leftAlone
+}
+
+// check requires that each write after the plan has survived, and that each planned key was reverted or named.
+func (m *revertModel) check(code int) {
+	want := maps.Clone(m.written)
+	wantCode := 0
+
+	for _, key := range m.keys {
+		if m.planned(key) && !m.touched[key] {
+			want[key] = m.old[key]
+		}
+
+		named := strings.Contains(m.out.String(), fmt.Sprintf("skipped %q", key))
+		switch {
+		case named && m.planned(key) && m.touched[key]:
+			wantCode = 2
+		case named:
+			m.Errorf("%q was skipped without a reason", key)
+		case m.planned(key) && !m.reached[key]:
+			m.Errorf("%q was neither reverted nor named", key)
+		}
+	}
+
+	if code != wantCode {
+		m.Errorf("exit code %d, want %d:\n%s", code, wantCode, &m.out)
+	}
+	m.requireContents(want)
+}

@@ -1,0 +1,379 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"raftsman.dev/cmd/internal/output"
+	"raftsman.dev/cmd/internal/revert"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// revertCases run on Raftsman and on etcd. They share a store, which is emptied before each case.
+var revertCases = []struct {
+	name string
+	run  func(revertStore)
+}{
+	{"plan", revertPlanAndUndo},
+	{"model", revertRandomHistories},
+	{"list", revertList},
+	{"all keys", revertAllKeys},
+	{"large values", revertLargeValues},
+	{"compaction", revertDuringCompaction},
+	{"no space", revertWithoutSpace},
+}
+
+func TestRevertOnRaftsman(t *testing.T) {
+	runRevertCases(t, nodetest.StartCluster(t, nil, "a").Dial("a"))
+}
+
+func runRevertCases(t *testing.T, conn *grpc.ClientConn) {
+	for _, c := range revertCases {
+		t.Run(c.name, func(t *testing.T) {
+			s := revertStore{T: t, conn: conn}
+			s.compact(s.deleteAll())
+			c.run(s)
+		})
+	}
+}
+
+// revertStore is a cluster in a test of revert.
+type revertStore struct {
+	*testing.T
+	conn *grpc.ClientConn
+	// intercept, if not nil, gets the unary requests of the command. send executes the request.
+	intercept func(request any, send func() error) error
+	// input is the standard input of the command.
+	input string
+}
+
+func (s revertStore) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	send := func() error { return s.conn.Invoke(ctx, method, request, reply, options...) }
+	if s.intercept == nil {
+		return send()
+	}
+	return s.intercept(request, send)
+}
+
+func (s revertStore) NewStream(
+	ctx context.Context,
+	desc *grpc.StreamDesc,
+	method string,
+	options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	return s.conn.NewStream(ctx, desc, method, options...)
+}
+
+// revert runs the command, and returns its exit code.
+func (s revertStore) revert(out *strings.Builder, flags string) int {
+	var o revert.Options
+	cmd := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
+	cmd.RunE = func(*cobra.Command, []string) error { return o.Run(cmd, revert.Cluster{Name: "demo", Conn: s}, nil) }
+	o.Register(cmd)
+
+	cmd.SetIn(strings.NewReader(s.input))
+	cmd.SetOut(out)
+	cmd.SetErr(out)
+	cmd.SetArgs(strings.Fields(flags))
+	return output.Finish(out, "raftsman", cmd.ExecuteContext(nodetest.Context(s)))
+}
+
+// requireRevert runs the command, and checks its exit code and parts of its output.
+func (s revertStore) requireRevert(flags string, code int, parts ...string) {
+	s.Helper()
+	var out strings.Builder
+	if got := s.revert(&out, flags); got != code {
+		s.Fatalf("%s: exit code %d, want %d:\n%s", flags, got, code, &out)
+	}
+
+	for _, part := range parts {
+		if !strings.Contains(out.String(), part) {
+			s.Fatalf("%s: the output lacks %q:\n%s", flags, part, &out)
+		}
+	}
+	if strings.Contains(out.String(), "secret") || strings.Contains(out.String(), "\x1b") {
+		s.Fatalf("%s: the output has a value or an escape sequence: %q", flags, &out)
+	}
+}
+
+// write executes a transaction, and returns the revision after it.
+func (s revertStore) write(ops ...*pb.RequestOp) int64 {
+	s.Helper()
+	r, err := pb.NewKVClient(s.conn).Txn(s.Context(), &pb.TxnRequest{Success: ops})
+	nodetest.NoError(s, err)
+	return r.Header.Revision
+}
+
+// fill writes n keys below a prefix, and returns the revision after them.
+func (s revertStore) fill(prefix string, n int, value string) (revision int64) {
+	s.Helper()
+	step := min(128, max(1, (1<<20)/(len(prefix)+len(value))))
+	for first := 0; first < n; first += step {
+		revision = s.write(nodetest.Ops(min(step, n-first), func(i int) *pb.RequestOp {
+			return nodetest.OpPut(fmt.Sprintf("%s%06d", prefix, first+i), value)
+		})...)
+	}
+	return revision
+}
+
+func (s revertStore) deleteAll() int64 { return s.write(nodetest.OpDelete("\x00", "\x00")) }
+
+func (s revertStore) compact(revision int64) {
+	s.Helper()
+	nodetest.Expect(s, nil)(pb.NewKVClient(s.conn).Compact(s.Context(), &pb.CompactionRequest{Revision: revision}))
+}
+
+// keyContent is what a revert restores of a key. Its zero value stands for a missing key.
+type keyContent struct {
+	exists bool
+	value  string
+	lease  int64
+}
+
+func (s revertStore) contents() map[string]keyContent {
+	s.Helper()
+	all := &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	r, err := pb.NewKVClient(s.conn).Range(s.Context(), all, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+	nodetest.NoError(s, err)
+
+	contents := map[string]keyContent{}
+	for _, kv := range r.Kvs {
+		contents[string(kv.Key)] = keyContent{true, string(kv.Value), kv.Lease}
+	}
+	return contents
+}
+
+func (s revertStore) requireContents(want map[string]keyContent) {
+	s.Helper()
+	got := s.contents()
+	both := maps.Clone(got)
+	maps.Copy(both, want)
+
+	for key := range both {
+		if got[key] != want[key] {
+			s.Fatalf("%.40q is %.60q, want %.60q", key, fmt.Sprint(got[key]), fmt.Sprint(want[key]))
+		}
+	}
+}
+
+func revertPlanAndUndo(s revertStore) {
+	good := s.write(nodetest.OpPut("p/\x1b[2J\xff", "secret"), nodetest.OpPut("p/b", "secret"))
+	before := s.contents()
+	bad := s.write(nodetest.OpDelete("p/", "p/a"), nodetest.OpPut("p/b", ""), nodetest.OpPut("p/c", "secret"))
+	after := s.contents()
+	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
+
+	s.requireRevert("--prefix p/", 0, fmt.Sprint("revision ", bad, " created 1 key, changed 1 key, deleted 1 key"))
+	s.requireRevert(flags+" --dry-run --yes", 0, `
+  create 1 key
+    "p/\x1b[2J\xff"
+  change 1 key
+    "p/b"
+  delete 1 key
+    "p/c"
+A revert is not atomic`)
+	for _, s.input = range []string{"", "\n", "no\n"} {
+		s.requireRevert(flags, 1, "nothing was changed: answer yes, or set --yes")
+	}
+	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad+1), 1, "is in the future")
+	s.requireRevert(fmt.Sprint("--prefix p/ --to-revision ", bad), 0, "nothing to revert")
+	s.requireContents(after)
+
+	s.input = "y\n"
+	undo := fmt.Sprint("--to-revision ", bad)
+	s.requireRevert(flags, 0, undo+".", "Reverted 3 keys, skipped 0.")
+	s.requireContents(before)
+	s.requireRevert(flags, 0, "nothing to revert")
+
+	s.requireRevert("--prefix p/ "+undo, 0)
+	s.requireContents(after)
+}
+
+func revertList(s revertStore) {
+	s.requireRevert("--prefix p/", 0, "are compacted", "No changes")
+
+	s.fill("p/"+strings.Repeat("k", 4000), 600, "secret") // their deletion needs several fragments
+	mistake := s.deleteAll()
+	for range 12 {
+		s.write(nodetest.OpPut("p/busy", "secret"))
+	}
+	s.write(nodetest.OpPut("q", "secret"))
+
+	s.requireRevert("--prefix p/", 0,
+		fmt.Sprintf("latest changes:\n  revision %d changed 1 key: \"p/busy\"\n", mistake+12),
+		fmt.Sprintf("before them:\n  revision %d deleted 600 keys", mistake))
+	s.requireRevert("--prefix p/busy --limit 12", 0, fmt.Sprint("revision ", mistake+1, " created 1 key"))
+	s.requireRevert(fmt.Sprint("--prefix p/ --since-revision ", mistake+13), 0, "not searched", "No changes")
+	s.requireRevert("--prefix quiet/", 0, "No changes")
+}
+
+func revertAllKeys(s revertStore) {
+	good := s.write(nodetest.OpPut("\x00", ""), nodetest.OpPut("\xff\xff", "secret"))
+	want := s.contents()
+	s.deleteAll()
+
+	s.requireRevert(fmt.Sprint("--all-keys -y --to-revision ", good), 0)
+	s.requireContents(want)
+}
+
+// revertLargeValues: small values let the pages grow before large values follow. One value fits only into a put.
+func revertLargeValues(s revertStore) {
+	const limit = 3 << 19
+	longKey := "p/c" + strings.Repeat("k", 500)
+	s.fill("p/a", 300, "secret")
+	s.fill("p/b", 3, strings.Repeat("v", limit-100))
+	nodetest.Put(s, pb.NewKVClient(s.conn), longKey, strings.Repeat("v", limit-600))
+	good := s.fill("p/d", 3, "secret")
+	want := s.contents()
+	s.deleteAll()
+
+	s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", good), 2,
+		longKey+`": etcdserver: request is too large`, "Reverted 306 keys, skipped 1.")
+	delete(want, longKey)
+	s.requireContents(want)
+}
+
+// revertDuringCompaction: an old state that can no longer be read must not count as empty.
+func revertDuringCompaction(s revertStore) {
+	good := s.fill("p/", 300, "good")
+	bad := s.fill("p/", 300, "bad")
+	flags := fmt.Sprint("--prefix p/ -y --to-revision ", good)
+	s.compact(good) // harmless
+
+	s.intercept = func(request any, send func() error) error {
+		if _, writes := request.(*pb.TxnRequest); writes {
+			s.compact(bad)
+		}
+		return send()
+	}
+	s.requireRevert(flags, 1, "incomplete, after at least 128 of 300 keys", "is compacted", "--from")
+	s.requireRevert(flags, 1, "nothing was changed", "is compacted", "--from")
+	if left := len(s.contents()); left != 300 {
+		s.Errorf("%d keys are left", left)
+	}
+}
+
+func revertWithoutSpace(s revertStore) {
+	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
+	s.deleteAll()
+	alarm := func(action pb.AlarmRequest_AlarmAction) {
+		request := &pb.AlarmRequest{Action: action, MemberID: 1, Alarm: pb.AlarmType_NOSPACE}
+		nodetest.Expect(s, nil)(pb.NewMaintenanceClient(s.conn).Alarm(s.Context(), request))
+	}
+
+	alarm(pb.AlarmRequest_ACTIVATE)
+	s.requireRevert(flags, 1, "database space exceeded", "do not compact")
+	alarm(pb.AlarmRequest_DEACTIVATE)
+	s.requireRevert(flags, 0, "Reverted 3 keys")
+}
+
+func TestRevertFlags(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--to-revision 5":                           "--all-keys",
+		"--prefix= --to-revision 5":                 "--all-keys",
+		"--prefix p --all-keys":                     "either",
+		"--prefix p --to-revision 0":                "at least 1",
+		"--prefix p --to-revision -1":               "at least 1",
+		"--prefix p --yes":                          "set --to-revision or --from",
+		"--prefix p --to-revision 5 --from a:1":     "leave out --to-revision",
+		"--prefix p --to-revision 5 --keep-after 5": "must be above",
+		"--prefix p --to-revision 5 --limit 1":      "only to the list",
+		"--prefix p --from=":                        "must not be empty",
+		"--prefix p --endpoints 127.0.0.1:1":        "check the address",
+	} {
+		wantError(t, "raftsman revert "+flags, want)
+	}
+}
+
+// TestRevertAsTenant: the user has permissions only for its prefix, and the cluster has low limits.
+func TestRevertAsTenant(t *testing.T) {
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.Limits.TxnOps = 5
+		cfg.Limits.RequestBytes = 4000
+	}, "a")
+	kv, ok := cluster.KV("a"), nodetest.Expect(t, nil)
+	for i := range 20 {
+		ok(kv.Put(cluster.User, &pb.PutRequest{Key: fmt.Append(nil, "b", i), Value: make([]byte, 100*i)}))
+	}
+	ok(kv.DeleteRange(cluster.User, &pb.DeleteRangeRequest{Key: []byte("b"), RangeEnd: []byte("c")}))
+
+	t.Setenv(passwordVariable, nodetest.Password)
+	line := "raftsman revert --user u --endpoints " + cluster.Member("a").ClientAddress()
+	wantError(t, line+" --all-keys", "permission denied", "the whole prefix")
+	wantOutput(t, line+" --prefix b", "revision 22 deleted 20 keys")
+	wantOutput(t, line+" --prefix b --to-revision 21 -y", "Reverted 20 keys, skipped 0")
+
+	role, err := cluster.Auth.RoleGet(cluster.Root, &pb.AuthRoleGetRequest{Role: "r"})
+	nodetest.NoError(t, err)
+	role.Perm[0].PermType = authpb.Permission_READ
+	ok(cluster.Auth.RoleGrantPermission(cluster.Root,
+		&pb.AuthRoleGrantPermissionRequest{Name: "r", Perm: role.Perm[0]}))
+	wantOutput(t, line+" --prefix b --to-revision 22 --dry-run", "delete 20 keys")
+	wantError(t, line+" --prefix b --to-revision 22 -y", "permission denied")
+}
+
+func wantOutput(t *testing.T, line, part string) {
+	t.Helper()
+	if out, err := execute(t.Context(), line); err != nil || !strings.Contains(out, part) {
+		t.Fatalf("%s: %v; want %q in:\n%s", line, err, part, out)
+	}
+}
+
+// TestRevertFromACopy restores a backup as a second cluster, which has its own certificates.
+func TestRevertFromACopy(t *testing.T) {
+	original := nodetest.StartCluster(t, nil, "a")
+	address := original.Member("a").ClientAddress()
+	s := revertStore{T: t, conn: original.Dial("a")}
+	original.PutLeased("a", "p/lock", 7)
+	s.fill("p/", 5, "good")
+	want := s.contents()
+
+	backups := t.TempDir()
+	wantOutput(t, "raftsman backup create --to "+backups+" --endpoints "+address, "")
+	s.fill("p/", 7, "bad")
+	s.compact(s.write(nodetest.OpDelete("p/000001", "")))
+
+	restored := nodetest.NewCluster(t)
+	ca := nodetest.NewAuthority(t, "copy")
+	cert, key := ca.SignLoopback("root")
+	cfg := restored.NewConfig("b")
+	cfg.ClientTLS = restored.WriteTLSFiles("b", cert, key, ca)
+	restored.ClientTLS = ca.Client(ca)
+	wantOutput(t, fmt.Sprintf("raftsman restore --from %s --name b --data-dir %s --initial-advertise-peer-urls %s",
+		backups, cfg.DataDir, "http://"+cfg.ListenPeer), "")
+	restored.Start(cfg)
+	leases := pb.NewLeaseClient(restored.Dial("b"))
+	nodetest.Eventually(t, "the lease has ended in the copy", func() error {
+		_, err := leases.LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: 7})
+		return err
+	})
+
+	line := "raftsman revert -y --prefix p/ --endpoints " + address + " --from "
+	fromCopy := line + fmt.Sprintf("%s --from-cacert %s --from-cert %s --from-key %s",
+		cfg.ListenClient, cfg.ClientTLS.CA, cfg.ClientTLS.Cert, cfg.ClientTLS.Key)
+	wantError(t, line+address, "the same cluster ID")
+	wantError(t, line+cfg.ListenClient, "--from", "the certificates")
+	wantOutput(t, fromCopy, "leave 1 key with a lease alone")
+	s.requireContents(want)
+	wantOutput(t, fromCopy, "nothing to revert")
+
+	unrelated := nodetest.StartCluster(t, nil, "c")
+	fromUnrelated := line + unrelated.Member("c").ClientAddress()
+	wantError(t, fromUnrelated, "has no key below")
+	for range 10 {
+		nodetest.Put(t, unrelated.KV("c"), "p/other", "v")
+	}
+	wantError(t, fromUnrelated, "is not an earlier state")
+	s.requireContents(want)
+	wantOutput(t, fromUnrelated+" --deleted-only", "Reverted 1 key")
+}
