@@ -28,6 +28,7 @@ var revertCases = []struct {
 	{"model", revertRandomHistories},
 	{"list", revertList},
 	{"all keys", revertAllKeys},
+	{"Kubernetes objects", revertKubernetesObjects},
 	{"large values", revertLargeValues},
 	{"compaction", revertDuringCompaction},
 	{"no space", revertWithoutSpace},
@@ -224,6 +225,23 @@ func revertAllKeys(s revertStore) {
 
 	s.requireRevert(fmt.Sprint("--all-keys -y --to-revision ", good), 0)
 	s.requireContents(want)
+}
+
+// revertKubernetesObjects: each object is created and deleted in its own revision, and the other keys share one.
+func revertKubernetesObjects(s revertStore) {
+	s.fill("p/pods/", 10, "k8s\x00pod")
+	s.fill("p/tokens/", 10, "k8s:enc:aescbc:v1:")
+	s.fill("p/widgets/", 10, `{"apiVersion":"example.com/v1"}`)
+	full := s.fill("p/other/", 10, `{"name":"k8s"}`)
+	empty := s.deleteAll()
+
+	for _, revision := range []int64{full, empty} {
+		before := s.write()
+		s.requireRevert(fmt.Sprint("--prefix p/ -y --to-revision ", revision), 0, "Reverted 40 keys")
+		if used := s.write() - before; used != 31 {
+			s.Errorf("the revert has used %d revisions, want 31", used)
+		}
+	}
 }
 
 // revertLargeValues: small values let the pages grow before large values follow. One value fits only into a put.

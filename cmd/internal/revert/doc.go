@@ -22,6 +22,6 @@
 // # Memory
 //
 // Old and base never change. The plan is therefore not stored: one pass over the states counts, and a second pass
-// writes. Memory holds a page of each state and one transaction, and no value reaches the local disk. In return, a
-// compaction of the old state stops the run.
+// writes. Memory holds a page of each state and one batch of writes, and no value reaches the local disk. In return,
+// a compaction of the old state stops the run.
 package revert

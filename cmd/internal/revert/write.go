@@ -1,13 +1,18 @@
 package revert
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -22,19 +27,32 @@ const (
 	maxBatchBytes = 512 << 10
 )
 
+// kubernetesEncodings are the beginnings of a kube-apiserver's values: protobuf, encrypted, JSON (twice) and CBOR.
+var kubernetesEncodings = []string{"k8s\x00", "k8s:enc:", `{"apiVersion":`, `{"kind":`, "\xd9\xd9\xf7"}
+
+func isKubernetesObject(version *mvccpb.KeyValue) bool {
+	return slices.ContainsFunc(kubernetesEncodings, func(start string) bool {
+		return bytes.HasPrefix(version.GetValue(), []byte(start))
+	})
+}
+
 // write sets a key back to its old version, or deletes it if that is nil.
 type write struct {
 	key []byte
 	old *mvccpb.KeyValue
 	// ifRevision is the modification revision that the key must still have: 0 for a missing key.
 	ifRevision int64
+	// alone gives the key its own revision; see writer.flush.
+	alone bool
 }
 
 // writer is the second pass of a plan.
 type writer struct {
 	plan     *plan
-	reverted int
-	skipped  int
+	reverted atomic.Int64
+
+	mu      sync.Mutex // serializes skip during a flush
+	skipped int
 }
 
 // apply carries out a confirmed plan, and prints the result.
@@ -52,10 +70,10 @@ func (p *plan) apply(ctx context.Context) error {
 	w := writer{plan: p}
 	if err := w.writeAll(ctx); err != nil {
 		return fmt.Errorf("the revert is incomplete, after at least %d of %s: %w",
-			w.reverted, output.Count(p.writes(), "key"), cmp.Or(context.Cause(ctx), err))
+			w.reverted.Load(), output.Count(p.writes(), "key"), cmp.Or(context.Cause(ctx), err))
 	}
 
-	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted, "key"), w.skipped)
+	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
 	if w.skipped > 0 {
 		return exitSkipped
 	}
@@ -70,7 +88,7 @@ func (w *writer) writeAll(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted, w.plan.writes())
+		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.writes())
 
 		switch w.plan.decide(r) {
 		case noAction, leaveLeased:
@@ -82,16 +100,41 @@ func (w *writer) writeAll(ctx context.Context) error {
 
 		size := 2*len(r.key) + len(r.old.GetValue()) // the compare has the key too
 		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
-			if err := w.commit(ctx, batch); err != nil {
+			if err := w.flush(ctx, batch); err != nil {
 				return err
 			}
 			batch, batchBytes = nil, 0
 		}
-		batch = append(batch, write{key: r.key, old: r.old, ifRevision: r.base.GetModRevision()})
+		batch = append(batch, write{
+			key:        r.key,
+			old:        r.old,
+			ifRevision: r.base.GetModRevision(),
+			alone:      isKubernetesObject(r.old) || isKubernetesObject(r.base),
+		})
 		batchBytes += size
 	}
 
-	return w.commit(ctx, batch)
+	return w.flush(ctx, batch)
+}
+
+// flush writes a batch, with a transaction for each Kubernetes object and one for all other keys.
+//
+// Kubernetes assumes that a revision changes one object. An API server ends a watch that falls behind in a burst. If
+// the informer has then received 50 of the 128 objects of revision 9, it resumes after 9 and never gets the other 78.
+// Other keys share revisions, so that a cluster that keeps a number of revisions does not compact the old state.
+func (w *writer) flush(ctx context.Context, batch []write) error {
+	var transactions errgroup.Group
+	var shared []write
+	for _, next := range batch {
+		if next.alone {
+			transactions.Go(func() error { return w.commit(ctx, []write{next}) })
+		} else {
+			shared = append(shared, next)
+		}
+	}
+
+	err := w.commit(ctx, shared)
+	return cmp.Or(transactions.Wait(), err)
 }
 
 // commit writes a batch in one transaction. If a compare fails, or the cluster has lower limits, it halves the batch
@@ -112,7 +155,7 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return fmt.Errorf("write to %s: %w", target.name, withRemedy(err))
 
 	case r.GetSucceeded():
-		w.reverted += len(batch)
+		w.reverted.Add(int64(len(batch)))
 		return nil
 
 	case len(batch) > 1:
@@ -141,7 +184,7 @@ func (w *writer) checkConflict(ctx context.Context, failed write) error {
 		live = r.Kvs[0]
 	}
 	if sameContent(live, failed.old) {
-		w.reverted++
+		w.reverted.Add(1)
 	} else {
 		w.skipChanged(failed.key)
 	}
@@ -153,6 +196,9 @@ func (w *writer) skipChanged(key []byte) {
 }
 
 func (w *writer) skip(key []byte, reason string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
 	w.skipped++
 	fmt.Fprintf(w.plan.out, "skipped %q: %s\n", key, reason)
 }

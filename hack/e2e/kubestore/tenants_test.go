@@ -259,25 +259,22 @@ func (k *kamaji) createAndList(x tenant, name, want string) {
 }
 
 // undoDeletion deletes all keys of a tenant, and brings them back with the tenant's own certificate and the command of
-// docs/guides/undo.md. A watch at its API server must see all objects go and return.
+// docs/guides/undo.md. A watcher at its API server must see all objects return.
 func (k *kamaji) undoDeletion(binary string, x, other tenant) {
 	const objects = 200 // more than one transaction holds
 	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
 	defer cancel()
 
 	secrets := x.core.Secrets(metav1.NamespacePublic)
-	events, err := secrets.Watch(ctx, metav1.ListOptions{ResourceVersion: "0"})
-	must(k.t, err)
-	defer events.Stop()
-
 	want := map[string]string{}
 	for i := range objects {
 		secret := &corev1.Secret{
 			ObjectMeta: metav1.ObjectMeta{Name: fmt.Sprint("s", i)},
 			StringData: map[string]string{"password": rand.Text()},
 		}
-		k.expect(nil)(secrets.Create(ctx, secret, metav1.CreateOptions{}))
-		maps.Copy(want, k.receiveSecrets(events, watch.Added, 1))
+		created, err := secrets.Create(ctx, secret, metav1.CreateOptions{})
+		must(k.t, err)
+		want[created.Name] = describeSecret(created)
 	}
 
 	done := make(chan struct{})
@@ -286,10 +283,16 @@ func (k *kamaji) undoDeletion(binary string, x, other tenant) {
 
 	mistake, err := x.store.Delete(ctx, x.prefix(), clientv3.WithPrefix())
 	must(k.t, err)
-	k.receiveSecrets(events, watch.Deleted, objects)
+	k.await("the cache has lost the Secrets", func(ctx context.Context) error {
+		list, err := secrets.List(ctx, metav1.ListOptions{ResourceVersion: "0"})
+		if err == nil && len(list.Items) > 0 {
+			return fmt.Errorf("it has %d", len(list.Items))
+		}
+		return err
+	})
 
 	k.revert(binary, x, mistake.Header.Revision-1)
-	if got := k.receiveSecrets(events, watch.Added, objects); !maps.Equal(got, want) {
+	if got := k.watchNewSecrets(ctx, x, mistake.Header.Revision, objects); !maps.Equal(got, want) {
 		k.t.Errorf("the Secrets are %v, want %v", got, want)
 	}
 
@@ -297,17 +300,26 @@ func (k *kamaji) undoDeletion(binary string, x, other tenant) {
 	must(k.t, <-undisturbed)
 }
 
-// receiveSecrets requires n events of one type. It returns the UID and the data of each Secret by its name.
-func (k *kamaji) receiveSecrets(events watch.Interface, want watch.EventType, n int) map[string]string {
+func describeSecret(s *corev1.Secret) string { return fmt.Sprintf("%s %s", s.UID, s.Data) }
+
+// watchNewSecrets returns the first n Secrets that were added after a revision. An API server may end a watch after
+// any event, so this function resumes after every event, as an informer would.
+func (k *kamaji) watchNewSecrets(ctx context.Context, x tenant, after int64, n int) map[string]string {
 	received := map[string]string{}
+	resume := metav1.ListOptions{ResourceVersion: fmt.Sprint(after)}
+
 	for i := range n {
+		events, err := x.core.Secrets(metav1.NamespacePublic).Watch(ctx, resume)
+		must(k.t, err)
 		event := <-events.ResultChan()
-		if event.Type != want {
-			k.t.Fatalf("event %d of %d is %v, want %s", i+1, n, event, want)
+		events.Stop()
+		if event.Type != watch.Added {
+			k.t.Fatalf("event %d of %d is %v", i+1, n, event)
 		}
 
 		secret := event.Object.(*corev1.Secret)
-		received[secret.Name] = fmt.Sprintf("%s %s", secret.UID, secret.Data)
+		received[secret.Name] = describeSecret(secret)
+		resume.ResourceVersion = secret.ResourceVersion
 	}
 	return received
 }
