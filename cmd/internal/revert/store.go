@@ -29,8 +29,8 @@ const (
 	// A page has at most maxPageKeys and maxPageBytes, or one key of any size. Pages stop growing well below that
 	// size, at fullPageBytes, so that uneven values rarely cause a rejected response.
 	maxPageKeys   = 1024
-	maxPageBytes  = 4 << 20
-	fullPageBytes = 512 << 10
+	maxPageBytes  = 1 << 20
+	fullPageBytes = 256 << 10
 )
 
 // Cluster is a connection to Raftsman or etcd.
