@@ -138,7 +138,7 @@ func (m *revertModel) step(request any, send func() error) error {
 	m.steps++
 	txn, writes := request.(*pb.TxnRequest)
 	if writes {
-		if !strings.Contains(m.out.String(), "To undo") {
+		if !strings.Contains(m.out.String(), "the state before this revert") {
 			m.Fatal("a write precedes the revision that undoes it")
 		}
 		send = m.recordingWrites(txn, send)

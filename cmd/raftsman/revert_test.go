@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
 	"raftsman.dev/cmd/internal/output"
@@ -32,6 +33,7 @@ var revertCases = []struct {
 	{"large values", revertLargeValues},
 	{"compaction", revertDuringCompaction},
 	{"no space", revertWithoutSpace},
+	{"rejected writes", revertWithRejectedWrites},
 }
 
 func TestRevertOnRaftsman(t *testing.T) {
@@ -191,11 +193,13 @@ A revert is not atomic`)
 	s.requireContents(after)
 
 	s.input = "y\n"
-	undo := fmt.Sprint("--to-revision ", bad)
-	s.requireRevert(flags, 0, undo+".", "Reverted 3 keys, skipped 0.")
+	undo := fmt.Sprint("--to-revision ", bad, " --keep-after ", bad+1)
+	s.requireRevert(flags, 0, undo+"\n", "Reverted 3 keys, skipped 0.")
 	s.requireContents(before)
 	s.requireRevert(flags, 0, "nothing to revert")
 
+	s.write(nodetest.OpPut("p/later", ""))
+	after["p/later"] = keyContent{exists: true}
 	s.requireRevert("--prefix p/ "+undo, 0)
 	s.requireContents(after)
 }
@@ -293,6 +297,26 @@ func revertWithoutSpace(s revertStore) {
 	s.requireRevert(flags, 1, "database space exceeded", "do not compact")
 	alarm(pb.AlarmRequest_DEACTIVATE)
 	s.requireRevert(flags, 0, "Reverted 3 keys")
+}
+
+// revertWithRejectedWrites: an error that concerns all keys ends the run, and skips no key.
+func revertWithRejectedWrites(s revertStore) {
+	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
+	s.deleteAll()
+
+	for rejection, want := range map[error]string{
+		rpctypes.ErrGRPCUserEmpty:  "use the credentials",
+		rpctypes.ErrGRPCAuthFailed: "authentication failed",
+		rpctypes.ErrGRPCCorrupt:    "use the new cluster",
+	} {
+		s.intercept = func(request any, send func() error) error {
+			if _, writes := request.(*pb.TxnRequest); writes {
+				return rejection
+			}
+			return send()
+		}
+		s.requireRevert(flags, 1, "the revert is incomplete", want)
+	}
 }
 
 func TestRevertFlags(t *testing.T) {

@@ -127,6 +127,8 @@ func withRemedy(err error) error {
 			rpctypes.Error(err))
 	case errors.Is(err, rpctypes.ErrGRPCNoSpace):
 		return fmt.Errorf("%w: add space, but do not compact the revision that you return to", rpctypes.Error(err))
+	case errors.Is(err, rpctypes.ErrGRPCCorrupt):
+		return fmt.Errorf("%w: an alarm has frozen it; after a migration, use the new cluster", rpctypes.Error(err))
 	case isTemporary(err):
 		return fmt.Errorf("%w: check the address, the certificates and the status of the cluster", err)
 	}

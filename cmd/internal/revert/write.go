@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -51,8 +53,10 @@ type writer struct {
 	plan     *plan
 	reverted atomic.Int64
 
-	mu      sync.Mutex // serializes skip during a flush
+	mu      sync.Mutex // guards the rest during a flush
 	skipped int
+	// lastRevision is the highest revision in the response to a transaction.
+	lastRevision int64
 }
 
 // apply carries out a confirmed plan, and prints the result.
@@ -64,7 +68,8 @@ func (p *plan) apply(ctx context.Context) error {
 	}
 
 	// These lines precede the first write, because a process that is killed prints nothing more.
-	fmt.Fprintf(p.out, "To undo this revert, use --to-revision %d.\n", now.GetHeader().GetRevision())
+	before := now.GetHeader().GetRevision()
+	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
 	fmt.Fprintf(p.out, "If it is interrupted, run it again with --keep-after %d.\n", p.baseRevision)
 
 	w := writer{plan: p}
@@ -74,6 +79,10 @@ func (p *plan) apply(ctx context.Context) error {
 	}
 
 	fmt.Fprintf(p.out, "Reverted %s, skipped %d.\n", output.Count(w.reverted.Load(), "key"), w.skipped)
+	if w.reverted.Load() > 0 {
+		fmt.Fprintf(p.out, "To undo that, and what other clients have written below the prefix during the run, "+
+			"use only the prefix and:\n  --to-revision %d --keep-after %d\n", before, w.lastRevision)
+	}
 	if w.skipped > 0 {
 		return exitSkipped
 	}
@@ -150,6 +159,11 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return target.kv.Txn(ctx, transaction(batch))
 	})
 
+	// Failed compares count too: an earlier attempt whose response was lost may have written the keys.
+	w.mu.Lock()
+	w.lastRevision = max(w.lastRevision, r.GetHeader().GetRevision())
+	w.mu.Unlock()
+
 	switch {
 	case err != nil && !exceedsLimit(err):
 		return fmt.Errorf("write to %s: %w", target.name, withRemedy(err))
@@ -203,10 +217,16 @@ func (w *writer) skip(key []byte, reason string) {
 	fmt.Fprintf(w.plan.out, "skipped %q: %s\n", key, reason)
 }
 
-// exceedsLimit reports whether a request was rejected for its size, by the member or already by gRPC. gRPC's error has
-// the same code as NOSPACE.
+// exceedsLimit reports whether a request was rejected for its size. The codes do not tell: a failed authentication has
+// the code of a member's limits, and NOSPACE has the code of gRPC's limit.
 func exceedsLimit(err error) bool {
-	return status.Code(err) == codes.InvalidArgument || strings.Contains(err.Error(), "message larger than max")
+	if errors.Is(err, rpctypes.ErrGRPCRequestTooLarge) || errors.Is(err, rpctypes.ErrGRPCTooManyOps) {
+		return true
+	}
+
+	byRaftsman := status.Code(err) == codes.InvalidArgument && strings.Contains(err.Error(), "the limit")
+	byGRPC := strings.Contains(err.Error(), "message larger than max")
+	return byRaftsman || byGRPC
 }
 
 func transaction(batch []write) *pb.TxnRequest {
