@@ -174,7 +174,7 @@ func TestDamagedSegment(t *testing.T) {
 	for _, file := range r.Files("archive") {
 		if strings.Contains(file, fmt.Sprintf("/1-%016d-%016d-", 2, 2)) {
 			nodetest.WhileDamaged(t, file, func(bool) {
-				r.CheckRestoreFails(restore.Request{}, "to revision 1 or earlier")
+				r.CheckRestoreFails(restore.Request{}, "to revision 1:")
 			})
 			return
 		}
@@ -236,7 +236,7 @@ func TestArchiveTakesBackups(t *testing.T) {
 	awaitArchived(t, cluster)
 	r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	r.CheckRestore(restore.Request{Point: catalog.Point{Revision: 2}}, before)
-	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 3}}, "to revision 2 or earlier")
+	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 3}}, "to revision 2:")
 
 	for _, value := range []string{"first key", "second key"} {
 		r.Keys = nodetest.NewBackupKeys(t)

@@ -150,7 +150,7 @@ func TestDamagedBackup(t *testing.T) {
 		}
 
 		r.CheckRestoreFails(restore.Request{}, want)
-		r.CheckRestoreFails(restore.Request{}, "to revision 1 or earlier")
+		r.CheckRestoreFails(restore.Request{}, "to revision 1:")
 		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("verify: %v, want %q", err, want)

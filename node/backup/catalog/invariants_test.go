@@ -25,7 +25,7 @@ func TestDocumentedChoices(t *testing.T) {
 	documented(t).wantRoutes(map[Point]string{
 		{}:             "c1-2: C+1=28",
 		{Revision: 45}: "c1-1: B+1=45",
-		{Revision: 35}: "to revision 30 or earlier",
+		{Revision: 35}: "to revision 30:",
 		{Revision: 23}: "set the branch",
 
 		{Branch: testCluster + "-2", Revision: 23}: "c1-2: A+2=23",

@@ -55,7 +55,7 @@ func TestRoute(t *testing.T) {
 		{Time: format.Second(100)}:               "no backup precedes it",
 		{Time: format.Second(103)}:               "does not record the state",
 		{Time: format.Second(108)}:               "does not record the state",
-		{Time: format.Second(110)}:               "to revision 30 or earlier",
+		{Time: format.Second(110)}:               "to revision 30:",
 		{Backup: "old", Revision: 55}:            "has a gap",
 		{Time: format.Second(112)}:               "does not have",
 		{Revision: 61}:                           "does not have",

@@ -178,9 +178,9 @@ func (way *Route) Refuse(cause error) error {
 func (way *Route) advice(upTo int64) string {
 	for _, r := range slices.Backward(way.Branch.Ranges()) {
 		if r.First <= upTo {
-			return fmt.Sprintf("branch %s can be restored to revision %d or earlier: "+
-				"set that branch and revision, and no backup; its last usable state is of %s",
-				way.Branch.ID, min(r.Last, upTo), format.Time(r.Until))
+			return fmt.Sprintf("branch %s can be restored to revision %d: "+
+				"set that branch and revision, and no backup, or choose another state: %s",
+				way.Branch.ID, min(r.Last, upTo), way.Branch)
 		}
 	}
 	return "choose another state: " + describe(way.lineage())
