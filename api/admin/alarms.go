@@ -5,13 +5,18 @@ import (
 	"strings"
 )
 
-// DescribeAlarms says what Status.Alarms mean, and how to end them. A migration leaves its source with the alarm
-// CORRUPT. If a person disarmed it without a check, two clusters would accept writes.
+// DescribeAlarms says what Status.Alarms mean, and how to end them.
 func DescribeAlarms(alarms []string) string {
-	text := "writes are refused, because a client has activated the alarm " + strings.Join(alarms, " and ")
+	return "writes are refused, because a client has activated the alarm " + strings.Join(alarms, " and ") +
+		": " + AlarmRemedy(alarms)
+}
+
+// AlarmRemedy says how to end Status.Alarms. A migration leaves its source with the alarm CORRUPT. If a person disarmed
+// it without a check, two clusters would accept writes.
+func AlarmRemedy(alarms []string) string {
 	if slices.Contains(alarms, "CORRUPT") {
-		return text + ", as a migration does to freeze its source: if another cluster has taken over, " +
+		return "a migration freezes its source in this way, so if another cluster has taken over, " +
 			"stop this cluster; otherwise end the alarm with etcdctl alarm disarm"
 	}
-	return text + ": end it with etcdctl alarm disarm"
+	return "end it with etcdctl alarm disarm"
 }

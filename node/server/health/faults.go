@@ -46,9 +46,12 @@ func (l *faultLog) update(o observation, v *Verdict) {
 	}
 
 	if len(o.alarms) > 0 {
-		a := o.alarms[0]
-		l.alarm.Report(l.log, "an alarm makes the cluster refuse writes", "alarm", a.Type.String(),
-			"member", s.Name(raft.MemberID(a.Member)), "next", "remove its cause, and run `etcdctl alarm disarm`")
+		var types []string
+		for _, a := range o.alarms {
+			types = append(types, a.Type.String())
+		}
+		l.alarm.Report(l.log, "an alarm makes the cluster refuse writes", "alarm", types[0],
+			"member", s.Name(raft.MemberID(o.alarms[0].Member)), "next", admin.AlarmRemedy(types))
 	} else {
 		l.alarm.Clear(l.log, "all alarms are disarmed")
 	}
