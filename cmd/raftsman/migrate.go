@@ -105,7 +105,8 @@ func (o *migrateOptions) run(ctx context.Context, cmd *cobra.Command) (result ad
 		return result, err
 	}
 
-	fmt.Fprintf(cmd.OutOrStdout(), "the source is frozen at revision %d, and %s has all its data: start %[2]s now\n",
+	fmt.Fprintf(cmd.OutOrStdout(),
+		"the source is frozen at revision %d, and %s has all its data: start %[2]s now, and stop the source\n",
 		result.Revision, o.target.Name)
 	return result, nil
 }

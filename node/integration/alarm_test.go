@@ -91,6 +91,20 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 		}
 	}
 
+	// Another cluster may have taken over, and a confirmed renewal would not keep the lease alive there.
+	rejected := nodetest.Expect(t, rpctypes.ErrGRPCCorrupt)
+	failToRenewForTwoTTLs := func() {
+		t.Helper()
+		ticks := time.Tick(time.Second)
+		for i := range 2 * ttl {
+			<-ticks
+			stream, err := pb.NewLeaseClient(cluster.Dial(names[i%len(names)])).LeaseKeepAlive(nodetest.Context(t))
+			nodetest.NoError(t, err)
+			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: renewed}))
+			rejected(stream.Recv())
+		}
+	}
+
 	ctx := nodetest.Context(t)
 	leases := pb.NewLeaseClient(cluster.Dial("a"))
 	for key, id := range map[string]int64{"renewed": renewed, "abandoned": abandoned} {
@@ -100,11 +114,10 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
 	frozen := cluster.LeaderState()
 
-	rejected := nodetest.Expect(t, rpctypes.ErrGRPCCorrupt)
 	rejected(leases.LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: abandoned}))
 	rejected(cluster.KV("a").Compact(ctx, &pb.CompactionRequest{Revision: 3}))
 	rejected(pb.NewAuthClient(cluster.Dial("a")).RoleAdd(ctx, &pb.AuthRoleAddRequest{Name: "late"}))
-	renewForTwoTTLs()
+	failToRenewForTwoTTLs()
 
 	for _, name := range names {
 		cluster.Crash(name)
@@ -113,7 +126,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 	}
 	cluster.Start(cluster.NewConfig("d"))
 	cluster.Join(pb.NewClusterClient(cluster.Dial("a")), "d")
-	renewForTwoTTLs()
+	failToRenewForTwoTTLs()
 
 	if got := cluster.LeaderState(); got != frozen {
 		t.Errorf("the cluster was frozen with\n%s\nand now has\n%s", frozen, got)

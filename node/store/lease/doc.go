@@ -48,13 +48,10 @@
 //
 // # Freezes
 //
-// A frozen store (kv.Store.Frozen) rejects expiries, so the lessor hands out none. It still confirms renewals. The time
-// of a freeze does not count, because a migration may have sent the clients to another cluster meanwhile. A freeze does
-// not restart the TTL either, or a cut-over that fails repeatedly would keep a dead client's lock forever. For a lease
-// of 10 s that was renewed at 0:
-//
-//	frozen from 3 to 60               expires at 67
-//	and renewed at 30                 expires at 70
+// A frozen store (kv.Store.Frozen) rejects expiries, so the lessor hands out none. Manager.Renew rejects renewals once
+// the leader has applied the alarm, so the time of a freeze does not count. A freeze does not restart the TTL either,
+// or a cut-over that fails repeatedly would keep a dead client's lock forever. A lease of 10 s that was renewed at 0,
+// and frozen from 3 to 60, expires at 67.
 //
 // # Delay of expiry
 //

@@ -87,7 +87,7 @@ func (l *storeLeader) decisionAt(at time.Duration) Decision {
 	return decided[0]
 }
 
-// TestFreezeDoesNotCount runs the examples of the package doc.
+// TestFreezeDoesNotCount runs the example of the package doc, also with a renewal that was already under way.
 func TestFreezeDoesNotCount(t *testing.T) {
 	for renews, expiry := range map[bool]time.Duration{false: 67 * time.Second, true: 70 * time.Second} {
 		l := newStoreLeader(t)
@@ -128,7 +128,7 @@ func TestFreezeOvertakesExpiry(t *testing.T) {
 	l.must(l.apply(l.decisionAt(61 * time.Second).Command))
 }
 
-// A renewal waits for the reset of the lease's checkpoint, so a frozen store must apply that reset.
+// A renewal from before the freeze may wait for the reset of the lease's checkpoint, so a frozen store applies that.
 func TestCheckpointIsResetDuringFreeze(t *testing.T) {
 	l := newStoreLeader(t)
 	l.must(l.apply(command.Command{Checkpoint: &command.Checkpoint{

@@ -282,7 +282,7 @@ func (m *Manager) MinTTL() int64 { return int64(math.Ceil(1.5 * m.timeouts.Elect
 
 // Renew restarts the time of leases, with one read round for all. It returns for how many seconds each was granted, 0
 // if it does not exist. With an error it returns the results of the first leases. Errors: outcome.ErrNotLeader,
-// outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
+// kv.ErrCorruptAlarm, outcome.ErrUnknown after a timeout, Barrier's errors, or the context's.
 func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err error) {
 	if m.log.LeaderTerm() == 0 {
 		return nil, outcome.ErrNotLeader
@@ -290,6 +290,12 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 
 	if err := m.log.ConfirmLeader(ctx); err != nil {
 		return nil, err
+	}
+
+	// After a move, the lease runs out in the new cluster, which then gives its lock to the next client. If the source
+	// went on confirming renewals, a client that is still connected to it would believe that it holds the lock too.
+	if m.store.Frozen() {
+		return nil, kv.ErrCorruptAlarm
 	}
 
 	// Every lease is extended before any of them waits for the store.
@@ -343,7 +349,7 @@ func (m *Manager) RenewConfirmed(id int64) (ttl int64, changed <-chan struct{}, 
 }
 
 // TimeLeft returns for how many seconds a lease was granted and how many are left. Errors:
-// kv.ErrLeaseNotFound, and the errors of Renew.
+// kv.ErrLeaseNotFound, and the errors of Renew except kv.ErrCorruptAlarm.
 func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, err error) {
 	err = m.asLeader(ctx, func() (<-chan struct{}, error) {
 		return m.query(func(le *Lessor, now time.Duration) (err error) {
