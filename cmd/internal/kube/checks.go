@@ -235,6 +235,9 @@ func describeBackups(
 	}
 
 	parts := []string{"none is complete", "none is scheduled"}
+	if s.Archive != "" { // it can be restored, so it begins with a backup
+		parts[0] = "the archive has its own; no RaftBackup is complete"
+	}
 	if last != "" {
 		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupAt)), last)
 	}

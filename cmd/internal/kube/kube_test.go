@@ -252,8 +252,9 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Spec.Backup = &api.BackupSpec{}
 			w.cluster.Status.Archive = &api.ArchiveStatus{PruneProblem: "denied"}
 		}},
+		{`the archive has its own; no RaftBackup is complete`, nil, func(w *world) { w.addPrunedArchive() }},
 		{`revision 7\n`, nil, func(w *world) { w.addPrunedArchive() }},
-		{`revision 7; a restore replays 3.0 MiB`, nil, func(w *world) {
+		{`revision 7; a restore replays up to 3.0 MiB`, nil, func(w *world) {
 			w.addPrunedArchive()
 			w.cluster.Status.Archive.ReplaySize = new(resource.MustParse("3Mi"))
 		}},

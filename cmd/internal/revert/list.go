@@ -168,10 +168,10 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 	fmt.Fprintf(out, "%s is at revision %d, and has %s below %q.\n",
 		s.name, s.revision, output.Count(s.keys, "key"), s.prefix)
 	if first > 1 {
-		fmt.Fprintf(out, "Changes before revision %d %s.\n", first, earlier)
+		fmt.Fprintf(out, "Changes up to revision %d %s.\n", first-1, earlier)
 	}
 	if len(h.latest) == 0 {
-		fmt.Fprintln(out, "No changes were found.")
+		fmt.Fprintln(out, "No changes were found in the history that was read.")
 		return nil
 	}
 

@@ -129,7 +129,8 @@ func (p *plan) count(ctx context.Context) error {
 	problem := fmt.Sprintf("the revisions of its keys show that %s is not an earlier state of %s",
 		p.source.name, p.target.name)
 	if !p.deletedOnly {
-		return fmt.Errorf("%s: check --from, or copy only the missing keys with --deleted-only", problem)
+		return fmt.Errorf("%s: check that the two are not swapped, "+
+			"or copy only the missing keys with --deleted-only", problem)
 	}
 	fmt.Fprintln(p.out.stderr, "warning:", problem)
 	return nil

@@ -96,6 +96,9 @@ func (c *Cluster) countReady() (n int) {
 // isUnknown reports whether nothing shows if a member serves clients now.
 func (m Member) isUnknown() bool { return m.Report == nil && m.Probe == admin.ProbeUnknown }
 
+// migrates reports whether the member copies another cluster.
+func (m Member) migrates() bool { return m.Report != nil && m.Report.Migration != nil }
+
 func (m *Member) update(leader *admin.Status, membership *admin.Membership) {
 	if r := m.Report; r != nil {
 		m.ID = r.MemberID
@@ -239,7 +242,11 @@ func (c *Cluster) checkQuorum() {
 
 	switch v.State {
 	case Available:
-		c.Add(TopicQuorum, Passed, "", "%s", message)
+		result := Passed
+		if v.Why != "" { // it refuses some requests, and another check has the remedy
+			result = Note
+		}
+		c.Add(TopicQuorum, result, "", "%s", message)
 	case Unavailable:
 		c.Add(TopicQuorum, Failed, c.outageRunbook(), "%s", message)
 	case Hibernated:
@@ -313,6 +320,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return ""
 	case r.Problem != "":
 		return r.Problem
+	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.migrates):
+		return "" // there is no cluster to join before the cut-over
 	case r.State != admin.StateJoined:
 		return "it has not joined the cluster"
 	case c.ClusterID != "" && r.ClusterID != c.ClusterID:
@@ -434,5 +443,5 @@ func DescribeArchive(revision int64, age time.Duration, replayBytes *int64) stri
 	if replayBytes == nil {
 		return text
 	}
-	return text + "; a restore replays " + output.Bytes(*replayBytes)
+	return text + "; a restore replays up to " + output.Bytes(*replayBytes)
 }

@@ -42,6 +42,22 @@ func freeze(m Member) {
 	m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseDisk, Message: "frozen"}
 }
 
+func TestUnjoinedMembersAreExpectedDuringMigration(t *testing.T) {
+	for _, migration := range []*admin.Migration{nil, {}} {
+		c := &Cluster{Members: []Member{
+			{Name: "a", Report: &admin.Status{State: admin.StateUnjoined, Migration: migration}},
+			{Name: "b", Report: &admin.Status{State: admin.StateUnjoined}},
+		}}
+		c.Assess()
+
+		var text strings.Builder
+		c.Write(&text)
+		if warns := strings.Contains(text.String(), "has not joined"); warns != (migration == nil) {
+			t.Errorf("with the migration %v:\n%s", migration, &text)
+		}
+	}
+}
+
 func TestAssess(t *testing.T) {
 	tests := []struct {
 		want   string
