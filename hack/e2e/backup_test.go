@@ -104,7 +104,7 @@ func (s *suite) restoredUnderSameName(t *testing.T) {
 
 	const exampleFile = "demo-restore.yaml"
 	file := filepath.Join(t.TempDir(), exampleFile)
-	c.documented(t, docPrepare, exampleTime, at, "PUBLIC-KEY", key, exampleFile, file)
+	c.documented(t, docPrepare, exampleFile, file)
 	began := time.Now()
 	c.documented(t, docReplace, exampleFile, file)
 	c.say("  replaced in %v", time.Since(began).Round(time.Second))
