@@ -37,7 +37,7 @@ func TestChaos(t *testing.T) {
 func chaos(t *testing.T, seed uint64) *world {
 	w := newWorld(t, seed, 3+int(seed%3))
 	if seed%2 == 0 {
-		w.keep = 8
+		w.keepEntries = 8
 	}
 
 	for id := len(w.ids) + 1; id <= 7; id++ {

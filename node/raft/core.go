@@ -37,16 +37,17 @@ type Core struct {
 	voters      quorum.Joint[MemberID] // of the configuration in force
 	configIndex Index                  // index of the configuration in force
 
-	commit     Index
-	applied    Index
-	applying   Index    // entries up to this one have been handed out to be applied
-	backlogged bool     // see Backlogged
-	ignored    Position // the last entry of the last append that was ignored because of the backlog
-	writer     logWriter
+	commit      Index
+	applied     Index
+	applying    Index    // entries up to this one have been handed out to be applied
+	backlogged  bool     // see Backlogged
+	lastIgnored Position // the last entry of the last append that was ignored because of the backlog
+	writer      logWriter
 
 	// Time, in ticks.
-	now              uint64 // since the start
-	elapsed, timeout int
+	now     uint64 // since the start
+	elapsed int    // on the election timer; on a leader, since the last CheckQuorum
+	timeout int    // the randomized election timeout
 
 	campaign         uint64
 	failoverCampaign uint64 // the last campaign that PeerStopped has started
@@ -319,9 +320,6 @@ func (c *Core) takeBatch() {
 // maxCommitBytes bounds the payload of one Output's Commit. The rest follows with the next Take.
 const maxCommitBytes = 4 << 20
 
-// maxProbeBytes bounds the payload of a probe, which the peer may reject.
-const maxProbeBytes = 64 << 10
-
 // takeCommitted hands out entries that are committed and also durable here.
 func (c *Core) takeCommitted() {
 	upTo := c.applyLimit()
@@ -355,7 +353,7 @@ func (c *Core) Persisted(seq uint64) {
 		c.countRepaired(repairs)
 	}
 
-	if c.applying < c.log.start.Position.Index {
+	if c.awaitsSnapshot() {
 		c.trim() // otherwise only Applied does this, and a store that is being rebuilt applies nothing
 	}
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
@@ -409,6 +407,10 @@ func (c *Core) sendAfterPersist(to MemberID, b Body) {
 	c.out.MessagesAfterPersist = append(c.out.MessagesAfterPersist, c.message(to, b))
 }
 
+// maxRecordedBoots is how many boots are recorded before the boots of non-members are dropped. Senders choose their
+// IDs, so the map needs a bound. It has room for the two memberships that isMember considers.
+const maxRecordedBoots = 2 * maxMembers
+
 // RecordBoot records the boot of another member, as a new connection or a message shows it. The disk of a restarted
 // member may have lost entries that it had acknowledged, so a leader starts to probe its log again. The commit index
 // does not change.
@@ -419,7 +421,7 @@ func (c *Core) RecordBoot(id MemberID, boot Boot) {
 	if boot == c.boots[id] {
 		return
 	}
-	if len(c.boots) > 2*maxMembers { // senders choose their IDs
+	if len(c.boots) > maxRecordedBoots {
 		maps.DeleteFunc(c.boots, func(other MemberID, _ Boot) bool { return !c.isMember(other) })
 	}
 	c.boots[id] = boot

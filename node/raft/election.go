@@ -103,23 +103,30 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 
 	upToDate := req.Last.AtLeast(c.log.last)
 	if req.Pre {
-		granted := upToDate && m.Term > c.hard.Term
-		term := c.hard.Term
-		if granted {
-			term = m.Term
-		}
+		c.decidePreVote(m, req, upToDate)
+	} else {
+		c.decideVote(m, req, upToDate)
+	}
+}
 
-		c.answerVote(m, req, granted, term)
-		switch {
-		case !upToDate && m.Term > c.hard.Term:
-			c.shortenElectionTimeout()
-		case granted && c.role == RolePreCandidate:
+// decidePreVote answers whether this member would vote for the sender in m.Term.
+func (c *Core) decidePreVote(m Message, req VoteRequest, upToDate bool) {
+	switch {
+	case m.Term == c.hard.Term:
+		c.answerVote(m, req, false, c.hard.Term)
+	case !upToDate:
+		c.answerVote(m, req, false, c.hard.Term)
+		c.shortenElectionTimeout()
+	default:
+		c.answerVote(m, req, true, m.Term)
+		if c.role == RolePreCandidate {
 			c.yieldPreVote(m.From, req.Last)
 		}
-
-		return
 	}
+}
 
+// decideVote grants or refuses this member's vote in m.Term.
+func (c *Core) decideVote(m Message, req VoteRequest, upToDate bool) {
 	if m.Term > c.hard.Term {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" campaigns in a higher term")
 	}
@@ -164,8 +171,8 @@ func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
 // resolves two at the same time.
 func (c *Core) shortenElectionTimeout() {
 	if c.role == RoleFollower {
-		slots := max(1, len(c.voters.Incoming)-2)
-		c.timeout = min(c.timeout, c.elapsed+1+c.cfg.Rand.IntN(slots))
+		spreadTicks := max(1, len(c.voters.Incoming)-2)
+		c.timeout = min(c.timeout, c.elapsed+1+c.cfg.Rand.IntN(spreadTicks))
 	}
 }
 

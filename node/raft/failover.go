@@ -34,6 +34,9 @@ func (c *Core) repeatPreVote() {
 	}
 }
 
+// oneFullTick is how many calls of Tick it takes until a whole tick has surely passed: the first may come at once.
+const oneFullTick = 2
+
 // expectSplitVote handles the vote request of a second candidate in this member's term. All followers of a stopped
 // leader campaign at nearly the same time, so with more than three voters two of them may pass the pre-vote and split
 // the votes. Unless there is a leader by then, the one with priority (see yieldPreVote) campaigns again after one full
@@ -41,6 +44,6 @@ func (c *Core) repeatPreVote() {
 func (c *Core) expectSplitVote(rival MemberID, last Position) {
 	afterFailover := c.failoverCampaign != 0 && c.campaign == c.failoverCampaign+1
 	if afterFailover && c.hasPriorityOver(rival, last) {
-		c.timeout = min(c.timeout, c.elapsed+2)
+		c.timeout = min(c.timeout, c.elapsed+oneFullTick)
 	}
 }

@@ -48,11 +48,11 @@ func sealed(index Index, term Term, kind EntryKind, payload []byte) Entry {
 }
 
 // commands returns consecutive commands after an index, one for each given term.
-func commands(behind Index, terms ...Term) []Entry {
+func commands(after Index, terms ...Term) []Entry {
 	var entries []Entry
 	for i, t := range terms {
 		entries = append(entries,
-			sealed(behind+1+Index(i), t, EntryCommand, fmt.Appendf(nil, "c%d", behind+1+Index(i))))
+			sealed(after+1+Index(i), t, EntryCommand, fmt.Appendf(nil, "c%d", after+1+Index(i))))
 	}
 	return entries
 }

@@ -29,7 +29,7 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 // snapshotRepairs reports whether a snapshot at an index that the log holds repairs damage: the store must be rebuilt,
 // or an entry up to that index is lost. Entries that have been handed out to be applied are never undone.
 func (c *Core) snapshotRepairs(at Index) bool {
-	if c.applying < c.log.start.Position.Index {
+	if c.awaitsSnapshot() {
 		return true
 	}
 	return at >= c.applying && len(c.repair.lost) > 0 && c.repair.lost[0] <= at
@@ -79,7 +79,7 @@ func (c *Core) compact(start LogStart) {
 // being rebuilt it drops committed entries instead; they are read back from the log once the store can apply them.
 func (c *Core) trim() {
 	upTo := min(c.applied, c.writer.durable)
-	if c.applying < c.log.start.Position.Index {
+	if c.awaitsSnapshot() {
 		upTo = min(c.commit, c.writer.durable)
 	}
 	if len(c.repair.lost) > 0 {

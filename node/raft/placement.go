@@ -31,6 +31,11 @@ import (
 const (
 	// delayFactor is how many times shorter the delay of a member must be for it to be clearly better off.
 	delayFactor = 3
+	// quorumDelayFactor is how many times shorter the delays of a whole quorum must be, see fasterPeersAreQuorum.
+	quorumDelayFactor = 2
+	// allowanceDivisor gives the part of an election timeout that a leader may always delay writes. The allowance also
+	// makes the sum shrink while the leader is fast, so that occasional slow writes do not add up.
+	allowanceDivisor = 10
 	// resignedElections is for how many election timeouts a member reports the delay with which it gave up leadership.
 	resignedElections = 300
 	// maxWaitElections is for how many further election timeouts a member waits at most for a slow disk or link.
@@ -69,7 +74,7 @@ func (c *Core) followerDelay() int {
 // compareDelays adds one tick to the advantage of each peer. A tick adds at most an election timeout, so that a member
 // which recovers from a common stall a moment earlier than the leader does not take over.
 func (c *Core) compareDelays() {
-	allowance := max(1, c.cfg.ElectionTicks/10)
+	allowance := max(1, c.cfg.ElectionTicks/allowanceDivisor)
 	for _, p := range c.peers {
 		gain := min(c.leaderDelay()-delayFactor*p.delay-allowance, c.cfg.ElectionTicks)
 		p.advantage = min(max(p.advantage+gain, 0), c.clearAdvantage())
@@ -114,7 +119,7 @@ func (c *Core) isClearlyFaster(p *progress) bool {
 func (c *Core) fasterPeersAreQuorum() bool {
 	faster := map[MemberID]bool{}
 	for _, p := range c.peers {
-		faster[p.id] = p.ready() && 2*p.delay <= c.leaderDelay()
+		faster[p.id] = p.ready() && quorumDelayFactor*p.delay <= c.leaderDelay()
 	}
 	return quorum.Vote(c.voters, faster) == quorum.Won
 }

@@ -29,7 +29,7 @@ type repair struct {
 	compactedOnPeer bool // a peer has answered that its log begins after the first lost entry
 
 	rereading       bool  // entries of this member's own log are being read, to be applied
-	reread          Index // the first entry of the last such read
+	rereadFrom      Index // the first entry of the last such read
 	rereadWaitTicks int   // ticks until a failed read is tried again
 
 	pendingRequests map[MemberID]RepairRequest // requests of peers that wait for entries from the log
@@ -53,6 +53,10 @@ func (c *Core) findLost() {
 
 // rebuilding reports whether the store ends before the log begins. It must then be rebuilt from a snapshot.
 func (c *Core) rebuilding() bool { return c.applied < c.log.start.Position.Index }
+
+// awaitsSnapshot reports whether the store is being rebuilt and no snapshot has been accepted for it yet. It becomes
+// false when the core decides to install a snapshot, whereas rebuilding holds until the store has switched.
+func (c *Core) awaitsSnapshot() bool { return c.applying < c.log.start.Position.Index }
 
 // intact reports whether this member can read its whole log and its store can apply it. Only then it may lead.
 func (c *Core) intact() bool { return len(c.repair.lost) == 0 && !c.rebuilding() }
@@ -80,7 +84,7 @@ func (c *Core) ackLimit(i Index) Index {
 
 // applyLimit returns up to which index entries may be applied: they must be committed, durable here and not lost.
 func (c *Core) applyLimit() Index {
-	if c.applying < c.log.start.Position.Index {
+	if c.awaitsSnapshot() {
 		return c.applying // rebuilding: the store can only go on from a snapshot
 	}
 	upTo := min(c.commit, c.writer.durable)
@@ -152,7 +156,7 @@ func (c *Core) requestSnapshot() {
 // rebuilt needs one at the log's start. A lost entry needs one if every peer has been asked for it and had time to
 // answer, and some peer has compacted it.
 func (c *Core) snapshotNeeded() (Index, bool) {
-	if c.applying < c.log.start.Position.Index {
+	if c.awaitsSnapshot() {
 		return c.log.start.Position.Index, true
 	}
 	first := c.firstUnknown()
@@ -315,7 +319,9 @@ func (c *Core) sendSnapshot(to MemberID) {
 // reread reads entries from the log that are to be applied and are not in memory: after a start, or because the store
 // was rebuilt. At most two reads are being applied at a time, which bounds the memory that they take.
 func (c *Core) reread() {
-	if r := &c.repair; !r.rereading && r.rereadWaitTicks <= 0 && c.applied+1 >= r.reread {
+	r := &c.repair
+	earlierReadsApplied := c.applied+1 >= r.rereadFrom
+	if !r.rereading && r.rereadWaitTicks <= 0 && earlierReadsApplied {
 		r.rereading = true
 		c.out.Fetches = append(c.out.Fetches, Fetch{To: c.cfg.ID, From: c.applying + 1, MaxBytes: maxCommitBytes})
 	}
@@ -333,7 +339,7 @@ func (c *Core) handleReread(s Span) {
 	case n == 0:
 		c.repair.rereadWaitTicks = c.cfg.ElectionTicks
 	case s.Entries[0].Index == c.applying+1:
-		c.repair.reread = s.Entries[0].Index
+		c.repair.rereadFrom = s.Entries[0].Index
 		c.out.Commit = append(c.out.Commit, s.Entries[:n]...)
 		c.applying += Index(n)
 	}

@@ -53,18 +53,18 @@ func (c *Core) forward(ps []Proposal) {
 // Backlogged reports whether too many committed entries wait for the applier. They are in memory, so meanwhile this
 // member takes no further entries: as leader it refuses proposals as busy, and as follower it ignores appends as if
 // they were lost. When the backlog ends, it requests them again.
-func (c *Core) Backlogged(is bool) {
-	c.backlogged = is
-	if is || c.ignored == (Position{}) {
+func (c *Core) Backlogged(backlogged bool) {
+	c.backlogged = backlogged
+	if backlogged || c.lastIgnored == (Position{}) {
 		return
 	}
 
 	// The leader would detect the loss with the same result (detectLostAppends), but only after one or two heartbeat
 	// intervals, in which the applier runs out of work.
-	if c.role == RoleFollower && c.leader != 0 && c.ignored.Index > c.log.last.Index {
-		c.rejectAppend(c.leader, c.ignored)
+	if c.role == RoleFollower && c.leader != 0 && c.lastIgnored.Index > c.log.last.Index {
+		c.rejectAppend(c.leader, c.lastIgnored)
 	}
-	c.ignored = Position{}
+	c.lastIgnored = Position{}
 }
 
 // accept appends a proposal to the log, or returns the reason why it is refused.
@@ -139,6 +139,9 @@ func (c *Core) sendAppend(p *progress) bool {
 	c.sendEntries(p, Span{Prev: Position{prev, term}, Entries: entries})
 	return true
 }
+
+// maxProbeBytes bounds the payload of a probe, which the peer may reject.
+const maxProbeBytes = 64 << 10
 
 // appendBytes returns the limit for the payload of the next append to a peer.
 func (c *Core) appendBytes(p *progress) int {
@@ -262,7 +265,7 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 		return // the leader sends it again once this member reports free space
 	}
 	if c.backlogged && len(a.Entries) > 0 {
-		c.ignored = a.Entries[len(a.Entries)-1].Position()
+		c.lastIgnored = a.Entries[len(a.Entries)-1].Position()
 		return
 	}
 
@@ -352,7 +355,8 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 	}
 
 	advanced := p.acked(r.Match)
-	if p.mode != ModeStream && !(p.mode == ModeSnapshot && p.match < c.log.start.Position.Index) {
+	stillNeedsSnapshot := p.mode == ModeSnapshot && p.match < c.log.start.Position.Index
+	if p.mode != ModeStream && !stillNeedsSnapshot {
 		p.becomeStream()
 	}
 	if advanced {

@@ -127,9 +127,9 @@ func (s *script) run() {
 			n.core.elapsed, n.core.timeout = n.core.cfg.ElectionTicks, 2*n.core.cfg.ElectionTicks
 		}
 	case "settle":
-		w.holding = s.d.HasArg("hold")
+		w.holdStreams = s.d.HasArg("hold")
 		w.settle(s.number("ticks", 0))
-		w.holding = false
+		w.holdStreams = false
 	case "sync":
 		w.sync(s.node(), len(s.node().queue))
 	case "hang", "wake":
@@ -150,7 +150,7 @@ func (s *script) run() {
 		w.connect()
 	case "crash":
 		if s.word("keep") == "all" {
-			s.power(s.node())
+			s.writeUnacknowledged(s.node())
 		}
 		w.crash(s.node().id)
 	case "damage":
@@ -198,7 +198,7 @@ func (s *script) runRequest() {
 	case "compact":
 		w.compact(s.node(), Index(s.number("at", 0)))
 	case "points":
-		w.every = Index(s.number("every", 1))
+		w.hashInterval = Index(s.number("every", 1))
 	case "spoil":
 		s.node().hashOffset = 0xbad + uint32(s.node().id)
 	case "space":
@@ -236,7 +236,7 @@ func (s *script) cluster() {
 	}
 
 	w := emptyWorld(s.t, 1, tuning)
-	w.keep = Index(s.number("keep", 0))
+	w.keepEntries = Index(s.number("keep", 0))
 	of := slices.Repeat([]Suffrage{SuffrageVoter}, s.number("voters", 3))
 	w.populate(membershipOf(append(of, slices.Repeat([]Suffrage{SuffrageLearner}, s.number("learners", 0))...)...))
 	for range s.number("empty", 0) {
@@ -245,14 +245,14 @@ func (s *script) cluster() {
 
 	s.w = w
 	if s.d.Input != "" {
-		s.logs()
+		s.fillLogs()
 	}
 
 	w.trace = s.printf
 }
 
-// logs adds commands of the given terms to the members' logs, after the first entry.
-func (s *script) logs() {
+// fillLogs adds commands of the given terms to the members' logs, after the first entry.
+func (s *script) fillLogs() {
 	for line := range strings.Lines(s.d.Input) {
 		id, terms, _ := strings.Cut(strings.TrimSpace(line), ":")
 		n := s.member(id)
@@ -303,8 +303,8 @@ func (s *script) damage(n *node) {
 	}
 }
 
-// power writes all queued batches without acknowledging them.
-func (s *script) power(n *node) {
+// writeUnacknowledged writes all queued batches without acknowledging them.
+func (s *script) writeUnacknowledged(n *node) {
 	for _, j := range n.queue {
 		n.write(j.batch)
 		s.w.traceDurable(n, j.batch)

@@ -103,8 +103,8 @@ func (c *Core) tickStateCheck() {
 		_, ok := sc.sums[p.id]
 		return !ok
 	})
-	over := sc.requested.Index == 0 || !missing || c.now-sc.requestedAt >= uint64(c.cfg.ElectionTicks)
-	if n := len(sc.hashes); n > 0 && sc.hashes[n-1] != sc.requested && over {
+	comparisonEnded := sc.requested.Index == 0 || !missing || c.now-sc.requestedAt >= uint64(c.cfg.ElectionTicks)
+	if n := len(sc.hashes); n > 0 && sc.hashes[n-1] != sc.requested && comparisonEnded {
 		sc.requested, sc.requestedAt = sc.hashes[n-1], c.now
 		sc.sums = map[MemberID]uint32{c.cfg.ID: sc.requested.Sum}
 		c.findMajorityHash()

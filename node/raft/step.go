@@ -102,11 +102,13 @@ func (c *Core) stepLeaderTerm(m Message) error {
 		}
 		c.handleHeartbeat(m.From, b)
 	case AppendReply:
-		if c.followHigherTerm(m) && c.role == RoleLeader {
+		c.followHigherTerm(m)
+		if c.role == RoleLeader {
 			c.handleAppendReply(m.From, b)
 		}
 	case HeartbeatReply:
-		if c.followHigherTerm(m) && c.role == RoleLeader {
+		c.followHigherTerm(m)
+		if c.role == RoleLeader {
 			if b.Read > c.readSeq { // it would confirm future rounds
 				return fmt.Errorf("member %v answers read round %d, which has not begun: %w",
 					m.From, b.Read, ErrMalformed)
@@ -131,13 +133,11 @@ func (c *Core) handleTimeoutNow(m Message) {
 	}
 }
 
-// followHigherTerm follows a higher term. It reports whether the message is of the term that this member was in.
-func (c *Core) followHigherTerm(m Message) bool {
-	if m.Term == c.hard.Term {
-		return true
+// followHigherTerm makes this member a follower without a leader if the message is of a higher term.
+func (c *Core) followHigherTerm(m Message) {
+	if m.Term > c.hard.Term {
+		c.becomeFollower(m.Term, 0, fmt.Sprintf("member %v is in the higher term %d", m.From, m.Term))
 	}
-	c.becomeFollower(m.Term, 0, fmt.Sprintf("member %v is in the higher term %d", m.From, m.Term))
-	return false
 }
 
 // followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first one is

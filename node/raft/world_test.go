@@ -9,25 +9,25 @@ import (
 // world is a small deterministic cluster of cores. Tests deliver its messages, sync its disks and advance its time. It
 // checks the invariants of the protocol at every step.
 type world struct {
-	t         testing.TB
-	rng       *rand.Rand
-	nodes     map[MemberID]*node
-	ids       []MemberID
-	inflight  []Message
-	cut       map[[2]MemberID]bool
-	leaders   map[Term]MemberID
-	committed []Entry // committed entries by index-1, as first applied by any member
-	nextRef   uint64
-	granted   map[uint64]Index
-	refused   map[uint64]Refusal
-	floor     map[uint64]Index                 // for each read: the commit index when it was requested
-	faultRate int                              // rate of faults, see chaosStep
-	keep      Index                            // entries kept when cutting, 0: never cut
-	streams   []stream                         // snapshots that are being sent
-	holding   bool                             // snapshots are not delivered
-	every     Index                            // interval of the stores' state checksums in entries, 0: none
-	tuning    Config                           // settings of all members; ID, Boot and Rand are filled in
-	trace     func(format string, args ...any) // receives the trace; nil: no trace
+	t            testing.TB
+	rng          *rand.Rand
+	nodes        map[MemberID]*node
+	ids          []MemberID
+	inflight     []Message
+	cut          map[[2]MemberID]bool
+	leaders      map[Term]MemberID
+	committed    []Entry // committed entries by index-1, as first applied by any member
+	nextRef      uint64
+	granted      map[uint64]Index
+	refused      map[uint64]Refusal
+	minReadIndex map[uint64]Index                 // for each read: the commit index when it was requested
+	faultRate    int                              // rate of faults, see chaosStep
+	keepEntries  Index                            // entries kept when cutting, 0: never cut
+	streams      []stream                         // snapshots that are being sent
+	holdStreams  bool                             // snapshots are not delivered
+	hashInterval Index                            // interval of the stores' state checksums in entries, 0: none
+	tuning       Config                           // settings of all members; ID, Boot and Rand are filled in
+	trace        func(format string, args ...any) // receives the trace; nil: no trace
 
 	damaged, repaired damageCount
 }
@@ -72,15 +72,15 @@ func newWorld(t testing.TB, seed uint64, n int) *world {
 
 func emptyWorld(t testing.TB, seed uint64, tuning Config) *world {
 	return &world{
-		t:       t,
-		rng:     rand.New(rand.NewPCG(seed, 1)),
-		nodes:   map[MemberID]*node{},
-		cut:     map[[2]MemberID]bool{},
-		leaders: map[Term]MemberID{},
-		granted: map[uint64]Index{},
-		refused: map[uint64]Refusal{},
-		floor:   map[uint64]Index{},
-		tuning:  tuning,
+		t:            t,
+		rng:          rand.New(rand.NewPCG(seed, 1)),
+		nodes:        map[MemberID]*node{},
+		cut:          map[[2]MemberID]bool{},
+		leaders:      map[Term]MemberID{},
+		granted:      map[uint64]Index{},
+		refused:      map[uint64]Refusal{},
+		minReadIndex: map[uint64]Index{},
+		tuning:       tuning,
 	}
 }
 
@@ -238,9 +238,9 @@ func (w *world) install(n *node, in *Install) {
 func (w *world) recordAnswers(n *node, out Output) {
 	for _, g := range out.Reads {
 		w.granted[g.Ref] = g.Index
-		if g.Index < w.floor[g.Ref] {
+		if g.Index < w.minReadIndex[g.Ref] {
 			w.t.Fatalf("member %v: read %d granted at %d, but %d was committed when it was asked for",
-				n.id, g.Ref, g.Index, w.floor[g.Ref])
+				n.id, g.Ref, g.Index, w.minReadIndex[g.Ref])
 		}
 	}
 	for _, r := range out.Refused {
@@ -325,8 +325,8 @@ func (w *world) apply(n *node, entries []Entry) {
 	}
 	if len(entries) > 0 {
 		n.core.Applied(n.applied, w.stateHashes(n, entries), false)
-		if w.keep > 0 && n.applied > n.disk.LogStart.Position.Index+2*w.keep {
-			w.compact(n, n.applied-w.keep)
+		if w.keepEntries > 0 && n.applied > n.disk.LogStart.Position.Index+2*w.keepEntries {
+			w.compact(n, n.applied-w.keepEntries)
 		}
 	}
 }
@@ -336,7 +336,7 @@ func (w *world) apply(n *node, entries []Entry) {
 func (w *world) stateHashes(n *node, entries []Entry) []StateHash {
 	var hashes []StateHash
 	for _, e := range entries {
-		if w.every > 0 && e.Index%w.every == 0 {
+		if w.hashInterval > 0 && e.Index%w.hashInterval == 0 {
 			hashes = append(hashes, StateHash{e.Index, uint32(e.Index) + n.hashOffset})
 		}
 	}
@@ -467,7 +467,7 @@ func (w *world) runUntilIdle() {
 		if len(w.inflight) > 0 {
 			w.deliver(0)
 			busy = true
-		} else if len(w.streams) > 0 && !w.holding {
+		} else if len(w.streams) > 0 && !w.holdStreams {
 			w.endStream(0, true)
 			busy = true
 		}
@@ -498,7 +498,7 @@ func (w *world) propose(n *node, payload string) uint64 {
 
 func (w *world) read(n *node) uint64 {
 	w.nextRef++
-	w.floor[w.nextRef] = Index(len(w.committed))
+	w.minReadIndex[w.nextRef] = Index(len(w.committed))
 	w.input(n, func(core *Core) { core.Read(w.nextRef) })
 	return w.nextRef
 }

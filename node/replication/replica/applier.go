@@ -70,7 +70,7 @@ func (a *Applier) Run() (ApplyResult, error) {
 		if len(a.taken.entries) == 0 {
 			return ApplyResult{}, nil
 		}
-		a.proposals.answers(a.taken.entries)
+		a.proposals.markUnneededAnswers(a.taken.entries)
 	}
 
 	// The iteration ends with the store's batch, so that reads do not wait for entries after their read index.

@@ -73,9 +73,12 @@ func (r *Replica) delaysProposals(waiting int) bool {
 	return b.Role == raft.RoleLeader && (r.written < r.queued || uint64(b.Last-b.Commit) > uint64(waiting))
 }
 
+// maxReusedCapacity is the largest capacity, in elements, of a slice that Reuse keeps.
+const maxReusedCapacity = 1 << 12
+
 // Reuse empties a slice for the next iteration. It keeps the memory, unless a burst has made it large.
 func Reuse[T any](s []T) []T {
-	if cap(s) > 1<<12 {
+	if cap(s) > maxReusedCapacity {
 		return nil
 	}
 	clear(s)

@@ -25,16 +25,23 @@ func (r *Replica) ReportLogRoom(segments int) {
 // logHasRoom reports whether the disk can afford the log at its present size.
 func (r *Replica) logHasRoom() bool { return !r.space.Low && r.log.Stats().Segments <= r.logRoom }
 
+// The segments that the log keeps while the disk is low on space, and out of space. The segment that is being written
+// cannot be removed.
+const (
+	lowSpaceSegments   = 2
+	outOfSpaceSegments = 1
+)
+
 // compactionPointWithoutRoom returns the index up to which the log is compacted while it has no room, or 0. It goes by
 // bytes, not by entries: so the log returns the space of every command, whatever its size. Every member, not only the
 // leader, keeps what others still need, because they could store a snapshot only in place of their stores.
 func (r *Replica) compactionPointWithoutRoom() raft.Index {
 	keep := r.logRoom
 	if r.space.Low {
-		keep = 2
+		keep = lowSpaceSegments
 	}
 	if r.space.Out {
-		keep = 1
+		keep = outOfSpaceSegments
 	}
 	if r.log.Stats().Segments <= keep {
 		return 0

@@ -28,6 +28,10 @@ func (r *Replica) maybeCompactLog() {
 	r.env.CompactLog(start)
 }
 
+// attemptsPerKeepEntries is how often a compaction is tried while KeepEntries entries are applied. A compaction that a
+// lagging follower or the store holds back stays due, and would otherwise be tried after every applied batch.
+const attemptsPerKeepEntries = 4
+
 // compactionPoint returns the index up to which the log is compacted now, or one before its first entry. With enough
 // disk space that happens once twice KeepEntries have been applied since the start of the log, and for the segments
 // beyond keepSegments: few large entries can fill those.
@@ -37,7 +41,9 @@ func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	}
 
 	keep := raft.Index(r.tuning.KeepEntries)
-	if r.applied < first+2*keep || r.applied < r.lastCompactionAttempt+keep/4 {
+	due := r.applied >= first+2*keep
+	triedRecently := r.applied < r.lastCompactionAttempt+keep/attemptsPerKeepEntries
+	if !due || triedRecently {
 		return r.endOfExcessSegments()
 	}
 

@@ -327,12 +327,12 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 			t.Fatal("proposed again without need")
 		}
 
-		h.replica.seen.Term--
+		h.replica.lastStatus.Term--
 		if pumpTwice() != before+1 {
 			t.Fatal("not proposed again in another term of the leader")
 		}
 
-		h.replica.seen.Leader++
+		h.replica.lastStatus.Leader++
 		if pumpTwice() != before+2 {
 			t.Fatal("not proposed again to another leader")
 		}

@@ -107,8 +107,8 @@ func (t *proposalTracker) isOwn(id command.ID) bool {
 	return id.Origin == uint64(t.origin) && id.Boot == uint64(t.boot)
 }
 
-// answers sets, for every entry, whether a client waits for its answer here, and how large the answer may be.
-func (t *proposalTracker) answers(entries []kv.Entry) {
+// markUnneededAnswers sets, for every entry, whether a client waits for its answer here, and how large the answer may be.
+func (t *proposalTracker) markUnneededAnswers(entries []kv.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range entries {

@@ -30,7 +30,7 @@ func (r *Replica) Pump() {
 		r.apply(out.Commit)
 		r.grant(out.Reads)
 		r.answer(out.Accepted, out.Refused)
-		r.startTransfers(out.Fetches, out.Snapshots)
+		r.startFetchesAndSnapshots(out.Fetches, out.Snapshots)
 		r.report(out)
 		if !r.hasMoreWork(out) {
 			return
@@ -155,7 +155,7 @@ func (r *Replica) finishChange(ref uint64, o ChangeOutcome) {
 	}
 }
 
-func (r *Replica) startTransfers(fetches []raft.Fetch, snapshots []raft.MemberID) {
+func (r *Replica) startFetchesAndSnapshots(fetches []raft.Fetch, snapshots []raft.MemberID) {
 	for _, f := range fetches {
 		r.env.Fetch(f)
 	}
@@ -178,8 +178,8 @@ func (r *Replica) report(out raft.Output) {
 // observe detects a new membership, term or leader. When there is a new leader, it sends all waiting requests again:
 // they may not have reached the old one.
 func (r *Replica) observe() {
-	last, s := r.seen, r.core.BasicStatus()
-	r.seen = s
+	last, s := r.lastStatus, r.core.BasicStatus()
+	r.lastStatus = s
 	if now := r.clusterSpace.Load(); now == nil || *now != s.Space {
 		r.clusterSpace.Store(new(s.Space))
 	}

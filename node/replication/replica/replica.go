@@ -77,10 +77,10 @@ type Replica struct {
 	clusterSpace atomic.Pointer[raft.Space]
 	space        raft.Space // of this member's own disk
 
-	now      uint64 // ticks since the start
-	resendAt uint64 // tick at which all unanswered requests are sent again
-	applied  raft.Index
-	seen     raft.BasicStatus // as of the last call of observe
+	now        uint64 // ticks since the start
+	resendAt   uint64 // tick at which all unanswered requests are sent again
+	applied    raft.Index
+	lastStatus raft.BasicStatus // as of the last call of observe
 
 	changes               map[uint64]chan<- ChangeOutcome // membership changes and transfers, by ref
 	nextRef               uint64
@@ -273,7 +273,7 @@ func (r *Replica) Tick() {
 	if resendAll {
 		r.reads.abandon(r.now, 0)
 	}
-	r.reads.tick(r.now, r.tuning.RetryTicks, r.seen.Leader != 0)
+	r.reads.tick(r.now, r.tuning.RetryTicks, r.lastStatus.Leader != 0)
 	r.propose(r.proposals.due(r.now, resendAll))
 	r.batcher.ticked = true
 }
@@ -284,20 +284,23 @@ func (r *Replica) Now() uint64 { return r.now }
 // Fetched reports the result of Env.Fetch: see raft.Core.Fetched.
 func (r *Replica) Fetched(f raft.Fetch, s raft.Span) { r.core.Fetched(f, s) }
 
+// oneFullTick is how many calls of Tick it takes until a whole tick has surely passed: the first may come at once.
+const oneFullTick = 2
+
 // Connected reports a new connection to a peer, and the boot that the peer runs. Requests to the leader may have been
 // lost with the previous connection. They are sent again after one full tick, in which the leader can reconnect for its
 // answers, too.
 func (r *Replica) Connected(peer raft.MemberID, boot raft.Boot) {
 	r.core.RecordBoot(peer, boot)
-	if peer == r.seen.Leader {
-		r.resendAt = r.now + 2
+	if peer == r.lastStatus.Leader {
+		r.resendAt = r.now + oneFullTick
 	}
 }
 
 // Accepted reports a new connection from a peer. The leader's answers to reads may have been lost with the previous
 // connection, as after a pause of this process. So the reads are requested again with the next tick.
 func (r *Replica) Accepted(peer raft.MemberID) {
-	if peer == r.seen.Leader {
+	if peer == r.lastStatus.Leader {
 		r.reads.abandon(r.now, 0)
 	}
 }
