@@ -39,7 +39,8 @@ func (m *Message) Check() error {
 	return nil
 }
 
-// checkAppend validates the entries of an append.
+// checkAppend validates the entries of an append before any of them reaches the log. A follower that stored a gap, an
+// unreadable membership or a term above its own could not start again: New rejects such a log.
 func checkAppend(a Append, term Term) error {
 	at := a.Prev
 	for i := range a.Entries {

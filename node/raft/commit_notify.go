@@ -14,8 +14,14 @@ func (c *Core) notifyCommit(p *progress) {
 	c.send(p.id, Heartbeat{Commit: commit, Space: c.clusterSpace, NoReply: true})
 }
 
-// heartbeat sends a heartbeat that the peer answers. It always carries the commit index, in case an earlier one was
+// heartbeat sends a heartbeat that the peer answers. It always carries the commit index, in case an earlier message was
 // lost.
+//
+// Unlike the paper's empty AppendEntries, a heartbeat has no Prev, so the follower cannot check that the logs agree.
+// The commit index is therefore limited to match, here and in notifyCommit:
+//
+//	leader      1@1 2@2    commit 2
+//	follower    1@1 2@1    match 1; with commit 2 it would apply 2@1
 func (c *Core) heartbeat(p *progress) {
 	commit := min(c.commit, p.match)
 	at, diverged := c.hashToCompare(p)

@@ -10,21 +10,21 @@ import (
 type Config struct {
 	ID   MemberID
 	Boot Boot
-	// ElectionTicks is the base election timeout. Each timeout is drawn at random from [1, 2) times this value. Default
-	// 10.
+	// ElectionTicks is the base election timeout. Each timeout is drawn at random from [1, 2) times this value, so that
+	// members rarely campaign together and split the votes (thesis §3.4). Default 10.
 	ElectionTicks int
 	// HeartbeatTicks is the interval between heartbeats. It must be less than ElectionTicks. Default 1.
 	HeartbeatTicks int
 	// MaxAppendBytes bounds the payload of one append. A single larger entry is sent alone. Default 1 MiB.
 	MaxAppendBytes int
-	// MaxInflightMessages and MaxInflightBytes bound the appends that are sent to one peer ahead of its acks. Defaults
-	// 256 and 16 MiB.
+	// MaxInflightMessages and MaxInflightBytes bound the appends that are sent to one peer ahead of its acks
+	// (thesis §10.2.2), so that a slow peer does not fill the leader's memory. Defaults 256 and 16 MiB.
 	MaxInflightMessages int
 	MaxInflightBytes    int
 	// MaxUncommittedBytes bounds the payload of the leader's uncommitted entries. Further proposals are refused as
 	// busy. A single entry may be larger. Default 64 MiB.
 	MaxUncommittedBytes int
-	// TailBytes bounds the payload of the applied entries that are kept in memory for followers. Older ones are read
+	// TailBytes bounds the payload of the applied entries that are kept in memory for followers. Older entries are read
 	// from the log. Default 32 MiB.
 	TailBytes int
 	// CaughtUpLag is how many entries a learner may be behind the leader's commit index and still be promoted. Default

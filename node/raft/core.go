@@ -37,9 +37,10 @@ type Core struct {
 	voters      quorum.Joint[MemberID] // of the configuration in force
 	configIndex Index                  // index of the configuration in force
 
+	// An entry is committed, then handed out, then applied: applied <= applying <= commit.
 	commit      Index
 	applied     Index
-	applying    Index    // entries up to this one have been handed out to be applied
+	applying    Index    // entries up to here have been handed out to be applied
 	backlogged  bool     // see Backlogged
 	lastIgnored Position // the last entry of the last append that was ignored because of the backlog
 	writer      logWriter
@@ -49,6 +50,7 @@ type Core struct {
 	elapsed int    // on the election timer; on a leader, since the last CheckQuorum
 	timeout int    // the randomized election timeout
 
+	// Campaigns are numbered because successive pre-votes have the same term, see awaitsVote.
 	campaign         uint64
 	failoverCampaign uint64 // the last campaign that PeerStopped has started
 	votes            map[MemberID]bool
@@ -120,6 +122,8 @@ func New(cfg Config, r Restored) (*Core, error) {
 
 	c.findLost()
 	c.log.dropUpTo(r.OnDisk)
+
+	// The stored commit index may lag. Only committed entries are applied or compacted, so these indexes are proof too.
 	c.commit = max(r.Applied, r.LogStart.Position.Index, min(r.Hard.Commit, log.last.Index))
 	c.hard.Commit = c.commit
 	c.trim()
@@ -146,6 +150,8 @@ func (c *Core) Tick() {
 	case c.canCampaignNow() && (onlyVoter || !c.defersCampaign()):
 		c.becomePreCandidate()
 	case c.leader != 0:
+		// A member that does not campaign, such as a learner, must still give up a silent leader. Otherwise it would go
+		// on sending its reads there.
 		c.becomeFollower(c.hard.Term, 0, "")
 	}
 }
@@ -182,6 +188,9 @@ func (c *Core) tickLeader() {
 
 // quorumActive implements CheckQuorum (thesis §6.2). It reports whether a majority of each half has answered since
 // the last call.
+//
+// A leader that is cut off can commit nothing, so safety does not need this. But its clients would wait for it, and
+// followers that still receive its heartbeats would elect no other leader.
 func (c *Core) quorumActive() bool {
 	active := map[MemberID]bool{c.cfg.ID: true}
 	for _, p := range c.peers {
@@ -205,6 +214,7 @@ func (c *Core) becomeFollower(term Term, leader MemberID, reason string) {
 		panic(fmt.Sprintf("raft: member %v would go back from term %d to %d", c.cfg.ID, c.hard.Term, term))
 	}
 	if term > c.hard.Term {
+		// Only a new term frees the vote. A candidate that steps down within its term could otherwise vote twice in it.
 		c.hard.Term, c.hard.Vote = term, 0
 	}
 
@@ -232,6 +242,9 @@ func (c *Core) emitRoleChanged(reason string) {
 }
 
 // switchToConfig puts the newest membership of the log into force (thesis §4.1: from the moment it is in the log).
+//
+// So a leader that has committed a membership knows that a quorum already uses it, and may append the next membership.
+// The price is that a truncation can bring the previous membership back.
 func (c *Core) switchToConfig() {
 	in := c.log.config()
 	c.configIndex = in.index
@@ -242,14 +255,14 @@ func (c *Core) switchToConfig() {
 	c.out.Events = append(c.out.Events, ConfigChanged{Index: in.index, Membership: in.membership})
 }
 
-// updateConfig puts the newest membership of the log into force if it is another one.
+// updateConfig puts the newest membership of the log into force if it has changed.
 func (c *Core) updateConfig() {
 	if c.log.config().index != c.configIndex {
 		c.switchToConfig()
 	}
 }
 
-// updatePeers keeps the progress of members that stay and creates it for new ones.
+// updatePeers keeps the progress of members that stay and creates it for new members.
 func (c *Core) updatePeers(m Membership) {
 	var peers []*progress
 	for _, x := range m.Members {
@@ -258,7 +271,7 @@ func (c *Core) updatePeers(m Membership) {
 		}
 		p := c.peer(x.ID)
 		if p == nil {
-			// A new peer counts as active in the next CheckQuorum.
+			// A new peer counts as active in the next CheckQuorum, which may come before it can answer.
 			p = &progress{id: x.ID, next: c.log.last.Index + 1, active: true}
 		}
 		peers = append(peers, p)
@@ -278,6 +291,7 @@ func (c *Core) peer(id MemberID) *progress {
 // Take returns the work that is to be done now, each item once. The zero Output means that there is none.
 func (c *Core) Take() Output {
 	if c.role == RoleLeader {
+		// Rounds and appends start here, not in Read and Propose, so that all requests since the last Take share them.
 		c.startReadRound()
 		for _, p := range c.peers {
 			c.replicate(p)
@@ -299,10 +313,16 @@ func (c *Core) takeBatch() {
 		b.Entries = c.log.between(w.submitted+1, c.log.last.Index)
 	}
 
-	// The hard state must not call the entries of this batch committed: if the batch lost them, this would apply to the
-	// entries that they were to replace.
+	// The stored commit index covers only entries that are durable already. A batch has the hard state before its
+	// entries, and the core tolerates the loss of a batch's end:
+	//
+	//	on disk           1@1 2@1
+	//	batch             commit 2, and 2@2 in place of 2@1
+	//	after a crash     1@1 2@1, commit 2: the member would apply 2@1, which was never committed
 	hard := c.hard
 	hard.Commit = min(c.commit, w.durable)
+
+	// Term and vote must be written (thesis §3.8). The commit index is only a hint, and not worth an fsync of its own.
 	changed := hard.Term != w.submittedHard.Term || hard.Vote != w.submittedHard.Vote
 	carriesCommit := !b.Empty() && hard.Commit != w.submittedHard.Commit
 	if changed || carriesCommit || b.LogStart != nil {
@@ -339,6 +359,8 @@ func (c *Core) takeCommitted() {
 func (c *Core) Applied(index Index, hashes []StateHash, installed bool) {
 	c.applied = max(c.applied, index)
 	if installed {
+		// This cannot happen when the core accepts the snapshot: until the switch the old store still reports
+		// checksums, which would be taken for checksums of the new state.
 		c.stateCheck.reset()
 	}
 	c.stateCheck.add(hashes)
@@ -359,7 +381,7 @@ func (c *Core) Persisted(seq uint64) {
 	if !wasPersisted && c.hardStatePersisted() && c.leader == 0 {
 		c.elapsed = 0 // the candidate that it voted for can only win from now on
 		if c.role == RoleCandidate {
-			// The disks of the voters may be as slow as this one. Their votes would then always arrive too late.
+			// The voters' disks may be just as slow. Without the extension their votes would always arrive too late.
 			c.timeout += c.extensionFor(c.writer.lastTicks)
 		}
 	}
@@ -388,6 +410,8 @@ func (c *Core) truncate(from Index) {
 	c.forgetLost(from, c.log.last.Index)
 	c.log.truncate(from)
 	c.writer.truncate(from)
+	// This must happen before other entries are appended: updateConfig compares indexes, and would miss another
+	// membership at the index of a dropped membership.
 	c.updateConfig()
 }
 
@@ -401,8 +425,11 @@ func (c *Core) advanceCommit(to Index) bool {
 	return true
 }
 
+// send is for messages that promise nothing about this member's disk. That includes a leader's appends, so that it
+// writes in parallel with its followers (thesis §10.2.1).
 func (c *Core) send(to MemberID, b Body) { c.out.Messages = append(c.out.Messages, c.message(to, b)) }
 
+// sendAfterPersist is for acks, which must still be true after a power failure.
 func (c *Core) sendAfterPersist(to MemberID, b Body) {
 	c.out.MessagesAfterPersist = append(c.out.MessagesAfterPersist, c.message(to, b))
 }

@@ -9,7 +9,7 @@ import (
 // Space is the state of the free disk space: of one member or, as decided by the leader, of the whole cluster.
 //
 //	low  commands that can make the data grow are refused
-//	out  the last space is left: only commands that repair the cluster are accepted (Proposal.Repairs)
+//	out  the disk is nearly full: only commands that repair the cluster are accepted (Proposal.Repairs)
 //
 // Heartbeats carry the leader's decision.
 type Space struct {
@@ -73,7 +73,8 @@ func (s Space) Accepts(p Proposal) bool {
 func (s Space) Prefers(p Proposal) bool { return s.Low && p.Repairs }
 
 // decideSpace decides which commands this leader accepts. The cluster is low on space if the leader's own disk is, or
-// if there is no quorum without the members whose disks are. The same holds for "out of space".
+// if there is no quorum without the members whose disks are. The same holds for "out of space". So one full follower of
+// three members stops no writes; it falls behind instead (peerLacksSpace).
 func (c *Core) decideSpace() {
 	notLow := map[MemberID]bool{c.cfg.ID: !c.space.Low}
 	notOut := map[MemberID]bool{c.cfg.ID: !c.space.Out}
@@ -88,7 +89,7 @@ func (c *Core) decideSpace() {
 	})
 }
 
-// setClusterSpace puts a decision into force: this leader's own, or one that was received.
+// setClusterSpace puts a decision into force: this leader's own, or a decision that was received.
 func (c *Core) setClusterSpace(s Space) {
 	if s != c.clusterSpace {
 		c.clusterSpace = s

@@ -1,15 +1,63 @@
 // Package raft is the Raft consensus core of one member, a deterministic state machine.
 //
-// Tick advances time by one tick. Step handles one message of a peer. Take returns the work that is to be done now. The
-// other inputs have a method each: requests of this member's clients, and results of its log writer, its applier and
-// the transport. The package starts no goroutine, performs no IO and reads no clock. Its only source of random numbers
-// is Config.Rand. So the same inputs in the same order give the same outputs.
+// Tick advances time by one tick. Step handles one message of a peer. Take returns the work that is to be done now, and
+// package replica does it. The other inputs have a method each: requests of this member's clients, and results of its
+// log writer, its applier and the transport. The package starts no goroutine, performs no IO and reads no clock. Its
+// only source of random numbers is Config.Rand. So the same inputs in the same order give the same outputs.
 //
-// The package also defines the types that the log and the transport use: indexes, terms, member IDs, memberships,
-// entries with their encoding, and messages. Differences from the Raft thesis (Ongaro, "Consensus: Bridging Theory and
-// Practice", 2014) are listed in divergence.md.
+// # From the paper to this code
 //
-// Some names differ from the thesis. A boot is one run of a member's process. Suffrage is the role of a member in
-// the membership: learner, voter, or voter in one half of a joint configuration. Messages are sent at once,
-// MessagesAfterPersist after the hard state and the entries that they depend on are durable.
+// A server of the Raft paper writes to its disk, and then answers. The core never waits: it changes its state in
+// memory, hands the write out, and learns later that it is durable. A write of a client goes like this:
+//
+//	member    input              output of the next Take
+//	leader    Propose            Persist: entry 7    Messages: Append of 7
+//	follower  Step(Append)       Persist: entry 7    MessagesAfterPersist: AppendReply for 7
+//	leader    Persisted          nothing: 7 is on one disk of three, as far as the leader knows
+//	leader    Step(AppendReply)  Commit: entry 7     Messages: the new commit index
+//
+// Comments cite the thesis (Ongaro, "Consensus: Bridging Theory and Practice", 2014), which extends the paper. Its §3.3
+// to §3.6 are the paper's §5.1 to §5.4, and its chapters 4 to 6 extend the paper's §6 to §8. divergence.md lists where
+// the code differs from it. Some names differ too:
+//
+//	member, store       server, state machine
+//	membership          configuration; "in force" is the newest in the log, committed or not
+//	suffrage            whether a member is a learner, a voter, or a voter in one half of a joint membership
+//	hard state          currentTerm and votedFor, with a hint of commitIndex
+//	Append, Heartbeat   AppendEntries; an ack is an AppendReply that reports success
+//	match, next         matchIndex, nextIndex
+//	7@3                 the entry with index 7 and term 3
+//	boot                one run of a member's process
+//	ref                 a number with which the caller matches an answer to its request
+//
+// # Reading order
+//
+//	types.go, message.go                          the vocabulary, also of the log and the transport; begin with Output
+//	core.go, step.go                              the state, Tick, Take and Step
+//	election.go                                   pre-votes and votes (§3.4, §3.6.1, §9.6)
+//	replicate.go, progress.go, commit_notify.go   replication and the commit rule (§3.5, §3.6.2)
+//	log.go, log_writer.go                         the log in memory, and how much of it is durable
+//	read.go                                       linearizable reads (§6.4)
+//	membership.go, transfer.go, install.go        membership changes (§4.3), transfers (§3.10), snapshots (chapter 5)
+//
+// The other mechanisms go beyond the thesis, and can be skipped at first: failover.go (a leader's process ends),
+// placement.go (a leader is slow), disk_space.go, repair.go (a disk loses data), state_hash.go (stores differ), and
+// check.go and report.go (a peer sends something false). The scripts in testdata/stories show the protocol message by
+// message; begin with election and old-term.
+//
+// # Invariants
+//
+// The function in parentheses explains what goes wrong otherwise.
+//   - A member votes for one candidate in a term (decideVote), and the vote is durable before it is sent (sendVote).
+//   - A member votes only for a log that is at least as up to date as its own (handleVoteRequest).
+//   - A copy of an entry counts only when it is durable, on a follower (handleAppend) and on the leader (maybeCommit).
+//   - A leader commits by counting copies only for entries of its own term (maybeCommit).
+//   - A follower commits only entries that are known to match the leader's log (handleAppend, heartbeat).
+//   - An entry is applied only when it is committed and durable on this member (applyLimit).
+//   - A read is granted only after a quorum has answered a heartbeat that was sent after the request (startReadRound).
+//   - Voters change only through a joint membership, one change at a time (ChangeMembership, planChange).
+//
+// None of them depends on time (§3.9). Timeouts and size limits affect availability, speed and memory. Where a comment
+// says only what such a limit is for, its exact value is a choice. invariants_test.go lists the relations between the
+// fields of Core.
 package raft

@@ -6,10 +6,14 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
-// mayCampaign reports whether this member may start an election. It must be a voter in the configuration in force or,
-// while that one is not committed, in the last committed one: until its removal is committed, a member that is being
-// removed may be the only one whose log can win (thesis §4.2.2). A member that cannot read its whole log does not
-// campaign.
+// mayCampaign reports whether this member may start an election. It must be able to read its whole log, which a leader
+// may have to send. And it must be a voter in the membership in force, or in the last committed membership
+// (thesis §4.2.2). For example, leader A removes itself from {A, B}, and restarts before it has sent the last entry:
+//
+//	A: joint, {B}    is no voter in its newest membership
+//	B: joint         needs the vote of A, which refuses because B's log is shorter
+//
+// If A did not campaign, there would never be a leader again.
 func (c *Core) mayCampaign() bool {
 	if !c.intact() {
 		return false
@@ -28,14 +32,17 @@ func (c *Core) isOnlyVoter() bool {
 }
 
 // becomePreCandidate starts a pre-vote, which does not change the term (thesis §9.6).
+//
+// Without it, a member that is cut off would raise its term at every timeout, and depose a healthy leader with that
+// term when it returns.
 func (c *Core) becomePreCandidate() {
 	c.startCampaign(RolePreCandidate, VoteRequest{Pre: true}, c.hard.Term+1)
 	c.votes[c.cfg.ID] = true
 	c.countVotes()
 }
 
-// becomeCandidate starts an election. The member's own vote counts once it is durable, and only then the vote requests
-// are sent.
+// becomeCandidate starts an election. The member's own vote counts once it is durable, and only then are the vote
+// requests sent (see Persisted and sendVote).
 func (c *Core) becomeCandidate(transfer bool) {
 	c.hard.Term, c.hard.Vote = c.hard.Term+1, c.cfg.ID
 	c.startCampaign(RoleCandidate, VoteRequest{Transfer: transfer}, c.hard.Term)
@@ -67,7 +74,10 @@ func (c *Core) requestVotes(req VoteRequest, term Term) {
 	}
 }
 
-// sendVote sends a vote request or its reply. Both promise a term and a vote that must be durable first.
+// sendVote sends a vote request or its reply, once term and vote are durable (thesis §3.8). Otherwise B could vote for
+// A in term 5, lose power, restart without that vote, and vote for C in term 5. A and C would both lead that term.
+//
+// term differs from this member's term in the request and the grant of a pre-vote, which name a future term.
 func (c *Core) sendVote(to MemberID, b Body, term Term) {
 	m := c.message(to, b)
 	m.Term = term
@@ -95,12 +105,16 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	}
 
 	// Leader stickiness (thesis §4.2.3): a member that has a leader ignores vote requests of a higher term, unless the
-	// leader itself has started the campaign.
+	// leader itself has started the campaign. Otherwise a member that has only lost its own link to the leader could
+	// depose it.
 	hasLeader := c.leader != 0 && c.elapsed < c.cfg.ElectionTicks+c.checkQuorumExtension()
 	if hasLeader && !req.Transfer && m.Term > c.hard.Term {
 		return
 	}
 
+	// The election restriction (thesis §3.6.1). A committed entry is on a majority, so every majority of voters
+	// includes a member that has it. That member's refusal keeps a candidate without the entry from winning and
+	// overwriting it.
 	upToDate := req.Last.AtLeast(c.log.last)
 	if req.Pre {
 		c.decidePreVote(m, req, upToDate)
@@ -109,7 +123,8 @@ func (c *Core) handleVoteRequest(m Message, req VoteRequest) {
 	}
 }
 
-// decidePreVote answers whether this member would vote for the sender in m.Term.
+// decidePreVote answers whether this member would vote for the sender in m.Term. The answer is no promise: term and
+// vote stay as they are, and several members may get a grant for the same term (thesis §9.6).
 func (c *Core) decidePreVote(m Message, req VoteRequest, upToDate bool) {
 	switch {
 	case m.Term == c.hard.Term:
@@ -131,8 +146,11 @@ func (c *Core) decideVote(m Message, req VoteRequest, upToDate bool) {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" campaigns in a higher term")
 	}
 
+	// One vote in a term (thesis §3.4): two majorities share a voter, so at most one candidate wins. A repeated request
+	// of the same candidate is granted again.
 	granted := upToDate && (c.hard.Vote == m.From || (c.hard.Vote == 0 && c.leader == 0))
 	if granted {
+		// The candidate gets a whole timeout to win before this member competes with it.
 		c.hard.Vote = m.From
 		c.resetElectionTimer()
 	}
@@ -156,7 +174,7 @@ func (c *Core) yieldPreVote(to MemberID, last Position) {
 }
 
 // hasPriorityOver decides between this member and a peer that campaigns at the same time, and whose log ends at last.
-// The longer log has priority, then the higher ID.
+// The more up-to-date log has priority, then the higher ID.
 func (c *Core) hasPriorityOver(peer MemberID, last Position) bool {
 	if last == c.log.last {
 		return c.cfg.ID > peer
@@ -181,6 +199,8 @@ func (c *Core) answerVote(m Message, req VoteRequest, granted bool, term Term) {
 }
 
 func (c *Core) handleVoteReply(m Message, reply VoteReply) {
+	// A granted pre-vote only repeats the future term of the request. Following it would raise the term without a
+	// majority, which the pre-vote exists to prevent.
 	if m.Term > c.hard.Term && !(reply.Pre && reply.Granted) {
 		c.becomeFollower(m.Term, 0, "member "+m.From.String()+" is in a higher term")
 		return
@@ -197,18 +217,23 @@ func (c *Core) handleVoteReply(m Message, reply VoteReply) {
 
 // awaitsVote reports whether a reply of a term answers the request of this member's current campaign.
 func (c *Core) awaitsVote(term Term, reply VoteReply) bool {
+	// The term is not enough: successive pre-votes ask for the same term, and a voter that granted an earlier pre-vote
+	// may have a leader by now.
 	if reply.Campaign != c.campaign {
 		return false
 	}
 	if !reply.Pre {
 		return c.role == RoleCandidate && term == c.hard.Term
 	}
-	// A granted pre-vote has the term that was requested, a refused one the voter's own.
+	// A granted pre-vote has the term that was requested, a refusal has the voter's own term.
 	return c.role == RolePreCandidate && (!reply.Granted || term == c.hard.Term+1)
 }
 
 // becomeLeader starts the term with a no-op: the leader learns the commit index only from an entry of its own term
 // (thesis §3.6.2, §6.4).
+//
+// Until the no-op is committed, the leader grants no read and accepts no membership change. Without it, both would wait
+// for the next write of a client. maybeCommit explains why older entries do not help.
 func (c *Core) becomeLeader() {
 	if c.role != RoleCandidate {
 		panic(fmt.Sprintf("raft: member %v would go from %v to leader in term %d", c.cfg.ID, c.role, c.hard.Term))

@@ -57,8 +57,8 @@ func (e ConfigChanged) String() string {
 	return fmt.Sprintf("%s of index %d: %v", kind, e.Index, e.Membership)
 }
 
-// CommittedConflict reports that the leader has another entry at an index where this member's log has a committed one.
-// One of the two disks was restored to an older state. The member rejects the append.
+// CommittedConflict reports that the leader has another entry at an index where this member's log has a committed
+// entry. One of the two disks was restored to an older state. The member rejects the append.
 type CommittedConflict struct {
 	Leader MemberID
 	Index  Index

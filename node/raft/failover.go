@@ -39,9 +39,10 @@ const oneFullTick = 2
 
 // expectSplitVote handles the vote request of a second candidate in this member's term. All followers of a stopped
 // leader campaign at nearly the same time, so with more than three voters two of them may pass the pre-vote and split
-// the votes. Unless there is a leader by then, the one with priority (see yieldPreVote) campaigns again after one full
-// tick. It does so only once: on a slow disk or network the votes may just be late.
+// the votes. Unless there is a leader by then, the candidate with priority (see yieldPreVote) campaigns again after one
+// full tick. It does so only once: on a slow disk or network the votes may just be late.
 func (c *Core) expectSplitVote(rival MemberID, last Position) {
+	// The pre-vote was one campaign, and the election that follows it has the next number.
 	afterFailover := c.failoverCampaign != 0 && c.campaign == c.failoverCampaign+1
 	if afterFailover && c.hasPriorityOver(rival, last) {
 		c.timeout = min(c.timeout, c.elapsed+oneFullTick)

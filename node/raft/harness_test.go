@@ -17,7 +17,7 @@ type harness struct {
 	batches      []Batch   // queued for the disk
 	afterPersist []Message // wait for the disk, too
 	disk         node      // what is durable
-	sent         []Message // messages sent since the last call of look
+	sent         []Message // messages sent since the last call of takeSent
 	applied      []Entry
 	reads        []ReadGrant
 	accepted     []Accepted
@@ -168,7 +168,7 @@ func (l *harness) takeSent() []Message {
 	return sent
 }
 
-// sentTo returns the bodies of one kind that were sent to a member since the last call of look, in order.
+// sentTo returns the bodies of one kind that were sent to a member since the last call of takeSent, in order.
 func sentTo[B Body](l *harness, to MemberID) []B {
 	var found []B
 	for _, m := range l.sent {
@@ -179,7 +179,7 @@ func sentTo[B Body](l *harness, to MemberID) []B {
 	return found
 }
 
-// onlySent returns the only message of its kind that was sent to a member since the last call of look.
+// onlySent returns the only message of its kind that was sent to a member since the last call of takeSent.
 func onlySent[B Body](l *harness, to MemberID) B {
 	l.t.Helper()
 	found := sentTo[B](l, to)

@@ -14,8 +14,10 @@ func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	case c.role == RoleLeader:
 	case c.log.holds(at) && c.snapshotRepairs(at.Index):
 		c.keepLog(start)
-	case at.Index <= c.commit:
+	case at.Index <= c.commit: // nothing new, and the store must not go back
 	case c.log.holds(at):
+		// The log leads to the same state, so the snapshot only proves a commit. Restarting the log would drop the
+		// entries after the snapshot, which this member may have acknowledged (thesis figure 5.3).
 		c.advanceCommit(at.Index)
 	default:
 		c.restartLog(start)
@@ -49,6 +51,7 @@ func (c *Core) keepLog(start LogStart) {
 // snapshot, or conflicts with it there.
 func (c *Core) restartLog(start LogStart) {
 	at := start.Position.Index
+	// The log must not end in a higher term than the hard state has, or New would reject it at the next start.
 	if start.Position.Term > c.hard.Term || c.role != RoleFollower {
 		c.becomeFollower(max(start.Position.Term, c.hard.Term), 0, "")
 	}
@@ -75,8 +78,8 @@ func (c *Core) compact(start LogStart) {
 	c.updateConfig() // the membership at start may have been among the lost entries
 }
 
-// trim drops applied entries from memory, except for lost ones and the tail that followers may need. While the store is
-// being rebuilt it drops committed entries instead; they are read back from the log once the store can apply them.
+// trim drops applied entries from memory, except for lost entries and the tail that followers may need. While the store
+// is being rebuilt it drops committed entries instead; they are read back from the log once the store can apply them.
 func (c *Core) trim() {
 	upTo := min(c.applied, c.writer.durable)
 	if c.awaitsSnapshot() {
@@ -89,6 +92,6 @@ func (c *Core) trim() {
 	c.log.trim(min(upTo, c.Replicated()), c.cfg.TailBytes/replicatedTailShare)
 }
 
-// replicatedTailShare is TailBytes divided by the part of it that stays in memory when no follower lags. These entries
-// serve a follower after a short break, and memlog.differs compares their checksums.
+// replicatedTailShare shrinks the tail while no follower lags: only TailBytes/replicatedTailShare stay in memory, 1 MiB
+// of 32. These entries serve a follower after a short break, and memlog.differs compares their checksums.
 const replicatedTailShare = 32

@@ -8,13 +8,21 @@ import (
 
 // memlog is the core's view of its log: the newest entries, the first position of each run of one term (which gives the
 // term of any index without its entry), and the memberships since the start. Slices that it hands out share the array
-// of entries. Their elements are never overwritten: the array is only appended to, or replaced by a new one.
+// of entries. Their elements are never overwritten: the array is only appended to, or replaced by a new array.
+//
+// For example:
+//
+//	log           ... 4@1 | 5@1 6@2 | 7@2 8@5
+//	            compacted | on disk | also in memory
+//	start         4@1
+//	termStarts    4@1 6@2 8@5
+//	entries       7@2 8@5
 type memlog struct {
 	start      LogStart
 	entries    []Entry    // in memory, without gaps, ending at last
 	last       Position   // of the whole log
 	termStarts []Position // first position of each run of one term, beginning with start.Position
-	configs    []configAt // memberships since the start, beginning with the one in force there
+	configs    []configAt // memberships since the start, beginning with the membership in force there
 	bytes      int        // payload bytes of entries
 	dropped    int        // bytes of the dropped entries that the array still holds before entries
 }
@@ -69,7 +77,7 @@ func (l *memlog) append(entries []Entry) error {
 	return nil
 }
 
-// truncate drops everything from index from on. The kept entries move to a new array, because the dropped ones may
+// truncate drops everything from index from on. The kept entries move to a new array, because the dropped entries may
 // still be on their way to the disk or to a peer.
 func (l *memlog) truncate(from Index) {
 	keep := max(0, int(from)-int(l.firstInMemory()))
@@ -97,7 +105,7 @@ func (l *memlog) term(i Index) (Term, bool) {
 func (l *memlog) at(i Index) *Entry { return &l.entries[i-l.firstInMemory()] }
 
 // repair restores the content of a lost entry. It returns false if e is not the entry that was lost there. Lost entries
-// are never handed out, so this one may be overwritten.
+// are never handed out, so overwriting the element is safe.
 func (l *memlog) repair(e Entry) bool {
 	was := l.at(e.Index)
 	same := was.Position() == e.Position() && was.Sum == e.Sum
@@ -141,7 +149,7 @@ func (l *memlog) differs(e *Entry) bool {
 }
 
 // findConflictByTerm returns the last position at or before i whose term is at most t. A log with term t at index i can
-// agree with this one up to there at most. The search skips whole terms.
+// agree with this log up to there at most. The search skips whole terms; handleAppendRejected has an example.
 func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 	i = min(i, l.last.Index)
 	for n := len(l.termStarts) - 1; n >= 0; n-- {
@@ -159,6 +167,7 @@ func (l *memlog) findConflictByTerm(i Index, t Term) Position {
 // between returns the entries from index from to index to. All of them must be in memory.
 func (l *memlog) between(from, to Index) []Entry {
 	first := l.firstInMemory()
+	// The capacity is limited so that an append by the caller cannot overwrite the next entries of the log.
 	return l.entries[from-first : to+1-first : to+1-first]
 }
 
@@ -186,7 +195,7 @@ func (l *memlog) trim(upTo Index, maxBytes int) {
 	}
 	l.entries = l.entries[n:]
 
-	// Move to a new array once most of this one is unused, so that old payloads can be freed.
+	// Move to a new array once most of the array is unused, so that old payloads can be freed.
 	if l.dropped > l.bytes+len(l.entries)*EntryHeaderSize {
 		l.entries, l.dropped = slices.Clone(l.entries), 0
 	}
@@ -206,7 +215,7 @@ func (l *memlog) compact(start LogStart) {
 	l.start = start
 }
 
-// config returns the membership in force: the last one in the log.
+// config returns the membership in force: the last membership in the log.
 func (l *memlog) config() configAt { return l.configs[len(l.configs)-1] }
 
 // configUpTo returns the membership that was in force at index i.

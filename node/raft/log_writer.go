@@ -3,8 +3,8 @@ package raft
 // logWriter is the core's view of the log writer, which writes batches to this member's disk in order: what it was
 // given, and what it has acknowledged as durable.
 type logWriter struct {
-	submitted     Index // entries up to this one were given to the writer
-	durable       Index // entries up to this one are durable in this member's own log
+	submitted     Index // entries up to here were given to the writer
+	durable       Index // entries up to here are durable in this member's own log
 	submittedHard HardState
 	durableHard   HardState
 	seq           uint64         // number of the last batch
@@ -60,6 +60,9 @@ func (w *logWriter) acknowledge(seq, now uint64) (repaired [][]Entry) {
 
 // truncate records that the log was dropped from index from on. Batches that are still being written no longer count
 // for the dropped entries.
+//
+// For example, batch 1 is writing 5@2 when a new leader replaces that entry by 5@3, in batch 2. If the end of batch 1
+// still made index 5 durable, this member could apply 5@3 while its disk holds 5@2.
 func (w *logWriter) truncate(from Index) {
 	w.submitted = min(w.submitted, from-1)
 	w.durable = min(w.durable, from-1)

@@ -5,6 +5,12 @@ import "slices"
 // ChangeMembership starts a membership change on the leader. New learners and changed addresses are in force at once.
 // Promotions and removals of voters go through one joint membership (thesis §4.3). The answer is an Accepted or a
 // Refused with the same ref.
+//
+// Members switch at different times. In a direct change from {A, B, C} to {A, B, C, D, E}, A and B could elect a leader
+// by the old membership while C, D and E elect another leader by the new membership. So there are two entries:
+//
+//	joint    needs a majority of {A, B, C} and a majority of {A, B, C, D, E}
+//	final    needs a majority of {A, B, C, D, E}; appended by leaveJoint
 func (c *Core) ChangeMembership(ref uint64, change Change) {
 	next, reason := c.planChange(change)
 	if reason != NotRefused {
@@ -26,6 +32,9 @@ func (c *Core) planChange(change Change) (Membership, Refusal) {
 	case change.ExpectedConfig != 0 && change.ExpectedConfig != in.index:
 		return Membership{}, RefusedStaleConfig
 	case c.commit < c.noop || in.index > c.commit || in.membership.Joint():
+		// Only the quorums of successive memberships are sure to overlap, so the previous change must be complete
+		// (thesis §4.1). The no-op must be committed too: until then, a member with an earlier leader's uncommitted
+		// change, which this leader has never seen, could still be elected.
 		return Membership{}, RefusedInFlight
 	case len(change.AddLearners)+len(change.UpdateAddresses)+len(change.Promote)+len(change.Remove) == 0:
 		return Membership{}, RefusedInvalid
@@ -107,13 +116,17 @@ func (c *Core) remove(m *Membership, change Change) Refusal {
 }
 
 // caughtUp reports whether a learner may be promoted: appends are streamed to it, and it lacks at most CaughtUpLag
-// entries of the commit index.
+// entries of the commit index. If a quorum needed a new voter that is far behind, nothing could be committed until it
+// has caught up (thesis §4.2.1). It must also answer: in an idle cluster the log of a dead learner stays complete.
 func (c *Core) caughtUp(p *progress) bool {
 	return p.alive() && p.mode == ModeStream && p.match+c.cfg.CaughtUpLag >= c.commit
 }
 
-// leaveJoint ends a joint membership once it is committed. Any leader does this, also one that found the joint
+// leaveJoint ends a joint membership once it is committed. Any leader does this, also a leader that found the joint
 // membership in its log.
+//
+// Before the commit, a majority of the old voters may not have the joint entry. They could elect a leader among
+// themselves while the new voters already decide alone (thesis §4.3).
 func (c *Core) leaveJoint() {
 	in := c.log.config()
 	committed := in.index <= c.commit && c.noop <= c.commit
@@ -148,8 +161,9 @@ func (c *Core) notifyRemoved(before Index) {
 }
 
 // stepDownIfRemoved makes this leader step down once a membership without it is committed (thesis §4.2.2). Before that
-// it sends the commit index to its peers and lets the one with the longest log campaign. It reports its own removal
-// here: it sends no requests any more, so no leader would answer that it was removed. Only a leader calls this.
+// it sends the commit index to its peers and lets the best successor campaign, if that member has the whole log, which
+// saves an election timeout. It reports its own removal here: it sends no requests any more, so no leader would answer
+// that it was removed. Only a leader calls this.
 func (c *Core) stepDownIfRemoved() {
 	in := c.log.config()
 	if in.index > c.commit || c.voters.Has(c.cfg.ID) {

@@ -4,8 +4,11 @@ package raft
 type Message struct {
 	From, To MemberID
 	// FromBoot is the sender's boot. ToBoot is the boot of the receiver that the message is meant for: a reply copies
-	// it from the request, and a request carries the last one that the sender knows, or 0 for any. A receiver drops a
+	// it from the request, and a request carries the last boot that the sender knows, or 0 for any. A receiver drops a
 	// message that is meant for another boot.
+	//
+	// The numbers of campaigns, read rounds and refs start again in each boot. Without ToBoot, a late answer to a read
+	// from before a restart could grant a new read with the same ref, at an outdated index.
 	FromBoot, ToBoot Boot
 	Term             Term // of the sender
 	Body             Body
@@ -29,7 +32,8 @@ type VoteReply struct {
 	Campaign     uint64
 }
 
-// Append replicates the entries after Prev and carries the commit index (thesis §3.5). Without entries it is a probe.
+// Append replicates the entries after Prev and carries the commit index (thesis §3.5). Without entries it only tests
+// whether the receiver holds Prev.
 type Append struct {
 	Prev    Position
 	Commit  Index
@@ -216,13 +220,16 @@ type Install struct {
 	KeepLog  bool
 }
 
-// Output is the work that is to be done now. The zero Output means that there is none. The caller starts the effects in
-// the order of the fields and must not block on any of them.
+// Output is the work that is to be done now. The zero Output means that there is none. The caller must not block on any
+// of the effects. Replica.Pump in package replica starts them, and explains their order.
+//
+// MessagesAfterPersist also wait for all earlier batches, even if Persist is empty: the ack of a repeated append adds
+// no entry, but the entries that it covers may still be on their way to the disk.
 type Output struct {
 	Persist              Batch     // to the log writer, which answers with Persisted
 	Messages             []Message // may be sent before Persist is durable
 	MessagesAfterPersist []Message // to be sent only after Persist is durable
-	Install              *Install  // switch the store to the received snapshot before anything of Commit is applied
+	Install              *Install  // switch the store to the received snapshot before Persist and Commit
 	Commit               []Entry   // apply in order, exactly once; durable in this member's own log
 	Reads                []ReadGrant
 	Accepted             []Accepted
@@ -238,7 +245,9 @@ type Output struct {
 type Event interface{ String() string }
 
 // CarriesData reports whether a message is of a kind that holds entries or proposals. A transport must not let other
-// messages wait behind these, and should deliver these in the order in which they were sent.
+// messages wait behind these, and should deliver these in the order in which they were sent. A heartbeat behind
+// megabytes of entries would arrive after the election timeout, and an append that overtakes its predecessor is
+// rejected.
 func (m *Message) CarriesData() bool {
 	switch m.Body.(type) {
 	case Append, Forward, RepairReply:

@@ -19,10 +19,10 @@ import (
 // the default timeouts:
 //
 //	leader               followers            transfer
-//	disk frozen          well                 after 2 s
+//	disk frozen          healthy              after 2 s
 //	round trips of 0.4 s close to each other  after 5 s
 //	round trips of 0.2 s close to each other  after 15 s
-//	one sync of 1 s      well                 none: the sum shrinks again
+//	one sync of 1 s      healthy              none: the sum shrinks again
 //	syncs of 1.6 s       syncs of 1.6 s       none
 //
 // A delay may come with the role, as on a link which the leader's own appends fill. It would then drive leadership
@@ -36,11 +36,12 @@ const (
 	// allowanceDivisor gives the part of an election timeout that a leader may always delay writes. The allowance also
 	// makes the sum shrink while the leader is fast, so that occasional slow writes do not add up.
 	allowanceDivisor = 10
-	// resignedElections is for how many election timeouts a member reports the delay with which it gave up leadership.
+	// resignedElections is for how many election timeouts a member reports the delay with which it gave up leadership:
+	// five minutes with the default timeouts.
 	resignedElections = 300
 	// maxWaitElections is for how many further election timeouts a member waits at most for a slow disk or link.
 	maxWaitElections = 3
-	// maxDelay bounds a reported delay.
+	// maxDelay bounds a reported delay, so that no value from a peer overflows the sums.
 	maxDelay = 1 << 20
 )
 
@@ -58,8 +59,8 @@ func (c *Core) ReportDelay(ticks int) { c.placement.reported = ticks }
 // leaderDelay returns the delay that this leader causes at the moment.
 func (c *Core) leaderDelay() int { return c.placement.reported + c.writer.waitTicks(c.now) }
 
-// followerDelay returns the delay that a follower reports. Unlike leaderDelay it counts a slow write until a faster one
-// has followed, so that a slow disk does not look well between two writes.
+// followerDelay returns the delay that a follower reports. Unlike leaderDelay it counts a slow write until a faster
+// write has followed, so that a slow disk does not seem fast between two writes.
 func (c *Core) followerDelay() int {
 	delay := c.placement.reported + max(c.writer.waitTicks(c.now), c.writer.lastTicks)
 	if !c.intact() {
@@ -83,6 +84,9 @@ func (c *Core) compareDelays() {
 
 // clearAdvantage returns the sum at which a peer is clearly better off. A frozen disk reaches it after two election
 // timeouts.
+//
+// With an election timeout of E ticks, the gain of each tick grows from 0 to about E during the first timeout, which
+// adds up to E²/2. During the second timeout it stays at its bound E, which adds E².
 func (c *Core) clearAdvantage() int { return 3 * c.cfg.ElectionTicks * c.cfg.ElectionTicks / 2 }
 
 // yieldLeadership starts a transfer if another member is clearly better off than this leader.
@@ -101,7 +105,7 @@ func (c *Core) yieldLeadership() {
 		c.placement.resignedDelay = min(delay, c.cfg.ElectionTicks/2)
 		c.placement.resignedUntil = c.now + uint64(resignedElections*c.cfg.ElectionTicks)
 		c.yielding = true
-		target.advantage = 0 // if the transfer fails, writes are accepted for a while before the next one
+		target.advantage = 0 // if the transfer fails, writes are accepted for a while before the next attempt
 		c.startTransfer(target,
 			fmt.Sprintf("it delays writes by %d heartbeat intervals, that member by %d",
 				delay/c.cfg.HeartbeatTicks, target.delay/c.cfg.HeartbeatTicks))
@@ -115,7 +119,7 @@ func (c *Core) isClearlyFaster(p *progress) bool {
 
 // fasterPeersAreQuorum reports whether a quorum has at most half of this leader's delay. Otherwise the next leader
 // would wait just as long for votes and acknowledgements. With a frozen disk in every quorum there would be no leader
-// at all, while this one can still confirm reads and renewals.
+// at all, while this leader can still confirm reads and renewals.
 func (c *Core) fasterPeersAreQuorum() bool {
 	faster := map[MemberID]bool{}
 	for _, p := range c.peers {

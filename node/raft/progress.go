@@ -1,6 +1,15 @@
 package raft
 
 // Mode is the way in which a leader replicates to one peer.
+//
+// A new leader does not know where a peer's log agrees with its own, and all that it streams from a wrong index is
+// rejected. So it probes first:
+//
+//	probe          -> stream      the peer acknowledges an append
+//	stream         -> probe       the peer rejects an append, is unreachable or has restarted
+//	probe, stream  -> snapshot    the entries that the peer needs are compacted
+//	snapshot       -> probe       the transfer of the snapshot has ended
+//	snapshot       -> stream      an ack shows that the peer needs no compacted entry
 type Mode uint8
 
 const (
@@ -16,6 +25,9 @@ const (
 func (m Mode) String() string { return [...]string{"probe", "stream", "snapshot"}[m] }
 
 // progress is the leader's view of one other member.
+//
+// match is a fact: the peer has acknowledged everything up to it. next is a guess at what to send, and always above
+// match. Only match counts for a commit, so a wrong guess costs nothing but messages.
 type progress struct {
 	id             MemberID
 	match, next    Index
@@ -47,11 +59,12 @@ type inflightAppend struct {
 // differs reports whether the peer's state was found to differ from the majority's.
 func (p *progress) differs() bool { return p.divergence.Index != 0 }
 
-// ready reports whether the peer answers and has reported its free space, as a member does that can take over a
-// cluster.
+// ready reports whether the peer is alive and has reported its free space in this term. Before the first report, a peer
+// with a full disk would look like a good target for a transfer.
 func (p *progress) ready() bool { return p.spaceReported && p.alive() }
 
-// alive reports whether the peer has answered in the current or the last period of CheckQuorum.
+// alive reports whether the peer has answered in the current or the last period of CheckQuorum. With active alone, all
+// peers would seem to be down just after each check.
 func (p *progress) alive() bool { return p.active || p.activeBefore }
 
 func (p *progress) becomeProbe(next Index) {
@@ -87,6 +100,7 @@ func (p *progress) sent(entries []Entry) {
 	}
 	if n := len(entries); n > 0 {
 		bytes := PayloadBytes(entries)
+		// Pipelining (thesis §10.2.2): assume that the append arrives. If not, the peer rejects the next append.
 		p.next = entries[n-1].Index + 1
 		p.inflight = append(p.inflight, inflightAppend{p.next - 1, bytes})
 		p.inflightBytes += bytes
@@ -103,6 +117,7 @@ func (p *progress) acked(match Index) bool {
 
 	p.inflight = append(p.inflight[:0], p.inflight[n:]...)
 	p.next = max(p.next, match+1)
+	// Acks may be duplicated or reordered, and a late ack takes nothing back.
 	if match <= p.match {
 		return false
 	}

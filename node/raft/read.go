@@ -6,8 +6,14 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
+// A linearizable read must see every write that was acknowledged before it began. A leader cannot just read its store:
+// it may have been deposed without noticing, and its successor may have committed more. ReadIndex (thesis §6.4) solves
+// this without a log entry or a clock. The leader notes its commit index, and then sends heartbeats. If a quorum
+// answers in its term, no later leader had been elected when it noted the index. The read is served once the store has
+// applied that index, for which package replica waits.
+
 // readRound is one confirmation of leadership (thesis §6.4). Its reads may be served at index once a quorum has
-// answered this round or a later one.
+// answered this round or a later round.
 type readRound struct {
 	number uint64
 	index  Index
@@ -45,11 +51,16 @@ func (c *Core) handleReadRequest(m Message, req ReadRequest) {
 
 // startReadRound starts one round for all reads since the last Take. Reads wait until the no-op of the term is
 // committed: before that the leader does not know the commit index.
+//
+// For example, A commits entry 7, answers the client and fails. The new leader B holds 7, but its commit index is still
+// 6. A read at 6 would miss the acknowledged write.
 func (c *Core) startReadRound() {
 	if len(c.newReads) == 0 || c.commit < c.noop {
 		return
 	}
 
+	// New reads never join a round in flight, and no number is used twice. The answers to an earlier round may have
+	// been sent before another leader was elected and acknowledged a write that these reads must see.
 	c.readSeq++
 	c.rounds = append(c.rounds, readRound{number: c.readSeq, index: c.commit, reads: c.newReads})
 	c.newReads = nil
@@ -59,6 +70,7 @@ func (c *Core) startReadRound() {
 		}
 	}
 
+	// If this leader is the only voter, it is a quorum by itself, and has no answer to wait for.
 	c.confirmRounds()
 }
 
@@ -95,6 +107,7 @@ func (c *Core) answerRead(r pendingRead, index Index, reason Refusal) {
 	switch {
 	case r.from != 0:
 		m := c.message(r.from, ReadReply{Ref: r.ref, Index: index, Reason: reason})
+		// The reply is for the boot that asked: after a restart the follower uses the same refs for other reads.
 		m.ToBoot = r.boot
 		c.out.Messages = append(c.out.Messages, m)
 	case reason != NotRefused:

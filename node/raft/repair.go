@@ -5,10 +5,20 @@ import (
 	"slices"
 )
 
+// Raft assumes that a disk keeps what it has synced. If an entry is damaged nevertheless, truncating the log there
+// would be unsafe:
+//
+//	A    1@1 2@1 3@1    has committed 3@1 with B's ack, and is down
+//	B    1@1 ??? 3@1
+//	C    1@1
+//
+// With its log cut to 1@1, B would vote for C, and two committed entries would be overwritten. So B keeps the position
+// of the lost entry, goes on voting as a log that ends at 3@1, and asks its peers for the content.
+
 // maxRepairRun bounds the number of entries that one RepairRequest requests.
 const maxRepairRun = 1024
 
-// snapshotTimeoutElections is how many election timeouts a member waits for a snapshot before it requests one from the
+// snapshotTimeoutElections is how many election timeouts a member waits for a snapshot before it requests it from the
 // next peer. Once a stream has begun, the member refuses others.
 const snapshotTimeoutElections = 2
 
@@ -24,7 +34,7 @@ type repair struct {
 	snapshotWaitTicks int // ticks until a snapshot is requested again
 	entryCursor       int // selects the next peer for a request of entries
 	snapshotCursor    int // selects the next peer for a request of a snapshot
-	// Requests for entries since the last one that restored some, or since compactedOnPeer was set.
+	// Requests for entries since the last request that restored some, or since compactedOnPeer was set.
 	failedRequests  int
 	compactedOnPeer bool // a peer has answered that its log begins after the first lost entry
 
@@ -58,7 +68,7 @@ func (c *Core) rebuilding() bool { return c.applied < c.log.start.Position.Index
 // false when the core decides to install a snapshot, whereas rebuilding holds until the store has switched.
 func (c *Core) awaitsSnapshot() bool { return c.applying < c.log.start.Position.Index }
 
-// intact reports whether this member can read its whole log and its store can apply it. Only then it may lead.
+// intact reports whether this member can read its whole log and its store can apply it. Only then may it lead.
 func (c *Core) intact() bool { return len(c.repair.lost) == 0 && !c.rebuilding() }
 
 // firstUnknown returns the index of the first entry whose content is unknown here, or 0 if there is none.
@@ -75,6 +85,9 @@ func (c *Core) unknownAfter(i Index) Index {
 
 // ackLimit returns up to which index, at most i, this member may acknowledge entries. Above the commit index that it
 // knows, an ack promises content. Committed entries are held by other members, so an ack of them promises nothing new.
+//
+// For example, the log ends at 7 and entry 5 is lost. With commit index 3 the limit is 4: otherwise the leader would
+// commit 5 with one copy too few. With commit index 5 the limit is 7.
 func (c *Core) ackLimit(i Index) Index {
 	if l := c.unknownAfter(c.commit); l != 0 {
 		return min(i, l-1)
@@ -83,6 +96,10 @@ func (c *Core) ackLimit(i Index) Index {
 }
 
 // applyLimit returns up to which index entries may be applied: they must be committed, durable here and not lost.
+//
+// Other members can commit an entry before this member has written it. If it were applied then, a power failure could
+// leave the store ahead of the log. New rejects that state, and package replica takes it for an interrupted
+// installation of a snapshot, and discards the log.
 func (c *Core) applyLimit() Index {
 	if c.awaitsSnapshot() {
 		return c.applying // rebuilding: the store can only go on from a snapshot
@@ -96,7 +113,8 @@ func (c *Core) applyLimit() Index {
 	return upTo
 }
 
-// tickRepair requests lost entries or a snapshot from the peers in turn. It needs no leader.
+// tickRepair requests lost entries or a snapshot from the peers in turn. It needs no leader: damaged members do not
+// campaign, so there may be no leader until they are repaired.
 func (c *Core) tickRepair() {
 	r := &c.repair
 	r.rereadWaitTicks--
@@ -110,7 +128,7 @@ func (c *Core) tickRepair() {
 	}
 }
 
-// requestEntries requests the first run of unknown entries from a peer, or from the next one if peer is 0.
+// requestEntries requests the first run of unknown entries from a peer, or from the next peer if peer is 0.
 func (c *Core) requestEntries(peer MemberID) {
 	r := &c.repair
 	from := c.firstUnknown()
@@ -152,9 +170,9 @@ func (c *Core) requestSnapshot() {
 	}
 }
 
-// snapshotNeeded returns the index from which on a snapshot helps, and whether one is needed. A store that must be
-// rebuilt needs one at the log's start. A lost entry needs one if every peer has been asked for it and had time to
-// answer, and some peer has compacted it.
+// snapshotNeeded returns the lowest index at which a snapshot helps, and whether a snapshot is needed. A store that
+// must be rebuilt needs at least the log's start. For a lost entry, copying a whole store is the last resort: some peer
+// has compacted the entry, and every peer has been asked for it and had time to answer.
 func (c *Core) snapshotNeeded() (Index, bool) {
 	if c.awaitsSnapshot() {
 		return c.log.start.Position.Index, true
@@ -174,8 +192,8 @@ func (c *Core) nextPeer(cursor *int) MemberID {
 	return peers[*cursor%len(peers)]
 }
 
-// others returns all members that this one knows of, in order. The membership in force is not enough: it may be among
-// the lost entries.
+// others returns all members that this member knows of, in order. The membership in force is not enough: it may be
+// among the lost entries.
 func (c *Core) others() []MemberID {
 	var ids []MemberID
 	for _, in := range c.log.configs {
@@ -235,8 +253,8 @@ func (c *Core) replyRepair(to MemberID, req RepairRequest, held []Entry) {
 	c.send(to, reply)
 }
 
-// handleRepairReply restores lost entries from a reply, and requests the next ones from the same peer as long as it has
-// some.
+// handleRepairReply restores lost entries from a reply, and requests further entries from the same peer as long as it
+// has some.
 func (c *Core) handleRepairReply(from MemberID, reply RepairReply) {
 	first := c.firstUnknown()
 	switch {

@@ -35,7 +35,8 @@ func (c *Core) Propose(ps []Proposal) {
 }
 
 // maxForwardBytes bounds the payloads of a Forward with several proposals. The leader reserves memory for a whole
-// message while it arrives. If a member fails within one, enough must be left for the messages of the others.
+// message while it arrives. If a member fails in the middle of a message, enough must be left for the messages of the
+// others.
 const maxForwardBytes = 1 << 20
 
 // forward sends proposals to the leader.
@@ -69,11 +70,13 @@ func (c *Core) Backlogged(backlogged bool) {
 
 // accept appends a proposal to the log, or returns the reason why it is refused.
 func (c *Core) accept(p Proposal) Refusal {
-	busy := c.backlogged || c.uncommitted >= c.cfg.MaxUncommittedBytes // whatever its size: a large one must not starve
+	// The size of p does not count. Otherwise small proposals could keep a large proposal out for ever.
+	busy := c.backlogged || c.uncommitted >= c.cfg.MaxUncommittedBytes
 	switch {
 	case c.role != RoleLeader:
 		return RefusedNoLeader
 	case c.transferTarget != 0:
+		// The target must catch up with the end of the log, so the end must not move (thesis §3.10).
 		return RefusedTransferring
 	case !c.clusterSpace.Accepts(p):
 		return RefusedNoSpace
@@ -86,7 +89,7 @@ func (c *Core) accept(p Proposal) Refusal {
 	return NotRefused
 }
 
-// handleForward handles proposals that a follower has forwarded. Every refused one is reported to the follower.
+// handleForward handles proposals that a follower has forwarded. Every refusal is reported to the follower.
 func (c *Core) handleForward(m Message, f Forward) {
 	refused := map[Refusal][]uint64{}
 	for _, p := range f.Proposals {
@@ -98,6 +101,8 @@ func (c *Core) handleForward(m Message, f Forward) {
 			refused[reason] = append(refused[reason], p.Ref)
 		}
 	}
+
+	// The random order of a range over the map would make the output differ between runs.
 	for reason := NotRefused; reason <= RefusedNoSpace; reason++ {
 		if refs := refused[reason]; len(refs) > 0 {
 			c.send(m.From, ForwardRefused{Refs: refs, Reason: reason})
@@ -140,7 +145,7 @@ func (c *Core) sendAppend(p *progress) bool {
 	return true
 }
 
-// maxProbeBytes bounds the payload of a probe, which the peer may reject.
+// maxProbeBytes bounds the payload of a probe, which is wasted if the peer rejects it.
 const maxProbeBytes = 64 << 10
 
 // appendBytes returns the limit for the payload of the next append to a peer.
@@ -177,7 +182,8 @@ func (c *Core) Fetched(f Fetch, s Span) {
 	}
 }
 
-// handleFetched sends entries that were read from the log, unless the peer needs others by now.
+// handleFetched sends entries that were read from the log, unless the peer needs other entries by now. The core has run
+// on during the read, so the role, the peer's progress and the log are all checked again.
 func (c *Core) handleFetched(to MemberID, s Span) {
 	p := c.peer(to)
 	if c.role != RoleLeader || p == nil || !p.fetching {
@@ -275,19 +281,32 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 		return
 	}
 
+	// merge skips entries whose positions the log already has, so it would not restore their lost content.
 	c.repairEntries(a.Entries)
+
+	// The consistency check: if this log holds Prev, it equals the leader's log up to there (Log Matching). A committed
+	// Prev needs no check, since every leader has the committed entries, and this log may have compacted it.
 	if a.Prev.Index > c.commit && !c.log.holds(a.Prev) {
 		c.rejectAppend(from, a.Prev)
 		return
 	}
 
 	c.merge(a.Entries)
+
+	// The append proves that the logs agree up to its last entry, and no further:
+	//
+	//	leader      1@1 2@1 3@2    commit 3; the append has only 2@1
+	//	follower    1@1 2@1 3@1    must neither commit nor acknowledge its own entry 3
 	last := a.Prev.Index + Index(len(a.Entries))
 	c.advanceCommit(min(a.Commit, last))
+
+	// The ack waits for the fsync (thesis §3.8). Otherwise leader A could commit an entry on B's ack and answer the
+	// client, and B could lose the entry in a power failure. B and C could then elect a leader that overwrites it.
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
 }
 
-// rejectAppend reports to the leader that this log cannot be continued after prev.
+// rejectAppend reports to the leader that this log cannot be continued after prev. A rejection promises nothing, so it
+// need not wait for the disk.
 func (c *Core) rejectAppend(leader MemberID, prev Position) {
 	c.send(leader, AppendReply{
 		Match:    prev.Index,
@@ -296,9 +315,9 @@ func (c *Core) rejectAppend(leader MemberID, prev Position) {
 	})
 }
 
-// committedConflict returns the index of a committed entry for which the leader has another one, or 0. A leader holds
-// all entries that were committed before its term (thesis §3.6.3), unless disks were restored to older states. Then it
-// has entries of its own term where this log has committed ones.
+// committedConflict returns the index of a committed entry for which the leader has a different entry, or 0. A leader
+// holds all entries that were committed before its term (thesis §3.6.3), unless disks were restored to older states.
+// Then it has entries of its own term where this log has committed entries.
 func (c *Core) committedConflict(a Append) Index {
 	if t, known := c.log.term(a.Prev.Index); a.Prev.Index <= c.commit && known && t != a.Prev.Term {
 		return a.Prev.Index
@@ -316,6 +335,9 @@ func (c *Core) committedConflict(a Append) Index {
 }
 
 // merge appends entries. It drops entries of the log that conflict with them, and keeps those that are the same.
+//
+// Truncating after Prev without a conflict would be wrong, because an append may be a late duplicate. If this member
+// has acknowledged entries 4 to 6, a second copy of the append of 4 would remove 5 and 6, which may be committed.
 func (c *Core) merge(entries []Entry) {
 	for len(entries) > 0 && entries[0].Index <= c.log.last.Index && !c.log.differs(&entries[0]) {
 		entries = entries[1:]
@@ -367,10 +389,20 @@ func (c *Core) handleAppendReply(from MemberID, r AppendReply) {
 
 // handleAppendRejected moves p.next back to where the two logs may agree, by whole terms (thesis §3.5, p. 21).
 func (c *Core) handleAppendRejected(p *progress, r AppendReply) {
+	// Several appends are in flight, so one lost append causes several rejections. Only the first starts a probe. After
+	// that, only the answer to the current probe counts. r.Match is the Prev.Index of the rejected append.
 	stale := p.mode == ModeSnapshot || r.Match <= p.match || (p.mode == ModeProbe && r.Match != p.next-1)
 	if stale {
 		return
 	}
+
+	// Each side skips the terms that cannot match, instead of one entry for each round trip:
+	//
+	//	index       1 2 3 4 5 6
+	//	leader      1 1 4 4 4 4    sends Prev 6@4
+	//	follower    1 1 2 3 3      rejects with the hint 5@3
+	//
+	// Up to index 5 the follower has no term above 3, so the leader skips its term 4 and probes with Prev 2@1.
 	agree := c.log.findConflictByTerm(min(r.Hint.Index, r.Match-1), r.Hint.Term)
 	p.becomeProbe(agree.Index + 1)
 }
@@ -378,6 +410,9 @@ func (c *Core) handleAppendRejected(p *progress, r AppendReply) {
 // maybeCommit commits what a quorum of the configuration in force holds durably, if the last of it is of this leader's
 // own term (thesis §3.6.2). Then it continues a membership change that has waited for this.
 func (c *Core) maybeCommit() {
+	// The leader sends entries before it has written them, so its own copy counts only as far as it is durable
+	// (thesis §10.2.1). With log.last here, one ack would commit an entry that is on one disk of three. A leader that
+	// is no longer in c.voters does not count at all (thesis §4.2.2).
 	reached := quorum.Reached(c.voters, func(id MemberID) Index {
 		if id == c.cfg.ID {
 			return c.writer.durable
@@ -385,6 +420,15 @@ func (c *Core) maybeCommit() {
 		return c.peer(id).match
 	})
 
+	// An entry of an earlier term can be overwritten even when a majority holds it (figure 3.7 of the thesis, figure 8
+	// of the paper, testdata/stories/old-term):
+	//
+	//	A    1@1 2@2 3@4    leads term 4, and has just copied 2@2 to B
+	//	B    1@1 2@2
+	//	C    1@1 2@3        led term 3
+	//
+	// If A fails now, B votes for C, whose last term is higher, and C replaces 2@2. Once B holds 3@4, C cannot win.
+	// Committing 3@4 then commits 2@2 with it.
 	if t, ok := c.log.term(reached); !ok || t != c.hard.Term {
 		return
 	}
@@ -397,5 +441,5 @@ func (c *Core) maybeCommit() {
 	c.uncommitted -= PayloadBytes(c.log.between(before+1, c.commit))
 	c.notifyRemoved(before)
 	c.leaveJoint()
-	c.stepDownIfRemoved()
+	c.stepDownIfRemoved() // last, because it drops the leader's state
 }

@@ -2,6 +2,9 @@ package raft
 
 // Report is a statement of one peer about this member that needs confirmation by others. Its values are frozen: they
 // are part of the peer protocol.
+//
+// Raft trusts every message. But a member that acts on these statements joins a cluster, stops serving or replaces its
+// data, and a single faulty peer must not cause that. Package membership asks the other members; the core only answers.
 type Report uint8
 
 const (
@@ -101,7 +104,7 @@ func (c *Core) hasCommitted(at Position, sum uint32) bool {
 	return at.Index >= c.log.firstInMemory() && c.log.at(at.Index).Sum == sum
 }
 
-// conflictAt describes the leader's entry at an index for which this member has committed another one.
+// conflictAt describes the leader's entry at an index for which this member has committed a different entry.
 func (c *Core) conflictAt(leader MemberID, a Append, at Index) CommittedConflict {
 	conflict := CommittedConflict{Leader: leader, Index: at, Term: a.Prev.Term}
 	if at > a.Prev.Index {

@@ -8,6 +8,13 @@ import (
 	"raftsman.dev/node/raft/quorum"
 )
 
+// Raft makes the logs equal. The stores are equal only if applying is deterministic and correct, which Raft cannot see.
+// So the leader names an index in its heartbeats, and each member answers with its store's checksum at that index:
+//
+//	A    B    C
+//	x    x    y    C has diverged, even if it is the leader
+//	x    y    z    no majority: divergence is suspected, but no member is marked
+
 // StateHash is a checksum of the effects of all commands up to Index on one member's store. If two members have
 // different checksums at the same index, their states differ. The zero StateHash means none.
 type StateHash struct {
@@ -44,32 +51,32 @@ func (e DivergenceSuspected) String() string {
 	return fmt.Sprintf("the members' states differ at index %d, and no majority agrees on one", e.Index)
 }
 
-// maxStateHashes bounds the number of its own points that a member keeps, so that a member that lags a little can still
-// be compared. There is a point for every entry, and they take 1 MiB.
+// maxStateHashes bounds the number of its own checksums that a member keeps, so that a member that lags a little can
+// still be compared. There is a checksum for every entry, and they take 1 MiB.
 const maxStateHashes = 1 << 16
 
 // stateCheck holds the checksums of this member's own state and, on a leader, the checksums of its peers.
 type stateCheck struct {
-	hashes   []StateHash // this member's newest points, in order
+	hashes   []StateHash // this member's newest checksums, in order
 	diverged Divergence  // of this member's own state
 
-	// Leader only: one point at a time is requested from all peers, until all have answered or an election timeout has
-	// passed.
+	// Leader only: one checksum at a time is requested from all peers, until all have answered or an election timeout
+	// has passed.
 	requested   StateHash
 	requestedAt uint64
 	sums        map[MemberID]uint32
-	agreed      StateHash // the newest point on which a majority agrees
+	agreed      StateHash // the newest checksum on which a majority agrees
 	suspected   Index     // the newest index at which no majority can agree
 	differing   int       // number of peers that differ, as of the last heartbeat
 }
 
-// add adds points that the store has reached.
+// add adds checksums that the store has computed.
 func (sc *stateCheck) add(hashes []StateHash) {
 	sc.hashes = append(sc.hashes, hashes...)
 	sc.hashes = sc.hashes[max(0, len(sc.hashes)-maxStateHashes):]
 }
 
-// at returns this member's own point at index i, or none if it does not have one.
+// at returns this member's own checksum at index i, or none if it does not have one.
 func (sc *stateCheck) at(i Index) StateHash {
 	n, found := slices.BinarySearchFunc(sc.hashes, i, func(p StateHash, i Index) int { return cmp.Compare(p.Index, i) })
 	if !found {
@@ -78,7 +85,7 @@ func (sc *stateCheck) at(i Index) StateHash {
 	return sc.hashes[n]
 }
 
-// reset drops all points, because the store has switched to another state.
+// reset drops all checksums, because the store has switched to another state.
 func (sc *stateCheck) reset() { sc.hashes, sc.diverged = nil, Divergence{} }
 
 // beginTerm resets the leader's part at the start of its term.
@@ -88,8 +95,8 @@ func (sc *stateCheck) beginTerm() {
 	sc.differing = 0
 }
 
-// tickStateCheck requests the next point. If this leader's own state differs, it transfers leadership: its log is
-// intact, but it must not serve clients.
+// tickStateCheck requests the checksums at the next index. If this leader's own state differs, it transfers leadership:
+// its log is intact, but it must not serve clients.
 func (c *Core) tickStateCheck() {
 	sc := &c.stateCheck
 	sc.differing = 0
@@ -118,8 +125,8 @@ func (c *Core) tickStateCheck() {
 	}
 }
 
-// hashToCompare returns the point that a heartbeat to a peer carries: the one being compared or, if the peer differs,
-// the majority's.
+// hashToCompare returns the checksum that a heartbeat to a peer carries: the checksum being compared or, if the peer
+// differs, the majority's.
 func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	if p.differs() {
 		return StateHash{p.divergence.Index, p.divergence.Majority}, true
@@ -127,7 +134,7 @@ func (c *Core) hashToCompare(p *progress) (at StateHash, diverged bool) {
 	return c.stateCheck.requested, false
 }
 
-// compareState returns this member's own point for the reply to a heartbeat. If the leader reports a divergence, the
+// compareState returns this member's own checksum for the reply to a heartbeat. If the leader reports a divergence, the
 // member compares the checksums itself: the report may be about a state that has been replaced.
 func (c *Core) compareState(b Heartbeat) StateHash {
 	own := c.stateCheck.at(b.StateHash.Index)
@@ -149,8 +156,8 @@ func (c *Core) markDiverged(d Divergence) {
 // ClearDivergence reports that a quorum has the same state as this member: the report of a divergence was false.
 func (c *Core) ClearDivergence() { c.stateCheck.diverged = Divergence{} }
 
-// handleStateHash handles a peer's answer. If the peer was found to differ and no longer has that point, its state may
-// have been replaced: it is compared like the others again.
+// handleStateHash handles a peer's answer. If the peer was found to differ and no longer has a checksum at that index,
+// its state may have been replaced: it is compared like the others again.
 func (c *Core) handleStateHash(p *progress, r HeartbeatReply) {
 	sc := &c.stateCheck
 	if p.differs() && r.StateHash.Index == 0 {
@@ -181,7 +188,7 @@ func (c *Core) findMajorityHash() {
 		}
 	}
 
-	reported := sc.suspected > sc.agreed.Index // every later point differs too
+	reported := sc.suspected > sc.agreed.Index // every later checksum differs too
 	sc.suspected = sc.requested.Index
 	if !reported {
 		c.out.Events = append(c.out.Events, DivergenceSuspected{Index: sc.suspected})

@@ -6,7 +6,7 @@ type BasicStatus struct {
 	Term        Term
 	Leader      MemberID
 	Commit      Index
-	Durable     Index // entries up to this one are durable in this member's own log
+	Durable     Index // entries up to here are durable in this member's own log
 	First, Last Index
 	Config      Index
 	// Lost counts the entries of the log whose content is not durable here, Repaired those whose content was restored
@@ -14,7 +14,7 @@ type BasicStatus struct {
 	Lost       int
 	Repaired   uint64
 	Rebuilding bool
-	// Rereading is set while entries to be applied are read from the log. The next ones follow once these are applied.
+	// Rereading is set while entries to be applied are read from the log. More follow once these are applied.
 	Rereading bool
 	// WriteTicks is for how long the oldest batch has been waiting for the log writer; 0 if none waits.
 	WriteTicks int
@@ -23,7 +23,7 @@ type BasicStatus struct {
 	// Diverged is set if this member's own state differs from the majority's. It must not serve clients then.
 	Diverged Divergence
 	// Agreed is the newest index at which this leader has found the same state on a majority. DivergenceSuspected is
-	// the newest one at which states differ and no majority agrees. Differing counts the other members whose states
+	// the newest index at which states differ and no majority agrees. Differing counts the other members whose states
 	// differ.
 	Agreed, DivergenceSuspected Index
 	Differing                   int
@@ -37,7 +37,7 @@ type Status struct {
 	Vote       MemberID
 	Applied    Index
 	LastTerm   Term      // of the last entry in the log
-	StateHash  StateHash // the newest one of this member
+	StateHash  StateHash // the newest checksum of this member
 	Membership Membership
 	// ConfigCommitted is set if the entry of the membership in force is known to be committed.
 	ConfigCommitted    bool

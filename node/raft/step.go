@@ -31,6 +31,8 @@ func (c *Core) Step(m Message) error {
 		return nil
 	}
 
+	// A removed member gets no more entries, so it needs to be told. This comes before any rule about terms, so that it
+	// cannot depose the leader. A new leader waits for its no-op, to know which membership is committed.
 	knowsCommitIndex := c.role == RoleLeader && c.commit >= c.noop
 	if knowsCommitIndex && c.peer(m.From) == nil && !c.isMember(m.From) {
 		c.send(m.From, NotMember{Config: c.log.configUpTo(c.commit).index})
@@ -40,7 +42,8 @@ func (c *Core) Step(m Message) error {
 	return c.stepPeer(m)
 }
 
-// isMember reports whether a member is in the membership in force, or in the last one that is known to be committed.
+// isMember reports whether a member is in the membership in force, or in the last membership that is known to be
+// committed.
 func (c *Core) isMember(id MemberID) bool {
 	_, inForce := c.log.config().membership.Find(id)
 	_, committed := c.log.configUpTo(c.commit).membership.Find(id)
@@ -79,7 +82,8 @@ func (c *Core) stepPeer(m Message) error {
 }
 
 // stepLeaderTerm dispatches the messages that belong to one leader's term (thesis §3.3). This member follows a higher
-// term. It answers the leader of a lower term, so that this leader learns of the higher one.
+// term. It answers the leader of a lower term, so that this leader steps down. Otherwise a member that is alone in a
+// higher term could never return: it rejects the leader, and the others ignore its campaigns.
 func (c *Core) stepLeaderTerm(m Message) error {
 	if m.Term < c.hard.Term {
 		switch b := m.Body.(type) {
@@ -140,8 +144,8 @@ func (c *Core) followHigherTerm(m Message) {
 	}
 }
 
-// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first one is
-// this member, it steps down: after a rollback of disks the other one may be real.
+// followLeader follows the sender, which leads m.Term. A second leader of one term is an error. If the first leader is
+// this member, it steps down: after a rollback of disks the second leader may be real.
 func (c *Core) followLeader(m Message) error {
 	if first := c.leader; m.Term == c.hard.Term && first != 0 && first != m.From {
 		if c.role == RoleLeader {
@@ -155,7 +159,8 @@ func (c *Core) followLeader(m Message) error {
 		return nil
 	}
 
-	// An append may have waited behind others for many seconds, so it does not show that its sender still leads.
+	// An append may have waited behind others for many seconds, so it does not show that its sender still leads. If it
+	// reset the timer, the queue of a slow link would delay the election after that leader has stepped down.
 	if !m.CarriesData() {
 		c.resetElectionTimer()
 	}
@@ -167,7 +172,8 @@ func (c *Core) refuse(ref uint64, reason Refusal) {
 }
 
 // handleNotMember handles a leader's report that this member was removed from the cluster. If this member leads, it
-// ignores the report: a leader holds everything that is committed.
+// ignores the report: a leader holds everything that is committed. It also ignores a report about an older membership
+// than its own, which may be from before it was added.
 func (c *Core) handleNotMember(s NotMember) {
 	if c.isMember(c.cfg.ID) && s.Config >= c.configIndex && c.role != RoleLeader {
 		c.out.Removed = true

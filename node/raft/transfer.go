@@ -30,7 +30,7 @@ func (c *Core) startTransfer(target *progress, reason string) {
 	c.maybeFinishTransfer(target)
 }
 
-// tickTransfer gives up a transfer after an election timeout. Without a transfer it checks whether one is due.
+// tickTransfer gives up a transfer after an election timeout. Without a transfer it checks whether a transfer is due.
 func (c *Core) tickTransfer() {
 	if c.transferTarget != 0 {
 		c.transferTicks++
@@ -50,7 +50,8 @@ func (c *Core) tickTransfer() {
 	c.yieldLeadership()
 }
 
-// maybeFinishTransfer sends TimeoutNow to the transfer target once it holds the whole log.
+// maybeFinishTransfer sends TimeoutNow to the transfer target once it holds the whole log. With a shorter log its
+// campaign would depose this leader, and might then fail on the election restriction.
 func (c *Core) maybeFinishTransfer(p *progress) {
 	if c.transferTarget == p.id && p.match == c.log.last.Index {
 		c.send(p.id, TimeoutNow{})
@@ -63,10 +64,8 @@ func (c *Core) votesInNewHalf(id MemberID) bool {
 	return ok && (x.Suffrage == SuffrageVoter || x.Suffrage == SuffrageIncoming)
 }
 
-// bestTransferTarget returns the best target for a leadership transfer, or nil if there is none. It must stay in the
-// membership. Members that answer come first, then those that have not failed to take over before, those with disk
-// space, those whose state does not differ, those without a long delay, those that are clearly faster than this leader,
-// and those with the longest log.
+// bestTransferTarget returns the best target for a leadership transfer among the voters that stay in the membership, or
+// nil if there is none. The cases below are in order of importance: the first difference between two peers decides.
 func (c *Core) bestTransferTarget() *progress {
 	var best *progress
 	slow := func(p *progress) bool { return p.delay >= c.cfg.ElectionTicks }

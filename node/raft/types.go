@@ -39,13 +39,15 @@ type Position struct {
 // String renders index@term.
 func (p Position) String() string { return fmt.Sprintf("%d@%d", p.Index, p.Term) }
 
-// AtLeast reports whether a log ending at p is at least as up to date as one ending at q (thesis §3.6.1).
+// AtLeast reports whether a log ending at p is at least as up to date as a log ending at q (thesis §3.6.1). The term
+// decides first: 5@3 beats 9@2, because a deposed leader can append any number of entries that are never committed.
 func (p Position) AtLeast(q Position) bool {
 	return p.Term > q.Term || (p.Term == q.Term && p.Index >= q.Index)
 }
 
 // HardState is the state that a member must persist: its term, its vote in that term, and the highest index that it
-// knows to be committed. Commit is a hint and may lag.
+// knows to be committed. Commit is a hint and may lag: a leader tells it again (thesis §3.8). It lets a restarted
+// member apply entries before there is a leader.
 type HardState struct {
 	Term   Term
 	Vote   MemberID
@@ -124,7 +126,7 @@ func (m Membership) Voters() (incoming, outgoing []MemberID) {
 // promotions and removals are made in one joint change.
 type Change struct {
 	// ExpectedConfig is the configuration index that the change was planned on. The leader refuses the change if
-	// another one is in force. 0 skips this check.
+	// another configuration is in force. 0 skips this check.
 	ExpectedConfig  Index
 	AddLearners     []Member
 	UpdateAddresses []AddressUpdate
@@ -197,12 +199,12 @@ type LogStart struct {
 // Batch is what one Take hands to the log writer. It is written in this order:
 //   - LogStart, if set: a snapshot was installed, and the log restarts there.
 //   - Hard, if set.
-//   - Entries. The first one may be at or before the log's end; it then replaces the log from there on.
+//   - Entries. The first entry may be at or before the log's end; it then replaces the log from there on.
 //   - Repairs: the content of lost entries, each with the index, term and checksum of the entry that was lost.
 //
 // Seq grows by one with every batch that is not empty. Persisted names it once everything up to it is durable. After a
-// power failure a batch that was not acknowledged is in the log as a whole or not at all. The core also tolerates one
-// that has lost entries off its end.
+// power failure a batch that was not acknowledged is in the log as a whole or not at all. The core also tolerates a
+// batch that has lost entries off its end.
 type Batch struct {
 	Seq      uint64
 	LogStart *LogStart

@@ -10,7 +10,7 @@ func (d *damageCount) add(x damageCount) {
 	d.stores += x.stores
 }
 
-// repairs restores the content of lost entries on a disk.
+// repair restores the content of lost entries on a disk.
 func (n *node) repair(repairs []Entry) {
 	if len(repairs) == 0 {
 		return

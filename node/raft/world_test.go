@@ -22,7 +22,7 @@ type world struct {
 	refused      map[uint64]Refusal
 	minReadIndex map[uint64]Index                 // for each read: the commit index when it was requested
 	faultRate    int                              // rate of faults, see chaosStep
-	keepEntries  Index                            // entries kept when cutting, 0: never cut
+	keepEntries  Index                            // entries kept by a compaction, 0: never compact
 	streams      []stream                         // snapshots that are being sent
 	holdStreams  bool                             // snapshots are not delivered
 	hashInterval Index                            // interval of the stores' state checksums in entries, 0: none
@@ -149,7 +149,7 @@ func (n *node) write(b Batch) {
 	n.repair(b.Repairs)
 }
 
-// sync makes the oldest queued batches durable and sends their late messages.
+// sync makes the oldest queued batches durable and sends their MessagesAfterPersist.
 func (w *world) sync(n *node, jobs int) {
 	var seq uint64
 	for range min(jobs, len(n.queue)) {
@@ -410,7 +410,7 @@ func (w *world) checkLogMatching() {
 				s, _ := x.term(at)
 				t, _ := y.term(at)
 				if s != t && agree {
-					w.t.Fatalf("members %v and %v agree behind %d, but hold terms %d and %d there", a, b, at, s, t)
+					w.t.Fatalf("members %v and %v agree after %d, but hold terms %d and %d there", a, b, at, s, t)
 				}
 				agree = agree || s == t
 			}

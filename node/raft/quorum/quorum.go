@@ -52,11 +52,16 @@ func reached[ID comparable, V cmp.Ordered](ids []ID, value func(ID) V) V {
 	for _, id := range ids {
 		sorted = append(sorted, value(id))
 	}
+
+	// A majority has reached the smallest of the Size largest values. Of 2 4 7 8 9, three of five have reached 7.
 	slices.Sort(sorted)
 	return sorted[len(ids)-Size(len(ids))]
 }
 
 // Vote returns the state of an election. A voter without an entry in answers has not answered yet.
+//
+// Outcomes are ordered, so a vote is counted like a commit index: Lost Pending Won gives Pending, Lost Won Won gives
+// Won.
 func Vote[ID comparable](j Joint[ID], answers map[ID]bool) Outcome {
 	return Reached(j, func(id ID) Outcome {
 		yes, ok := answers[id]

@@ -9,7 +9,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// Applier applies committed entries to the store: in each iteration as many of the queued ones as fit into one store
+// Applier applies committed entries to the store: in each iteration as many queued entries as fit into one store
 // batch. The owner of the Replica queues entries, and the applier's own goroutine calls Run.
 type Applier struct {
 	store     *kv.Store
@@ -43,7 +43,7 @@ type ApplyResult struct {
 	StateHashes []raft.StateHash // state checksums computed in this iteration
 }
 
-// maxApplyBytes bounds the payload of one store batch.
+// maxApplyBytes is the payload beyond which take adds no further run of entries to a store batch.
 const maxApplyBytes = 4 << 20
 
 func (a *Applier) queue(work applyWork) {
@@ -111,13 +111,15 @@ func (a *Applier) apply(entries []kv.Entry, config uint64, membership []byte) (n
 		}
 	}
 
+	// GC follows the results, so that these clients do not wait for it. It runs in every iteration, because under a
+	// steady load the applier is never idle, and compacted history would pile up.
 	if _, err := a.store.GC(gcFactor * a.store.AddedEvents()); err != nil {
 		return 0, fmt.Errorf("remove compacted history after entry %d: %w", entries[len(results)-1].Index, err)
 	}
 	return len(results), nil
 }
 
-// gcFactor is how many events of compacted history an iteration removes for each one that it adds: more than one, so
+// gcFactor is how many events of compacted history an iteration removes for each event that it adds: more than one, so
 // that history is removed faster than it grows. gcIdleEvents is how many an iteration removes if there is nothing to
 // apply.
 const (
@@ -158,6 +160,7 @@ func (a *Applier) take() (install *kv.Import) {
 
 	a.taken = takenEntries{entries: a.buffer[:0]}
 	used, bytes := 0, 0
+	// Stop at a snapshot: the entries before it belong to the old state, and the entries after it to the new state.
 	for used < len(work) && work[used].install == nil && bytes <= maxApplyBytes {
 		for _, e := range work[used].entries {
 			entry := kv.Entry{Index: uint64(e.Index), Term: uint64(e.Term)}

@@ -8,7 +8,7 @@ import (
 	"raftsman.dev/node/version"
 )
 
-// CheckMessage returns an error if no member sends such a message: one that matches raft.ErrMalformed or
+// CheckMessage returns an error if no member sends such a message. The error matches raft.ErrMalformed or
 // kv.ErrMalformed. Every message must pass it before Replica.Receive: a command in the log that does not decode would
 // stop every member at every start. It needs no state, so that it can run on the goroutine that reads the connection.
 //
@@ -27,6 +27,7 @@ func CheckMessage(m *raft.Message, supported version.Range) error {
 		return checkForwarded(m, b.Proposals, supported)
 	case raft.ForwardRefused:
 		for _, ref := range b.Refs {
+			// Replica.answer goes by the range of a ref, and would refuse a read or a membership change.
 			if ref >= firstReadRef {
 				return fmt.Errorf("refusal of %d, which is not a proposal: %w", ref, raft.ErrMalformed)
 			}

@@ -18,6 +18,9 @@ type Env interface {
 	SendSnapshot(to raft.MemberID)
 	// CompactLog compacts the log up to start, once the store has made everything up to there durable. It may flush the
 	// store for that. The result is passed to Replica.LogCompacted.
+	//
+	// Applied does not mean durable: the store has no write-ahead log of its own, and replays this log after a crash.
+	// If it has applied 900 and flushed 500, a compaction up to 800 and a power failure would lose 501 to 800.
 	CompactLog(start raft.LogStart)
 	// MembershipChanged reports the membership in force, for the transport.
 	MembershipChanged(m raft.Membership)

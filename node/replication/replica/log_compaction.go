@@ -9,6 +9,8 @@ import (
 
 // maybeCompactLog starts a compaction of the log if one is due.
 func (r *Replica) maybeCompactLog() {
+	// Only one operation at a time moves the start of the log, and a snapshot moves it too. A compaction must also not
+	// overtake a queued repair: the log rejects the repair of an entry that it no longer has.
 	if r.compacting || r.switching() || r.pendingCompaction != nil || r.written < r.repaired {
 		return
 	}
@@ -32,9 +34,9 @@ func (r *Replica) maybeCompactLog() {
 // lagging follower or the store holds back stays due, and would otherwise be tried after every applied batch.
 const attemptsPerKeepEntries = 4
 
-// compactionPoint returns the index up to which the log is compacted now, or one before its first entry. With enough
-// disk space that happens once twice KeepEntries have been applied since the start of the log, and for the segments
-// beyond keepSegments: few large entries can fill those.
+// compactionPoint returns the index up to which the log is compacted now, or an index below first if nothing is to be
+// compacted. With enough disk space that happens once twice KeepEntries have been applied since the start of the log,
+// and for the segments beyond keepSegments: few large entries can fill those.
 func (r *Replica) compactionPoint(first raft.Index) raft.Index {
 	if !r.logHasRoom() {
 		return r.compactionPointWithoutRoom()
@@ -93,7 +95,8 @@ func (r *Replica) SnapshotSent(to raft.MemberID, at raft.Position, ok bool) {
 
 // compactionLimit returns the highest index up to which no follower needs the log. A peer that receives a snapshot
 // needs the entries after it: while the stream is in progress, while it may be resumed after a break, and until the
-// peer has acknowledged the snapshot.
+// peer has acknowledged the snapshot. If the log were compacted up to 800 while a snapshot at 500 is on its way, the
+// peer would need the next snapshot as soon as it has installed the first.
 //
 // Beyond keepSegments nothing is kept for others, and little if the log has no room: one follower must not make the
 // whole cluster refuse writes. It gets a snapshot then.
@@ -142,7 +145,8 @@ func (r *Replica) keepsLogFor(p raft.Progress) bool {
 
 // keepSegments returns how many segments the log keeps for other members at most: KeepSegments, or the size of the
 // store if that is more. With a fixed bound, the writes during the transfer of a large snapshot would exceed it every
-// time, and the receiver would never catch up. With this one it does if the snapshot is sent faster than the log grows.
+// time, and the receiver would never catch up. With the store's size as the bound, it catches up if the snapshot is
+// sent faster than the log grows.
 func (r *Replica) keepSegments() int {
 	return max(r.tuning.KeepSegments, r.storeSegments())
 }

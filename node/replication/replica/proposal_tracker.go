@@ -14,6 +14,10 @@ import (
 )
 
 // Proposal is one command of this member's clients from its registration to its outcome.
+//
+// When a leader fails, this member cannot know whether the command has reached the log, and sends it again. So the log
+// may hold it twice. Every copy has the same ID (member, boot, sequence number), and the store applies only the first
+// copy. These are the sessions of thesis §6.3, with one boot of a member as the client.
 type Proposal struct {
 	seq       uint64
 	encoded   raft.Proposal
@@ -22,7 +26,7 @@ type Proposal struct {
 	// Guarded by the lock of proposalTracker:
 	attempts     int    // attempts whose result is unknown
 	deadlineTick uint64 // tick at which it times out
-	retryTick    uint64 // tick at which it is proposed again; 0 before its first attempt, inFlight during one
+	retryTick    uint64 // tick at which it is proposed again; 0 before its first attempt, inFlight during an attempt
 	busy         bool   // the last attempt was refused as busy
 }
 
@@ -33,13 +37,14 @@ type Proposal struct {
 // inFlight is the retryTick of a proposal that waits for the result of an attempt.
 const inFlight = math.MaxUint64
 
-// maxRefusalDoublings bounds how often the pause after a leader's refusal doubles, from one tick on.
+// maxRefusalDoublings bounds how often the pause after a leader's refusal doubles, which gives 1, 2, 4 and then always
+// 8 ticks.
 const maxRefusalDoublings = 3
 
 // Done delivers the outcome, once.
 func (p *Proposal) Done() <-chan Outcome { return p.done }
 
-// Abandon reports that the client no longer waits for the answer, so that none is created.
+// Abandon reports that the client no longer waits for the answer, so that the store need not build it.
 func (p *Proposal) Abandon() { p.abandoned.Store(true) }
 
 // proposalTracker holds the proposals that have no outcome yet. It is shared by the owner, the applier and the
@@ -67,8 +72,8 @@ func newProposalTracker(origin raft.MemberID, boot raft.Boot, maxCount, maxBytes
 }
 
 // register assigns an ID to the command and encodes it. A sequence number is always less than maxCount above the lowest
-// one without an outcome, so the replicated window of command IDs stays bounded. kind has the flags of the proposal. A
-// preferred one is exempt from maxBytes.
+// number without an outcome, so the replicated window of command IDs stays bounded. kind has the flags of the proposal.
+// A preferred proposal is exempt from maxBytes.
 func (t *proposalTracker) register(
 	cmd command.Command,
 	kind raft.Proposal,
@@ -93,7 +98,7 @@ func (t *proposalTracker) register(
 
 	p := &Proposal{seq: t.mu.next, encoded: kind, done: make(chan Outcome, 1), deadlineTick: deadline}
 	cmd.ID = command.ID{Origin: uint64(t.origin), Boot: uint64(t.boot), Seq: p.seq}
-	cmd.Floor = t.mu.low
+	cmd.Floor = t.mu.low // the store may forget the IDs below it, and rejects late copies of them
 	p.encoded.Ref = p.seq
 	p.encoded.Payload = cmd.AppendTo(nil)
 	t.mu.next++
@@ -107,7 +112,8 @@ func (t *proposalTracker) isOwn(id command.ID) bool {
 	return id.Origin == uint64(t.origin) && id.Boot == uint64(t.boot)
 }
 
-// markUnneededAnswers sets, for every entry, whether a client waits for its answer here, and how large the answer may be.
+// markUnneededAnswers marks the entries for which no client waits on this member. Every member applies every command,
+// but only the member that proposed it needs the response.
 func (t *proposalTracker) markUnneededAnswers(entries []kv.Entry) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -165,6 +171,9 @@ func (t *proposalTracker) recordAttempt(ps []*Proposal) []*Proposal {
 // refusedByLeader makes a proposal that another member has refused wait, longer after each refusal. The refusal is
 // about one copy of the proposal. Another copy may have been accepted, so the outcome stays unknown. If the reason is a
 // lack of space and no other copy was sent, the proposal fails at once, and the client decides about a retry.
+//
+// That is why attempts does not decrease here. The network may duplicate a Forward: the leader appends the first copy,
+// loses its role, and refuses the second copy. The next leader can still commit the command.
 func (t *proposalTracker) refusedByLeader(seq uint64, reason raft.Refusal, now uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -201,6 +210,10 @@ func (t *proposalTracker) refused(seq uint64, reason raft.Refusal, now uint64) {
 
 // due fails the proposals that are past their deadline. It returns, in order, those that are to be proposed again now.
 // If all is set, because the leader or the connection to it has changed, these are all that were proposed before.
+//
+// ErrBusy and ErrNoLeader promise that the command has no effect, so they require that this member's own core has
+// refused every attempt. Any other attempt may still be committed after the deadline, and a client that repeated the
+// write would apply it twice. It gets ErrUnknown.
 func (t *proposalTracker) due(now uint64, all bool) []*Proposal {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -24,10 +24,20 @@ func (r *Replica) Pump() {
 		}
 
 		out := r.core.Take()
+
+		// Appends leave before the leader's own write, so that all disks work in parallel (thesis §10.2.1). That is
+		// safe because the core counts the leader's copy only after HandleWritten.
 		r.send(out.Messages)
+
+		// install must precede write and apply: it makes write hold back the batch that restarts the log, and it queues
+		// the snapshot ahead of the committed entries that follow it.
+		//
+		// Votes and acks go through the Writer. If they were sent here, a power failure could make this member vote
+		// twice in a term, or lose an entry that the leader has committed on its ack (thesis §3.8).
 		r.install(out.Install)
 		r.write(out.Persist, out.MessagesAfterPersist)
 		r.apply(out.Commit)
+
 		r.grant(out.Reads)
 		r.answer(out.Accepted, out.Refused)
 		r.startFetchesAndSnapshots(out.Fetches, out.Snapshots)
@@ -80,6 +90,7 @@ func (r *Replica) installed() {
 	snapshot := r.received
 	r.received = nil
 	snapshot.done <- nil
+	// The order must be kept: each batch continues or overwrites the log that the previous batch leaves.
 	for _, h := range snapshot.held {
 		r.queue(h.batch, h.delayed)
 	}
@@ -92,11 +103,18 @@ func (r *Replica) installed() {
 	}
 }
 
+// write passes a batch and the messages that depend on it to the Writer, or holds both back while the store switches to
+// a snapshot. Store and log cannot change atomically, and only one order survives a crash in between. With a store at
+// index 100 and a snapshot at 500:
+//
+//	store first    the store is at 500, ahead of the log: reconcile restarts the log there
+//	log first      the log begins after 500, the store is at 100: the entries in between are gone
 func (r *Replica) write(b raft.Batch, delayed []raft.Message) {
 	if b.Empty() && len(delayed) == 0 {
 		return
 	}
 
+	// This cannot wait until this member applies the entries: a faster member may acknowledge a revocation first.
 	r.revocations.add(b.Entries)
 	if r.switching() {
 		r.received.held = append(r.received.held, heldBatch{b, delayed})
@@ -176,7 +194,8 @@ func (r *Replica) report(out raft.Output) {
 }
 
 // observe detects a new membership, term or leader. When there is a new leader, it sends all waiting requests again:
-// they may not have reached the old one.
+// they may not have reached the old leader, or their entries may be overwritten. Proposal explains why a second copy is
+// harmless.
 func (r *Replica) observe() {
 	last, s := r.lastStatus, r.core.BasicStatus()
 	r.lastStatus = s
@@ -192,7 +211,8 @@ func (r *Replica) observe() {
 	}
 }
 
-// hasMoreWork reports whether the core may have more work at once.
+// hasMoreWork reports whether the core may have more work at once. One Take returns only a bounded amount of committed
+// entries, and an answered read round makes room for the next round.
 func (r *Replica) hasMoreWork(out raft.Output) bool {
 	return !out.Persist.Empty() || len(out.Messages) > 0 || len(out.Commit) > 0 || len(out.Reads) > 0 ||
 		len(out.Refused) > 0

@@ -29,8 +29,14 @@ func (b *Barrier) Done() <-chan error { return b.done }
 // maxRounds bounds the read rounds in flight. Barriers that arrive meanwhile share the next round.
 const maxRounds = 4
 
-// readRounds batches barriers: all that have arrived since the last round was started share the next one. The ref of a
-// round is never used twice in one boot.
+// readRounds batches barriers: all that have arrived since the last round was started share the next round
+// (thesis §6.4). A barrier never joins a round in flight:
+//
+//	the leader notes read index 7 for round 1
+//	a write is committed at 8 and acknowledged
+//	a barrier arrives: it must see 8, but round 1 will grant 7
+//
+// For the same reason no ref is used twice in one boot: the late grant of an abandoned round must match no newer round.
 type readRounds struct {
 	waiting []*Barrier           // not in a round yet
 	rounds  map[uint64]readRound // in flight, by ref
@@ -97,7 +103,8 @@ func (r *readRounds) requeueRefused() {
 	r.refused = nil
 }
 
-// serve answers every barrier whose read index has been applied.
+// serve answers every barrier whose read index has been applied. The grant alone is not enough: another member may have
+// acknowledged the write at that index while this store still has the old value.
 func (r *readRounds) serve(applied raft.Index) {
 	r.granted = answerSome(r.granted, nil, func(b *Barrier) bool { return b.index <= applied })
 }
@@ -113,7 +120,8 @@ func answerSome(bs []*Barrier, result error, which func(*Barrier) bool) []*Barri
 	})
 }
 
-// abandon treats the rounds as refused that have had no answer for some ticks.
+// abandon gives up the rounds that have waited for at least ticks, or all rounds if ticks is 0. Their barriers are
+// retried, which is always safe: the index of a later round covers all that they must see.
 func (r *readRounds) abandon(now, ticks uint64) {
 	for _, ref := range slices.Sorted(maps.Keys(r.rounds)) {
 		if now >= r.rounds[ref].started+ticks {

@@ -9,7 +9,8 @@ import (
 
 // pendingCompaction is a compaction of the log that is due after the store has switched to a snapshot and the log has
 // been kept. It waits until everything is durable that the Writer had been given by then: this may include entries
-// before the snapshot, and restored ones.
+// before the snapshot, and restored entries. The compaction does not go through the Writer's queue, and fails if the
+// log on disk ends before start.
 type pendingCompaction struct {
 	start raft.LogStart
 	after uint64 // the batch that must be durable first

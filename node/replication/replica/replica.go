@@ -40,8 +40,8 @@ type Tuning struct {
 	// when it has twice as many. Default 10000.
 	KeepEntries uint64
 	// KeepSegments bounds the size of the log, in segments, that is kept for followers that lag or receive a snapshot.
-	// Beyond it they may need a snapshot, or another one. If the store is larger, its size is the bound. Default 32,
-	// which is 2 GiB.
+	// Beyond it they may need a snapshot, or a second snapshot. If the store is larger, its size is the bound. Default
+	// 32, which is 2 GiB.
 	KeepSegments int
 	// SnapshotTicks is how long the log is kept for a peer after its snapshot stream has ended or failed. Default 3000.
 	SnapshotTicks uint64
@@ -186,7 +186,8 @@ func reconcile(log *wal.Log, found raft.Restored, applied kv.Applied) (raft.Rest
 	}
 	if found.Hard.Term < at.Term {
 		// The store switched to a snapshot of a later term, and the process died before that term was durable in the
-		// log. This member has not voted in that term: a vote is durable before it is sent.
+		// log. This member has not voted in that term: a vote is durable before it is sent. If the terms are equal, the
+		// vote must stay, or the member could vote twice.
 		found.Hard = raft.HardState{Term: at.Term}
 	}
 
@@ -225,8 +226,8 @@ func (r *Replica) Writer() *Writer { return &r.writer }
 func (r *Replica) Applier() *Applier { return &r.applier }
 
 // Register assigns an ID to a command and adds it to the waiting proposals. The owner then passes it to Propose. Safe
-// for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or one that matches kv.ErrMalformed; the command has no
-// effect then.
+// for concurrent use. Errors: ErrBusy, ErrNoSpace, ErrStopped, or an error that matches kv.ErrMalformed; the command
+// has no effect then.
 func (r *Replica) Register(cmd command.Command, now uint64) (*Proposal, error) {
 	kind := raft.Proposal{Grows: cmd.Grows(), Repairs: r.applier.store.Repairs(&cmd)}
 	space := r.clusterSpace.Load()
@@ -346,6 +347,7 @@ func (r *Replica) InstallSnapshot(from raft.MemberID, start raft.LogStart, image
 // HandleWritten handles the result of an iteration of the Writer.
 func (r *Replica) HandleWritten(w WriteResult) {
 	if w.Seq != 0 {
+		// Only w.Seq is durable, not r.queued: more batches may have been queued during the fsync.
 		r.written = w.Seq
 		r.core.Persisted(w.Seq)
 		r.startPendingCompaction()
@@ -366,8 +368,8 @@ func (r *Replica) HandleApplied(t ApplyResult) {
 }
 
 // Bootstrap bootstraps a new cluster with this member as its only voter. It writes the first entry to the log before it
-// returns. Only here the owner waits for the disk: it has nothing else to do at that time. Errors: one that matches
-// ErrNotEmpty, or the error of the log.
+// returns. Only here does the owner wait for the disk: it has nothing else to do at that time. Errors: an error that
+// matches ErrNotEmpty, or the error of the log.
 func (r *Replica) Bootstrap(self raft.Member) error {
 	if s := r.core.Status(); s.Last != 0 || s.Term != 0 {
 		return fmt.Errorf("bootstrap a cluster: the log ends at %d and the term is %d: %w", s.Last, s.Term, ErrNotEmpty)

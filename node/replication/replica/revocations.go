@@ -9,8 +9,8 @@ import (
 )
 
 // revocations holds the leases that entries of the log revoke, until this member has applied those entries. Another
-// member may have applied and acknowledged one already, so the leader must not renew such a lease. All other leases
-// it can renew however far its applier lags.
+// member may have applied and acknowledged a revocation already, so the leader must not renew such a lease. All other
+// leases it can renew however far its applier lags.
 type revocations struct {
 	mu      sync.Mutex
 	byLease map[int64]raft.Index // the last entry that revokes the lease

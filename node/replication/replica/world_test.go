@@ -25,7 +25,7 @@ type world struct {
 	hosts       map[raft.MemberID]*host
 	ids         []raft.MemberID
 	inflight    []raft.Message
-	partitioned map[raft.MemberID]bool // partitioned: receives and sends nothing
+	partitioned map[raft.MemberID]bool // these members receive and send nothing
 	tuning      Tuning
 	damages     damageCount
 }

@@ -47,7 +47,7 @@ func (w *Writer) queue(b raft.Batch, delayed []raft.Message) {
 	}
 }
 
-// supersedes reports whether an ack replaces the one before it: both are sent after the same sync, and an ack covers
+// supersedes reports whether an ack replaces the previous ack: both are sent after the same sync, and an ack covers
 // everything up to its match.
 func supersedes(m, before *raft.Message) bool {
 	if m.To != before.To || m.Term != before.Term || m.ToBoot != before.ToBoot {
@@ -60,17 +60,22 @@ func supersedes(m, before *raft.Message) bool {
 
 // Run does one iteration. It returns the zero WriteResult if there was nothing to do. After wal.ErrNoSpace nothing was
 // written: the writer has kept everything, and the next iteration tries it again. After any other error the log is
-// unusable and the process must stop. Nothing that was acknowledged is lost. The messages of an iteration are valid
-// until the next one.
+// unusable and the process must stop: after a failed fsync the kernel may have dropped the data, so a retry that
+// succeeds proves nothing. Nothing that was acknowledged is lost. The messages of an iteration are valid until the next
+// iteration.
 func (w *Writer) Run() (WriteResult, error) {
-	clear(w.batches[:cap(w.batches)]) // while the writer owns them: after the exchange below the owner fills them again
+	// Release the payloads of the last iteration now. After the swap below, the owner appends to this array.
+	clear(w.batches[:cap(w.batches)])
 	w.mu.Lock()
+
+	// Batches and messages are taken together. A message taken later might depend on a batch that this write lacks.
 	batches, delayed := w.mu.batches, w.mu.delayed
 	w.mu.batches, w.mu.delayed = w.batches[:0], w.delayed[:0]
 	w.mu.Unlock()
 	w.batches, w.delayed = batches, delayed
 
 	if len(batches) == 0 {
+		// Earlier iterations have written all batches that these messages depend on.
 		return WriteResult{MessagesAfterPersist: delayed}, nil
 	}
 
@@ -78,6 +83,7 @@ func (w *Writer) Run() (WriteResult, error) {
 	if errors.Is(err, wal.ErrNoSpace) && len(batches) > 1 {
 		// The first batch alone may fit. Once it is applied, the log can be compacted, which makes room for the next.
 		if err = w.log.Append(batches[:1]); err == nil {
+			// All messages stay queued, because any of them may depend on a later batch.
 			seq := batches[0].Seq
 			w.putBack(1)
 			return WriteResult{Seq: seq}, nil
@@ -93,8 +99,7 @@ func (w *Writer) Run() (WriteResult, error) {
 	return WriteResult{Seq: batches[len(batches)-1].Seq, MessagesAfterPersist: delayed}, nil
 }
 
-// putBack puts the batches of an iteration, except for the written ones, and all its messages back at the front of the
-// queue.
+// putBack puts the unwritten batches of an iteration and all its messages back at the front of the queue.
 func (w *Writer) putBack(written int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
