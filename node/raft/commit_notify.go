@@ -4,7 +4,7 @@ package raft
 // leader sends a heartbeat at once that needs no answer: a client of that follower may wait for the result of its
 // write, and watchers there for the event. etcd sends an empty append in this case, and each follower answers it.
 
-// notifyCommit sends the commit index to a peer that has every entry, unless it was sent before.
+// notifyCommit sends a new commit index, at most match, to a peer that has been sent every entry.
 func (c *Core) notifyCommit(p *progress) {
 	commit := min(c.commit, p.match)
 	if p.sentCommit >= commit {

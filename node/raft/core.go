@@ -313,8 +313,8 @@ func (c *Core) takeBatch() {
 		b.Entries = c.log.between(w.submitted+1, c.log.last.Index)
 	}
 
-	// The stored commit index covers only entries that are durable already. A batch has the hard state before its
-	// entries, and the core tolerates the loss of a batch's end:
+	// The stored commit index covers only entries that are durable already. The log writes a batch as a whole, but the
+	// core does not rely on that. The hard state comes first, so the loss of a batch's end would otherwise be unsafe:
 	//
 	//	on disk           1@1 2@1
 	//	batch             commit 2, and 2@2 in place of 2@1

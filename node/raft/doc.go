@@ -53,7 +53,7 @@
 //   - A copy of an entry counts only when it is durable, on a follower (handleAppend) and on the leader (maybeCommit).
 //   - A leader commits by counting copies only for entries of its own term (maybeCommit).
 //   - A follower commits only entries that are known to match the leader's log (handleAppend, heartbeat).
-//   - An entry is applied only when it is committed and durable on this member (applyLimit).
+//   - An entry is applied only when it is committed and durable on this member (applyLimit, in repair.go).
 //   - A read is granted only after a quorum has answered a heartbeat that was sent after the request (startReadRound).
 //   - Voters change only through a joint membership, one change at a time (ChangeMembership, planChange).
 //

@@ -3,14 +3,14 @@ package raft
 // Message is a message from one member to another: its body, and the envelope that all kinds share.
 type Message struct {
 	From, To MemberID
-	// FromBoot is the sender's boot. ToBoot is the boot of the receiver that the message is meant for: a reply copies
-	// it from the request, and a request carries the last boot that the sender knows, or 0 for any. A receiver drops a
+	// FromBoot is the sender's boot. ToBoot is the boot of the receiver that the message is meant for: the last
+	// boot that the sender knows, or 0 for any. A ReadReply names the boot that has asked. A receiver drops a
 	// message that is meant for another boot.
 	//
 	// The numbers of campaigns, read rounds and refs start again in each boot. Without ToBoot, a late answer to a read
 	// from before a restart could grant a new read with the same ref, at an outdated index.
 	FromBoot, ToBoot Boot
-	Term             Term // of the sender
+	Term             Term // of the sender; the request and the grant of a pre-vote name a future term
 	Body             Body
 }
 
@@ -52,7 +52,7 @@ type AppendReply struct {
 // Heartbeat keeps followers from campaigning and carries the commit index. Read is the newest read round that an answer
 // confirms, or 0. Space says which commands of clients the leader accepts. StateHash is the state checksum that the
 // leader compares with the checksums of its peers. If Diverged is set, the receiver's state differs at StateHash, which
-// then has the majority's checksum. A NoReply heartbeat carries only the commit index, without Read and StateHash, and
+// then has the majority's checksum. A NoReply heartbeat carries only Commit and Space, and
 // a receiver in the same term does not answer it. Replicated is Core.Replicated, or 0 with NoReply.
 type Heartbeat struct {
 	Commit     Index
@@ -153,7 +153,7 @@ func (RepairRequest) body()   {}
 func (RepairReply) body()     {}
 func (SnapshotRequest) body() {}
 
-// Refusal is the reason why a request was refused. A refused request has no effect, now or later.
+// Refusal is the reason why a request was refused. The refused copy of it has no effect, now or later.
 type Refusal uint8
 
 const (
@@ -175,7 +175,7 @@ const (
 	RefusedExists
 	// RefusedLagging: a learner to be promoted has not caught up.
 	RefusedLagging
-	// RefusedInvalid: the change is empty, contradicts itself, or would leave no voter.
+	// RefusedInvalid: the change is empty, contradicts itself, or would leave no voter; or a proposal is too large.
 	RefusedInvalid
 	// RefusedNoSpace: the disks of the leader, or of too many voters, have too little free space.
 	RefusedNoSpace

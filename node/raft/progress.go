@@ -37,7 +37,7 @@ type progress struct {
 	probeSent      bool  // probe: an append was sent and not answered
 	fetching       bool  // entries for it are being read from the log
 	transferFailed bool  // leadership was transferred to it, and it did not take over
-	sentCommit     Index // highest commit index sent
+	sentCommit     Index // commit index that was sent last
 	readAck        uint64
 	space          Space // free space of its disk, as last reported
 	spaceReported  bool  // it has reported its space in this term

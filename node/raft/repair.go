@@ -98,8 +98,9 @@ func (c *Core) ackLimit(i Index) Index {
 // applyLimit returns up to which index entries may be applied: they must be committed, durable here and not lost.
 //
 // Other members can commit an entry before this member has written it. If it were applied then, a power failure could
-// leave the store ahead of the log. New rejects that state, and package replica takes it for an interrupted
-// installation of a snapshot, and discards the log.
+// leave the store at entry 8 and the log at 7. No committed write would be lost. But at the next start, package replica
+// would take that for an interrupted installation of a snapshot, and discard the whole log, so peers that lag would
+// need a snapshot. Log compaction also relies on this limit: it follows the store, and fails beyond the log's end.
 func (c *Core) applyLimit() Index {
 	if c.awaitsSnapshot() {
 		return c.applying // rebuilding: the store can only go on from a snapshot

@@ -128,7 +128,7 @@ func (c *Core) stepLeaderTerm(m Message) error {
 }
 
 // handleTimeoutNow campaigns at once if this member stays a voter, can read its whole log, and is not already the
-// leader or a candidate of that term. The leader repeats the message until another member leads.
+// leader or a candidate of that term. The leader repeats the message until the transfer ends.
 func (c *Core) handleTimeoutNow(m Message) {
 	c.followHigherTerm(m)
 	beforeCampaign := c.role == RoleFollower || c.role == RolePreCandidate

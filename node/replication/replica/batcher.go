@@ -8,9 +8,10 @@ const maxDelayedProposals = 512
 // proposalBatcher batches proposals on the leader. While the Writer writes a batch, the next batch cannot begin anyway:
 // new proposals wait for it, and then share one append to each peer, one fsync and one iteration of every member.
 // Proposals also wait while they are fewer than the uncommitted entries: with 100 entries in flight, 3 proposals wait
-// until those are committed or 97 more have arrived. So with many clients few batches are in flight, and with few
-// clients no proposal waits. No timer is involved: with nothing in flight a proposal passes at once. Where a disk or a
-// quorum hangs, proposals pass with the next tick, or when there are maxDelayedProposals of them.
+// until 97 entries are committed or 97 more proposals have arrived. So with many clients few batches are in flight,
+// and with few clients a proposal mostly waits only for the Writer. No timer is involved: with nothing in flight a
+// proposal passes at once. Where a disk or a quorum hangs, proposals pass with the next tick, or when there are
+// maxDelayedProposals of them.
 type proposalBatcher struct {
 	proposals []*Proposal
 	forwards  []raft.Message // proposals of other members

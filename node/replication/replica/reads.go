@@ -30,7 +30,8 @@ func (b *Barrier) Done() <-chan error { return b.done }
 const maxRounds = 4
 
 // readRounds batches barriers: all that have arrived since the last round was started share the next round
-// (thesis §6.4). A barrier never joins a round in flight:
+// (thesis §6.4). A round here is one call of Core.Read, which on a follower sends one request to the leader.
+// A barrier never joins a round in flight:
 //
 //	the leader notes read index 7 for round 1
 //	a write is committed at 8 and acknowledged
