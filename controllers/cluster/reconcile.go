@@ -170,9 +170,9 @@ func (r *Reconciler) retryCreation(ctx context.Context, s *observe.Observation) 
 // One plan is enough unless something is refused. A dry run needs the planned step, and the planner does no I/O, so a
 // refusal enters the observation and the next plan takes it into account.
 func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step {
-	const most = 32 // more than the number of steps that can be skipped at the same time
+	const maxPlans = 32 // more than the number of steps that can be skipped at the same time
 	now := time.Now()
-	for range most {
+	for range maxPlans {
 		step := plan.Next(s.Want, s.Seen, now)
 		if !r.Observer.TryRenewal(ctx, s, step) {
 			continue

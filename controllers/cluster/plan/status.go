@@ -240,40 +240,7 @@ func conditions(
 
 	set(api.ConditionProgressing, step.Operation != "" || !step.Done(), step.Reason, step.Message)
 
-	degraded, reason, message := degradation(want, seen)
-	_, hasLeader := seen.Leader()
-	noKnownFailure := reason == api.ReasonQuorumHealthy || (reason == api.ReasonMemberUnreachable && hasLeader)
-	short := describeShortage(want, status.Members, seen)
-	switch {
-	case short != "" && degraded:
-		message += "; " + short
-	case short != "":
-		degraded = true
-		reason = api.ReasonLowDiskSpace
-		message = short
-	case noKnownFailure: // a placement lasts, and must not hide a new problem
-		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
-			degraded = true
-			reason = crowded
-			message = where
-		}
-	}
-	if damage := describeDamage(seen); damage != "" {
-		if degraded {
-			damage += "; " + message
-		}
-		degraded = true
-		reason = api.ReasonMemberUnhealthy
-		message = damage
-	}
-	if alarms := describeAlarms(seen); alarms != "" {
-		if degraded {
-			alarms += "; " + message
-		}
-		degraded = true
-		reason = api.ReasonAlarmActive
-		message = alarms
-	}
+	degraded, reason, message := degradedCondition(want, seen, status.Members)
 	if reason == api.ReasonMemberUnreachable {
 		setStatus(api.ConditionDegraded, metav1.ConditionUnknown, reason, message)
 	} else {
@@ -300,6 +267,48 @@ func conditions(
 	setOrRemove(api.ConditionStalled, step.Stalled != "", step.Stalled, cmp.Or(step.Refusal, step.Message))
 	reconciling := !ready && step.Stalled == "" && step.Reason != api.ReasonPaused
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
+}
+
+// degradedCondition combines all problems into the condition Degraded. It has room for only one reason, which is the
+// first of: an alarm, a damaged store, failed or missing voters, low disk space, too many voters in one place.
+func degradedCondition(want Spec, seen Observation, listed []api.MemberStatus) (degraded bool, reason, message string) {
+	degraded, reason, message = degradation(want, seen)
+	_, hasLeader := seen.Leader()
+	noKnownFailure := reason == api.ReasonQuorumHealthy || (reason == api.ReasonMemberUnreachable && hasLeader)
+	short := describeShortage(want, listed, seen)
+	switch {
+	case short != "" && degraded:
+		message += "; " + short
+	case short != "":
+		degraded = true
+		reason = api.ReasonLowDiskSpace
+		message = short
+	case noKnownFailure: // a placement lasts, and must not hide a new problem
+		if crowded, where := concentration(seen, seen.Membership().Voters()); crowded != "" {
+			degraded = true
+			reason = crowded
+			message = where
+		}
+	}
+
+	if damage := describeDamage(seen); damage != "" {
+		if degraded {
+			damage += "; " + message
+		}
+		degraded = true
+		reason = api.ReasonMemberUnhealthy
+		message = damage
+	}
+
+	if alarms := describeAlarms(seen); alarms != "" {
+		if degraded {
+			alarms += "; " + message
+		}
+		degraded = true
+		reason = api.ReasonAlarmActive
+		message = alarms
+	}
+	return degraded, reason, message
 }
 
 // describeAlarms returns which alarms block writes, and what to do; empty if none does. Only a member with a quorum is

@@ -200,7 +200,8 @@ func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
 
 	slices.SortFunc(times, func(a, b time.Time) int { return b.Compare(a) })
 	period := times[0].Sub(times[1])
-	return now.Sub(times[0]) > period+period/2
+	grace := period / 2 // a backup that only takes longer than the previous backup is not missed
+	return now.Sub(times[0]) > period+grace
 }
 
 // replacedClusters returns the other clusters that have a branch in Replaces.

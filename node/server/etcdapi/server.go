@@ -38,7 +38,7 @@ const MaxRequestBytes = raft.MaxPayload - 1<<20
 
 // Default sets the limits to their defaults if they are 0.
 func (l *Limits) Default() {
-	l.RequestBytes = cmp.Or(l.RequestBytes, 3<<19)
+	l.RequestBytes = cmp.Or(l.RequestBytes, 1536<<10)
 	l.TxnOps = cmp.Or(l.TxnOps, 128)
 	l.TxnWork = cmp.Or(l.TxnWork, limit.DefaultWork)
 	l.Leases = cmp.Or(l.Leases, limit.DefaultLeases)

@@ -43,7 +43,8 @@ type watchers struct {
 // Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
 // responses.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
-	if err := s.services.awaitReadable(stream.Context(), true); err != nil {
+	const serializable = true // a watch promises the order of its events, not that they are recent
+	if err := s.services.awaitReadable(stream.Context(), serializable); err != nil {
 		return err
 	}
 

@@ -25,6 +25,10 @@ const (
 	unreadyPeriods = 4
 )
 
+// closerFactor separates a fast link from a slow link. With round trips to a quorum of 1.1 s here and 0.9 s at a peer,
+// both links are slow, and clients would gain nothing there. So the peer must be an order of magnitude below a period.
+const closerFactor = 10
+
 // Verdict is the result of one check of a member's health. It is immutable.
 type Verdict struct {
 	// Unhealthy is nil if the member is healthy.
@@ -191,7 +195,7 @@ func (a *assessor) othersAreBetter(o observation) bool {
 	// link shows nothing: each end would compare its own loss with the other's last report from before it.
 	distance := a.quorumRoundTrip(o)
 	muchCloser := func(p transport.PeerStatus) bool {
-		return p.Connected && distance >= a.period && p.Contact.QuorumRoundTrip < a.period/10
+		return p.Connected && distance >= a.period && p.Contact.QuorumRoundTrip < a.period/closerFactor
 	}
 
 	better, others := 0, 0

@@ -109,15 +109,19 @@ func (l *faultLog) updatePeer(x raft.Member, p transport.PeerStatus, v *Verdict)
 	}
 	fault := l.peers[x.ID]
 
+	// A fault begins at the limit, but ends only well below it. Otherwise a wait that varies around 3 s would log a
+	// beginning and an end again and again.
+	clearlyHealthy := l.limit / 2
+
 	// A fault of the whole cluster makes every peer wait, and so does a start.
-	servesItself := v.Unhealthy == nil && v.expected < l.limit/2
+	servesItself := v.Unhealthy == nil && v.expected < clearlyHealthy
 	waitsAlone := servesItself && p.Contact.Wait >= l.limit && p.Contact.Wait != transport.MaxWait
 	switch {
 	case p.Downtime >= l.limit:
 		fault.Report(l.log, "cannot connect to a member", "peer", x.Name, "error", p.Failure)
 	case p.Contact.Recent && waitsAlone:
 		fault.Report(l.log, "another member is unhealthy: its own log has the cause", "peer", x.Name)
-	case p.Connected && p.Contact.Recent && p.Contact.Wait < l.limit/2:
+	case p.Connected && p.Contact.Recent && p.Contact.Wait < clearlyHealthy:
 		fault.Clear(l.log, "a member is connected and healthy again", "peer", x.Name)
 	}
 }

@@ -128,10 +128,10 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 		w.lastResponse = 0 // later events must not be appended to responses before this one
 	}
 
-	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == -1 && !s.mu.items[n-1].Created {
+	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == noWatcherID && !s.mu.items[n-1].Created {
 		s.mu.items[n-1].Revision = synced.revision
 	} else {
-		s.pushLocked(item{Response: Response{ID: -1, Revision: synced.revision}})
+		s.pushLocked(item{Response: Response{ID: noWatcherID, Revision: synced.revision}})
 	}
 
 	return !s.mu.progressRequested

@@ -43,6 +43,9 @@ func (w *watcher) endLocked() {
 	w.ended = true
 }
 
+// noWatcherID is etcd's ID for a response that belongs to no watcher: a rejection, or the progress of the whole stream.
+const noWatcherID = -1
+
 // maxControls is how many responses to requests may be queued on a stream before the next request waits.
 const maxControls = 256
 
@@ -215,7 +218,7 @@ func (s *Stream) Reject(ctx context.Context, reason error) error {
 
 	s.pushLocked(item{
 		Response: Response{
-			ID:       -1,
+			ID:       noWatcherID,
 			Revision: s.hub.revision(),
 			Created:  true,
 			Canceled: true,
