@@ -82,6 +82,9 @@ func start(cfg Config, discardStore bool) (*Member, error) {
 	}
 
 	err := m.withAdvice(m.open())
+
+	// After an exit the operator would see only a Pod that restarts. It needs the member's own report to tell a lost
+	// disk from a passing fault.
 	if storage.IsUnusable(err) && cfg.Managed {
 		m.runWithoutDisk(err)
 		return m, nil
@@ -312,7 +315,7 @@ func (m *Member) runnerConfig(cluster func() raft.ClusterID) runner.Config {
 		Tuning: replica.Tuning{
 			RequestTicks:         uint64(m.cfg.Ticks(m.cfg.RequestTimeout())),
 			RetryTicks:           uint64(2 * election),
-			MaxProposalBytes:     sizes.PendingBytes + m.cfg.Limits.RequestBytes, // small writes beside the largest one
+			MaxProposalBytes:     sizes.PendingBytes + m.cfg.Limits.RequestBytes, // small writes beside the largest
 			MaxApplyBacklogBytes: sizes.PendingBytes,
 			KeepEntries:          m.cfg.KeepEntries,
 			SnapshotTicks:        uint64(m.cfg.Ticks(runner.ResumeTimeout)),
@@ -402,6 +405,10 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 func newRand() *rand.Rand { return rand.New(rand.NewPCG(datadir.Random64(), datadir.Random64())) }
 
 // applied receives the changes of every batch that the store has applied. It runs on the applier's goroutine.
+//
+// The writers of the batch get their responses only afterwards. So a client whose put has returned revision 8, and
+// which then watches this member from "now", begins after 8. All writes wait for this function, so it must not wait for
+// a client.
 func (m *Member) applied(c kv.Changes) {
 	if err := m.leases.Applied(c); err != nil {
 		m.storageFailed(err)

@@ -19,7 +19,7 @@ import (
 
 // Options configure a log. Covered is the durable state of the store.
 type Options struct {
-	// SegmentBytes is the size of a segment. A write that does not fit gets a larger one. Default 64 MiB.
+	// SegmentBytes is the size of a segment. A write that does not fit gets a larger segment. Default 64 MiB.
 	SegmentBytes int64
 	// LeaveBytes is the free disk space that whole segments leave to the store, whose flush must precede a compaction
 	// of the log. Small writes continue below it, in short segments. 0 leaves nothing.
@@ -97,8 +97,9 @@ type state struct {
 }
 
 // Append makes batches durable with one write and one fdatasync. Batches that do not fit the log are rejected before
-// anything is written, for example after a gap, or if a fill does not match a lost entry. ErrNoSpace leaves the log
-// usable. After any other error every later call returns the same error.
+// anything is written, for example after a gap, or if a fill (a peer's copy of an entry that is damaged here) does not
+// match the lost entry. ErrNoSpace leaves the log usable. After any other error every later call returns the same
+// error.
 func (l *Log) Append(batches []raft.Batch) error {
 	if l.failed != nil {
 		return l.failed
@@ -120,6 +121,8 @@ func (l *Log) Append(batches []raft.Batch) error {
 		return l.fail(err)
 	}
 
+	// Read finds entries through the index, on other goroutines. An earlier update would point it at bytes that are not
+	// written yet.
 	l.updateIndex(w, batches)
 
 	// The check visits the whole index, which is too slow for every write.
@@ -131,6 +134,11 @@ func (l *Log) Append(batches []raft.Batch) error {
 
 // Seal writes a head record that proves the last write durable. It does not sync. Call it when the log is idle. Errors
 // are as for Append.
+//
+// Open needs that proof when a write fails its checksum:
+//
+//	write 7, bad write 8           a crash may have torn 8 before it was acknowledged: the log is cut there
+//	write 7, bad write 8, head     8 was synced, and may be acknowledged: it is damaged, and must be repaired
 func (l *Log) Seal() error {
 	fits := l.offset+l.headSize()+nextRecordSize <= l.size
 	if l.failed != nil || !l.unproven || !fits {
@@ -150,7 +158,7 @@ func (l *Log) writeHead(sync bool) error {
 
 // fail returns the error of a write, nil for none. ErrNoSpace leaves the log usable, because nothing has changed. Any
 // other error stops the log: every later call returns it. After a failed fsync it is unknown which data is on disk, so
-// it is never retried.
+// it is never retried: Linux may mark the unwritten pages as clean, and a second fsync would then succeed without them.
 func (l *Log) fail(err error) error {
 	if err == nil {
 		return nil
@@ -181,6 +189,9 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 			if err := checkContiguous(b.Entries); err != nil {
 				return err
 			}
+
+			// Entries may begin before the end: a new leader replaces a conflicting suffix (thesis §3.5). A log with
+			// the entries 5 to 9 accepts a first index from 5 to 10.
 			first, last := b.Entries[0].Position(), b.Entries[n-1].Index
 			if first.Index > end+1 || first.Index <= start || last > maxIndex {
 				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w",
@@ -280,6 +291,8 @@ func (l *Log) compact(start raft.LogStart) error {
 		return l.fail(err)
 	}
 
+	// The new start is synced before a segment is removed. In the other order, a crash would leave a log that lacks
+	// entries after its recorded start, which looks like damage.
 	w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, start) })
 	if err := l.finishWrite(w, true); err != nil {
 		return l.fail(err)
@@ -287,8 +300,8 @@ func (l *Log) compact(start raft.LogStart) error {
 	return l.fail(l.dropCompacted())
 }
 
-// dropCompacted removes the entries up to the log start from the index, and the segments before the first one that is
-// still needed.
+// dropCompacted removes the entries up to the log start from the index, and the segments before the first segment that
+// is still needed.
 func (l *Log) dropCompacted() error {
 	l.mu.Lock()
 	l.mu.compact(l.start.Position)

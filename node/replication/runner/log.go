@@ -31,6 +31,8 @@ func (r *Runner) ProposeThen(ctx context.Context, c command.Command, ended func(
 }
 
 func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (kv.Result, error) {
+	// Disk space is reserved first, while the command can still be refused. Once it is committed, every member must
+	// apply it.
 	status := r.Status()
 	cluster := storage.Cluster{Members: len(status.Membership.Members), Space: status.Space}
 	reserved, err := r.disk.ReserveFor(ctx, &c, cluster)
@@ -44,6 +46,8 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 		ended()
 	}
 
+	// The command gets an ID by which the applier finds this request. A log index would not do: a follower does not
+	// know which index the leader assigns, and a later leader may put another entry there.
 	p, err := r.replica.Register(c, r.Status().Ticks)
 	if err != nil {
 		release()
@@ -58,6 +62,7 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 		release()
 		return o.Result, o.Err
 	case <-ctx.Done():
+		// An entry cannot be taken back, so the command may still use what was reserved for it.
 		go func() {
 			<-p.Done()
 			release()

@@ -13,7 +13,8 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// runReplica is the main loop.
+// runReplica is the main loop. It owns the replica, so the Raft core needs no lock. It must never wait for a disk or a
+// peer: a leader would send no heartbeats meanwhile, and its followers would start an election.
 func (r *Runner) runReplica() {
 	ticker := time.NewTicker(r.cfg.TickInterval)
 	defer ticker.Stop()
@@ -32,6 +33,8 @@ func (r *Runner) runReplica() {
 		case <-r.inbox.wake:
 		}
 
+		// All input is delivered before one Pump starts the effects. This batches without a timer: a single put leaves
+		// at once, and 100 puts that have arrived during the last iteration leave together.
 		in = r.inbox.take(in)
 		r.activity.BeginIteration(in.messages)
 		in.deliver(r.replica)
@@ -49,13 +52,16 @@ func (r *Runner) runReplica() {
 
 // recordTick records the time of a tick. A leader sends its heartbeats at every tick.
 func (r *Runner) recordTick(now time.Time) {
+	// After two intervals, a whole heartbeat is missing.
 	if r.Status().Leads() && now.Sub(r.state.LastTick) >= 2*r.cfg.TickInterval {
 		r.counters.lateHeartbeats.Add(1)
 	}
 	r.state.LastTick = now
 }
 
-// sealAfter is how long the log writer must be idle before it seals the log.
+// sealAfter is how long the log writer must be idle before it seals the log (wal.Log.Seal). Under load each write
+// proves the previous write, so a seal would be wasted. The delay is short, because until the seal, damage to the last
+// write cannot be told from a torn write.
 const sealAfter = 20 * time.Millisecond
 
 // runWriter is the log writer's loop. A failed write or fsync is never retried: the member stops.
@@ -122,9 +128,15 @@ func (r *Runner) writeAll() error {
 		if w.Seq == 0 && len(w.MessagesAfterPersist) == 0 {
 			return nil
 		}
+
+		// Run has synced the log, so acknowledgements and votes may leave (thesis §3.8). If a follower acknowledged
+		// entry 8 earlier and then lost power, the leader would commit an entry that no quorum has. They are sent from
+		// this goroutine, so that they do not wait for the main loop.
 		if len(w.MessagesAfterPersist) > 0 {
 			r.env.Send(w.MessagesAfterPersist)
 		}
+
+		// Only this result lets a leader count its own copy towards the quorum (thesis §10.2.1).
 		if w.Seq != 0 {
 			r.inbox.put(func(a *arrivals) { a.written = append(a.written, replica.WriteResult{Seq: w.Seq}) })
 		}
@@ -156,6 +168,8 @@ func (r *Runner) runApplier() {
 			return
 		}
 		r.storeChanged.Notify()
+
+		// GC does one bounded step. A loop here would keep committed entries waiting until all history is purged.
 		if more {
 			signal(r.wakeApplier)
 		}
@@ -230,7 +244,7 @@ func (e replicaEnv) Events(events []raft.Event) {
 	e.env.Events(events)
 }
 
-// Fetch reads old entries of the log on a goroutine of its own.
+// Fetch reads old entries of the log on a goroutine of its own, because the main loop must not wait for the disk.
 func (e replicaEnv) Fetch(f raft.Fetch) {
 	e.loops.Go(func() {
 		span, err := e.disk.Log.Read(f.From, f.MaxBytes)
@@ -245,6 +259,9 @@ func (e replicaEnv) Fetch(f raft.Fetch) {
 }
 
 // CompactLog compacts the log once the store holds the removed entries durably.
+//
+// The store commits without a sync, and relies on the log after a crash. Suppose it has applied entry 900, but flushed
+// only up to 500. If the log were cut at 800 first, a power loss would leave 501 to 800 in neither place.
 func (e replicaEnv) CompactLog(start raft.LogStart) {
 	e.storeWork.Go(func() {
 		began := time.Now()

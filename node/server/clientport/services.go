@@ -81,6 +81,8 @@ func (b Backend) Propose(ctx context.Context, c command.Command) (kv.Result, err
 		return kv.Result{}, err
 	}
 
+	// The ticket ends with the command, not with this call. With a deferred Done, a client could cancel each write at
+	// once and send the next, while all of them are still on their way through the log.
 	res, err := b.Runner.ProposeThen(ctx, c, ticket.Done)
 	if err == nil && res.ResponseDamaged {
 		err = &etcderr.AppliedError{Revision: res.Revision}
@@ -98,7 +100,7 @@ func (b Backend) Read(ctx context.Context, t command.Txn) (res kv.Result, err er
 		return err
 	}
 
-	if t.IsSmall() { // it needs no processor
+	if t.IsSmall() { // too short to queue for a processor slot
 		err = grpclimit.Reservation(ctx).Build(ctx, func(reserve func(int) error) error { return read(reserve, nil) })
 	} else {
 		err = grpclimit.Reservation(ctx).Scan(ctx, read)

@@ -16,7 +16,8 @@ func (s *Services) authorize(ctx context.Context, permits func(auth.Rights) erro
 }
 
 // propose replicates a client's command and returns its result or its error. The store checks the permissions when it
-// applies the command. The check here keeps refused commands out of the log.
+// applies the command. Only that check is exact, because an entry that revokes a permission may precede the command in
+// the log. The check here keeps most refused commands out of the log.
 //
 // While authentication is disabled, a command has no caller, which keeps the log smaller. If authentication is enabled
 // before the command is applied, it does nothing, and is proposed again with its caller.
@@ -41,8 +42,11 @@ func (s *Services) propose(ctx context.Context, c command.Command) (kv.Result, e
 	}
 }
 
-// read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again: see
-// kv.Store.Auth.
+// read executes a client's read-only transaction. If the permissions have changed meanwhile, it checks them again (see
+// kv.Store.Auth). Otherwise a user could read a value that was written after it lost access:
+//
+//	this request    check passes                                     read returns the secret
+//	the applier                     revoke the role, put a secret
 func (s *Services) read(ctx context.Context, c command.Command) (kv.Result, error) {
 	before := s.AuthState()
 	permits := func(r auth.Rights) error { return s.Authorize(r, c) }

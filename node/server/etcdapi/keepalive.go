@@ -17,13 +17,14 @@ import (
 )
 
 // A client renews all its leases on one stream, and each renewal needs a round trip to a quorum. So the requests that
-// arrive during one round share the next one. With 60 ms between the members, a stream on a follower then renews
+// arrive during one round share the next round. With 60 ms between the members, a stream on a follower then renews
 // thousands of leases in a round instead of one.
 
 const (
-	// maxKeepAliveBatch bounds the requests of one stream that wait for the next round.
+	// maxKeepAliveBatch bounds the requests of one stream that wait for the next round. Their IDs take 64 KiB.
 	maxKeepAliveBatch = 8192
-	// maxReadAhead bounds them for all streams of a member. Beyond it, each stream still has one.
+	// maxReadAhead bounds them for all streams of a member, to 2 MiB. Beyond it, each stream may still have one waiting
+	// request, so that other streams cannot stop its renewals.
 	maxReadAhead = 32 * maxKeepAliveBatch
 )
 
@@ -61,7 +62,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 // receiveKeepAlives passes on the leases of a stream's requests: in each batch those that have arrived since the last
-// one was taken. After the last batch it returns the error with which the stream has ended.
+// batch was taken. After the last batch it returns the error with which the stream has ended.
 func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, batches chan<- []int64) error {
 	ctx := stream.Context()
 	requests := make(chan int64)
@@ -85,6 +86,7 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 	var batch []int64
 	defer func() { s.readAhead.Add(-int64(len(batch))) }()
 	for open := true; open || len(batch) > 0; {
+		// A nil channel disables its case: an empty batch is not offered, and a full batch takes no more requests.
 		in, out := requests, batches
 		if len(batch) == 0 {
 			out = nil
@@ -109,8 +111,8 @@ func (s *leaseServer) receiveKeepAlives(stream pb.Lease_LeaseKeepAliveServer, ba
 	return cmp.Or(ended, context.Cause(ctx))
 }
 
-// keepAlive renews a batch of leases and responds. The header is created before the renewal: a lease that is gone at
-// some revision never appears as renewed at a later one.
+// keepAlive renews a batch of leases and responds. The header is created before the renewal. In the other order, a
+// lease could be renewed at revision 7 and revoked at 8, and the response would report it as alive at 8.
 func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *leaderStream, ids []int64) error {
 	s.services.extendToken(stream.Context())
 
@@ -133,7 +135,7 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 }
 
 // renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next
-// one continues after them.
+// attempt continues after them.
 func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
 	var ttls []int64
 	collect := func(more []int64, err error) ([]int64, error) {
@@ -148,7 +150,7 @@ func (s *leaseServer) renewOrForward(ctx context.Context, toLeader *leaderStream
 	return serveOrForward(ctx, s.leader, repeatable, local, remote)
 }
 
-// renew is Leases.Renew for the leases before the first one that the caller may not renew.
+// renew is Leases.Renew for the leases before the first lease that the caller may not renew.
 func (s *leaseServer) renew(ctx context.Context, ids []int64) ([]int64, error) {
 	var refusal error
 	for i, id := range ids {
@@ -180,6 +182,8 @@ type leaderStream struct {
 
 // renew is Leases.Renew on the leader. If ctx ends first, the stream is canceled.
 func (l *leaderStream) renew(ctx context.Context, conn *grpc.ClientConn, ids []int64) (ttls []int64, err error) {
+	// Another connection means another leader. The new stream keeps the values of ctx, which name the caller, but ends
+	// with ctx only during this call: the next batch uses the stream again.
 	if l.conn != conn {
 		l.close()
 		l.open.Add(1)

@@ -45,6 +45,8 @@ func serveOrForward[R any](
 ) (R, error) {
 	timeout := time.After(l.member.RequestTimeout())
 	for {
+		// Each attempt begins here, because this member may have won the election meanwhile. A request from another
+		// member is never passed on: two members that each take the other for the leader would send it in a circle.
 		r, err := local()
 		if !errors.Is(err, outcome.ErrNotLeader) || intercept.FromMember(ctx) {
 			return r, etcderr.ToStatus(err)
@@ -56,6 +58,8 @@ func serveOrForward[R any](
 		}
 
 		err = etcderr.ToStatus(err)
+		// After "not leader" nothing was executed. After a broken connection that is unknown, which is harmless for a
+		// renewal: a second renewal only extends the lease again.
 		notServed := errors.Is(err, rpctypes.ErrGRPCNotLeader) || errors.Is(err, rpctypes.ErrGRPCNoLeader)
 		mayRetry := notServed || (mayRepeat && status.Code(err) == codes.Unavailable)
 		if !mayRetry {
@@ -161,7 +165,7 @@ func (l *leaderConn) close() {
 	}
 }
 
-// Timing of the connection to the leader: a leader that returns is connected again soon, and an unreachable one is
+// Timing of the connection to the leader: a leader that returns is connected again soon, and an unreachable leader is
 // detected while requests wait for it. gRPC servers accept one ping every 5 s at most, gRPC clients send one every 10 s
 // at most.
 const (

@@ -21,7 +21,7 @@ import (
 
 // Limits bound the size of requests and responses.
 type Limits struct {
-	// RequestBytes is the maximum size of an encoded write; a larger one is rejected with "request is too large".
+	// RequestBytes is the maximum size of an encoded write; a larger write is rejected with "request is too large".
 	// Default 1.5 MiB, as in etcd.
 	RequestBytes int
 	// TxnOps is the maximum number of operations in a transaction. Default 128, as in etcd.
@@ -110,6 +110,9 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 	if err != nil {
 		return nil, err
 	}
+
+	// The revision comes from the result. The store's current revision may already belong to a later write, and a
+	// client that watches from the next revision would miss that write.
 	return toPut(res.Responses[0].Put, header(s.services, res.Revision)), nil
 }
 

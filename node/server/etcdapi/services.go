@@ -64,6 +64,9 @@ type Services struct {
 
 // awaitReadable returns once this member's state may be read: at once for serializable reads, which learners serve,
 // too, otherwise after a barrier.
+//
+// Without the barrier a client could write x=2 through member A, and then read x=1 from member B, which has not applied
+// that entry yet. The leader needs the barrier too: it may have been replaced without knowing it (thesis §6.4).
 func (s Services) awaitReadable(ctx context.Context, serializable bool) error {
 	err := s.Serving()
 	if serializable && errors.Is(err, outcome.ErrLearner) {
@@ -141,7 +144,7 @@ type Leases interface {
 type Cluster interface {
 	// PeerURL returns the URL of a peer address.
 	PeerURL(address string) string
-	// Replace replaces a member by the empty one that runs under its name at its peer URL.
+	// Replace replaces a member by the empty member that runs under its name at its peer URL.
 	Replace(ctx context.Context, peerURLs []string) (raft.Member, raft.Membership, error)
 	Members() raft.Membership
 	// SettledMembers returns the membership after a barrier, once no change is in progress.
@@ -158,7 +161,7 @@ type Cluster interface {
 
 // Maintenance reports the member's state.
 type Maintenance interface {
-	// HashKeys returns a checksum of all readable versions up to a revision; 0 is the newest one.
+	// HashKeys returns a checksum of all readable versions up to a revision; 0 is the newest revision.
 	HashKeys(ctx context.Context, at kv.Revision, budget kv.Budget) (kv.KeysHash, error)
 	Status() Status
 }

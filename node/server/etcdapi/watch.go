@@ -40,8 +40,8 @@ type watchers struct {
 	account   *admission.Account
 }
 
-// Watch serves one stream with any number of watchers. One goroutine reads the client's requests, another one sends the
-// responses.
+// Watch serves one stream with any number of watchers. One goroutine reads the client's requests, a second goroutine
+// sends the responses.
 func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	const serializable = true // a watch promises the order of its events, not that they are recent
 	if err := s.services.awaitReadable(stream.Context(), serializable); err != nil {
@@ -152,6 +152,7 @@ func (w watchers) create(ctx context.Context, r *pb.WatchCreateRequest) error {
 
 // add adds a watcher, and charges it until it ends.
 func (w watchers) add(ctx context.Context, q watch.Request) error {
+	// Watch checks this too. But KeepWatcher may wait for memory, which a refused watcher must not take.
 	if err := q.Check(); err != nil {
 		return err
 	}

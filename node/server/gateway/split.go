@@ -50,10 +50,12 @@ func (s *Splitter) Serve() {
 			return
 		}
 		if err != nil {
-			// The gRPC server handles the error: it retries after a temporary one, and stops after any other.
+			// The gRPC server handles the error: it retries after a temporary error, and stops after any other.
 			s.grpc.deliver(acceptResult{err: err})
 			continue
 		}
+
+		// Routing waits for the client's first bytes. In this loop, one silent client would block all others.
 		pending.Go(func() { s.route(conn) })
 	}
 }
@@ -96,8 +98,15 @@ func (s *Splitter) byPreface(raw net.Conn) (*subListener, net.Conn, error) {
 	return s.http, meter(conn), nil
 }
 
-// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen one, so the connection below
-// it provides them.
+// byALPN needs all protocols that the client has offered. crypto/tls keeps only the chosen protocol, so the connection
+// below it provides them.
+//
+// HTTP/2 alone does not mean gRPC:
+//
+//	offered         example          server
+//	http/1.1        a script         HTTP
+//	h2              a gRPC client    gRPC
+//	h2, http/1.1    curl             the first request decides
 func (s *Splitter) byALPN(c *tls.Conn) (*subListener, net.Conn, error) {
 	if c.ConnectionState().NegotiatedProtocol != "h2" {
 		return s.http, meteredTLSConn{meter(c), c}, nil
@@ -152,7 +161,7 @@ func (l *subListener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close closes both listeners and the underlying one.
+// Close closes both listeners and the underlying listener.
 func (l *subListener) Close() error {
 	l.splitter.stop()
 	return l.splitter.inner.Close()

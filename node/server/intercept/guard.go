@@ -83,7 +83,7 @@ func requiresLeader(ctx context.Context) bool {
 const electionGrace = 500 * time.Millisecond
 
 // awaitLeader reports whether a leader is known, or becomes known within electionGrace. When the leader's process ends,
-// its clients reconnect to the followers at the moment at which these elect the next one. An error would end their
+// its clients reconnect to the followers at the moment at which these elect the next leader. An error would end their
 // watches. Once the leader has been missing for an election timeout, requests no longer wait.
 func (g *Guard) awaitLeader(ctx context.Context) bool {
 	known, changed := g.leader()
@@ -92,6 +92,9 @@ func (g *Guard) awaitLeader(ctx context.Context) bool {
 	}
 
 	g.mu.Lock()
+
+	// One check may fall into an election of any length. Only two checks prove that a whole election timeout has
+	// passed.
 	recent := g.missed <= 1
 	g.mu.Unlock()
 

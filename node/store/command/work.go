@@ -14,10 +14,15 @@ const (
 // KeyWork returns the work to visit a key, of which that many bytes are read.
 func KeyWork(bytes int) int { return 1 + bytes/BytesPerKey }
 
+// A pass is a set of ranges of one transaction that do not overlap: [a,c) and [c,e) are one pass, and [b,d) begins a
+// second pass. A scan also steps over deleted keys. These cannot be counted, because members purge them at different
+// times and must all reach the same count. So the number of passes is bounded instead (see work.go in package kv).
 const (
 	// PlainPasses is how often a transaction may pass over a key without PassWork: for a compare and a read.
 	PlainPasses = 2
-	// PassWork is the most that each further pass costs for the deleted keys in its way, which cannot be counted.
+	// PassWork is the most that each further pass costs for the deleted keys in its way. With the default limit of
+	// 1,000,000, a transaction can pass over the same deleted keys only about 30 times. With SeekWork alone, it could
+	// do so 10,000 times.
 	PassWork = 30_000
 	// SegmentWork is the work to scan a segment (package mvcc) of the largest size, with its live and deleted keys.
 	SegmentWork = 1024

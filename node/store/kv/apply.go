@@ -35,6 +35,8 @@ func (s *Store) Apply(entries []Entry, config uint64, membership []byte) ([]Resu
 			return nil, fmt.Errorf("apply entry %d after entry %d: %w", e.Index, b.meta.Index, ErrMalformed)
 		}
 
+		// The position is saved atomically with the keys, and a restart replays the log from there. If it were saved on
+		// its own, a crash between the two writes would leave the position ahead of the keys or behind them.
 		b.meta.Index, b.meta.Term = e.Index, e.Term
 		var res Result
 		if e.Command != nil {
@@ -77,6 +79,13 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 	if err != nil {
 		return Result{}, err
 	}
+
+	// A command can be in the log twice, because a member that gets no result may send it again (thesis §6.3):
+	//
+	//	entry 7: put x=1 (ID a)    entry 8: put x=2 (ID b)    entry 9: put x=1 (ID a)
+	//
+	// Applying entry 9 would undo an acknowledged write. This check precedes all rejections, or a command that was
+	// reported as rejected at 7 could succeed at 9.
 	if !b.admit(&c) {
 		return Result{ID: c.ID, Duplicate: true, Revision: b.meta.Revision}, nil
 	}
@@ -89,6 +98,8 @@ func (b *batch) command(e *Entry) (res Result, err error) {
 		res, err = b.execute(&c, e)
 	}
 
+	// A rejection, such as a missing lease, follows from the state. It is the same on all members, so it is a result.
+	// Any other error is local, such as a failed read. Continuing would skip a write that the other members apply.
 	if rejectionOf(err) != 0 {
 		res.Err, err = err, nil
 	}
@@ -121,12 +132,13 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 	return res, err
 }
 
-// admit reports whether a command is not a duplicate, and records it in the window of its origin.
+// admit reports whether a command is not a duplicate, and records it in the window of its origin: the recently applied
+// sequence numbers of the member that proposed it.
 func (b *batch) admit(c *command.Command) bool {
 	w, changed := b.windows[c.ID.Origin]
 	if !changed {
 		w = b.s.windows[c.ID.Origin]
-		w.bits = slices.Clone(w.bits)
+		w.bits = slices.Clone(w.bits) // the store's window must stay as it is if the batch fails
 	}
 	admitted := w.admit(c.ID, c.Floor)
 	b.windows[c.ID.Origin] = w
@@ -134,6 +146,9 @@ func (b *batch) admit(c *command.Command) bool {
 }
 
 // txn plans a transaction, then executes it at one new revision if it writes.
+//
+// The batch also holds the writes of earlier entries, and cannot take back a part of them. So the plan finds every
+// reason for a rejection before the first write. "put a, put b with an unknown lease" must not leave a behind.
 func (b *batch) txn(c *command.Command, e *Entry) (Result, error) {
 	p := &b.planner
 	p.begin(b, c.Limits, e.NoAnswer)
@@ -211,7 +226,7 @@ func (e *txnExecution) put(p *command.PutRequest) error {
 	return nil
 }
 
-// versionOf returns the version that a put writes at a revision, and the one that it replaces.
+// versionOf returns the version that a put writes at a revision, and the version that it replaces.
 func (b *batch) versionOf(p *command.PutRequest, at Revision) (next KeyValue, before mvcc.Meta, err error) {
 	next = KeyValue{
 		Key:            p.Key,

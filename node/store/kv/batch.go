@@ -48,7 +48,8 @@ func (b *batch) end() {
 // keep a value, delete a range, and read.
 const maxBatchBytes = 4 << 20
 
-// full reports whether the batch must end. A partial batch ends it, because readers see no change until it commits.
+// full reports whether the batch must end. A deletion that is too large for memory is written in partial batches. That
+// also ends the batch, because readers see no change until it commits.
 func (b *batch) full() bool {
 	return b.keys.Bytes()+b.answerBytes >= maxBatchBytes || b.s.keys.HasPartialBatches()
 }
@@ -87,6 +88,8 @@ func sortedKeys[K int64 | uint64, V any](buf []K, m map[K]V) []K {
 }
 
 // commitBatch writes the rows of the batch, and publishes its state.
+//
+// It does not sync. The entries are durable in the log, which keeps them until the store has flushed.
 func (s *Store) commitBatch(b *batch) error {
 	hasAllEvents := !s.keys.HasPartialBatches()
 	snapshot, err := b.keys.Commit(b.fill)
@@ -94,7 +97,9 @@ func (s *Store) commitBatch(b *batch) error {
 		return fmt.Errorf("commit to the store: %w", err)
 	}
 
-	authChanged := s.auth.Swap(b.auth) != b.auth // before the keys: see Auth
+	// Permissions are published before the keys. If a batch revokes a role and then puts a secret, a reader that sees
+	// the secret must also see the revocation.
+	authChanged := s.auth.Swap(b.auth) != b.auth
 	s.publish(b.meta, snapshot)
 
 	maps.Copy(s.windows, b.windows)
@@ -105,6 +110,9 @@ func (s *Store) commitBatch(b *batch) error {
 	if hasAllEvents {
 		blocks = b.keys.Blocks()
 	}
+
+	// Watchers come last. A client that receives the event of revision 8 may read at 8 at once, and would get
+	// ErrFutureRevision if the state were not published yet.
 	s.opts.OnChange(Changes{
 		Index:       s.meta.Index,
 		Term:        s.meta.Term,

@@ -22,6 +22,8 @@ func (s *Store) ReadWithin(ctx context.Context, t command.Txn, b Budget) (Result
 		return Result{}, err
 	}
 
+	// Compares and ranges share one view while the applier continues. With two views, "if x=1 then get x" could return
+	// 2.
 	v := s.View().Within(ctx, b)
 	defer v.Close()
 

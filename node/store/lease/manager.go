@@ -216,6 +216,9 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 		lessor.EndTerm()
 		m.notifyLocked()
 	}
+
+	// Winning the election is not enough: grants, revocations and checkpoints of the previous leader may still wait for
+	// the applier, and the lessor would answer from outdated leases.
 	if lessor.term != leaderTerm && m.mu.appliedTerm == leaderTerm {
 		lessor.BeginTerm(leaderTerm, now)
 		m.notifyLocked()
@@ -225,13 +228,17 @@ func (m *Manager) Decisions() (all []Decision, next time.Duration) {
 	work, at := lessor.Work(now)
 	applied := m.mu.appliedIndex
 	m.mu.Unlock()
+
+	// The lessor takes a gap of more than an election timeout between two calls for a pause of the process, and extends
+	// leases. Calls at half that interval keep an idle leader from appearing paused.
 	return decisions(work, applied), min(max(at-now, 0), m.timeouts.Election/2)
 }
 
 // Proposed reports the outcome of a decision. If it was certainly not carried out, the leader decides again.
 //
 // A decision that has timed out is not proposed again. The leader has appended it to its own log, so it is applied
-// unless the term ends, and then the next leader decides.
+// unless the term ends, and then the next leader decides. If a timeout counted as a failure, the lease could be renewed
+// again, and the entry would then revoke a lease whose holder was just promised a whole TTL.
 func (m *Manager) Proposed(d Decision, err error) {
 	stopping := errors.Is(err, outcome.ErrStopped) || errors.Is(err, context.Canceled)
 	timedOut := errors.Is(err, outcome.ErrUnknown) || errors.Is(err, context.DeadlineExceeded)
@@ -288,6 +295,9 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, outcome.ErrNotLeader
 	}
 
+	// A renewal is not in the log, so only this round shows that the member still leads. A leader that is cut off would
+	// otherwise keep confirming a lock's lease, while its successor lets the lease expire and a second client takes the
+	// lock.
 	if err := m.log.ConfirmLeader(ctx); err != nil {
 		return nil, err
 	}
@@ -298,7 +308,8 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return nil, kv.ErrCorruptAlarm
 	}
 
-	// Every lease is extended before any of them waits for the store.
+	// Every lease is extended before any of them waits for the store. Time runs on while the applier is busy, so a
+	// large deletion could otherwise cost a lease that was renewed in time.
 	ttls = make([]int64, len(ids))
 	for i, id := range ids {
 		ttls[i] = m.RenewAhead(id)
@@ -308,6 +319,8 @@ func (m *Manager) Renew(ctx context.Context, ids []int64) (ttls []int64, err err
 		return ttls, nil
 	}
 
+	// A 0 is not final yet: the lease's grant may be committed but not applied. A client that receives 0 gives up its
+	// lease.
 	if err := m.log.Barrier(ctx); err != nil {
 		return ttls[:first], err
 	}
@@ -387,7 +400,7 @@ func (m *Manager) asLeader(ctx context.Context, query func() (changed <-chan str
 	return m.awaitAnswer(ctx, query)
 }
 
-// awaitAnswer repeats a query of the lessor while its answer is to wait.
+// awaitAnswer repeats a query of the lessor until the answer no longer depends on an entry in flight.
 func (m *Manager) awaitAnswer(ctx context.Context, query func() (changed <-chan struct{}, err error)) error {
 	timeout := m.clock.After(m.timeouts.Request)
 	for {

@@ -17,6 +17,9 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	switch {
 	case err != nil:
 		return 0, err
+
+	// The revocation of an expiring lease may be in the log already, and would delete the lease whatever is promised
+	// here.
 	case l.is(expiring):
 		return 0, ErrExpiring
 	}
@@ -26,6 +29,10 @@ func (le *Lessor) Renew(id int64, now time.Duration) (ttl int64, err error) {
 	// when it reaches the lease.
 	l.begin(t, seconds(l.TTL), le.opt.CheckpointInterval)
 	l.state &^= extended
+
+	// A checkpoint is what the next leader starts from. Suppose it says that 100 s of 1,000 s are left. If the renewal
+	// were confirmed now and this leader failed, the lease would expire 900 s early. So the checkpoint is reset through
+	// the log first.
 	if l.RemainingTTL > 0 || l.is(checkpointing) {
 		l.state |= renewed
 		le.queueReset(l)

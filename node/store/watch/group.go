@@ -247,6 +247,9 @@ func (r *groupRead) history(published kv.Revision) error {
 	r.view = view
 
 	end := min(published, view.Revision())
+
+	// With the group at 3 and the store compacted at 6, the events of 4 and 5 are gone. Watchers that need them are
+	// canceled before the group moves on. Afterwards the gap would not show, and their clients would keep stale keys.
 	if compacted := view.Compacted(); g.revision+1 < compacted {
 		r.pump.cancelCompacted(g, compacted)
 		r.advanceTo(compacted - 1)
@@ -261,6 +264,8 @@ func (r *groupRead) history(published kv.Revision) error {
 		case revision > end:
 			return false
 		case revision > r.revision && r.full():
+			// An iteration ends only between revisions. A group's position is a revision, so after a stop within a
+			// transaction its remaining events would be skipped.
 			end = r.revision
 			return false
 		}
@@ -386,6 +391,8 @@ func (r *groupRead) flush() {
 		case w.stream.offer(w, r.revision, room):
 			w.progressDue = 0
 		default:
+			// Waiting for this client would delay the whole group. The watcher keeps only its position, and reads the
+			// events again later, so a slow client needs no memory beyond its queue.
 			r.group.remove(w)
 			w.next = r.revision // the group has kept its position so far
 			r.pump.markBehind(w)

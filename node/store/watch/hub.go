@@ -112,7 +112,7 @@ type Hub struct {
 		kept      []*keptView   // the oldest is first
 		commands  []func(*pump) // run by the pump, in this order
 		streams   set[*Stream]
-		tick      time.Time // the newest one that the pump has not processed
+		tick      time.Time // the newest tick that the pump has not processed
 		closed    bool
 	}
 	notify  chan struct{}  // wakes the pump
@@ -170,6 +170,8 @@ func (h *Hub) Publish(c kv.Changes) {
 	case h.watchers.Load() == 0:
 		h.mu.ring.clear() // later watchers that need these events read them from history
 	case c.Switched || c.Revision < h.mu.revision || lacksEvents:
+		// The ring must have no gap. If it holds 5 to 7, and a snapshot or a large deletion brings 8 without its
+		// events, watchers would go from 7 to 9. With an empty ring they read 8 from history.
 		h.mu.ring.clear()
 	case c.Revision > h.mu.revision:
 		h.mu.ring.add(newSpan(h.mu.revision, c.Revision, c.Blocks))
@@ -265,6 +267,8 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 		return 0, false
 	}
 
+	// "Now" is fixed here, under the lock of Publish, and not when the pump starts the watcher. If the client is told
+	// "created at 7", it must receive 8, even if 8 is published before the pump runs.
 	w.next = w.Start
 	if w.Start == 0 {
 		w.next = h.mu.revision + 1

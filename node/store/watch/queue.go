@@ -21,10 +21,14 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Permissions are checked for each revision. pump.cancelDenied may run only after this iteration, which could
+	// already deliver a value that was written after the revocation.
 	if w.ended || s.cancelIfDeniedLocked(w) {
 		return true
 	}
 
+	// While other streams have filled the shared memory, this stream still has its small reserve. Events that exceed
+	// the reserve are queued as a Large: only their position, from which the sender reads them in the store.
 	maxBytes := s.hub.opts.StreamBytes
 	if reserve := s.hub.limits.reservedBytes; !room && s.mu.bytes+bytes > reserve {
 		maxBytes = min(maxBytes, reserve)
@@ -48,11 +52,13 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 			Response: Response{ID: w.ID, Revision: revision, Large: w.large, Request: &w.Request},
 			bytes:    bytes,
 		})
-		w.lastResponse = 0 // later events must not be appended to responses before this one
+		w.lastResponse = 0 // an event that is appended to an earlier response would overtake the Large
 		return true
 	}
 
 	s.hub.retain(events)
+
+	// Responses are numbered. With first = 40, response 42 is items[2], and the sender has already taken response 39.
 	if w.lastResponse >= s.mu.first {
 		last := &s.mu.items[w.lastResponse-s.mu.first]
 		if last.bytes+bytes <= joinBytes {
@@ -100,8 +106,11 @@ func (s *Stream) queueProgress(w *watcher, revision kv.Revision) bool {
 }
 
 // answerProgress queues the requested progress if the synced group serves every watcher of the stream. It reports
-// whether all requests are answered. The oldest request is answered as soon as possible, even if newer ones need a
+// whether all requests are answered. The oldest request is answered as soon as possible, even if newer requests need a
 // later revision.
+//
+// Progress 9 promises that no watcher of the stream still lacks an event up to 9. If a watcher were still at 5, its
+// client would resume at 10 after a broken connection, and lose 6 to 9.
 func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,7 +134,7 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 	s.mu.progressRequested = s.mu.newestRequested > synced.revision
 	s.mu.oldestRequested = s.mu.newestRequested
 	for _, w := range s.mu.watchers {
-		w.lastResponse = 0 // later events must not be appended to responses before this one
+		w.lastResponse = 0 // or the client could receive event 10, and then progress 9
 	}
 
 	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == noWatcherID && !s.mu.items[n-1].Created {

@@ -46,7 +46,8 @@ func (w *watcher) endLocked() {
 // noWatcherID is etcd's ID for a response that belongs to no watcher: a rejection, or the progress of the whole stream.
 const noWatcherID = -1
 
-// maxControls is how many responses to requests may be queued on a stream before the next request waits.
+// maxControls is how many responses to requests may be queued on a stream before the next request waits. They do not
+// count towards StreamBytes, so a client that sends requests and never reads needs this bound.
 const maxControls = 256
 
 // joinBytes is the maximum size of a response with several revisions; a single revision may be larger.
@@ -70,7 +71,7 @@ type Stream struct {
 		items             []item
 		first             uint64   // number of items[0]; numbers start at 1
 		bytes             int      // of the events in items
-		sending           Response // taken last; it counts as queued until the next one is taken
+		sending           Response // taken last; it counts as queued until the next response is taken
 		movedAt           int64    // Hub.ticks when items[0] became the first
 		controls          int
 		blocked           set[*watcher] // had no room in the queue; they resume when there is room
@@ -231,7 +232,7 @@ func (s *Stream) Reject(ctx context.Context, reason error) error {
 }
 
 // Progress requests one response with ID -1. It is queued as soon as every watcher of the stream has received
-// everything up to the store's current revision or a later one. One response answers all requests whose revision it
+// everything at least up to the store's current revision. One response answers all requests whose revision it
 // reaches; later requests do not delay it. A stream without watchers gets no response.
 func (s *Stream) Progress() {
 	s.mu.Lock()
@@ -247,9 +248,9 @@ func (s *Stream) Progress() {
 	}
 }
 
-// Next returns the next response, in order. The caller must have sent the previous one: until this call its events
-// count towards Options.QueueBytes. The error is the context's or the one that ended the stream. In the latter case the
-// queued responses are lost, and the client resumes after the last revision that it has received.
+// Next returns the next response, in order. The caller must have sent the previous response: until this call its events
+// count towards Options.QueueBytes. The error is the context's or the error that ended the stream. In the latter case
+// the queued responses are lost, and the client resumes after the last revision that it has received.
 func (s *Stream) Next(ctx context.Context) (Response, error) {
 	for {
 		r, ok, err := s.take()
@@ -428,7 +429,7 @@ func (s *Stream) fail(reason error) {
 	s.hub.removeStream(s)
 }
 
-// wake signals a channel without blocking. If no goroutine is waiting, the next one that waits receives the signal.
+// wake signals a channel without blocking. If no goroutine is waiting, the next waiter receives the signal.
 func wake(notify chan struct{}) {
 	select {
 	case notify <- struct{}{}:
