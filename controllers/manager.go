@@ -294,6 +294,8 @@ func setUp(m manager.Manager, o Options, steps func(plan.Step)) error {
 // watchClusters reconciles a RaftCluster whenever its spec, its annotations or one of its objects changes. Secrets are
 // only polled: their writes have no backoff, so a controller that reverts them would cause a busy loop.
 func watchClusters(m manager.Manager, r *cluster.Reconciler) error {
+	// A write of the status changes neither, so the operator does not trigger itself. Annotations carry requests, such
+	// as the replacement of a member, and do not raise the generation.
 	edited := predicate.Or(predicate.GenerationChangedPredicate{}, predicate.AnnotationChangedPredicate{})
 	retries := workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](5*time.Millisecond, maxErrorDelay)
 

@@ -43,6 +43,9 @@ type Reconciler struct {
 // Reconcile observes the RaftCluster, updates its Secrets and takes one step. The Secrets do not depend on the step,
 // and the step is taken even if they cannot be updated. It returns the errors of the observation, the step and the
 // write of the status, except those that an early retry resolves.
+//
+// A step makes the observation outdated, so a second step needs a new reconcile. The operator therefore keeps no list
+// of remaining steps, and continues after a crash as it does after any step.
 func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.Result, error) {
 	c := &api.RaftCluster{}
 	if err := r.Observer.Objects.Get(ctx, request.NamespacedName, c); err == nil && !r.manages(c) {
@@ -66,6 +69,8 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 		observed.Seen.Blocking = r.Rollouts.blocking(ctx)
 	}
 
+	// Certificates are not a step of the plan. The plan may wait for a quorum for days, and expired certificates would
+	// then keep that quorum from returning.
 	nextSync := r.syncSecrets(ctx, observed)
 	result, err := r.takeStep(ctx, observed)
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
@@ -80,6 +85,9 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
 
 	before := observed.Cluster.Status.DeepCopy()
+
+	// The status comes first. If the operator evicted a Pod and crashed before the write, the RaftCluster would still
+	// say Ready in the middle of a rolling update.
 	if err := r.announce(ctx, observed, step); err != nil {
 		return r.retry(ctx, err)
 	}
@@ -185,6 +193,9 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 		if !step.Housekeeping() {
 			return deferred.AwaitRetry()
 		}
+
+		// The first matching rule wins, so a rejected write would hide all later rules, even the replacement of a lost
+		// member. The next plan treats the write as done.
 		s.Seen = s.Seen.AssumeDone(deferred)
 	}
 

@@ -20,7 +20,7 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// maxNote is the maximum length of an event's note, in bytes.
+// maxNote is the maximum length of an event's note, in bytes. The API server rejects more than 1024.
 const maxNote = 1000
 
 // announce writes the status before a step that starts or advances an operation, and before the very first step, so
@@ -72,6 +72,7 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	}
 	s.Cluster.ResourceVersion, s.Cluster.Status = written.ResourceVersion, written.Status
 
+	// Events follow the write. After a conflict the next reconcile finds the same change, and would record it twice.
 	r.recordOperationChange(s.Cluster, before, step)
 	r.recordQuorumChange(s.Cluster, before, step)
 	r.recordArchiveFailure(s.Cluster, before, step)

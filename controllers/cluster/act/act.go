@@ -56,8 +56,8 @@ type Actor struct {
 // Perform performs one step. c is the observed RaftCluster with the status that belongs to the step. A plan.PatchStatus
 // writes this status and updates c with the result.
 //
-// The error matches ErrChanged if an object differs from the observed one, ErrTemporary if a later attempt may succeed,
-// and ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
+// The error matches ErrChanged if an object differs from the observed object, ErrTemporary if a later attempt may
+// succeed, and ErrInvalid if a person must act. It wraps the error of the API server or the member, if there is one.
 func (a Actor) Perform(ctx context.Context, c *api.RaftCluster, step plan.Step) error {
 	if !step.Acts() {
 		return nil
@@ -127,6 +127,7 @@ func (a Actor) patchStatus(ctx context.Context, c *api.RaftCluster, p plan.Patch
 	s := &next.Status
 	switch {
 	case p.BootstrapMember != "" || p.NewCluster:
+		// The planner checks this too. A second bootstrap would put an empty cluster behind the Service of the first.
 		if s.ClusterID != "" || meta.IsStatusConditionTrue(s.Conditions, api.ConditionInitialized) {
 			return fmt.Errorf("%w: the cluster has already been bootstrapped", ErrChanged)
 		}
@@ -199,6 +200,8 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 			MemberID:  s.Pod.Report.MemberID,
 		})
 	case plan.ChangeMembership:
+		// Index makes the change a compare-and-swap. "Remove C" may be safe for the observed voters A, B and C, but not
+		// after another change has removed B. The leader then rejects it, and the operator plans again.
 		to = s.Leader
 		err = members.Change(ctx, observe.AdminURL(to), admin.ChangeRequest{
 			ClusterID:   id,
@@ -267,7 +270,7 @@ func (a Actor) annotateClaim(ctx context.Context, c *api.RaftCluster, step plan.
 	return changed("annotate claim "+step.Claim.Name, err)
 }
 
-// podToStop reads the Pod on which a step was planned. It also returns the preconditions that spare any other Pod.
+// podToStop reads the Pod on which a step was planned. It also returns the preconditions that protect any other Pod.
 func (a Actor) podToStop(
 	ctx context.Context,
 	c *api.RaftCluster,
@@ -282,6 +285,8 @@ func (a Actor) podToStop(
 		return nil, nil, err
 	}
 
+	// A StatefulSet reuses names. The Pod may be recreated even between the read above and the deletion, and only the
+	// API server can exclude that.
 	only := metav1.NewUIDPreconditions(planned.UID)
 	return pod, only, nil
 }
@@ -311,13 +316,15 @@ func (a Actor) evictPod(ctx context.Context, c *api.RaftCluster, step plan.Evict
 		ObjectMeta:    metav1.ObjectMeta{Namespace: pod.Namespace, Name: pod.Name},
 		DeleteOptions: &metav1.DeleteOptions{Preconditions: only},
 	})
+
+	// This is how the API server says that the PodDisruptionBudget allows no eviction now.
 	if apierrors.IsTooManyRequests(err) {
 		return fmt.Errorf("%w: evict Pod %s: %w", ErrTemporary, pod.Name, err)
 	}
 	return changed("evict Pod "+pod.Name, err)
 }
 
-// unchangedPod reads the Pod on which a step was planned. It returns ErrChanged if that is no longer the one whose
+// unchangedPod reads the Pod on which a step was planned. It returns ErrChanged if that is no longer the Pod whose
 // member was observed. Its address must match, too: if the address has moved to another Pod of the same name, that Pod
 // has answered the request.
 func (a Actor) unchangedPod(ctx context.Context, c *api.RaftCluster, planned plan.Pod) (*corev1.Pod, error) {

@@ -10,9 +10,9 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Next returns the state that follows the stored one, which is nil if there is none. It does not change its arguments.
-// The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a key, a
-// certificate or a hash cannot be created.
+// Next returns the state that follows the stored state, which is nil if there is none. It does not change its
+// arguments. The result is nil while a cluster without certificates waits for a user's Secret. It returns an error if a
+// key, a certificate or a hash cannot be created.
 func Next(stored *State, in Input) (*State, error) {
 	in.Now = in.Now.UTC()
 	own := in.ownSecrets()
@@ -21,6 +21,10 @@ func Next(stored *State, in Input) (*State, error) {
 	}
 
 	s := stored.clone()
+
+	// The members' reports are about the stored state, so they are evaluated before anything changes. A new CA must be
+	// trusted everywhere before it signs: if A got its new certificate while B trusts only the old CA, B would reject
+	// A.
 	if s.delivered(in) {
 		s.confirm(in)
 	}
@@ -39,7 +43,7 @@ func Next(stored *State, in Input) (*State, error) {
 
 // first returns a state with new CAs. It keeps the CAs and certificates that the cluster's Secrets still hold, so
 // that lost CAs are replaced like in a rotation. Of Secrets that were copied from another cluster it keeps only the
-// client mode: their certificates name that cluster, and its CAs must not give access to this one.
+// client mode: their certificates name that cluster, and its CAs must not give access to this cluster.
 func first(in Input, own ownSecrets) (*State, error) {
 	mode := firstMode(in)
 	if in.hasCopiedSecrets() {
@@ -183,7 +187,7 @@ func (s *State) trust(in Input, own ownSecrets) {
 }
 
 // issue creates and renews certificates. A client that is no longer wanted stays in the state until its Secret is
-// deleted: the operator may not list Secrets, so it would not find that one again.
+// deleted: the operator may not list Secrets, so it would not find that Secret again.
 func (s *State) issue(in Input, own ownSecrets) (err error) {
 	member := pki.Leaf{CommonName: string(pki.RoleMember), URI: in.memberIdentity().URI(), Server: true, Client: true}
 	if s.Member, err = s.MemberIssuer.choose(in, s.Member, member, s.MemberCA, own.member); err != nil {

@@ -31,7 +31,8 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// requestTimeout is the timeout of a status request to a member.
+// requestTimeout is the timeout of a status request to a member. All members are asked at the same time, so silent
+// members delay a reconcile by this much only once.
 const requestTimeout = 2 * time.Second
 
 // Observer observes RaftClusters.
@@ -220,7 +221,8 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 		seen.OtherClaimMetadata = !resource.HasMetadata(templates[0].ObjectMeta, resource.ClaimMetadata(s.Cluster))
 	}
 
-	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision.
+	// Until the StatefulSet controller has observed the newest template, the status shows the previous revision. All
+	// old Pods would then appear up to date, so the revision stays unknown.
 	if set.Status.ObservedGeneration >= set.Generation {
 		seen.Revision = set.Status.UpdateRevision
 	}
@@ -299,6 +301,9 @@ func (s *Observation) requestStatus(ctx context.Context, p *corev1.Pod, url stri
 
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
+	// A leader that is cut off still reports itself as the leader for a while. With Quorum the member attempts a
+	// linearizable read, which succeeds only if a quorum answers now.
 	report, err := admin.Client{HTTP: s.Secrets.HTTP}.Status(ctx, url, admin.StatusOptions{Quorum: true})
 	switch {
 	case failedHandshake(err):
@@ -344,6 +349,9 @@ func (o Observer) claims(ctx context.Context, s *Observation) error {
 			Empty:         IsEmpty(&c),
 			CreatedEmpty:  wasCreatedEmpty(s.Cluster, &c),
 		}
+
+		// A claim that was recreated from a saved manifest has the old annotations, but not necessarily the old data.
+		// Its UID differs, so the annotations do not count.
 		if c.Annotations[api.AnnotationClaim] == string(c.UID) {
 			claim.MemberID = c.Annotations[api.AnnotationMember]
 			abandoned := c.Annotations[api.AnnotationAbandonedClusters]

@@ -29,10 +29,18 @@ var rules = []rule{
 	createClaims, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap, restorePods,
 }
 
-// quorumRules follow the rules above in order of priority: pending membership changes before new ones, replacement of
-// lost members before scaling, scaling before rolling updates. annotateClaims comes before openToClients: every volume
-// must name its member before the first client is served, because a cluster whose status is lost is found again by
-// these annotations.
+// quorumRules follow the rules above in order of priority: pending membership changes before new changes, replacement
+// of lost members before scaling, scaling before rolling updates. annotateClaims comes before openToClients: every
+// volume must name its member before the first client is served, because a cluster whose status is lost is found again
+// by these annotations.
+//
+// No rule calls the next. Each removes its own cause, so a later reconcile gets further down the list. From five
+// members to three:
+//
+//	observed                      rule             if it came earlier
+//	demo-3 and demo-4 vote        removeMembers
+//	their Pods still exist        scaleIn          three of five voters would run: one more failure ends the quorum
+//	their volumes still exist     deleteVolumes    voters would lose entries that they have acknowledged
 var quorumRules = []quorumRule{
 	awaitMembershipChange, initialize, annotateClaims, openToClients,
 	removeLostMembers, replaceCorruptMember, replaceAfterNodeLoss, changeLearnerClass, deleteReplacedMember,
@@ -63,7 +71,8 @@ func Next(want Spec, seen Observation, now time.Time) Step {
 	return orStartOfRollout(want, seen, s.step)
 }
 
-// firstStep returns the step of the first rule that returns one which is not withheld.
+// firstStep returns the first step of the rules that is not withheld. A step is withheld if it deletes an object that
+// Kubernetes would refuse to create again.
 func firstStep(want Spec, seen Observation, now time.Time, withheld *withholding) Step {
 	for _, r := range rules {
 		if s, ok := r(want, seen); ok && withheld.allows(s) {
@@ -143,8 +152,9 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 	return finishExpansion(want, seen, s), true
 }
 
-// appliedReplicas returns the size with which the StatefulSet is applied. One that was deleted is recreated with the
-// size that its members need, not with the size in the spec.
+// appliedReplicas returns the size with which the StatefulSet is applied. A deleted StatefulSet is recreated with the
+// size that its members need, not with the size in the spec. With five voters and a spec that was just changed to one
+// replica, a single Pod would never have the quorum to remove the other four.
 func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil:
@@ -167,6 +177,8 @@ func appliedMinAvailable(want Spec, seen Observation) int32 {
 	}
 
 	if m := seen.Membership(); m != nil {
+		// Raising the budget is always safe. Lowering it is left to relaxDisruptionBudget, which has a leader's
+		// membership.
 		return max(current, budgetFor(m))
 	}
 	if seen.MinAvailable == nil && seen.Persisted.Initialized {
@@ -209,6 +221,7 @@ func hibernate(want Spec, seen Observation) (Step, bool) {
 		Message:   "replicas is 0: stopping all Pods",
 	}
 
+	// The size is saved before the Pods stop. Afterwards no member can be asked how many Pods a quorum needs.
 	switch {
 	case seen.StatefulSet.Replicas > 0 && seen.Persisted.HibernatedReplicas == 0:
 		s.Action = PatchStatus{Hibernated: new(seen.StatefulSet.Replicas)}
@@ -312,7 +325,7 @@ func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 	}
 }
 
-// outdated reports whether a Pod was created from an older template than the current one.
+// outdated reports whether a Pod was created from an older template than the StatefulSet has now.
 func (o Observation) outdated(p Pod) bool {
 	return o.StatefulSet != nil && o.StatefulSet.Revision != "" && p.Revision != o.StatefulSet.Revision
 }

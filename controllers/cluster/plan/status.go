@@ -173,6 +173,8 @@ func role(seen Observation, m *Membership, id string) string {
 	return "voter"
 }
 
+// lag returns a word instead of a number of entries. A number would change under any load, and each poll would write
+// the status.
 func lag(seen Observation, id string) string {
 	leader, ok := seen.Leader()
 	if !ok {
@@ -222,6 +224,8 @@ func conditions(
 	ready := resting && (available || step.Reason == api.ReasonHibernated)
 	set(api.ConditionReady, ready, step.Reason, step.Message)
 
+	// Members that the operator cannot reach may still serve clients. Available is Unknown then: QuorumLost could lead
+	// a person to recover a cluster that works.
 	unknown := seen.verdict().Quorum == admin.QuorumUnknown
 	shouldServe := seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated
 	switch {

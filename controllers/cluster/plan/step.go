@@ -70,14 +70,14 @@ type PatchStatus struct {
 	// AdoptCluster is the ID of an existing cluster to which the members already belong. A restore or a
 	// migration is skipped then.
 	AdoptCluster string
-	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new one is bootstrapped.
+	// AbandonCluster removes the ID of a cluster that has never served clients, so that a new cluster is bootstrapped.
 	AbandonCluster bool
 	// Initialized persists that the cluster once had all its voters or, when it is adopted, that it has served clients.
 	Initialized bool
 	// Hibernated is the number of Pods before hibernation; 0 ends the hibernation.
 	Hibernated *int32
 	// Restore and Recovery replace these parts of the status, or remove them if they have no phase. A recovery that
-	// enters the phase Stopping gets a new random cluster ID, which replaces the old one when it enters Starting.
+	// enters the phase Stopping gets a new random cluster ID, which replaces the old ID when it enters Starting.
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus
 	// AbandonedClusters are the IDs that a lost status had.
@@ -183,7 +183,7 @@ type ExpandClaim struct {
 	Size  resource.Quantity
 }
 
-// RecreateStatefulSet deletes the StatefulSet without its Pods and claims. A later ApplyObjects creates the new one.
+// RecreateStatefulSet deletes the StatefulSet without its Pods and claims. A later ApplyObjects creates it again.
 type RecreateStatefulSet struct{ StatefulSet *StatefulSet }
 
 // Kind returns the name of the action for status, events, logs and metrics: the name of its type.
@@ -202,7 +202,8 @@ func (s Step) Waiting() bool {
 	return ok
 }
 
-// wait returns the step as one that waits until its action is possible, and true, as a rule does.
+// wait returns the step with Wait as its action. The second result is always true, so that a rule can return both. The
+// rules after it then do not run.
 func (s Step) wait(format string, args ...any) (Step, bool) {
 	s.Action = Wait{s.Member()}
 	s.Event = ""

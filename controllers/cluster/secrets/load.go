@@ -111,7 +111,7 @@ func (s *Store) readState(ctx context.Context, c *api.RaftCluster, copies client
 	set.addAccessClients()
 
 	// The copies are read before the state. If another operator publishes a newer state, their resource versions then
-	// keep this one from publishing an older state after it.
+	// keep this operator from publishing an older state after it.
 	names := append(slices.Sorted(maps.Keys(set.clients)), resource.MemberSecretName(c.Name))
 	copiesErr := set.read(ctx, copies, names)
 	set.bundle = set.readTrustBundle(ctx, copies)
@@ -163,8 +163,8 @@ func (s *Set) readOwn(ctx context.Context) {
 
 // readCAs reads the state. The state of a deleted RaftCluster of the same name counts only if its members' Secret was
 // kept, as by kubectl delete --cascade=orphan. Otherwise the old cluster's certificates would give access to the new
-// one. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the keys
-// of the previous one.
+// cluster. Labels do not prove that it was kept: the next owner of the namespace could set them, and would receive the
+// keys of the previous owner.
 func (s *Set) readCAs(ctx context.Context) (err error) {
 	s.caSecret, err = getCASecret(ctx, s.store.Live, s.store.Namespace, client.ObjectKeyFromObject(s.cluster))
 	if s.caSecret == nil {

@@ -98,6 +98,8 @@ func (s *Set) damaged() (names []string) {
 }
 
 // writeAll stores the next state and then its copies. It returns the result of each write.
+//
+// In the other order, a crash could leave the members with certificates of a CA whose key was never stored.
 func (s *Set) writeAll(ctx context.Context, in authority.Input) []error {
 	errs := []error{s.advance(ctx, in)}
 	if s.state == nil {

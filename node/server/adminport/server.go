@@ -219,6 +219,7 @@ func (m Member) Change(ctx context.Context, request admin.ChangeRequest) error {
 }
 
 func toChange(request admin.ChangeRequest) (c raft.Change, err error) {
+	// Without the index, a delayed request could change a membership for which it was never planned.
 	if request.Index == 0 {
 		return c, &admin.Error{
 			Reason:  admin.ReasonInvalid,
