@@ -39,7 +39,7 @@ func (c Client) Status(ctx context.Context, base string, options StatusOptions) 
 	return status, err
 }
 
-// Bootstrap bootstraps a cluster of one on the member, which must be the one that the request names.
+// Bootstrap bootstraps a cluster of one on the member, which must be the member that the request names.
 func (c Client) Bootstrap(ctx context.Context, base string, request BootstrapRequest) error {
 	return c.do(ctx, http.MethodPost, base, "/v1/form", request, nil)
 }

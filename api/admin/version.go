@@ -8,7 +8,7 @@ type VersionRange struct {
 }
 
 // FinalizeRequest finalizes an upgrade: it raises the cluster version, after which no earlier release can run the
-// cluster. Any joined member accepts it. It has no effect if the cluster has that version or a later one.
+// cluster. Any joined member accepts it. It has no effect if the cluster has at least that version.
 //
 // It is rejected with ReasonUnsupported unless every member, including learners, is connected and supports the version.
 // Nothing was proposed then. After ReasonUnavailable the version may still be raised.

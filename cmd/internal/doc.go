@@ -1,4 +1,4 @@
-// Package internal holds what the commands use, but packages node and controllers do not. It has no code of its own.
+// Package internal holds what the commands use, but packages node and controllers do not.
 //
 //	local    starts, bootstraps and stops a cluster of processes on one machine, for `raftsman local`
 //	page     the live page: shows a cluster in a browser, for `raftsman local` and `kubectl raft ui`

@@ -45,7 +45,7 @@ func (f *idFlag[ID]) String() string {
 
 func (*idFlag[ID]) Type() string { return "ID" }
 
-// urlsFlag is a flag with comma-separated URLs. As in etcd, a later use of the flag replaces an earlier one.
+// urlsFlag is a flag with comma-separated URLs. As in etcd, a later use of the flag replaces an earlier use.
 type urlsFlag []config.URL
 
 func (f *urlsFlag) Set(text string) (err error) {

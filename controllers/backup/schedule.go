@@ -165,9 +165,9 @@ func hasNameOf(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	return hasPrefix && err == nil
 }
 
-// hasPassed reports whether a schedule has completed the backup with the name of b, or a later one. b was then applied
-// again without its record. Names sort by time, but after an edit of the schedule the newest run may be due earlier
-// than the last success.
+// hasPassed reports whether a schedule has completed the backup with the name of b, or a later backup. b was then
+// applied again without its record. Names sort by time, but after an edit of the schedule the newest run may be due
+// earlier than the last success.
 func hasPassed(s *api.RaftBackupSchedule, b *api.RaftBackup) bool {
 	last := s.Status.LastSuccessfulBackup
 	return b.Name == last || b.Name < min(last, backupName(s, lastRun(s)))

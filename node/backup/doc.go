@@ -1,5 +1,5 @@
 // Package backup is the layer that moves a cluster's data out of Raftsman and into a new cluster. The package itself
-// takes backups (Create). It is built on three packages, each of which imports only the later ones:
+// takes backups (Create). It is built on three packages, each of which imports only the later packages:
 //
 //   - restore: loads a backup or a snapshot file into a new store, and replays the archive on it
 //   - catalog: lists a location, chooses the backup for a restore, checks and prunes

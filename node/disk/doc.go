@@ -1,4 +1,4 @@
-// Package disk is the layer that keeps the files of a member, except for the store's files. It has no code of its own.
+// Package disk is the layer that keeps the files of a member, except for the store's files.
 //
 //   - datadir locks the data directory. It holds the member's identity, the format version of the whole directory, and
 //     the marks that prevent a start.

@@ -233,7 +233,7 @@ func (c *Cluster) SaveVolume(name string) (rollBack func()) {
 	}
 }
 
-// CheckCompactedAt checks that a member is at a revision and serves no earlier one, as after a restore.
+// CheckCompactedAt checks that a member is at a revision and serves no earlier revision, as after a restore.
 func (c *Cluster) CheckCompactedAt(name string, revision int64) {
 	c.t.Helper()
 	client := c.KV(name)

@@ -1,4 +1,4 @@
-// Package server holds everything with which a member listens. It has no code of its own.
+// Package server is the layer that accepts connections, and serves clients, the operator and probes:
 //
 //	listen      the four ports, and how many connections each may have
 //	certs       TLS on all ports, and the reloading of certificates

@@ -45,7 +45,7 @@ type client struct {
 	member    *host
 	history   []Operation
 	lastRead  map[string]string // the value it last read of each key, for a compare-and-swap
-	requestID int               // numbers the requests: an answer to an earlier one is ignored
+	requestID int               // numbers the requests: an answer to an earlier request is ignored
 	retry     *Operation        // a request of unknown outcome, to be repeated
 	ownKeys   []string          // acknowledged keys that only this client writes
 	lastWrite ackedWrite

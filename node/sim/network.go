@@ -20,7 +20,7 @@ type linkState struct {
 	wire *wire
 	// misdirectedTo is the member that answers at the address that the sender has for the receiver, 0 for the receiver.
 	misdirectedTo raft.MemberID
-	// connection counts the connections: messages in flight on an earlier one are lost.
+	// connection counts the connections: messages in flight on an earlier connection are lost.
 	connection int
 }
 

@@ -1,4 +1,4 @@
-// Package store is the layer that holds the state which clients read and write. It has no code of its own. Each package
+// Package store is the layer that holds the state which clients read and write. Each package
 // imports only packages further down in this list, and its own doc lists its files.
 //
 //   - watch delivers the changes of kv to watchers.

@@ -146,7 +146,7 @@ func (u *uploader) checkBase(b *catalog.Branch, runStart int64) {
 		return
 	}
 
-	// Without a backup, the newest state that can be restored is an earlier one.
+	// Without a backup, only an earlier state can be restored.
 	u.status.Until = time.Time{}
 	u.status.untilRecorded = time.Time{}
 	if b == nil {

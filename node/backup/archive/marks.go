@@ -21,7 +21,7 @@ type mark struct {
 	time   int64
 	// recorded is the same moment by the monotonic clock.
 	recorded time.Time
-	// repeated says that this process has marked the second, or a later one, before.
+	// repeated says that this process has marked the second, or a later second, before.
 	repeated bool
 	revision kv.Revision
 	auth     *auth.State

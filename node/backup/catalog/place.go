@@ -77,7 +77,7 @@ type Placement struct {
 // the digest at NewestEnd.
 //
 // If the store has purged the history back to the end of the newest branch, it continues that branch. That is safe: all
-// its objects begin at later revisions, so a gap separates them from the earlier ones.
+// its objects begin at later revisions, so a gap separates them from the earlier objects.
 func (c *Catalog) Place(head Head) Placement {
 	return c.place(func(b *Branch) bool { return !head.isBehind(b) && !head.contradicts(b.End.Position) })
 }
@@ -122,7 +122,7 @@ func (r Repository) PlaceBackup(
 	case len(earlier) > 0:
 		m.Replaces = earlier[len(earlier)-1].Replaces
 	case stopped && placement.Diverged:
-		// Nothing shows that this history is the later one.
+		// Nothing shows that this history is the later history.
 	default:
 		m.Replaces, err = r.endsOfLineage(ctx, c, *m)
 	}
@@ -138,7 +138,7 @@ func (h Head) mayBeIn(b *Branch, stoppedAt time.Time) bool {
 	return !h.contradicts(b.End.Position) && b.Number == 1 && stoppedAt.After(b.End.Time)
 }
 
-// endsOfLineage returns the ends of the branches that precede the first backup of a branch: the earlier ones of its
+// endsOfLineage returns the ends of the branches that precede the first backup of a branch: the earlier branches of its
 // cluster, and the branches of the lineage's other clusters, unless they come from this one.
 func (r Repository) endsOfLineage(ctx context.Context, own *Catalog, m format.Manifest) (map[string]format.End, error) {
 	unverified, err := r.unverifiedEnds(ctx, own, m)

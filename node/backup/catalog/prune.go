@@ -184,7 +184,8 @@ func (c *Catalog) mayHaveGrown() bool {
 	return len(c.Branches) > 0 && c.unreadableSince(c.Branches[len(c.Branches)-1].lastStored()) != nil
 }
 
-// hasMissed reports whether the cluster has missed a backup of a schedule by some time, as the last two let expect it.
+// hasMissed reports whether the cluster has missed a backup of a schedule by now. The last two backups give its period:
+// after backups at 1:00 and 2:00, the next backup counts as missed from 3:30.
 func (c *Catalog) hasMissed(schedule string, now time.Time) bool {
 	var times []time.Time
 	for _, b := range c.Branches {
@@ -341,8 +342,9 @@ func (p *prunePlan) kept(b *Branch) []format.Manifest {
 	})
 }
 
-// needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later one has inherited
-// is of use only with a backup that the own branch keeps too. A branch outside the series needs all its segments.
+// needs reports whether a segment of a cluster must stay. Its own branch decides that: what a later branch has
+// inherited is of use only with a backup that the own branch keeps too. A branch outside the series needs all its
+// segments.
 func (p *prunePlan) needs(c *Catalog, s format.Segment) bool {
 	if p.age(s.Stored) < p.lockPeriod {
 		return true

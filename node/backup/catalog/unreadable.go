@@ -127,7 +127,7 @@ func (r Repository) probeSnapshots(ctx context.Context, c *Catalog) error {
 	return nil
 }
 
-// ProbeNewest finds out which backup of the newest branch is the newest one whose snapshot can be read. The later ones
+// ProbeNewest finds the newest backup of the newest branch whose snapshot can be read. The later backups
 // are no longer intact afterwards. Errors come from the store.
 func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 	if len(c.Branches) == 0 {

@@ -62,7 +62,7 @@ func (way *Route) Unused(restored time.Time, authVersion uint64) []string {
 
 // describeOther describes a branch of the lineage; "" if it is the route's, or if the route's continues all its writes.
 //
-// A successor continues the end of a branch, or an earlier state, or a later one that only a survivor had:
+// A successor continues the end of a branch, or an earlier state, or a later state that only a survivor had:
 //
 //	branch A-1 ends at  B began from  the restore of B reports
 //	100                 100 or 105    nothing

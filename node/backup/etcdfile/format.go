@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/node/store/kv"
 )
 
-// StorageVersion is the version of the files that this package writes. etcd 3.6 would reject a later one.
+// StorageVersion is the version of the files that this package writes. etcd 3.6 would reject a later version.
 const StorageVersion = "3.6.0"
 
 // Names of buckets, and of keys in the buckets auth and meta.

@@ -48,7 +48,7 @@ func BranchID(cluster string, number int) string { return fmt.Sprintf("%s-%d", c
 type End struct {
 	Position
 	AuthVersion uint64 `json:"authVersion"`
-	// Time is the last one at which the cluster is known to have had this state or an earlier one, by its own clock.
+	// Time is the last time at which the cluster is known to have had this state or an earlier state, by its own clock.
 	Time time.Time `json:"time,omitzero"`
 }
 

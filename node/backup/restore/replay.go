@@ -184,7 +184,7 @@ func (p *replayer) applyHeader(h format.SegmentHeader) (err error) {
 	return err
 }
 
-// applyEvents applies the events up to a revision. It reads the later ones too, because only the end shows that the
+// applyEvents applies the events up to a revision. It reads the later events too, because only the end shows that the
 // segment is complete.
 //
 // It then purges the history, which the new cluster does not serve. So the store holds a state that the old cluster

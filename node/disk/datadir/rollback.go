@@ -10,7 +10,7 @@ import (
 const (
 	rolledBackFile = "rolled-back"
 	bootGapsFile   = "boot-gaps"
-	// maxBootGaps bounds the file. The first gap is the one of a rollback, and later ones come from restarts after it.
+	// maxBootGaps bounds the file. The first gap comes from a rollback, and later gaps come from restarts after it.
 	maxBootGaps = 16
 )
 

@@ -48,7 +48,7 @@ func newPendingReports() *PendingReports {
 	return c
 }
 
-// Add adds a report, which replaces an earlier one of its kind. It returns at once.
+// Add adds a report, which replaces an earlier report of its kind. It returns at once.
 func (c *PendingReports) Add(report Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

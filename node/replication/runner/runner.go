@@ -273,7 +273,7 @@ func (r *Runner) Bootstrap(ctx context.Context, self raft.Member) error {
 	var result error
 	err := r.runOnMainLoop(ctx, func(x *replica.Replica) {
 		if s := x.Status(); s.Last > 0 && s.Membership.Members != nil {
-			return // a repeated request: the response to an earlier one was lost
+			return // a repeated request: the response to an earlier request was lost
 		}
 		// The main loop waits for the log writer here. An empty member has nothing else to do.
 		result = r.runOnLogWriter(func() error { return x.Bootstrap(self) })

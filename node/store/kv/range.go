@@ -237,7 +237,7 @@ func (r *rangeRead) inKeyOrder() bool {
 	return r.Target == command.SortByKey && r.Order != command.SortDescend
 }
 
-// selects reports whether a later key may take the place of an earlier one.
+// selects reports whether a later key may take the place of an earlier key.
 func (r *rangeRead) selects() bool { return r.Limit > 0 && !r.inKeyOrder() }
 
 // endsAtLimit reports whether the first match beyond the limit completes the result. With neither a sort order nor a

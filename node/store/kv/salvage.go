@@ -231,7 +231,7 @@ func (s *Salvager) copyKeys(from *lsm.Remains) error {
 	return s.fillGaps(from, gaps)
 }
 
-// fillGaps takes the keys in the gaps from the history. An event is the newest of its key only if all later ones are
+// fillGaps takes the keys in the gaps from the history. An event is the newest of its key only if all later events are
 // readable, so it uses only the events after the history's own last gap. It reports the gaps, unless the history is
 // complete and so has all their keys.
 func (s *Salvager) fillGaps(from *lsm.Remains, gaps []Loss) error {

@@ -90,7 +90,7 @@ type branch struct {
 
 	// The plan of a write adds these, by index in ops.
 	results []OpResult          // nil if no response is needed
-	deleted map[int][]mvcc.Span // the parts of a deleted range that no earlier one covers
+	deleted map[int][]mvcc.Span // the parts of a deleted range that no earlier deletion covers
 }
 
 // choose evaluates all compares, also in nested transactions, on the state before the transaction, as in etcd.

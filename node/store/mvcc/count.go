@@ -89,7 +89,7 @@ func (s Reader) countWithin(seg *segment, keys Span) (int64, error) {
 }
 
 // StartOfLast returns a key from which a scan of [lo, hi) still finds the last n keys. At the newest revision it finds
-// at most two segments more. At an earlier one the key is lo.
+// at most two segments more. At an earlier revision the key is lo.
 func (s Reader) StartOfLast(lo, hi []byte, n int64) []byte {
 	if s.at != Latest || s.index == nil {
 		return lo

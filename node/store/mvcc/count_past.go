@@ -72,7 +72,7 @@ func (s Reader) deletedSince(keys Span) (n int64) {
 // pageKeys is a number of keys that the pages of a list rarely exceed.
 const pageKeys = 1 << 14
 
-// countAfter counts a span that is the end of an earlier one. It reads the keys between their beginnings or the events
+// countAfter counts a span that is the end of an earlier span. It reads the keys between their beginnings or the events
 // since the revision, whichever are fewer. Neither number is known, so it tries both with a growing limit.
 func (s Reader) countAfter(earlier pastCount, keys Span) (int64, error) {
 	for most := int64(pageKeys); ; most *= 2 {

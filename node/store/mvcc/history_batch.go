@@ -3,7 +3,7 @@ package mvcc
 import "slices"
 
 // history collects a batch's events in two forms. plain contains all events with their values, for the watchers.
-// Its blocks are also stored as they are, up to the first event with a separated value. That event and all later ones
+// Its blocks are also stored as they are, up to the first event with a separated value. That event and all later events
 // are stored as bare blocks, which only refer to such values.
 type history struct {
 	plain, bare blocks

@@ -165,8 +165,8 @@ func (p *pump) markCaughtUp(w *watcher) {
 	}
 }
 
-// assignGroups finds groups for the waiting watchers, lowest next revision first, so that later ones can join the same
-// catch-up group.
+// assignGroups finds groups for the waiting watchers, lowest next revision first, so that later watchers can join the
+// same catch-up group.
 func (p *pump) assignGroups() {
 	if !p.assignNeeded {
 		return

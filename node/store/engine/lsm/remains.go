@@ -64,8 +64,8 @@ func OpenRemains(dir string, opts Options) (*Remains, error) {
 	return &Remains{e: e, db: db, edges: map[string][][]byte{}}, nil
 }
 
-// likelyGeneration returns the name of the current generation. If that is unknown it returns the oldest one, which was
-// current at some time: a later one may be an unfinished import.
+// likelyGeneration returns the name of the current generation. If that is unknown it returns the oldest generation,
+// which was current at some time: a later generation may be an unfinished import.
 func (e *Engine) likelyGeneration() (string, error) {
 	number, ok, err := e.Current()
 	if ok || (err != nil && !errors.Is(err, engine.ErrCorrupt)) {

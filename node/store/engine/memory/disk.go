@@ -172,7 +172,7 @@ func (d *Disk) FlushSome(rng *rand.Rand) {
 }
 
 // Crash returns the disk as it is found after a loss of power now. Each generation is at its durable state or, at
-// random, at a later one whose flush had finished but was not reported yet. Rules are removed; damage stays. The old
+// random, at a later state whose flush had finished but was not reported yet. Rules are removed; damage stays. The old
 // disk remains with the process that lost power: its further writes do not reach the new one.
 func (d *Disk) Crash(rng *rand.Rand) *Disk {
 	found := d.Clone()
