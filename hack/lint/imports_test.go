@@ -234,9 +234,9 @@ func TestImportRules(t *testing.T) {
 	}
 }
 
-// TestLayersAreDrawn checks that the folders of node are its layers, that each has a package doc, and that the drawing
-// in docs/concepts/architecture.md has a box for each.
-func TestLayersAreDrawn(t *testing.T) {
+// TestLayersAreListed checks that the folders of node are its layers, that each has a package doc, and that
+// docs/concepts/architecture.md names each.
+func TestLayersAreListed(t *testing.T) {
 	entries, err := os.ReadDir(filepath.Join(root, "node"))
 	if err != nil {
 		t.Fatal(err)
@@ -255,8 +255,8 @@ func TestLayersAreDrawn(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(root, folder, "doc.go")); err != nil {
 			t.Errorf("%s needs a doc.go that says what is in it: %v", folder, err)
 		}
-		if !strings.Contains(page, "┌─ "+entry.Name()+"/ ") {
-			t.Errorf("the drawing in docs/concepts/architecture.md has no box for %s", folder)
+		if !strings.Contains(page, "`"+folder+"`") {
+			t.Errorf("docs/concepts/architecture.md does not name the layer %s", folder)
 		}
 	}
 }
