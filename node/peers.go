@@ -142,7 +142,7 @@ func (env environment) Events(events []raft.Event) {
 
 // confirmDivergence asks the other members whether this member has diverged, because one peer's word is not enough.
 func (env environment) confirmDivergence(d raft.Divergence) {
-	env.membership.PendingReports.Add(membership.Report{
+	env.membership.PendingReports.Add(membership.PendingReport{
 		Question:  raft.Question{Report: raft.ReportDiverged},
 		Confirmed: func() { env.diverged(d) },
 	})

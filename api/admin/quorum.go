@@ -5,10 +5,10 @@ import "slices"
 // Majority returns the quorum of a number of voters.
 func Majority(voters int) int { return voters/2 + 1 }
 
-// Spare returns how many more voters meet a condition than a majority needs; it is negative without a majority. A joint
-// configuration needs a majority of each half.
-func (m *Membership) Spare(condition func(Member) bool) int {
-	spareIn := func(half Suffrage) int {
+// QuorumMargin returns how many more voters meet a condition than a majority needs; it is negative without a majority.
+// A joint configuration needs a majority of each half.
+func (m *Membership) QuorumMargin(condition func(Member) bool) int {
+	marginIn := func(half Suffrage) int {
 		voters, met := 0, 0
 		for _, e := range m.Members {
 			if e.Suffrage != SuffrageVoter && e.Suffrage != half {
@@ -23,7 +23,7 @@ func (m *Membership) Spare(condition func(Member) bool) int {
 		return met - Majority(voters)
 	}
 
-	return min(spareIn(SuffrageIncoming), spareIn(SuffrageOutgoing))
+	return min(marginIn(SuffrageIncoming), marginIn(SuffrageOutgoing))
 }
 
 // ProgressOf returns a leader's view of another member, and whether it has one.
@@ -204,7 +204,7 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 	case r.Quorate || r.Membership == nil:
 		return r.Quorate
 	case o.Active != nil:
-		return o.Active(r.MemberID) && r.Membership.Spare(func(e Member) bool { return o.Active(e.ID) }) >= 0
+		return o.Active(r.MemberID) && r.Membership.QuorumMargin(func(e Member) bool { return o.Active(e.ID) }) >= 0
 	}
 
 	// The read of a slow leader outlasts the status request. The reports of a majority then confirm its term, as their
@@ -213,7 +213,7 @@ func (o Observation) provesQuorum(m ObservedMember) bool {
 		voter := o.find(e).Report
 		return voter != nil && voter.Term == r.Term
 	}
-	return r.Role == RoleLeader && r.Slow() && r.Membership.Spare(confirms) >= 0
+	return r.Role == RoleLeader && r.Slow() && r.Membership.QuorumMargin(confirms) >= 0
 }
 
 // excludesQuorum reports whether no member can be serving with a quorum, whatever the silent members do.
@@ -234,7 +234,7 @@ func (o Observation) excludesQuorum() bool {
 	}
 
 	membership := o.Membership()
-	return !mayServe || (membership != nil && membership.Spare(o.mayVote) < 0)
+	return !mayServe || (membership != nil && membership.QuorumMargin(o.mayVote) < 0)
 }
 
 // mayVote reports whether a voter may be part of a quorum, although it has proven none.
@@ -272,10 +272,10 @@ func (o Observation) verdictOf(leader *Status) Verdict {
 	}
 
 	writes := func(e Member) bool { return leader.KeepsUp(e.ID) && !slices.Contains(failingDisks, e.ID) }
-	v.DisksFail = len(failingDisks) > 0 && leader.Membership.Spare(writes) < 0
+	v.DisksFail = len(failingDisks) > 0 && leader.Membership.QuorumMargin(writes) < 0
 
 	survivesWith := func(ids []string) int {
-		return max(0, leader.Membership.Spare(func(e Member) bool { return slices.Contains(ids, e.ID) }))
+		return max(0, leader.Membership.QuorumMargin(func(e Member) bool { return slices.Contains(ids, e.ID) }))
 	}
 	if n := survivesWith(v.Healthy); n == survivesWith(append(unknown, v.Healthy...)) {
 		v.Survives = &n

@@ -182,7 +182,7 @@ func (r *Reconciler) next(ctx context.Context, s *observe.Observation) plan.Step
 	now := time.Now()
 	for range maxPlans {
 		step := plan.Next(s.Want, s.Seen, now)
-		if !r.Observer.TryRenewal(ctx, s, step) {
+		if !r.Observer.TryRecreation(ctx, s, step) {
 			continue
 		}
 

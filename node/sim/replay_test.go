@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 type runResult struct {
 	sum    string
 	lines  []string
-	report Report
+	report Result
 	err    string
 }
 

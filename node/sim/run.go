@@ -8,8 +8,8 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// Report is the result of a run.
-type Report struct {
+// Result is what a run has recorded.
+type Result struct {
 	Seed uint64
 	// Seconds is the length of the run in virtual time. Faults counts the faults that occurred, by name.
 	Seconds int64
@@ -35,7 +35,7 @@ const (
 
 // Run simulates one group: it bootstraps, runs the chaos phase and then converges. The error is the first violation.
 // report, if not nil, receives one line for every change of state.
-func Run(seed uint64, plan FaultPlan, report func(string)) (Report, error) {
+func Run(seed uint64, plan FaultPlan, report func(string)) (Result, error) {
 	w := newWorld(seed, plan, report)
 	defer w.close()
 
@@ -292,8 +292,8 @@ func (w *World) describeHosts() string {
 	return text
 }
 
-func (w *World) report(clients []*client) Report {
-	r := Report{
+func (w *World) report(clients []*client) Result {
+	r := Result{
 		Seed:     w.seed,
 		Seconds:  w.now / second,
 		Faults:   w.Faults,

@@ -112,7 +112,7 @@ func (s *summary) next() (seed uint64, ok bool) {
 	return s.first + uint64(s.started-1), true
 }
 
-func (s *summary) add(r Report) {
+func (s *summary) add(r Result) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.done++
@@ -133,7 +133,7 @@ func (s *summary) print() {
 	}
 }
 
-func run(t *testing.T, seed uint64, report func(string)) Report {
+func run(t *testing.T, seed uint64, report func(string)) Result {
 	t.Helper()
 	plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
 	plan.Pebble = *pebble
@@ -160,7 +160,7 @@ const checkTimeout = 10 * time.Minute
 
 // linearizable checks the history of each key: some order of the known operations, and of any of the unknown ones,
 // must explain all answers.
-func linearizable(r Report) error {
+func linearizable(r Result) error {
 	byKey := map[string][]porcupine.Operation{}
 	end := int64(1) << 62
 	for _, op := range r.History {

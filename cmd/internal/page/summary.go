@@ -88,7 +88,7 @@ func (p *present) describeLostQuorum(s summary) string {
 		return "The cluster is not serving: no member runs."
 	case s.Voters == 0:
 		return "The cluster is not serving: no member is ready for clients."
-	case p.membership.Spare(func(e admin.Member) bool { return p.isUp(e.ID) }) >= 0:
+	case p.membership.QuorumMargin(func(e admin.Member) bool { return p.isUp(e.ID) }) >= 0:
 		return "The cluster is not serving at the moment: it has to elect a leader."
 	case s.Unknown > 0:
 		return "The cluster is not serving: it has no quorum."
@@ -160,7 +160,7 @@ func (p *present) singlePointOfFailure() string {
 	}
 
 	survivesLoss := func(isLost func(*memberState) bool) bool {
-		return p.membership.Spare(func(e admin.Member) bool {
+		return p.membership.QuorumMargin(func(e admin.Member) bool {
 			m := p.find(e.ID)
 			return slices.Contains(p.verdict.Healthy, e.ID) && (m == nil || !isLost(m))
 		}) >= 0

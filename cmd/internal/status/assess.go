@@ -210,7 +210,7 @@ func (c *Cluster) restriction(leader *admin.Status) string {
 		return ""
 	case len(leader.Alarms) > 0:
 		return "an alarm blocks writes"
-	case leader.NoSpace && (isFull(leader) || leader.Membership.Spare(hasSpace) < 0):
+	case leader.NoSpace && (isFull(leader) || leader.Membership.QuorumMargin(hasSpace) < 0):
 		return "only for reads and for deletes by root, because disks are full"
 	case leader.NoSpace:
 		return "only for reads and deletes, because disk space is low"

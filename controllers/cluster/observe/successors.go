@@ -20,25 +20,25 @@ import (
 // annotationProvisioner is on every claim whose volume a StorageClass has provided.
 const annotationProvisioner = "volume.kubernetes.io/storage-provisioner"
 
-// TryRenewal asks the API server whether it would accept the successors of what a step destroys. If not, or if it does
-// not answer, TryRenewal records that in the observation and returns false.
-func (o Observer) TryRenewal(ctx context.Context, s *Observation, step plan.Step) bool {
-	if step.Renews == (plan.Renewal{}) || !step.Acts() {
+// TryRecreation asks the API server whether it would accept the successors of what a step destroys. If not, or if it
+// does not answer, TryRecreation records that in the observation and returns false.
+func (o Observer) TryRecreation(ctx context.Context, s *Observation, step plan.Step) bool {
+	if step.Recreates == (plan.Recreation{}) || !step.Acts() {
 		return true
 	}
-	err := o.trySuccessors(ctx, s, step.Renews)
+	err := o.trySuccessors(ctx, s, step.Recreates)
 	if err == nil {
 		return true
 	}
 
 	if s.Seen.Refused == nil {
-		s.Seen.Refused = map[plan.Renewal]string{}
+		s.Seen.Refused = map[plan.Recreation]string{}
 	}
-	s.Seen.Refused[step.Renews] = Truncate(err.Error(), maxQuote)
+	s.Seen.Refused[step.Recreates] = Truncate(err.Error(), maxQuote)
 	return false
 }
 
-func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Renewal) error {
+func (o Observer) trySuccessors(ctx context.Context, s *Observation, r plan.Recreation) error {
 	set := s.set
 	if r.StatefulSet {
 		c := s.Cluster.DeepCopy()

@@ -46,7 +46,7 @@ func changeTemplateClass(want Spec, seen Observation) (Step, bool) {
 
 	return Step{
 		Action:    RecreateStatefulSet{set},
-		Renews:    Renewal{Member: want.Pod(0), Claim: true, StatefulSet: true},
+		Recreates: Recreation{Member: want.Pod(0), Claim: true, StatefulSet: true},
 		Reason:    api.ReasonApplyingObjects,
 		Operation: bootstrapOr(seen, ""),
 		Message:   "spec.storage has changed: recreating the StatefulSet without restarting its Pods",
@@ -80,7 +80,7 @@ func changeLearnerClass(want Spec, seen Observation, leader Pod, m *Membership) 
 		if isVoter(e) || keepsUp(leader, e.ID) || len(votersOfSameName(m, e)) > 0 {
 			continue
 		}
-		if c, _ := seen.claim(e.Name); seen.discardsClassOf(want, c) && hasSpareCopy(leader) {
+		if c, _ := seen.claim(e.Name); seen.discardsClassOf(want, c) && hasTwoCopies(leader) {
 			return beginReplacement(want, seen, leader, e, causeClass)
 		}
 	}

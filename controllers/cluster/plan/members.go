@@ -146,7 +146,7 @@ func replaceCorruptMember(want Spec, seen Observation, leader Pod, m *Membership
 			Reason:    api.ReasonReplacingMember,
 			Operation: bootstrapOr(seen, api.OperationReplaceMember),
 			Message:   fmt.Sprintf("replacing %s because its data is corrupt%s", p.Name, withReason(p.Report.Problem)),
-			Renews:    renewalOfVolume(seen, p),
+			Recreates: recreationOfVolume(seen, p),
 		}
 		if leader.Report.Damage != "" { // it cannot send a snapshot, and this volume may have the data that it lacks
 			return Step{}, false

@@ -321,7 +321,7 @@ func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event:     api.EventPodRolled,
 		Message:   fmt.Sprintf("Pod %s has an outdated revision %s", p.Name, detail),
-		Renews:    newPod(p.Name), // its member may only be restarting
+		Recreates: newPod(p.Name), // its member may only be restarting
 	}
 }
 

@@ -100,7 +100,7 @@ type Observation struct {
 	// Deferred are the housekeeping steps that are not retried yet, see AssumeDone.
 	Deferred []DeferredStep
 	// Refused says for some renewals why Kubernetes would not create the new objects.
-	Refused map[Renewal]string
+	Refused map[Recreation]string
 	// StatefulSet is the StatefulSet; nil if there is none.
 	StatefulSet *StatefulSet
 	// MinAvailable is minAvailable of the PodDisruptionBudget; nil if there is none.

@@ -61,7 +61,7 @@ func beginReplacement(want Spec, seen Observation, leader Pod, e admin.Member, c
 		Operation: api.OperationReplaceMember,
 		Event:     api.EventMemberRemoved,
 		Message:   fmt.Sprintf("replacing %s %s: removing member %s", e.Name, cause, e.ID),
-		Renews:    newMember(e.Name),
+		Recreates: newMember(e.Name),
 	}
 	if e.ID == leader.Report.MemberID {
 		return transferLeadership(seen, leader, without(m.Voters(), []string{e.ID}), s), true
@@ -104,17 +104,17 @@ func deleteReplacedMember(want Spec, seen Observation, leader Pod, _ *Membership
 			Reason:    api.ReasonDeletingVolume,
 			Operation: api.OperationReplaceMember,
 			Message:   fmt.Sprintf("replacing %s %s: deleting volume claim %s, then the Pod", p.Name, cause, c.Name),
-			Renews:    renewalOfVolume(seen, p),
+			Recreates: recreationOfVolume(seen, p),
 		}, true
 	}
 	return Step{}, false
 }
 
-// renewalOfVolume returns the renewal that deleteVolumeThenPod begins. Once the claim is being deleted, nothing is left
-// to keep.
-func renewalOfVolume(seen Observation, p Pod) Renewal {
+// recreationOfVolume returns the renewal that deleteVolumeThenPod begins. Once the claim is being deleted, nothing is
+// left to keep.
+func recreationOfVolume(seen Observation, p Pod) Recreation {
 	if c, _ := seen.claim(p.Name); c.Terminating {
-		return Renewal{}
+		return Recreation{}
 	}
 	return newMember(p.Name)
 }
@@ -129,7 +129,7 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 		return ""
 	case want.ReplaceMember != "" && c.MemberID == want.ReplaceMember:
 		return causeRequest
-	case !hasSpareCopy(leader):
+	case !hasTwoCopies(leader):
 		return ""
 	case want.givesUpNode(p) && (c.Terminating || c.MemberID != "" || c.CreatedEmpty):
 		return causeNodeLoss
@@ -139,9 +139,9 @@ func replacementCause(want Spec, seen Observation, leader Pod, p Pod, c Claim) s
 	return ""
 }
 
-// hasSpareCopy reports whether at least two healthy voters have the data. With fewer, as after a recovery, the volume
+// hasTwoCopies reports whether at least two healthy voters have the data. With fewer, as after a recovery, the volume
 // of a former member may still be needed.
-func hasSpareCopy(leader Pod) bool {
+func hasTwoCopies(leader Pod) bool {
 	return countKeepingUp(leader, leader.membership().Voters(), nil) >= 2
 }
 

@@ -21,7 +21,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event:     api.EventPodRolled,
 		Message:   fmt.Sprintf("updating Pod %s to the new revision", next.Name),
-		Renews:    newPod(next.Name),
+		Recreates: newPod(next.Name),
 	}
 
 	voters := m.Voters()
@@ -30,7 +30,7 @@ func rollingUpdate(_ Spec, seen Observation, leader Pod, m *Membership) (Step, b
 		return s.wait("volume claim %s is being deleted, and its data is lost when the Pod stops: "+
 			"too few other members have the data to replace the Pod; set replicas to 3 first", claim.Name)
 	}
-	s.Renews.Claim = claim.Terminating
+	s.Recreates.Claim = claim.Terminating
 
 	disrupted := seen.memberIDs(func(p Pod) bool { return p.Name == next.Name })
 	if why := seen.healthObstacle(leader, disrupted...); why != "" {
@@ -100,7 +100,7 @@ func evictBeforeDataLoss(want Spec, seen Observation, leader Pod, m *Membership)
 			Event:     api.EventPodRolled,
 			Message: fmt.Sprintf(
 				"volume claim %s is being deleted: replacing its member while the others are healthy", claim.Name),
-			Renews: newMember(p.Name),
+			Recreates: newMember(p.Name),
 		}
 
 		// The transfer comes first. While it has to wait, promoteLearners takes its turn and raises the budget, which

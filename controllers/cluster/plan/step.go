@@ -26,8 +26,8 @@ type Step struct {
 	Operation api.OperationType
 	// Event is the reason of the event to record after the step; empty for none.
 	Event string
-	// Renews is what must be possible to create before the action may be performed.
-	Renews Renewal
+	// Recreates is what must be possible to create before the action may be performed.
+	Recreates Recreation
 }
 
 // Action is one of the types below. Each of them changes one thing. Fields of type Pod, Claim and StatefulSet are the

@@ -121,7 +121,7 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 
 	return Step{
 		Action:    RecreateStatefulSet{seen.StatefulSet},
-		Renews:    Renewal{StatefulSet: true},
+		Recreates: Recreation{StatefulSet: true},
 		Reason:    api.ReasonExpandingVolumes,
 		Operation: api.OperationExpandVolumes,
 		Message: fmt.Sprintf(

@@ -23,7 +23,7 @@ func (w *world) refuseCreation(int) bool {
 func (s *snapshot) plan(now time.Time) Step {
 	for {
 		step := Next(s.want, s.seen, now)
-		r := step.Renews
+		r := step.Recreates
 		refused := (r.Pod && s.refusedKind == kindPod) || (r.Claim && s.refusedKind == kindClaim) ||
 			(r.StatefulSet && s.refusedKind == kindStatefulSet)
 		if !refused || !step.Acts() || s.seen.Refused[r] != "" {
@@ -31,7 +31,7 @@ func (s *snapshot) plan(now time.Time) Step {
 		}
 
 		if s.seen.Refused == nil {
-			s.seen.Refused = map[Renewal]string{}
+			s.seen.Refused = map[Recreation]string{}
 		}
 		s.seen.Refused[r] = "a new " + s.refusedKind + " is refused"
 	}

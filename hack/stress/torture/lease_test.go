@@ -90,9 +90,9 @@ func leasesKept(t *testing.T) {
 
 	stop()
 	owners.Wait()
-	calm := time.Now()
+	faultsEnded := time.Now()
 	g.untilLeft(c, 0)
-	if took := time.Since(calm); took > leaseTTL+goneWithin {
+	if took := time.Since(faultsEnded); took > leaseTTL+goneWithin {
 		t.Errorf("the last lease expired %v after its last renewal", took)
 	}
 
@@ -100,7 +100,7 @@ func leasesKept(t *testing.T) {
 	g.equal()
 	say("torture: %d leases, %d disturbances: %d expired early, %d expired while others were renewed, "+
 		"and the last of %d after %v",
-		leaseCount, upsets, early+late, gone, rest, time.Since(calm).Round(10*time.Millisecond))
+		leaseCount, upsets, early+late, gone, rest, time.Since(faultsEnded).Round(10*time.Millisecond))
 }
 
 // untilLeft waits until at most n leases are left.

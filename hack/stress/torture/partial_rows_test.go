@@ -39,16 +39,16 @@ type expectation int
 const (
 	// served: a healthy majority exists, so every client is served and keeps its leases.
 	served expectation = iota
-	// calm: no healthy majority exists. Leadership and connections must not flap.
-	calm
-	// unstable: as calm, but no link delivers heartbeats within the election timeout, so elections are unavoidable.
-	// Their number is only compared with etcd's.
+	// noFlapping: no healthy majority exists. Leadership and connections must not flap.
+	noFlapping
+	// unstable: as noFlapping, but no link delivers heartbeats within the election timeout, so elections are
+	// unavoidable. Their number is only compared with etcd's.
 	unstable
 	// reported: the figures have no bounds, because members cannot reach their clients or must reject requests.
 	reported
 )
 
-func (e expectation) lacksMajority() bool { return e == calm || e == unstable }
+func (e expectation) lacksMajority() bool { return e == noFlapping || e == unstable }
 
 // role is what a member is when the fault begins.
 type role int
@@ -101,7 +101,7 @@ func namedRows() []row {
 			name:       "6. fsync takes 1.6 s on all",
 			fault:      slowFsync(1600 * time.Millisecond),
 			on:         onAll,
-			expect:     calm,
+			expect:     noFlapping,
 			sameLeader: true,
 		},
 		{name: "7. open connections of all go silent, new ones work", fault: silence(), on: onAll},
@@ -133,7 +133,7 @@ func namedRows() []row {
 			name:   "11. quorum lost: both followers dead",
 			fault:  dead(),
 			on:     target{roleF, roleThird},
-			expect: calm,
+			expect: noFlapping,
 			warns:  true,
 		},
 		{
@@ -179,11 +179,11 @@ func systematicRows() (rows []row) {
 		{"round trip of 1.5 s", roundTrip(1500 * time.Millisecond), unstable, false},
 		{"bandwidth of 100 kbit/s", bandwidth(100_000), unstable, false},
 		{"packet loss of 30%", bothWays(members.Link{Loss: 0.3}), unstable, true},
-		{"cut", cut, calm, false},
+		{"cut", cut, noFlapping, false},
 		{"MTU black hole", blackHole, unstable, false},
-		{"fsync takes 3 s", slowFsync(3 * time.Second), calm, false},
-		{"disk frozen", frozenDisk(), calm, false},
-		{"CPU for 10 ms in 1 s", contendedCPU(10*time.Millisecond, time.Second), calm, true},
+		{"fsync takes 3 s", slowFsync(3 * time.Second), noFlapping, false},
+		{"disk frozen", frozenDisk(), noFlapping, false},
+		{"CPU for 10 ms in 1 s", contendedCPU(10*time.Millisecond, time.Second), noFlapping, true},
 	} {
 		add := func(where string, on target, expect expectation) {
 			rows = append(rows, row{

@@ -152,7 +152,7 @@ func medianLatency(requests []request) time.Duration {
 
 // misses returns the bounds of a row that the figures miss.
 func (f figures) misses(r row) []string {
-	stable := r.expect == served || r.expect == calm
+	stable := r.expect == served || r.expect == noFlapping
 	timed := r.expect == served && !r.untimed
 	// A client that may wait for longer than serviceBound cannot renew its lease in time.
 	keepsLeases := timed || (r.expect == served && f.outage <= serviceBound)

@@ -25,18 +25,18 @@ import (
 
 // The limits of every member in the soak test, and the load of greedy clients on each.
 const (
-	soakMemory  = 256 << 20
-	soakFiles   = 512
-	soakIdle    = 400    // idle connections to the client port, which accepts 224
-	soakOther   = 60     // idle connections to each of the other ports, which accept 16 or 32
-	soakUnread  = 500    // requests on a connection whose client reads no response
-	soakLeases  = 10_000 // in total
-	soakRenewer = 40     // streams that renew them
-	soakTTL     = 30     // seconds
-	soakValue   = 1 << 20
-	soakValues  = 20
-	soakCalm    = 10 * time.Second // maximum duration of the measurement without greedy clients
-	soakPause   = 5 * time.Second  // before a greedy client that was disconnected or rejected tries again
+	soakMemory   = 256 << 20
+	soakFiles    = 512
+	soakIdle     = 400    // idle connections to the client port, which accepts 224
+	soakOther    = 60     // idle connections to each of the other ports, which accept 16 or 32
+	soakUnread   = 500    // requests on a connection whose client reads no response
+	soakLeases   = 10_000 // in total
+	soakRenewer  = 40     // streams that renew them
+	soakTTL      = 30     // seconds
+	soakValue    = 1 << 20
+	soakValues   = 20
+	soakBaseline = 10 * time.Second // maximum duration of the measurement without greedy clients
+	soakPause    = 5 * time.Second  // before a greedy client that was disconnected or rejected tries again
 )
 
 // greedyClients gives every member little memory and few file descriptors. Greedy clients send requests without reading
@@ -62,7 +62,7 @@ func greedyClients(t *testing.T) {
 	}
 
 	r := g.load()
-	calm := r.rate(min(*asked.soak/4, soakCalm))
+	baseline := r.rate(min(*asked.soak/4, soakBaseline))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	s := &soak{g: g, ctx: ctx}
@@ -79,8 +79,8 @@ func greedyClients(t *testing.T) {
 			t.Errorf("%s exited: %s", m.Name, state)
 		}
 	}
-	if busy < calm/2 {
-		t.Errorf("%.0f writes per second with greedy clients, %.0f before", busy, calm)
+	if busy < baseline/2 {
+		t.Errorf("%.0f writes per second with greedy clients, %.0f before", busy, baseline)
 	}
 	if s.early.Load() > 0 || s.renewals.Load() < soakLeases {
 		t.Errorf("%d leases expired early; %d renewals, want %d or more", s.early.Load(), s.renewals.Load(), soakLeases)
@@ -89,7 +89,7 @@ func greedyClients(t *testing.T) {
 	g.equal()
 	say("torture: %v with greedy clients: %.0f writes per second, %.0f before; %d renewals of %d leases; "+
 		"%d unread connections, %d idle ones, %d large transactions",
-		*asked.soak, busy, calm, s.renewals.Load(), soakLeases, s.unread.Load(), s.idle.Load(), s.large.Load())
+		*asked.soak, busy, baseline, s.renewals.Load(), soakLeases, s.unread.Load(), s.idle.Load(), s.large.Load())
 }
 
 // rate returns the number of acknowledged writes per second during d.

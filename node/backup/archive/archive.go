@@ -92,14 +92,14 @@ type Archiver struct {
 	mu struct {
 		sync.Mutex
 		term   uint64 // in which the report was made
-		report report
+		report archiveState
 		// pruneProblem is the error of the last pruning.
 		pruneProblem string
 	}
 }
 
-// report is the state of the archive.
-type report struct {
+// archiveState is the state of the archive.
+type archiveState struct {
 	admin.Archive
 	// untilRecorded is Until with a reading of the monotonic clock, if this process has recorded it.
 	untilRecorded time.Time
@@ -181,7 +181,7 @@ func (a *Archiver) openRepository() (catalog.Repository, error) {
 }
 
 // publish makes a report the result of Status, and logs the beginning and the end of a problem.
-func (a *Archiver) publish(term uint64, r report) {
+func (a *Archiver) publish(term uint64, r archiveState) {
 	a.mu.Lock()
 	before := a.mu.report
 	a.mu.term = term

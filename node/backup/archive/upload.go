@@ -43,7 +43,7 @@ type uploader struct {
 	// tooLarge is the newest revision that did not fit in a segment, or 0. The archive continues after it.
 	tooLarge kv.Revision
 
-	status report
+	status archiveState
 }
 
 // cursor is where the next segment begins.

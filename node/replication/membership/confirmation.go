@@ -13,8 +13,8 @@ import (
 	"raftsman.dev/node/replication/wait"
 )
 
-// Report is a peer's statement about this member that would stop the member or change its data directory.
-type Report struct {
+// PendingReport is a peer's statement about this member that would stop the member or change its data directory.
+type PendingReport struct {
 	// Question is sent to the other members. For a removal and a divergence only its Report must be set.
 	Question raft.Question
 	// Supported, if set, is called whenever at least one member at a known address agrees. Its effect must be
@@ -38,18 +38,18 @@ type PendingReports struct {
 	wake chan struct{}
 	mu   struct {
 		sync.Mutex
-		added map[raft.Report]Report
+		added map[raft.Report]PendingReport
 	}
 }
 
 func newPendingReports() *PendingReports {
 	c := &PendingReports{wake: make(chan struct{}, 1)}
-	c.mu.added = map[raft.Report]Report{}
+	c.mu.added = map[raft.Report]PendingReport{}
 	return c
 }
 
 // Add adds a report, which replaces an earlier report of its kind. It returns at once.
-func (c *PendingReports) Add(report Report) {
+func (c *PendingReports) Add(report PendingReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.added[report.Question.Report] = report
@@ -59,7 +59,7 @@ func (c *PendingReports) Add(report Report) {
 	}
 }
 
-func (c *PendingReports) moveTo(open map[raft.Report]Report) {
+func (c *PendingReports) moveTo(open map[raft.Report]PendingReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.Copy(open, c.mu.added)
@@ -69,7 +69,7 @@ func (c *PendingReports) moveTo(open map[raft.Report]Report) {
 // CheckReports polls the other members about the open reports until ctx ends: at once, and then twice per election
 // timeout.
 func (s *Service) CheckReports(ctx context.Context) {
-	open := map[raft.Report]Report{}
+	open := map[raft.Report]PendingReport{}
 	confirmed := map[raft.Report]bool{}
 	for ctx.Err() == nil {
 		if len(open) == 0 {
@@ -98,7 +98,7 @@ func (s *Service) CheckReports(ctx context.Context) {
 }
 
 // checkReport polls the other members about a report once, and starts the effects of the result.
-func (s *Service) checkReport(ctx context.Context, report Report) transport.PollResult {
+func (s *Service) checkReport(ctx context.Context, report PendingReport) transport.PollResult {
 	result := s.poll(ctx, report.Question)
 	if result.Supported && report.Supported != nil {
 		report.Supported()

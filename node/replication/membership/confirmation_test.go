@@ -75,7 +75,7 @@ func TestConfirmedReportsStopTheMember(t *testing.T) {
 		t.Fatalf("the member stops without a confirmation: %v", failure)
 	}
 
-	open := map[raft.Report]Report{}
+	open := map[raft.Report]PendingReport{}
 	s.PendingReports.moveTo(open)
 	wanted := map[raft.Report]error{raft.ReportCopy: datadir.ErrCopy, raft.ReportRolledBack: datadir.ErrCorrupt}
 	for report, want := range wanted {

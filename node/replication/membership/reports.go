@@ -32,7 +32,7 @@ func (r Reports) RolledBack(reason error) {
 		r.Service.Self.Name, r.DataDir, reason, datadir.ErrCorrupt)
 
 	r.isolated(raft.ReportRolledBack, err)
-	r.Service.PendingReports.Add(Report{
+	r.Service.PendingReports.Add(PendingReport{
 		Question: raft.Question{Report: raft.ReportRolledBack},
 		Confirmed: func() {
 			markErr := r.Service.Local.dir.MarkRolledBack(err.Error())
@@ -52,7 +52,7 @@ func (r Reports) Copied(reason error) {
 		self.Name, self.ID, reason, r.Program, r.DataDir, r.Service.PeerURL(self.PeerAddress), datadir.ErrCopy)
 
 	r.isolated(raft.ReportCopy, err)
-	r.Service.PendingReports.Add(Report{
+	r.Service.PendingReports.Add(PendingReport{
 		Question:  raft.Question{Report: raft.ReportCopy},
 		Confirmed: func() { r.Fail(err) },
 	})
@@ -79,7 +79,7 @@ func (r Reports) isolated(report raft.Report, problem error) {
 // Removed records that the cluster has removed this member, once a quorum confirms it, so that its ID is never used
 // again. Its clients must move to other members at once: the process may run much longer.
 func (r Reports) Removed() {
-	r.Service.PendingReports.Add(Report{
+	r.Service.PendingReports.Add(PendingReport{
 		Question: raft.Question{Report: raft.ReportRemoved},
 		Confirmed: func() {
 			r.Service.Logger.Info("this member was removed from the cluster", "member", r.Service.Self.ID.String(),
@@ -101,7 +101,7 @@ func (r Reports) Conflict(e raft.CommittedConflict) {
 		"all members, run `%s new-cluster` on that member's data directory, "+
 		"and start the others with empty data directories",
 		r.Service.Self.Name, r.Service.Self.ID, e.Index, r.Service.Runner.Status().Name(e.Leader), r.Program)
-	r.Service.PendingReports.Add(Report{
+	r.Service.PendingReports.Add(PendingReport{
 		Question: raft.Question{Report: raft.ReportConflict, Index: e.Index, Term: e.Term, Sum: e.Sum},
 		Supported: func() {
 			r.Service.Transport.Isolate()

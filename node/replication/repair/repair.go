@@ -46,9 +46,9 @@ import (
 var ErrRestart = errors.New("the member restarts to replace its damaged store")
 
 const (
-	// calmPolls is how many consecutive polls must find that it is this member's turn. A member that restarts does not
-	// answer for a moment, and members that find their damage together must first learn of each other.
-	calmPolls = 3
+	// confirmingPolls is how many consecutive polls must find that it is this member's turn. A member that restarts
+	// does not answer for a moment, and members that find their damage together must first learn of each other.
+	confirmingPolls = 3
 	// maxWaitingPolls is for how many polls a member waits for its turn if its own log is the only source. The member
 	// that it waits for may need a snapshot of this one.
 	maxWaitingPolls = 60
@@ -122,7 +122,7 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) awaitTurn(ctx context.Context) {
 	defer s.replaceable.Store(false)
 
-	calm, waited := 0, 0
+	confirmations, waited := 0, 0
 	for {
 		damage := s.cfg.Disk.Store.Damage()
 		if damage == nil {
@@ -134,14 +134,14 @@ func (s *Service) awaitTurn(ctx context.Context) {
 		replaceable := others.Supported || (hasRoom && s.cfg.Runner.Status().First == 1 && s.logIsIntact())
 		s.replaceable.Store(replaceable && !others.Denied) // a member that waits must not hold up the other one
 
-		calm++
+		confirmations++
 		waited++
 		mustWait := others.Denied && (others.Supported || waited < maxWaitingPolls)
 		if !replaceable || mustWait {
-			calm = 0
+			confirmations = 0
 		}
 
-		if calm == calmPolls {
+		if confirmations == confirmingPolls {
 			s.decision.Store(&decision{damage: damage, fromPeer: others.Supported})
 			s.cfg.Restart(fmt.Errorf("%w: %w", ErrRestart, damage))
 			return

@@ -122,9 +122,9 @@ func (s *Space) Free() int64 { return s.free.Load() }
 // Size returns the size of the volume at the last measurement.
 func (s *Space) Size() int64 { return s.size.Load() }
 
-// Spare returns how many bytes may be spent on data that the member could do without: a tenth of the volume, at most 4
-// GiB, and nothing while the volume is low on space.
-func (s *Space) Spare() int64 {
+// OptionalBytes returns how many bytes may be spent on data that the member could do without: a tenth of the volume, at
+// most 4 GiB, and nothing while the volume is low on space.
+func (s *Space) OptionalBytes() int64 {
 	if s.State().Low {
 		return 0
 	}

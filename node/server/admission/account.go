@@ -26,12 +26,12 @@ const (
 	ResponseTimeout = 30 * time.Second
 )
 
-// Each kind of memory leaves room for the kinds below it: see fair.Request.Spare.
+// Each kind of memory leaves room for the kinds below it: see fair.Request.Headroom.
 const (
-	spareKept     = 8
-	spareResponse = 16
-	spareArriving = 32
-	spareSmall    = 64 // for the arriving bytes of a connection that holds at most smallBytes
+	headroomKept     = 8
+	headroomResponse = 16
+	headroomArriving = 32
+	headroomSmall    = 64 // for the arriving bytes of a connection that holds at most smallBytes
 
 	smallBytes = ConnectionBytes + 96<<10
 )
@@ -113,7 +113,7 @@ func (a *Account) leaveLocked() {
 
 // Reserve reserves memory for bytes that cannot wait. The error matches ErrFull.
 func (a *Account) Reserve(bytes int64) error {
-	r := fair.Request{Cost: bytes, Spare: a.spareOfArriving(bytes)}
+	r := fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes)}
 	if a.tryGrow(r) || a.displaceFor(r) {
 		return nil
 	}
@@ -133,20 +133,20 @@ func (a *Account) tryGrow(r fair.Request) bool {
 	}
 
 	c := a.controller
-	borrowable := min(c.events.Held(), c.Limit()/spareResponse)
-	if r.Spare != spareSmall || c.memory.Missing(a.User(), r) > borrowable || a.isClosed() {
+	borrowable := min(c.events.Held(), c.Limit()/headroomResponse)
+	if r.Headroom != headroomSmall || c.memory.Missing(a.User(), r) > borrowable || a.isClosed() {
 		return false
 	}
 	a.memory.Add(r.Cost)
 	return true
 }
 
-// spareOfArriving keeps a busy connection from taking the last room from the other connections of its user.
-func (a *Account) spareOfArriving(bytes int64) int64 {
+// headroomOfArriving keeps a busy connection from taking the last room from the other connections of its user.
+func (a *Account) headroomOfArriving(bytes int64) int64 {
 	if a.memory.Held()+bytes <= smallBytes {
-		return spareSmall
+		return headroomSmall
 	}
-	return spareArriving
+	return headroomArriving
 }
 
 // AwaitRequest is Reserve for a request that can wait for RequestTimeout. The error may also be the context's.
@@ -154,7 +154,7 @@ func (a *Account) AwaitRequest(ctx context.Context, bytes int64) error {
 	if bytes > a.controller.MaxResponseBytes() {
 		return a.Refuse(a.controller.memory.Reject(bytes))
 	}
-	return a.await(ctx, fair.Request{Cost: bytes, Spare: a.spareOfArriving(bytes), Timeout: RequestTimeout})
+	return a.await(ctx, fair.Request{Cost: bytes, Headroom: a.headroomOfArriving(bytes), Timeout: RequestTimeout})
 }
 
 // AwaitMessage reserves memory for a message of a stream. The error matches ErrFull after ResponseTimeout, or is a
@@ -164,9 +164,9 @@ func (a *Account) AwaitMessage(ctx context.Context, bytes int64) error {
 		return err
 	}
 
-	r := fair.Request{Cost: bytes, Spare: spareResponse, Timeout: ResponseTimeout}
+	r := fair.Request{Cost: bytes, Headroom: headroomResponse, Timeout: ResponseTimeout}
 	if bytes <= IncludedResponseBytes { // such as a renewal, which must not wait behind the user's large responses
-		r.Spare = a.spareOfArriving(bytes)
+		r.Headroom = a.headroomOfArriving(bytes)
 	}
 	return a.await(ctx, r)
 }
@@ -176,16 +176,16 @@ func (a *Account) Keep(ctx context.Context, bytes int64, timeout time.Duration) 
 	if err := a.CheckResponse(bytes); err != nil {
 		return err
 	}
-	return a.await(ctx, fair.Request{Cost: bytes, Spare: spareKept, Timeout: timeout})
+	return a.await(ctx, fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: timeout})
 }
 
 // KeepWatcher is Keep for a watcher, or a call that waits for a lock. Clients do not retry these, so they may pass the
 // responses of their user until they hold a quarter of the memory, and they wait until stalled streams can be ended.
 func (a *Account) KeepWatcher(ctx context.Context, bytes int64) (release func(), err error) {
-	r := fair.Request{Cost: bytes, Spare: spareKept, Timeout: stalledAfter + RequestTimeout}
+	r := fair.Request{Cost: bytes, Headroom: headroomKept, Timeout: stalledAfter + RequestTimeout}
 	watching := &a.user.Load().watching
 	if watching.Add(bytes) <= a.controller.Limit()/4 {
-		r.Spare = a.spareOfArriving(bytes)
+		r.Headroom = a.headroomOfArriving(bytes)
 	}
 
 	if err := a.await(ctx, r); err != nil {

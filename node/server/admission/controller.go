@@ -100,7 +100,7 @@ func (c *Controller) ChargeEvents(bytes int64) { c.events.Add(bytes) }
 
 // RoomForEvents reports whether more events may be queued. A few always may, so that no user can stop all watchers.
 func (c *Controller) RoomForEvents() bool {
-	return c.events.Held() <= c.Limit()/spareSmall || c.Limit()-c.Used() >= c.Limit()/spareResponse
+	return c.events.Held() <= c.Limit()/headroomSmall || c.Limit()-c.Used() >= c.Limit()/headroomResponse
 }
 
 // Open creates the account of a connection, which must be closed when the connection ends. disconnect closes the

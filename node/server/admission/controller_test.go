@@ -47,9 +47,9 @@ func open(t *testing.T, q *Controller, id fair.User) *Account {
 }
 
 // fill reserves until there is no room, and displaces no connection.
-func fill(a *Account, spare int64) {
+func fill(a *Account, headroom int64) {
 	for bytes := int64(limit); bytes > 0; bytes /= 2 {
-		for a.memory.TryGrow(fair.Request{Cost: bytes, Spare: spare}) {
+		for a.memory.TryGrow(fair.Request{Cost: bytes, Headroom: headroom}) {
 		}
 	}
 }
@@ -59,11 +59,11 @@ func fill(a *Account, spare int64) {
 func TestOneUserLeavesRoom(t *testing.T) {
 	q := newController(limit, 10)
 	busy := open(t, q, alice)
-	for _, spare := range []int64{spareKept, spareResponse, spareArriving} {
+	for _, headroom := range []int64{headroomKept, headroomResponse, headroomArriving} {
 		before := q.Used()
-		fill(busy, spare)
+		fill(busy, headroom)
 		if got := q.Used() - before; got < limit/50 {
-			t.Errorf("reservations that spare 1/%d got %d bytes", spare, got)
+			t.Errorf("reservations that leave 1/%d got %d bytes", headroom, got)
 		}
 	}
 
@@ -161,7 +161,7 @@ func TestSharesOfConnections(t *testing.T) {
 func TestAwait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, newController(limit, 10), alice)
-		fill(a, spareKept)
+		fill(a, headroomKept)
 		began := time.Now()
 		if err := a.Keep(t.Context(), 100, time.Second); !errors.Is(err, ErrFull) || time.Since(began) < time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
@@ -191,7 +191,7 @@ func TestWaitingDisplacesLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := newController(limit, 10)
 		holder := open(t, q, alice)
-		fill(holder, spareResponse)
+		fill(holder, headroomResponse)
 
 		began := time.Now()
 		err := open(t, q, bob).AwaitMessage(t.Context(), limit/4)
@@ -279,14 +279,14 @@ func TestEventsShareTheMemory(t *testing.T) {
 		t.Error("no room for events in a memory that is mostly free")
 	}
 
-	fill(a, spareArriving)
+	fill(a, headroomArriving)
 	if a.memory.Held() > limit/5*4 || q.RoomForEvents() {
 		t.Errorf("requests got %d bytes beside the events; room for more events: %v",
 			a.memory.Held(), q.RoomForEvents())
 	}
 
 	q.ChargeEvents(-limit / 5)
-	fill(a, spareArriving)
+	fill(a, headroomArriving)
 	if !q.RoomForEvents() {
 		t.Error("no room for a first event")
 	}

@@ -32,14 +32,14 @@ const (
 // metrics.
 const httpOverhead = 56 << 10
 
-// accountKey and relayKey are the context's keys for an *Account and a *Relay.
+// accountKey and httpCallKey are the context's keys for an *Account and an *HTTPCall.
 type (
-	accountKey struct{}
-	relayKey   struct{}
+	accountKey  struct{}
+	httpCallKey struct{}
 )
 
-// Relay is an HTTP request that passes responses on to its client in another format.
-type Relay struct {
+// HTTPCall is an HTTP request that passes responses on to its client in another format.
+type HTTPCall struct {
 	Account  *Account      // of the request's connection
 	received chan struct{} // see NoteReceived
 	refused  atomic.Bool
@@ -61,26 +61,26 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, accountKey{}, account)
 }
 
-// Handler charges each request and the part of its body that h reads, and makes it a Relay. The server needs
+// Handler charges each request and the part of its body that h reads, and makes it an HTTPCall. The server needs
 // ConnContext and a listener of Controller.Listener.
 func Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		relay := &Relay{Account: r.Context().Value(accountKey{}).(*Account), received: make(chan struct{}, 1)}
+		httpCall := &HTTPCall{Account: r.Context().Value(accountKey{}).(*Account), received: make(chan struct{}, 1)}
 
 		cost := requestCost(r)
-		if relay.Account.Reserve(cost) != nil {
+		if httpCall.Account.Reserve(cost) != nil {
 			rejectRequest(w)
 			return
 		}
-		defer relay.Account.Release(cost)
-		defer relay.release()
+		defer httpCall.Account.Release(cost)
+		defer httpCall.release()
 
-		relay.slot = relay.Account.MessageSlot(r.Context())
-		defer relay.slot.Release()
-		relay.Account.passProcessors() // a page of metrics takes milliseconds
+		httpCall.slot = httpCall.Account.MessageSlot(r.Context())
+		defer httpCall.slot.Release()
+		httpCall.Account.passProcessors() // a page of metrics takes milliseconds
 
-		r = r.WithContext(context.WithValue(r.Context(), relayKey{}, relay))
-		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), relay: relay}
+		r = r.WithContext(context.WithValue(r.Context(), httpCallKey{}, httpCall))
+		r.Body = &body{ReadCloser: r.Body, ctx: r.Context(), httpCall: httpCall}
 		h.ServeHTTP(w, r)
 	})
 }
@@ -106,14 +106,14 @@ func rejectRequest(w http.ResponseWriter) {
 	_, _ = io.WriteString(w, `{"code":8,"message":"etcdserver: too many requests"}`)
 }
 
-// RelayOf returns the HTTP request for which a call is made, nil if there is none.
-func RelayOf(ctx context.Context) *Relay {
-	relay, _ := ctx.Value(relayKey{}).(*Relay)
-	return relay
+// HTTPCallOf returns the HTTP request for which a call is made, nil if there is none.
+func HTTPCallOf(ctx context.Context) *HTTPCall {
+	httpCall, _ := ctx.Value(httpCallKey{}).(*HTTPCall)
+	return httpCall
 }
 
 // AddUnsent takes over the charge of a response, until NoteWritten or the end of the request.
-func (r *Relay) AddUnsent(bytes int64) {
+func (r *HTTPCall) AddUnsent(bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ended {
@@ -124,22 +124,22 @@ func (r *Relay) AddUnsent(bytes int64) {
 }
 
 // BeginEncoding waits for a slot in which a large response is converted. EndEncoding must precede the next write. Both
-// do nothing for a nil relay.
-func (r *Relay) BeginEncoding(bytes int) {
+// do nothing for a nil call.
+func (r *HTTPCall) BeginEncoding(bytes int) {
 	if r != nil && bytes > LargeMessageBytes {
 		_ = r.slot.Step() // the request was executed, so its response is sent in any case
 	}
 }
 
 // EndEncoding releases the slot of BeginEncoding.
-func (r *Relay) EndEncoding() {
+func (r *HTTPCall) EndEncoding() {
 	if r != nil {
 		r.slot.Release()
 	}
 }
 
-// NoteWritten records that a response of a stream was written to the client. It does nothing for a nil relay.
-func (r *Relay) NoteWritten() {
+// NoteWritten records that a response of a stream was written to the client. It does nothing for a nil call.
+func (r *HTTPCall) NoteWritten() {
 	if r == nil {
 		return
 	}
@@ -152,11 +152,11 @@ func (r *Relay) NoteWritten() {
 	}
 }
 
-// Refused reports whether there was no room for a part of the request. It is false for a nil relay.
-func (r *Relay) Refused() bool { return r != nil && r.refused.Load() }
+// Refused reports whether there was no room for a part of the request. It is false for a nil call.
+func (r *HTTPCall) Refused() bool { return r != nil && r.refused.Load() }
 
-// charge charges more bytes, and adds them to one of the relay's counts. It waits for room.
-func (r *Relay) charge(ctx context.Context, part *int64, bytes int64) error {
+// charge charges more bytes, and adds them to one of the call's counts. It waits for room.
+func (r *HTTPCall) charge(ctx context.Context, part *int64, bytes int64) error {
 	if err := r.Account.AwaitRequest(ctx, bytes); err != nil {
 		r.refused.Store(errors.Is(err, ErrFull))
 		return err
@@ -171,7 +171,7 @@ func (r *Relay) charge(ctx context.Context, part *int64, bytes int64) error {
 	return nil
 }
 
-func (r *Relay) release() {
+func (r *HTTPCall) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -186,9 +186,9 @@ func (r *Relay) release() {
 // body is a request's body whose bytes are charged until the request ends.
 type body struct {
 	io.ReadCloser
-	ctx     context.Context
-	relay   *Relay
-	hasList bool // in the bytes read so far
+	ctx      context.Context
+	httpCall *HTTPCall
+	hasList  bool // in the bytes read so far
 }
 
 // decodedGrowth estimates by how much the next bytes grow when they are decoded as JSON. Counting characters is enough,
@@ -208,7 +208,7 @@ func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	if n > 0 {
 		cost := bodyCopies*int64(n) + b.decodedGrowth(p[:n])
-		if full := b.relay.charge(b.ctx, &b.relay.bodyBytes, cost); full != nil {
+		if full := b.httpCall.charge(b.ctx, &b.httpCall.bodyBytes, cost); full != nil {
 			return 0, full
 		}
 	}

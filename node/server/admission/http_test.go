@@ -85,7 +85,7 @@ func TestBufferedMessagesAreCharged(t *testing.T) {
 						t.Fatalf("read %q", buffer[:n])
 					}
 					if handlerKeepsUp {
-						RelayOf(r.Context()).NoteReceived()
+						HTTPCallOf(r.Context()).NoteReceived()
 					}
 				}
 			})

@@ -16,12 +16,12 @@ const (
 )
 
 // ChargeMessages wraps the ServeHTTP of a gRPC server, which reads ahead of its handlers without a bound. It charges a
-// buffer for each message of a Relay until the handler has received it.
+// buffer for each message of an HTTPCall until the handler has received it.
 func ChargeMessages(server http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if relay := RelayOf(r.Context()); relay != nil {
+		if httpCall := HTTPCallOf(r.Context()); httpCall != nil {
 			r = r.WithContext(r.Context())
-			r.Body = &messageBody{ReadCloser: r.Body, ctx: r.Context(), relay: relay}
+			r.Body = &messageBody{ReadCloser: r.Body, ctx: r.Context(), httpCall: httpCall}
 		}
 		server.ServeHTTP(w, r)
 	})
@@ -31,9 +31,9 @@ func ChargeMessages(server http.Handler) http.Handler {
 // most one buffer.
 type messageBody struct {
 	io.ReadCloser
-	ctx   context.Context
-	relay *Relay
-	left  int64 // bytes of the current message that are not read yet
+	ctx      context.Context
+	httpCall *HTTPCall
+	left     int64 // bytes of the current message that are not read yet
 }
 
 // Read implements io.Reader for buffers of at least prefixBytes. The error is ErrFull if there is no room.
@@ -42,7 +42,7 @@ func (b *messageBody) Read(p []byte) (n int, err error) {
 		if n, err = io.ReadFull(b.ReadCloser, p[:prefixBytes]); err != nil {
 			return n, err
 		}
-		if err := b.relay.charge(b.ctx, &b.relay.bufferBytes, readBufferBytes); err != nil {
+		if err := b.httpCall.charge(b.ctx, &b.httpCall.bufferBytes, readBufferBytes); err != nil {
 			return 0, err
 		}
 		b.left = int64(binary.BigEndian.Uint32(p[1:]))
@@ -54,15 +54,15 @@ func (b *messageBody) Read(p []byte) (n int, err error) {
 	return n + read, err
 }
 
-// ForwardMessage reads one message of a WebSocket, and passes it to send, which makes it one message of the relay's
+// ForwardMessage reads one message of a WebSocket, and passes it to send, which makes it one message of the call's
 // gRPC stream. It returns when the stream's handler has received that: gRPC would buffer any number of them.
 //
 // The message is charged like a request's body, but only until then, so a WebSocket may stay open for any time. The
 // error is ErrFull, or comes from message, send or the context.
-func (r *Relay) ForwardMessage(ctx context.Context, message io.Reader, send func([]byte) error) error {
+func (r *HTTPCall) ForwardMessage(ctx context.Context, message io.Reader, send func([]byte) error) error {
 	defer r.releasePart(&r.bodyBytes, math.MaxInt64)
 
-	content, err := io.ReadAll(&body{ReadCloser: io.NopCloser(message), ctx: ctx, relay: r})
+	content, err := io.ReadAll(&body{ReadCloser: io.NopCloser(message), ctx: ctx, httpCall: r})
 	if err != nil {
 		return err
 	}
@@ -78,8 +78,8 @@ func (r *Relay) ForwardMessage(ctx context.Context, message io.Reader, send func
 	}
 }
 
-// NoteReceived records that the handler of the relay's stream has received a message. It does nothing for a nil relay.
-func (r *Relay) NoteReceived() {
+// NoteReceived records that the handler of the call's stream has received a message. It does nothing for a nil call.
+func (r *HTTPCall) NoteReceived() {
 	if r == nil {
 		return
 	}
@@ -92,7 +92,7 @@ func (r *Relay) NoteReceived() {
 }
 
 // releasePart undoes charge for at most that many bytes.
-func (r *Relay) releasePart(part *int64, bytes int64) {
+func (r *HTTPCall) releasePart(part *int64, bytes int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.ended {

@@ -129,7 +129,7 @@ func (r *Reservation) Try(size int) bool {
 		return true
 	}
 
-	if size > r.MaxSize() || !r.Account.memory.TryGrow(fair.Request{Cost: missing, Spare: spareResponse}) {
+	if size > r.MaxSize() || !r.Account.memory.TryGrow(fair.Request{Cost: missing, Headroom: headroomResponse}) {
 		return false
 	}
 	r.Bytes += missing
@@ -158,7 +158,7 @@ func (r *Reservation) Await(ctx context.Context, size int) error {
 	}
 
 	began := time.Now()
-	err := a.await(ctx, fair.Request{Cost: bytes, Spare: spareResponse, Timeout: ResponseTimeout - r.waited})
+	err := a.await(ctx, fair.Request{Cost: bytes, Headroom: headroomResponse, Timeout: ResponseTimeout - r.waited})
 	r.waited += time.Since(began)
 	if err == nil {
 		r.Bytes = bytes

@@ -169,7 +169,7 @@ func (c *call) RecvMsg(m any) error {
 		return err
 	}
 
-	admission.RelayOf(c.ctx).BeginEncoding(len(data))
+	admission.HTTPCallOf(c.ctx).BeginEncoding(len(data))
 	if err := proto.Unmarshal(data, m.(proto.Message)); err != nil {
 		return status.Errorf(codes.Internal, "decode the answer: %v", err)
 	}

@@ -128,7 +128,7 @@ func writeError(
 	r *http.Request,
 	err error,
 ) {
-	if admission.RelayOf(ctx).Refused() {
+	if admission.HTTPCallOf(ctx).Refused() {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
@@ -176,17 +176,17 @@ const chunkBytes = 256 << 10
 // deadlineWriter sets a deadline for each chunk that is written.
 type deadlineWriter struct {
 	http.ResponseWriter
-	timeout time.Duration
-	relay   *admission.Relay
-	written bool // since the last Flush, which ends a message of a stream
+	timeout  time.Duration
+	httpCall *admission.HTTPCall
+	written  bool // since the last Flush, which ends a message of a stream
 }
 
 func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Duration) *deadlineWriter {
-	return &deadlineWriter{ResponseWriter: w, timeout: timeout, relay: admission.RelayOf(r.Context())}
+	return &deadlineWriter{ResponseWriter: w, timeout: timeout, httpCall: admission.HTTPCallOf(r.Context())}
 }
 
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
-	w.relay.EndEncoding()
+	w.httpCall.EndEncoding()
 	w.written = true
 	for chunk := range slices.Chunk(b, chunkBytes) {
 		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
@@ -210,7 +210,7 @@ func (w *deadlineWriter) Flush() {
 	_ = controller.SetWriteDeadline(time.Time{})
 
 	if w.written {
-		w.relay.NoteWritten()
+		w.httpCall.NoteWritten()
 	}
 	w.written = false
 }

@@ -50,7 +50,7 @@ func withWebSocket(o Options, h http.Handler) http.Handler {
 		}
 		conn.SetReadLimit(o.MaxRequestBytes)
 
-		s := &socket{Options: o, conn: conn, json: newMarshaler(), relay: admission.RelayOf(ctx)}
+		s := &socket{Options: o, conn: conn, json: newMarshaler(), httpCall: admission.HTTPCallOf(ctx)}
 		s.serve(context.WithValue(ctx, callerKey{}, r))
 	})
 }
@@ -69,9 +69,9 @@ func withToken(r *http.Request) *http.Request {
 // socket is a watch stream over WebSocket. Each message is one request or one response, in the JSON of the gateway.
 type socket struct {
 	Options
-	conn  *websocket.Conn
-	json  runtime.Marshaler
-	relay *admission.Relay
+	conn     *websocket.Conn
+	json     runtime.Marshaler
+	httpCall *admission.HTTPCall
 }
 
 // serve runs the stream until either side ends it. The last message to the client has the reason.
@@ -139,7 +139,7 @@ func (s *socket) forwardRequest(ctx context.Context, send func([]byte) error) er
 	if err := s.conn.SetReadDeadline(time.Now().Add(s.ReadTimeout)); err != nil {
 		return err
 	}
-	return s.relay.ForwardMessage(ctx, message, send)
+	return s.httpCall.ForwardMessage(ctx, message, send)
 }
 
 func (s *socket) forwardResponses(stream *call) error {
@@ -151,14 +151,14 @@ func (s *socket) forwardResponses(stream *call) error {
 		if err := s.write("result", &response); err != nil {
 			return err
 		}
-		s.relay.NoteWritten()
+		s.httpCall.NoteWritten()
 	}
 }
 
 // write sends an object with one field. It is one frame, as in etcd, so the time limit grows with its size.
 func (s *socket) write(field string, value any) error {
 	text, err := s.json.Marshal(map[string]any{field: value})
-	s.relay.EndEncoding()
+	s.httpCall.EndEncoding()
 	if err != nil {
 		return err
 	}

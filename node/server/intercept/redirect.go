@@ -109,7 +109,7 @@ func (r *Redirector) disconnectLocked(ctx context.Context) {
 		return
 	}
 
-	if p, ok := peer.FromContext(ctx); ok && admission.RelayOf(ctx) == nil {
+	if p, ok := peer.FromContext(ctx); ok && admission.HTTPCallOf(ctx) == nil {
 		r.mu.closed[hostOf(p.Addr)] = time.Now()
 	}
 	time.AfterFunc(closeDelay, account.Disconnect)
@@ -132,7 +132,7 @@ func (r *Redirector) admit(c call) error {
 	r.mu.Unlock()
 
 	switch {
-	case c.needs == needsWrite && admission.RelayOf(c.ctx) == nil:
+	case c.needs == needsWrite && admission.HTTPCallOf(c.ctx) == nil:
 		return r.guard.Finish(outcome.ErrWriteElsewhere)
 	case !v.OthersServe && requiresLeader(c.ctx):
 		return r.guard.Finish(rpctypes.ErrGRPCNoLeader) // there may be none, and this client has asked to know

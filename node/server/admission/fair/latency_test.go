@@ -56,8 +56,8 @@ func randomResources(random *rand.Rand) []resource {
 	}, {
 		name:     "memory",
 		capacity: bytes,
-		short:    job{Request{Cost: small, Spare: 16}, 1},
-		long:     job{Request{Cost: large, Spare: 16}, 1},
+		short:    job{Request{Cost: small, Headroom: 16}, 1},
+		long:     job{Request{Cost: large, Headroom: 16}, 1},
 	}, {
 		name:     "writes",
 		capacity: bytes,
@@ -113,7 +113,7 @@ func TestShortAndLongWork(t *testing.T) {
 			}
 
 			// A strict capacity keeps no room free for a waiting request, because short work would then wait for it.
-			if r.long.Spare > 0 {
+			if r.long.Headroom > 0 {
 				clients = min(clients, int((r.capacity*7/8-r.long.Cost)/r.short.Cost))
 			}
 			if took := timeBehind(t, r, r.long, r.short, users, clients); took > time.Duration(r.long.parts)*round {

@@ -58,10 +58,10 @@ type User struct {
 // Request asks for a part of the resource.
 type Request struct {
 	Cost int64
-	// Spare makes the capacity a strict limit: the request must also leave one part in Spare of what its user holds
-	// free. One user can then take most of the resource, but not all (Choudhury and Hahne, Dynamic Queue Length
+	// Headroom makes the capacity a strict limit: the request must also leave one part in Headroom of what its user
+	// holds free. One user can then take most of the resource, but not all (Choudhury and Hahne, Dynamic Queue Length
 	// Thresholds, 1998). With 0, a request of any cost fits while anything is free, so small ones cannot starve it.
-	Spare int64
+	Headroom int64
 	// Timeout bounds the wait.
 	Timeout time.Duration
 	// Long marks a part of work that has many parts, so that its cost does not show its size.
@@ -97,12 +97,12 @@ type line struct {
 	clock   int64     // when the predecessor of the first request was due
 }
 
-// kind separates requests that must not wait behind each other. One with another Spare, or a much smaller one, may fit
-// long before the first, and may have to end before that can begin.
+// kind separates requests that must not wait behind each other. One with another Headroom, or a much smaller one, may
+// fit long before the first, and may have to end before that can begin.
 type kind struct {
-	spare int64
-	size  int
-	long  bool
+	headroom int64
+	size     int
+	long     bool
 }
 
 // kindOf returns the kind of a request. Small sizes are divided coarsely: where the capacity is strict, smaller kinds
@@ -116,7 +116,7 @@ func (q *Queue) kindOf(r Request) kind {
 		halvings := bits.Len64(uint64(q.capacity/max(r.Cost, 1))) - 1
 		size = -halvings / 4
 	}
-	return kind{spare: r.Spare, size: size, long: r.Long}
+	return kind{headroom: r.Headroom, size: size, long: r.Long}
 }
 
 type waiter struct {
@@ -196,8 +196,8 @@ func (q *Queue) Held(user User) int64 {
 
 func (q *Queue) missingLocked(user User, r Request) int64 {
 	needed := int64(1)
-	if r.Spare > 0 {
-		needed = r.Cost + (q.mu.held[user]+r.Cost)/r.Spare
+	if r.Headroom > 0 {
+		needed = r.Cost + (q.mu.held[user]+r.Cost)/r.Headroom
 	}
 	return q.Used() + needed - q.capacity
 }

@@ -76,12 +76,12 @@ func TestLargeRequestBlocksNoSmallerOne(t *testing.T) {
 		holder.Add(1000)
 
 		refused := make(chan error)
-		large := Request{Cost: 600, Spare: 100, Timeout: time.Minute}
+		large := Request{Cost: 600, Headroom: 100, Timeout: time.Minute}
 		go func() { refused <- q.Ticket(User{"a", Normal}).Admit(t.Context(), large) }()
 		synctest.Wait()
 		time.AfterFunc(time.Second, func() { holder.Add(-500) })
 
-		smaller := Request{Cost: 400, Spare: 100, Timeout: 2 * time.Second}
+		smaller := Request{Cost: 400, Headroom: 100, Timeout: 2 * time.Second}
 		if err := q.Ticket(User{"a", Normal}).Admit(t.Context(), smaller); err != nil {
 			t.Error(err)
 		}
@@ -110,7 +110,11 @@ func TestInvariants(t *testing.T) {
 
 		for range 5000 {
 			i := random.IntN(len(tickets))
-			r := Request{Cost: random.Int64N(300), Spare: 8 << random.IntN(2), Timeout: time.Duration(random.IntN(100))}
+			r := Request{
+				Cost:     random.Int64N(300),
+				Headroom: 8 << random.IntN(2),
+				Timeout:  time.Duration(random.IntN(100)),
+			}
 			switch random.IntN(6) {
 			case 0:
 				tickets[i].Done()

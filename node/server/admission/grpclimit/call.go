@@ -15,18 +15,18 @@ import (
 const (
 	// messageOverhead is the memory that keeps track of a message that is being sent.
 	messageOverhead = 512
-	// relayCopies is how many times a response of the JSON gateway is charged: it is encoded, decoded, and written as
+	// gatewayCopies is how many times a response of the JSON gateway is charged: it is encoded, decoded, and written as
 	// JSON to a buffer that grows.
-	relayCopies = 4
+	gatewayCopies = 4
 )
 
 // call is the context of a handler, with the memory of its last request and of its response.
 type call struct {
 	context.Context
 	account  *admission.Account
-	stream   *stream          // nil if the call came through the HTTP server
-	relay    *admission.Relay // nil otherwise
-	maxBytes int              // of a request
+	stream   *stream             // nil if the call came through the HTTP server
+	httpCall *admission.HTTPCall // nil otherwise
+	maxBytes int                 // of a request
 
 	reservation  admission.Reservation
 	burst        admission.Burst
@@ -58,9 +58,9 @@ func (s *Server) newCall(ctx context.Context) *call {
 		c.account = c.stream.conn.account
 		c.reservation.Copies = 1
 	} else {
-		c.relay = admission.RelayOf(ctx)
-		c.account = c.relay.Account
-		c.reservation.Copies = relayCopies
+		c.httpCall = admission.HTTPCallOf(ctx)
+		c.account = c.httpCall.Account
+		c.reservation.Copies = gatewayCopies
 	}
 	c.reservation.Account = c.account
 	return c

@@ -52,7 +52,7 @@ func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if out.call.stream != nil {
 		out.call.stream.addUnsent(chunks.Len(), kept)
 	} else {
-		out.call.relay.AddUnsent(kept)
+		out.call.httpCall.AddUnsent(kept)
 	}
 	return chunks, nil
 }

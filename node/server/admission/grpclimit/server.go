@@ -153,7 +153,7 @@ func (s chargedStream) Context() context.Context { return s.call }
 func (s chargedStream) RecvMsg(m any) error {
 	s.call.releaseRequest()
 	s.call.burst.Step(s.call.account) // one frame may bring thousands of messages
-	defer s.call.relay.NoteReceived()
+	defer s.call.httpCall.NoteReceived()
 	return s.call.receive(s.ServerStream.RecvMsg, m.(proto.Message))
 }
 

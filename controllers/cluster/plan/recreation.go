@@ -6,34 +6,34 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// Renewal names the objects that a step deletes, or begins to delete, so that they are recreated. The zero value
+// Recreation names the objects that a step deletes, or begins to delete, so that they are recreated. The zero value
 // names none.
 //
 // The caller of Next asks the API server whether it would accept their successors. If not, it adds the answer to
 // Observation.Refused and plans again. The step is then withheld, and the rules after it take their turn: a refused
 // rollout does not keep a learner from being promoted.
-type Renewal struct {
+type Recreation struct {
 	// Member has the Pod and the claim.
 	Member string
 	// With StatefulSet, the claim is one from the template of the new StatefulSet.
 	Pod, Claim, StatefulSet bool
 }
 
-// newPod is the renewal of a member's Pod.
-func newPod(member string) Renewal { return Renewal{Member: member, Pod: true} }
+// newPod is the recreation of a member's Pod.
+func newPod(member string) Recreation { return Recreation{Member: member, Pod: true} }
 
-// newMember is the renewal of a member's Pod and claim.
-func newMember(member string) Renewal { return Renewal{Member: member, Pod: true, Claim: true} }
+// newMember is the recreation of a member's Pod and claim.
+func newMember(member string) Recreation { return Recreation{Member: member, Pod: true, Claim: true} }
 
-// withholding skips the steps whose renewal is refused, and remembers the first of them.
+// withholding skips the steps whose recreation is refused, and remembers the first of them.
 type withholding struct {
-	refused map[Renewal]string
+	refused map[Recreation]string
 	first   *Step
 }
 
 // allows reports whether a step may be returned.
 func (w *withholding) allows(s Step) bool {
-	if !s.Acts() || w.refused[s.Renews] == "" {
+	if !s.Acts() || w.refused[s.Recreates] == "" {
 		return true
 	}
 	if w.first == nil {
@@ -48,7 +48,7 @@ func (w *withholding) explain(s Step) Step {
 		return s
 	}
 
-	r := w.first.Renews
+	r := w.first.Recreates
 	what := fmt.Sprintf("Pod %s is not restarted", r.Member)
 	if r.StatefulSet {
 		what = "the StatefulSet is not recreated"
