@@ -144,7 +144,7 @@ func TestBackup(t *testing.T) {
 	checkArguments(t, p, "--from="+c.directory("one"), "--backup=first", "--from-cluster="+id,
 		"--identity=/run/raftsman/identity-secret/identity", "--branch="+id+"-2")
 	checkTrustedKeys(t, p, c.get(t).Status.Signing.PublicKey)
-	clone.endJob(t, p, restored(7))
+	clone.endJob(t, p, restoreResult(7))
 	clone.waitReady(t)
 	if c.exists(t, "first-backup", &batchv1.Job{}) {
 		t.Error("a complete backup runs again")

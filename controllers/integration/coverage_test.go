@@ -109,7 +109,7 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 				used := slices.ContainsFunc(rule.APIGroups, func(group string) bool {
 					return s.used.calls[apiRequest{verb, group, resource}] > 0
 				})
-				if !used && !indirect(verb, resource) {
+				if !used && !isUsedIndirectly(verb, resource) {
 					unused = append(unused, verb+" "+resource)
 				}
 			}
@@ -119,8 +119,8 @@ func (s *suite) unusedPermissions(ctx context.Context) ([]string, error) {
 	return unused, nil
 }
 
-// indirect reports whether a permission is used without its own request, or only after a long time.
-func indirect(verb, resource string) bool {
+// isUsedIndirectly reports whether a permission is used without its own request, or only after a long time.
+func isUsedIndirectly(verb, resource string) bool {
 	switch {
 	case resource == "raftclusters/finalizers":
 		return true // needed to own objects with blockOwnerDeletion, if the API server checks it

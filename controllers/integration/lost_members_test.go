@@ -192,7 +192,7 @@ func TestNoFalseLossOfQuorum(t *testing.T) {
 	c.runOperator(t)
 	c.waitReady(t)
 
-	c.suite.world.hide(c.namespace, true)
+	c.suite.world.cutOffOperator(c.namespace, true)
 	c.kubectl(t, "patch", "raftcluster/demo", "--type=merge", "-p", `{"metadata":{"finalizers":["example.org/hold"]}}`)
 	r := c.waitReason(t, api.ReasonMemberUnreachable, "demo-0 does not answer")
 	if condition(r, api.ConditionAvailable).Status != metav1.ConditionUnknown || r.Status.FailureTolerance != nil {

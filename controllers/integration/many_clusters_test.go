@@ -169,7 +169,7 @@ func (w *manyClusters) phase(t *testing.T, name string, run func()) cost {
 		t.Fatalf("measure the operator after %s: %v", name, err)
 	}
 
-	c, err := between(before, after)
+	c, err := costBetween(before, after)
 	if err != nil {
 		t.Fatalf("measure %s: %v", name, err)
 	}

@@ -20,7 +20,7 @@ import (
 // bucketOne is a location for backups.
 const bucketOne = "{s3: {bucket: one}}"
 
-func restored(revision int64) admin.JobResult {
+func restoreResult(revision int64) admin.JobResult {
 	return admin.JobResult{Location: "s3://one/a.db", Revision: revision, NewRevision: revision + 1000}
 }
 
@@ -48,7 +48,7 @@ func TestRestore(t *testing.T) {
 	}
 	checkTrustedKeys(t, p)
 
-	result := restored(7)
+	result := restoreResult(7)
 	result.Time = time.Date(2026, 12, 24, 14, 5, 0, 0, time.UTC)
 	result.Branch = "00000000000000ab-1"
 	result.Unused = []string{"revisions 8 to 9"}
@@ -100,7 +100,7 @@ func TestRestoreGrowsVolumes(t *testing.T) {
 		c.waitGone(t, p.Name, &corev1.Pod{})
 	}
 
-	c.endJob(t, c.waitJob(t, "demo-restore"), restored(7))
+	c.endJob(t, c.waitJob(t, "demo-restore"), restoreResult(7))
 	if r := c.waitReady(t); r.Status.VolumeSize.String() != "3Gi" {
 		t.Errorf("the restored cluster has volumes of %s, want 3Gi", r.Status.VolumeSize)
 	}
@@ -116,7 +116,7 @@ func TestRestoreChanged(t *testing.T) {
 	c.waitGone(t, first.Name, &corev1.Pod{})
 	second := c.waitJob(t, "demo-restore")
 	checkArguments(t, second, "--revision=8")
-	c.endJob(t, second, restored(8))
+	c.endJob(t, second, restoreResult(8))
 	c.waitReady(t)
 
 	for _, later := range []string{"{replicas: 1, bootstrap: {restore: {from: " + bucketOne + "}}}", "{replicas: 1}"} {
@@ -139,7 +139,7 @@ func TestRestoredMemberLost(t *testing.T) {
 	c.runOperator(t)
 	p, w := c.waitJob(t, "demo-restore"), c.suite.world
 	first := argument(p, "--cluster-id")
-	c.endJob(t, p, restored(7))
+	c.endJob(t, p, restoreResult(7))
 	w.mu.Lock()
 	w.groups[first].slow = true
 	w.mu.Unlock()
@@ -148,7 +148,7 @@ func TestRestoredMemberLost(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.endJob(t, c.waitJob(t, "demo-restore"), restored(8))
+	c.endJob(t, c.waitJob(t, "demo-restore"), restoreResult(8))
 	if r := c.waitReady(t); r.Status.ClusterID == first || r.Status.Restore.Revision != 8 {
 		t.Errorf("after cluster %s was lost: %s", first, describe(r))
 	}
@@ -244,7 +244,7 @@ func TestRestoreFromLocalVolume(t *testing.T) {
 
 	p := c.waitJob(t, "demo-restore")
 	checkArguments(t, p, "--file=db", "--skip-hash-check=true", "--cluster-id="+c.get(t).Status.ClusterID)
-	c.endJob(t, p, restored(7))
+	c.endJob(t, p, restoreResult(7))
 	if r := c.waitReady(t); r.Status.VotingMembers != 3 || r.Status.Restore.Revision != 7 {
 		t.Errorf("after the restore: %s", describe(r))
 	}
@@ -266,6 +266,6 @@ func TestRestoreUnschedulable(t *testing.T) {
 	}
 
 	c.kubectl(t, "delete", "pvc", "data-demo-0", "--wait=false")
-	c.endJob(t, c.waitJob(t, "demo-restore"), restored(7))
+	c.endJob(t, c.waitJob(t, "demo-restore"), restoreResult(7))
 	c.waitReady(t)
 }

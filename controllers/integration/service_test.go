@@ -263,7 +263,7 @@ type cost struct {
 	requests
 }
 
-func between(a, b measure) (cost, error) {
+func costBetween(a, b measure) (cost, error) {
 	seen, err := b.plane.auditedRequests(a.logged, b.logged)
 	return cost{
 		took:     b.at.Sub(a.at),

@@ -74,7 +74,7 @@ func TestOwnSigningKey(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.endJob(t, c.waitJob(t, "first-backup"), restored(7))
+	c.endJob(t, c.waitJob(t, "first-backup"), restoreResult(7))
 	if b := c.waitBackup(t, "first", api.BackupReasonSucceeded, ""); b.Status.PublicKey.PEM() != string(public) {
 		t.Errorf("the backup has the key %q, want %s", b.Status.PublicKey, public)
 	}

@@ -47,8 +47,8 @@ func (w *simulation) remount(ctx context.Context, p *corev1.Pod, m *member) {
 	}
 }
 
-// secure makes the admin port of a member accept only the operator of its cluster.
-func (m *member) secure(l net.Listener, cluster string) net.Listener {
+// requireOperatorTLS makes the admin port of a member accept only the operator of its cluster.
+func (m *member) requireOperatorTLS(l net.Listener, cluster string) net.Listener {
 	return tls.NewListener(l, &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		m.w.mu.Lock()
 		files := m.tls.files

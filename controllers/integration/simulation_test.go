@@ -301,7 +301,7 @@ func memberContainer(p *corev1.Pod) corev1.Container {
 
 // writeStatus writes a Pod's status if it has changed.
 func (w *simulation) writeStatus(ctx context.Context, p *corev1.Pod, s corev1.PodStatus) {
-	if same(p.Status, s) {
+	if samePodStatus(p.Status, s) {
 		return
 	}
 	next := p.DeepCopy()
@@ -309,7 +309,7 @@ func (w *simulation) writeStatus(ctx context.Context, p *corev1.Pod, s corev1.Po
 	_ = w.api.Status().Update(ctx, next)
 }
 
-func same(a, b corev1.PodStatus) bool {
+func samePodStatus(a, b corev1.PodStatus) bool {
 	brief := func(s corev1.PodStatus) string {
 		ready := false
 		image := ""
@@ -374,7 +374,7 @@ func (w *simulation) startMember(p *corev1.Pod, claim corev1.PersistentVolumeCla
 		return // the address is in use: the next iteration uses another one
 	}
 
-	l = m.secure(l, p.Labels[api.LabelCluster])
+	l = m.requireOperatorTLS(l, p.Labels[api.LabelCluster])
 	s := &http.Server{Handler: w.handler(m), ErrorLog: log.New(io.Discard, "", 0)} // some tests make handshakes fail
 	go func() { _ = s.Serve(l) }()
 	w.running[p.UID] = &process{member: m, ip: ip, server: s, since: metav1.Now()}
@@ -476,8 +476,8 @@ func (w *simulation) disconnect(namespace, pod string, cut bool) {
 	w.silent[namespace+"/"+pod] = cut
 }
 
-// hide cuts only the operator off from the members of a namespace, or connects it again.
-func (w *simulation) hide(namespace string, cut bool) {
+// cutOffOperator cuts only the operator off from the members of a namespace, or connects it again.
+func (w *simulation) cutOffOperator(namespace string, cut bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.hidden[namespace] = cut

@@ -234,12 +234,12 @@ func (s *history) watch(ctx context.Context, c client.WithWatch) {
 	s.words, s.statuses = map[string]bool{}, map[string][]api.RaftCluster{}
 	s.mu.Unlock()
 	var both sync.WaitGroup
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, s.cluster) })
-	both.Go(func() { follow(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
+	both.Go(func() { watchObjects(ctx, c, func() client.ObjectList { return &api.RaftClusterList{} }, s.cluster) })
+	both.Go(func() { watchObjects(ctx, c, func() client.ObjectList { return &corev1.EventList{} }, s.event) })
 	both.Wait()
 }
 
-func follow(ctx context.Context, c client.WithWatch, list func() client.ObjectList, see func(runtime.Object)) {
+func watchObjects(ctx context.Context, c client.WithWatch, list func() client.ObjectList, see func(runtime.Object)) {
 	for ctx.Err() == nil {
 		w, err := c.Watch(ctx, list())
 		if err != nil {

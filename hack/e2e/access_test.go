@@ -52,8 +52,8 @@ spec:
 func (s *suite) access(t *testing.T) {
 	s.needKubernetes(t, "1.37", "Pod certificates")
 
-	c := s.fresh(t, "access", "store", "{replicas: 3}")
-	c.ready(t, 3)
+	c := s.newCluster(t, "access", "store", "{replicas: 3}")
+	c.awaitReady(t, 3)
 	bundle := api.TrustBundlePrefix + c.namespace + "." + c.name
 	s.apply(t, fmt.Sprintf(shopManifest, `projected: {sources: [
           {podCertificate: {signerName: raftsman.dev/client, keyType: ECDSAP256, credentialBundlePath: client.pem}},
@@ -98,9 +98,9 @@ func (s *suite) accessBySecret(t *testing.T) {
 	defer reinstall() // even if the scenario fails
 
 	reinstall("signer.enabled=false")
-	c := s.fresh(t, "access-by-secret", "store", "{replicas: 1}")
+	c := s.newCluster(t, "access-by-secret", "store", "{replicas: 1}")
 	c.patch(t, grantShop)
-	c.ready(t, 1)
+	c.awaitReady(t, 1)
 	c.awaitAccess(t, api.ReasonSecrets)
 	s.apply(t, fmt.Sprintf(shopManifest, "secret: {secretName: store-client.access-by-secret.shop}"), "-n", c.namespace)
 	c.useAndRevoke(t, &load.Credentials{CA: "/raftsman/ca.crt", Cert: "/raftsman/tls.crt", Key: "/raftsman/tls.key"})
@@ -112,7 +112,7 @@ func (s *suite) accessBySecret(t *testing.T) {
 // awaitAccess waits until the condition AccessControlled has a reason for the current spec.
 func (c cluster) awaitAccess(t *testing.T, reason string) {
 	t.Helper()
-	c.reaches(t, "AccessControlled has the reason "+reason, func(live *api.RaftCluster) error {
+	c.awaitState(t, "AccessControlled has the reason "+reason, func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionAccessControlled)
 		if is.Reason != reason || is.ObservedGeneration != live.Generation {
 			return fmt.Errorf("it has %s: %s", is.Reason, is.Message)
@@ -126,7 +126,7 @@ func (c cluster) awaitAccess(t *testing.T, reason string) {
 func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 	t.Helper()
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Available", "deployment/shop", "--timeout=3m")
-	pod := c.named(
+	pod := c.podNamed(
 		c.kubectl(t, "get", "pods", "-n", c.namespace, "-l", "app=shop", "-o", "jsonpath={.items[0].metadata.name}"))
 	expect := func(want string, commands ...string) {
 		t.Helper()
@@ -144,7 +144,7 @@ func (c cluster) useAndRevoke(t *testing.T, files *load.Credentials) {
 
 	var watches []func(string)
 	for i := range int(c.get(t).Status.Replicas) {
-		watches = append(watches, c.watchShop(t, pod, files, c.own(i)))
+		watches = append(watches, c.watchShop(t, pod, files, c.memberURL(i)))
 		watches[i]("apples")
 	}
 	removed := time.Now()

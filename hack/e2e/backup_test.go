@@ -39,15 +39,15 @@ const exampleTime = "2026-12-24T14:05:00Z"
 // backedUp follows docs/guides/backup.md under load, deletes the namespace, and restores a second between two writes.
 func (s *suite) backedUp(t *testing.T) {
 	s.objectStore(t)
-	c := s.fresh(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")
-	c.ready(t, 3)
-	c.documented(t, docCredentials)
-	key := c.documented(t, docPublicKey)
+	c := s.newCluster(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")
+	c.awaitReady(t, 3)
+	c.runDocs(t, docCredentials)
+	key := c.runDocs(t, docPublicKey)
 	r := c.load(t)
-	c.documented(t, docArchive)
-	c.documented(t, docBackup)
-	c.documented(t, docSchedule, "30 2 * * *", "@every 15s", "count: 14", "count: 2")
-	c.pruned(t, "nightly")
+	c.runDocs(t, docArchive)
+	c.runDocs(t, docBackup)
+	c.runDocs(t, docSchedule, "30 2 * * *", "@every 15s", "count: 14", "count: 2")
+	c.awaitPruned(t, "nightly")
 	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p",
 		`{"spec":{"suspend":true}}`)
 
@@ -57,16 +57,16 @@ func (s *suite) backedUp(t *testing.T) {
 	<-time.After(time.Until(second.Add(format.MarkTolerance)))
 	c.put(t, "after", "1")
 	c.archivedUntil(t, time.Now())
-	result := r.judged()
+	result := r.stopAndCheckHistory()
 	c.undoMistakes(t, key, second)
 	c.say("  deleting namespace %s, and restoring %s", c.namespace, second.UTC().Format(time.RFC3339))
 	c.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
 
-	restored := s.in(t, "restored", "restored")
-	restored.documented(t, docCredentials)
-	c.say("  %s", restored.documented(t, docRestore,
+	restored := s.inNamespace(t, "restored", "restored")
+	restored.runDocs(t, docCredentials)
+	c.say("  %s", restored.runDocs(t, docRestore,
 		exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name))
-	restored.ready(t, 3)
+	restored.awaitReady(t, 3)
 	keys := restored.keys(t, "")
 	if !keys["before"] || keys["after"] {
 		t.Errorf("the write before the second is there: %v; the write after it: %v", keys["before"], keys["after"])
@@ -85,10 +85,10 @@ func (s *suite) backedUp(t *testing.T) {
 // restoredUnderSameName follows all steps of docs/guides/restore.md.
 func (s *suite) restoredUnderSameName(t *testing.T) {
 	s.objectStore(t)
-	c := s.in(t, "same-name", name)
-	c.documented(t, docCredentials)
+	c := s.inNamespace(t, "same-name", name)
+	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
-	key := string(c.ready(t, 3).Status.Signing.PublicKey)
+	key := string(c.awaitReady(t, 3).Status.Signing.PublicKey)
 
 	c.putArchived(t, "before")
 	second := time.Now().Truncate(time.Second).Add(time.Second)
@@ -96,24 +96,24 @@ func (s *suite) restoredUnderSameName(t *testing.T) {
 	c.putArchived(t, "mistake")
 	at := second.UTC().Format(time.RFC3339)
 
-	c.documented(t, docRestore, exampleTime, at, "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name)
+	c.runDocs(t, docRestore, exampleTime, at, "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name)
 	trial := cluster{suite: s, namespace: c.namespace, name: "restored"}
-	trial.ready(t, 3)
+	trial.awaitReady(t, 3)
 	trial.checkKeys(t, "before")
 	c.checkKeys(t, "before", "mistake")
 
 	const exampleFile = "demo-restore.yaml"
 	file := filepath.Join(t.TempDir(), exampleFile)
-	c.documented(t, docPrepare, exampleFile, file)
+	c.runDocs(t, docPrepare, exampleFile, file)
 	began := time.Now()
-	c.documented(t, docReplace, exampleFile, file)
+	c.runDocs(t, docReplace, exampleFile, file)
 	c.say("  replaced in %v", time.Since(began).Round(time.Second))
 	if got, want := c.verifiedRestore(t).Revision, trial.verifiedRestore(t).Revision; got != want {
 		t.Errorf("restored revision %d, but the trial has revision %d", got, want)
 	}
 
-	c.documented(t, docEndRestore, exampleFile, file)
-	c.ready(t, 3)
+	c.runDocs(t, docEndRestore, exampleFile, file)
+	c.awaitReady(t, 3)
 	c.putArchived(t, "later")
 	c.checkKeys(t, "before", "later")
 	if live := c.get(t); !live.ContinuesBackups() || live.Status.Archive.ReplaySize == nil {
@@ -182,8 +182,8 @@ func (c cluster) keys(t *testing.T, prefix string) map[string]bool {
 	return keys
 }
 
-// pruned waits until a schedule has deleted one of its own backups, and then the RaftBackup of that.
-func (c cluster) pruned(t *testing.T, schedule string) {
+// awaitPruned waits until a schedule has deleted one of its own backups, and then the RaftBackup of that.
+func (c cluster) awaitPruned(t *testing.T, schedule string) {
 	t.Helper()
 	c.until(t, "the schedule prunes", func(ctx context.Context) error {
 		list := &api.RaftBackupList{}
@@ -209,7 +209,7 @@ func (c cluster) pruned(t *testing.T, schedule string) {
 // archivedUntil waits until the cluster can be restored to a time.
 func (c cluster) archivedUntil(t *testing.T, at time.Time) {
 	t.Helper()
-	c.reaches(t, "the archive is up to date", func(live *api.RaftCluster) error {
+	c.awaitState(t, "the archive is up to date", func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionArchiving)
 		if is.Status != "True" {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
@@ -249,16 +249,16 @@ func (c cluster) finishedBackup(t *testing.T, name string) api.RaftBackupStatus 
 
 // backupToVolume backs up to a volume, and restores by the name of the RaftBackup.
 func (s *suite) backupToVolume(t *testing.T) {
-	c := s.fresh(t, "volume-backup", name, "{replicas: 1}")
-	c.ready(t, 1)
+	c := s.newCluster(t, "volume-backup", name, "{replicas: 1}")
+	c.awaitReady(t, 1)
 	c.client(t)
 	c.put(t, "saved", "1")
 	c.apply(t, fmt.Sprintf(backupClaim, c.namespace))
 	c.beginBackup(t, "first", "verify: true, target: {volume: {claimName: backups, path: a/b}}")
 	c.finishedBackup(t, "first")
 	c.put(t, "later", "1")
-	restored := s.fresh(t, c.namespace, "copy", "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
-	restored.ready(t, 1)
+	restored := s.newCluster(t, c.namespace, "copy", "{replicas: 1, bootstrap: {restore: {backupName: first}}}")
+	restored.awaitReady(t, 1)
 	if keys := restored.keys(t, ""); !keys["saved"] || keys["later"] {
 		t.Errorf("the restored cluster has the keys %v", keys)
 	}
@@ -279,11 +279,11 @@ func (s *suite) backupLatency(t *testing.T) {
 		valueBytes = 8 << 10
 	)
 	s.objectStore(t)
-	c := s.fresh(t, "backup-latency", name,
+	c := s.newCluster(t, "backup-latency", name,
 		"{storage: {size: 4Gi}, resources: {requests: {cpu: 500m}, limits: {memory: 256Mi}}}")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.client(t)
-	c.documented(t, docCredentials)
+	c.runDocs(t, docCredentials)
 
 	for part := range parts {
 		job := load.Job{
@@ -293,27 +293,27 @@ func (s *suite) backupLatency(t *testing.T) {
 			Keys:       keys,
 			ValueBytes: valueBytes,
 		}
-		if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/fill", job); err != nil {
+		if _, err := c.callClientPod(t.Context(), clientPod(), http.MethodPost, "/fill", job); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	boots, r := c.boots(t, 3), c.load(t)
-	r.more(2000) // until the compactions after the fill have ended
+	r.awaitWrites(2000) // until the compactions after the fill have ended
 	stolen := r.watchSteal()
 	var done []api.RaftBackupStatus
 	var idle []history.Gap
 
 	for i := range pairs {
 		from := r.now()
-		r.more(16000) // about as long as a backup
+		r.awaitWrites(16000) // about as long as a backup
 		idle = append(idle, history.Gap{From: from, To: r.now()})
 		c.beginBackup(t, fmt.Sprint("b", i),
 			"target: "+s3Target+", bytesPerSecond: 2Mi, resources: {limits: {memory: 96Mi}}")
 		done = append(done, c.finishedBackup(t, fmt.Sprint("b", i)))
 	}
 
-	result := r.judged()
+	result := r.stopAndCheckHistory()
 	c.sameBoots(t, boots)
 	var busy []history.Gap
 	for i, b := range done {
@@ -329,7 +329,7 @@ func (s *suite) backupLatency(t *testing.T) {
 }
 
 // watchSteal runs load.WatchSteal until the returned function is called.
-func (r running) watchSteal() (stop func() []history.Gap) {
+func (r runningLoad) watchSteal() (stop func() []history.Gap) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	var watcher errgroup.Group
 	var stolen []history.Gap

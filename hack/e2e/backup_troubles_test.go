@@ -24,10 +24,10 @@ import (
 // same revisions, and the abandoned one has the higher ones.
 func (s *suite) rolledBack(t *testing.T) {
 	s.objectStore(t)
-	c := s.in(t, "rolled-back", name)
-	c.documented(t, docCredentials)
+	c := s.inNamespace(t, "rolled-back", name)
+	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
-	key := c.ready(t, 3).Status.Signing.PublicKey
+	key := c.awaitReady(t, 3).Status.Signing.PublicKey
 	c.putArchived(t, "base")
 
 	copies := t.TempDir()
@@ -59,8 +59,8 @@ func (s *suite) rolledBack(t *testing.T) {
 		if r.branch != "" {
 			fields += ", branch: " + r.branch
 		}
-		restored := s.fresh(t, c.namespace, name, "{replicas: 1, bootstrap: {restore: {"+fields+"}}}")
-		restored.ready(t, 1)
+		restored := s.newCluster(t, c.namespace, name, "{replicas: 1, bootstrap: {restore: {"+fields+"}}}")
+		restored.awaitReady(t, 1)
 		restored.checkKeys(t, r.keys...)
 		c.say("  %s: %+v", name, restored.verifiedRestore(t))
 	}
@@ -80,12 +80,12 @@ func (c cluster) putArchived(t *testing.T, keys ...string) (branch string) {
 func (c cluster) whileStopped(t *testing.T, change func(ordinal int, dir string)) {
 	t.Helper()
 	c.patchSpec(t, "{replicas: 0}")
-	c.gone(t, "all members have stopped", c.namespace, api.LabelCluster+"="+c.name)
+	c.awaitNoPods(t, "all members have stopped", c.namespace, api.LabelCluster+"="+c.name)
 	for ordinal := range 3 {
 		change(ordinal, c.disk(t, ordinal))
 	}
 	c.patchSpec(t, "{replicas: 3}")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 }
 
 // copyDirectory copies a directory with its owners and modes, as the snapshot of a volume does.
@@ -139,14 +139,14 @@ spec:
 
 // blockedSchedule follows a schedule under a ResourceQuota through everything that holds up its backups.
 func (s *suite) blockedSchedule(t *testing.T) {
-	c := s.in(t, "blocked-backup", name)
+	c := s.inNamespace(t, "blocked-backup", name)
 	c.apply(t, fmt.Sprintf(strictQuota, c.namespace))
 	c.apply(t, fmt.Sprintf(frequentSchedule, c.namespace, "{limits: {cpu: 100m, memory: 4Gi}}"))
 	c.scheduleReports(t, api.ScheduleReasonClusterUnavailable, "does not exist")
 
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name,
 		"{replicas: 1, resources: {requests: {cpu: 100m}, limits: {cpu: 2, memory: 1Gi}}}"))
-	key := c.ready(t, 1).Status.Signing.PublicKey
+	key := c.awaitReady(t, 1).Status.Signing.PublicKey
 	c.scheduleReports(t, api.ScheduleReasonBlocked, "exceeded quota: strict")
 
 	c.apply(t, fmt.Sprintf(frequentSchedule, c.namespace, "{}"))
@@ -198,49 +198,49 @@ const apart = `{bootstrap: {restore: {backupName: first}}, podTemplate: {spec: {
 // restoreFromOtherNode restores from a local volume on a node that the first member would not choose, and on one that
 // it may not use.
 func (s *suite) restoreFromOtherNode(t *testing.T) {
-	c := s.fresh(t, "local-backup", name,
+	c := s.newCluster(t, "local-backup", name,
 		"{replicas: 1, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: node-2}}}}")
-	c.ready(t, 1)
+	c.awaitReady(t, 1)
 	c.put(t, "saved", "1")
 	c.apply(t, fmt.Sprintf(backupClaim, c.namespace))
 	c.beginBackup(t, "first", "target: {volume: {claimName: backups}}")
 	c.finishedBackup(t, "first")
 
-	spread := s.fresh(t, c.namespace, "spread", fmt.Sprintf(apart, "spread"))
-	spread.ready(t, 3)
+	spread := s.newCluster(t, c.namespace, "spread", fmt.Sprintf(apart, "spread"))
+	spread.awaitReady(t, 3)
 	spread.checkKeys(t, "saved")
 
-	pinned := s.fresh(t, c.namespace, "pinned",
+	pinned := s.newCluster(t, c.namespace, "pinned",
 		"{replicas: 1, bootstrap: {restore: {backupName: first}}, "+
 			"podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: node-1}}}}")
-	pinned.reports(t, api.ConditionReady, api.ReasonPodBlocked, "didn't match Pod's node affinity/selector")
+	pinned.awaitCondition(t, api.ConditionReady, api.ReasonPodBlocked, "didn't match Pod's node affinity/selector")
 	pinned.patchSpec(t, "{podTemplate: null}")
-	pinned.ready(t, 1)
+	pinned.awaitReady(t, 1)
 	pinned.checkKeys(t, "saved")
 }
 
 // namespaceCopied restores a RaftCluster with its objects into a namespace of another name, as Velero does, and follows
 // the instructions of the status.
 func (s *suite) namespaceCopied(t *testing.T) {
-	original := s.fresh(t, "original", name, "{}")
-	original.ready(t, 3)
+	original := s.newCluster(t, "original", name, "{}")
+	original.awaitReady(t, 3)
 	original.put(t, "saved", "1")
 
-	c := s.in(t, "original-copy", name)
+	c := s.inNamespace(t, "original-copy", name)
 	original.whileStopped(t, func(ordinal int, dir string) { c.copyClaim(t, original, ordinal, dir) })
-	unchanged, boots := original.keeps(t, 3), original.boots(t, 3)
+	unchanged, boots := original.rememberIDs(t, 3), original.boots(t, 3)
 	c.copyObjects(t, original)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{}"))
 
-	c.reports(t, api.ConditionStalled, api.ReasonVolumesCopied, "")
+	c.awaitCondition(t, api.ConditionStalled, api.ReasonVolumesCopied, "")
 	_, commands, _ := strings.Cut(condition(c.get(t), api.ConditionStalled).Message, "run: ")
 	commands = strings.ReplaceAll(commands, "kubectl", c.k.Kubectl)
 	if _, err := c.k.Run(t.Context(), "bash", "-euc", commands); err != nil {
 		t.Fatal(err)
 	}
 
-	c.reports(t, api.ConditionReady, api.ReasonMemberUnhealthy, "delete the claims")
-	c.reaches(t, "two copies are left", func(live *api.RaftCluster) error {
+	c.awaitCondition(t, api.ConditionReady, api.ReasonMemberUnhealthy, "delete the claims")
+	c.awaitState(t, "two copies are left", func(live *api.RaftCluster) error {
 		if n := len(copiedMembers(live)); n != 2 {
 			return fmt.Errorf("there are %d", n)
 		}
@@ -250,7 +250,7 @@ func (s *suite) namespaceCopied(t *testing.T) {
 		c.kubectl(t, "delete", "-n", c.namespace, "pvc/data-"+pod, "pod/"+pod, "--wait=false")
 	}
 
-	if id := c.ready(t, 3).Status.ClusterID; id == original.get(t).Status.ClusterID {
+	if id := c.awaitReady(t, 3).Status.ClusterID; id == original.get(t).Status.ClusterID {
 		t.Errorf("both clusters have the ID %s", id)
 	}
 	c.put(t, "copy", "1")

@@ -80,7 +80,7 @@ func (s *suite) blocked(t *testing.T) {
 	s.needKubernetes(t, "1.37", "the admission policies of this scenario")
 
 	s.applyForScenario(t, userIDs+"---\n"+membersClass)
-	c := s.fresh(t, "blocked", "members",
+	c := s.newCluster(t, "blocked", "members",
 		"{replicas: 3, paused: true, resources: {requests: {memory: 64Mi}}, "+
 			"podTemplate: {spec: {priorityClassName: e2e-members}}}")
 	c.until(t, "the policies are in force", func(ctx context.Context) error {
@@ -95,10 +95,10 @@ func (s *suite) blocked(t *testing.T) {
 		return err
 	})
 	c.patch(t, `{"spec":{"paused":false}}`)
-	c.quotes(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "runAsUser must be in the range of the namespace")
 	c.patchSpec(t,
 		"{podTemplate: {spec: {securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 
 	s.resetEventLimit(t, c)
 	s.apply(t, fmt.Sprintf(smallQuota, 2))
@@ -111,35 +111,35 @@ func (s *suite) blocked(t *testing.T) {
 		return err
 	})
 	c.deleteFollower(t)
-	c.quotes(t, api.ReasonPodBlocked, "exceeded quota: small")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "exceeded quota: small")
 	s.kubectl(t, "wait", "-n", c.namespace, "raftcluster/"+c.name, "--for=condition=Degraded", "--timeout=1m")
 	s.apply(t, fmt.Sprintf(smallQuota, 3))
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 
 	s.resetEventLimit(t, c)
 	s.apply(t, largePods)
 	c.deleteFollower(t)
-	c.quotes(t, api.ReasonPodBlocked, "minimum memory usage per Container is 1Gi")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "minimum memory usage per Container is 1Gi")
 	s.kubectl(t, "delete", "limitrange", "-n", c.namespace, "large")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 
 	s.resetEventLimit(t, c)
 	s.kubectl(t, "delete", "priorityclass", "e2e-members")
 	c.deleteFollower(t)
-	c.quotes(t, api.ReasonPodBlocked, "no PriorityClass with name e2e-members was found")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "no PriorityClass with name e2e-members was found")
 	s.apply(t, membersClass)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 
 	c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
-	c.quotes(t, api.ReasonPodBlocked, "localhost/no-such-image:1")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "localhost/no-such-image:1")
 	c.defaultImage(t)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 
 	s.apply(t, secondBudget)
 	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"past-budgets"}}}}}`)
-	c.quotes(t, api.ReasonRequestRefused, "delete second, change its selector")
+	c.awaitReadyMessage(t, api.ReasonRequestRefused, "delete second, change its selector")
 	s.kubectl(t, "delete", "pdb", "-n", c.namespace, "second")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	kept()
 }
 
@@ -149,11 +149,11 @@ func (c cluster) deleteFollower(t *testing.T) {
 	c.kubectl(t, "delete", "pod", "-n", c.namespace, c.pod(c.follower(t)).Name)
 }
 
-// quotes waits until the Ready message contains the given words and Progressing has the given reason, which kubectl get
-// shows.
-func (c cluster) quotes(t *testing.T, reason, words string) {
+// awaitReadyMessage waits until the Ready message contains the given words and Progressing has the given reason, which
+// kubectl get shows.
+func (c cluster) awaitReadyMessage(t *testing.T, reason, words string) {
 	t.Helper()
-	c.reaches(t, reason+": "+words, func(live *api.RaftCluster) error {
+	c.awaitState(t, reason+": "+words, func(live *api.RaftCluster) error {
 		ready, progressing := condition(live, api.ConditionReady), condition(live, api.ConditionProgressing)
 		if ready.Status != "False" || !strings.Contains(ready.Message, words) || progressing.Reason != reason {
 			return fmt.Errorf("Ready is %q, for the reason %s: %s", ready.Status, progressing.Reason, ready.Message)
@@ -171,5 +171,5 @@ func (s *suite) resetEventLimit(t *testing.T, c cluster) {
 	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name, "--for=create", "--timeout=1m")
 	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name,
 		"--for=jsonpath={.status.readyReplicas}=3", "--timeout=1m")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 }

@@ -60,8 +60,8 @@ func (s *suite) startClient(t *testing.T, p kube.Pod, volume string) {
 	s.kubectl(t, "wait", "-n", p.Namespace, "--for=condition=Ready", "pod/"+p.Name, "--timeout=120s")
 }
 
-// order sends a request to a Pod of the clients' image and returns the response.
-func (s *suite) order(ctx context.Context, p kube.Pod, method, path string, body any) ([]byte, error) {
+// callClientPod sends a request to a Pod of the clients' image and returns the response.
+func (s *suite) callClientPod(ctx context.Context, p kube.Pod, method, path string, body any) ([]byte, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
@@ -88,7 +88,7 @@ func (s *suite) order(ctx context.Context, p kube.Pod, method, path string, body
 // post sends a request to a Pod of the clients' image and decodes the response.
 func (s *suite) post(t *testing.T, p kube.Pod, path string, request, response any) {
 	t.Helper()
-	text, err := s.order(t.Context(), p, http.MethodPost, path, request)
+	text, err := s.callClientPod(t.Context(), p, http.MethodPost, path, request)
 	if err == nil {
 		err = json.Unmarshal(text, response)
 	}
@@ -140,7 +140,7 @@ func (c cluster) copyCredentials(ctx context.Context) (*load.Credentials, error)
 	base := "/certs/" + c.certifiedName()
 	paths := &load.Credentials{CA: base + ".ca.crt", Cert: base + ".pem", Key: base + ".pem"}
 	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: slices.Concat(secret["tls.key"], secret["tls.crt"])}
-	_, err = c.order(ctx, clientPod(), http.MethodPost, "/files", files)
+	_, err = c.callClientPod(ctx, clientPod(), http.MethodPost, "/files", files)
 	return paths, err
 }
 
@@ -154,8 +154,8 @@ func (c cluster) credentials(t *testing.T) *load.Credentials {
 	return paths
 }
 
-// one performs one operation with the Go client in the clients' Pod, as root.
-func (c cluster) one(t *testing.T, o load.One) load.Answer {
+// doAsRoot performs one operation with the Go client in the clients' Pod, as root.
+func (c cluster) doAsRoot(t *testing.T, o load.One) load.Answer {
 	t.Helper()
 	o.TLS = c.credentials(t)
 	return c.oneFrom(t, clientPod(), o)

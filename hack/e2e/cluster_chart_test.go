@@ -28,8 +28,8 @@ func (s *suite) withDependency(t *testing.T, chart string) (dir string) {
 // fails without them.
 func (s *suite) clusterChart(t *testing.T) {
 	s.objectStore(t)
-	c := s.in(t, "cluster-chart", "shop-etcd")
-	c.documented(t, docCredentials)
+	c := s.inNamespace(t, "cluster-chart", "shop-etcd")
+	c.runDocs(t, docCredentials)
 
 	parent := s.withDependency(t, "charts/testdata/parent")
 	helm := func(args ...string) error {
@@ -43,7 +43,7 @@ func (s *suite) clusterChart(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.archivedUntil(t, time.Now())
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftbackupschedule/shop-etcd-nightly")
 	if err := helm("test", "shop"); err != nil {
@@ -51,7 +51,7 @@ func (s *suite) clusterChart(t *testing.T) {
 	}
 
 	c.patchSpec(t, "{replicas: 0}")
-	c.gone(t, "all members have stopped", c.namespace, api.LabelCluster+"="+c.name)
+	c.awaitNoPods(t, "all members have stopped", c.namespace, api.LabelCluster+"="+c.name)
 	if helm("test", "shop") == nil {
 		t.Error("helm test passes without members")
 	}

@@ -21,8 +21,8 @@ const storeService = "{apiVersion: v1, kind: Service, metadata: {namespace: %s, 
 // may lose a write.
 func (s *suite) dataSafety(t *testing.T) {
 	s.objectStore(t)
-	c := s.in(t, "data-safety", name).inPlainText()
-	c.documented(t, docCredentials)
+	c := s.inNamespace(t, "data-safety", name).inPlainText()
+	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(etcdManifest, c.namespace))
 	c.apply(t, fmt.Sprintf(storeService, c.namespace, "app: etcd"))
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "pod/etcd-0", "--timeout=2m")
@@ -34,7 +34,7 @@ func (s *suite) dataSafety(t *testing.T) {
 	first := c.get(t).Status.ClusterID
 	c.recoverWithFaults(t, r)
 	c.restoreWithFaults(t, r, first)
-	r.more(300)
+	r.awaitWrites(300)
 	r.stop()
 }
 
@@ -54,31 +54,31 @@ func (c cluster) patchSpec(t *testing.T, spec string) {
 	c.kubectl(t, "patch", "-n", c.namespace, "raftcluster/"+c.name, "--type=merge", "-p", "spec: "+spec)
 }
 
-func (c cluster) migrateWithFaults(t *testing.T, r running) {
-	c.documented(t, docCopy, "spec:\n", "spec:\n  tls: {clients: Disable}\n")
+func (c cluster) migrateWithFaults(t *testing.T, r runningLoad) {
+	c.runDocs(t, docCopy, "spec:\n", "spec:\n  tls: {clients: Disable}\n")
 	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:1"]}}}`)
-	c.reports(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
+	c.awaitCondition(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
 	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:2379"]}}}`)
-	c.reports(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
+	c.awaitCondition(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
 	c.kill(t, c.pod(0).Name)
 	if err := c.killOperator(t.Context(), "while the copy begins again"); err != nil {
 		t.Fatal(err)
 	}
 
-	c.until(t, "the copy follows again", c.following)
+	c.until(t, "the copy follows again", c.checkFollowing)
 	r.during(outage, "cut-over from etcd", func() {
-		c.documented(t, docCutOver)
+		c.runDocs(t, docCutOver)
 		c.kubectl(t, "delete", "pod", "-n", c.namespace, "etcd-0")
 		c.apply(t, fmt.Sprintf(storeService, c.namespace, api.LabelCluster+": "+c.name))
-		r.more(200)
+		r.awaitWrites(200)
 	})
 
-	if live := c.ready(t, 3); live.Status.Migration.Phase != "Complete" {
+	if live := c.awaitReady(t, 3); live.Status.Migration.Phase != "Complete" {
 		t.Errorf("status.migration is %+v", live.Status.Migration)
 	}
 }
 
-func (c cluster) following(ctx context.Context) error {
+func (c cluster) checkFollowing(ctx context.Context) error {
 	m, err := c.k.Member(ctx, c.pod(0), admin.StatusOptions{})
 	if err == nil && (m.Migration == nil || m.Migration.Phase != admin.MigrationFollowing) {
 		err = fmt.Errorf("its migration is %+v", m.Migration)
@@ -86,12 +86,12 @@ func (c cluster) following(ctx context.Context) error {
 	return err
 }
 
-func (c cluster) backUpWithFaults(t *testing.T, r running) {
-	c.documented(t, docArchive)
-	c.ready(t, 3)
+func (c cluster) backUpWithFaults(t *testing.T, r runningLoad) {
+	c.runDocs(t, docArchive)
+	c.awaitReady(t, 3)
 	c.objectStoreReplicas(t, 0)
 	c.beginBackup(t, "disturbed", "target: "+s3Target+", verify: true")
-	c.reports(t, api.ConditionArchiving, api.ReasonArchiveFailing, "check the endpoint")
+	c.awaitCondition(t, api.ConditionArchiving, api.ReasonArchiveFailing, "check the endpoint")
 	c.killLeader(t)
 	c.objectStoreReplicas(t, 1)
 	if err := c.killOperator(t.Context(), "during a backup"); err != nil {
@@ -100,12 +100,12 @@ func (c cluster) backUpWithFaults(t *testing.T, r running) {
 
 	c.finishedBackup(t, "disturbed")
 	c.archivedUntil(t, time.Now())
-	r.more(200)
+	r.awaitWrites(200)
 }
 
 // recoverWithFaults keeps the leader, whose log has every acknowledged write.
-func (c cluster) recoverWithFaults(t *testing.T, r running) {
-	id := c.ready(t, 3).Status.ClusterID
+func (c cluster) recoverWithFaults(t *testing.T, r runningLoad) {
+	id := c.awaitReady(t, 3).Status.ClusterID
 	leader := c.leader(t)
 	survivor := slices.IndexFunc([]int{0, 1, 2}, func(n int) bool { return c.pod(n).Name == leader })
 
@@ -113,21 +113,21 @@ func (c cluster) recoverWithFaults(t *testing.T, r running) {
 		c.wipe(t, others(survivor)...)
 		c.awaitEmptyDisks(t, survivor)
 		c.patchSpec(t, fmt.Sprintf("{recovery: {clusterID: %q, survivor: %s, abandon: []}}", id, leader))
-		c.reports(t, api.ConditionProgressing, api.ReasonRecoveryRefused, "set abandon to")
+		c.awaitCondition(t, api.ConditionProgressing, api.ReasonRecoveryRefused, "set abandon to")
 		c.killingOperator(t, func() { c.recoverFrom(t, survivor) }, api.ReasonRecovering)
-		r.more(200)
+		r.awaitWrites(200)
 	})
 
 	c.archivedUntil(t, time.Now()) // the new cluster has a backup
 	c.killLeader(t)                // the restore replays the segments of two leaders
-	r.more(200)
+	r.awaitWrites(200)
 }
 
 // restoreWithFaults pauses the load, because the writes after the last upload would be lost. It names the cluster from
 // before the recovery, and must get the newest state of its successor.
-func (c cluster) restoreWithFaults(t *testing.T, r running, id string) {
+func (c cluster) restoreWithFaults(t *testing.T, r runningLoad, id string) {
 	const unknown = "00000000000000ab"
-	key := c.ready(t, 3).Status.Signing.PublicKey
+	key := c.awaitReady(t, 3).Status.Signing.PublicKey
 	r.pause(true)
 	c.archivedUntil(t, time.Now().Add(retryUntilDone+opLimit))
 	c.kubectl(t, "delete", "-n", c.namespace, "raftcluster/"+c.name, "--cascade=foreground")
@@ -136,7 +136,7 @@ func (c cluster) restoreWithFaults(t *testing.T, r running, id string) {
 	spec := fmt.Sprintf("{tls: {clients: Disable}, bootstrap: {restore: {from: %s, clusterID: %q, publicKeys: [%q]}}}",
 		s3Directory(c), unknown, key)
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	c.reports(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
+	c.awaitCondition(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
 	c.killingOperator(t, func() {
 		c.patchSpec(t, fmt.Sprintf("{bootstrap: {restore: {clusterID: %q}}}", id))
@@ -144,15 +144,15 @@ func (c cluster) restoreWithFaults(t *testing.T, r running, id string) {
 			t.Fatal(err)
 		}
 		c.killLeader(t) // as soon as the restored member leads
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	}, api.ReasonRestoring)
 	c.verifiedRestore(t)
 }
 
 // pause stops or resumes new operations of the load.
-func (r running) pause(paused bool) {
+func (r runningLoad) pause(paused bool) {
 	r.t.Helper()
-	if _, err := r.s.order(r.t.Context(), clientPod(), http.MethodPost, "/pause", paused); err != nil {
+	if _, err := r.s.callClientPod(r.t.Context(), clientPod(), http.MethodPost, "/pause", paused); err != nil {
 		r.t.Fatal(err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 func (s *suite) disasters(t *testing.T) {
 	s.objectStore(t)
 	s.client(t)
-	c := s.in(t, "disasters", name)
+	c := s.inNamespace(t, "disasters", name)
 	signingKey, _, err := pki.NewSigningKey()
 	if err != nil {
 		t.Fatal(err)
@@ -52,14 +52,14 @@ func (c cluster) installFromGit(t *testing.T, signingKey []byte, outage bool) {
 		c.objectStoreReplicas(t, 0)
 	}
 
-	c.documented(t, docCredentials)
+	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {namespace: %s, name: backup-signing}, "+
 		"stringData: {signing.key: %q}}", c.namespace, signingKey))
-	c.documented(t, docDisaster)
+	c.runDocs(t, docDisaster)
 
 	if outage {
-		c.reports(t, api.ConditionReady, api.ReasonBackupsUnreachable, "cannot list the backups")
+		c.awaitCondition(t, api.ConditionReady, api.ReasonBackupsUnreachable, "cannot list the backups")
 		c.objectStoreReplicas(t, 1)
 	}
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 }

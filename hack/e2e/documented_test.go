@@ -98,9 +98,9 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	}
 }
 
-// documented runs the commands of a section in the cluster's namespace, and returns their output. replace has pairs of
+// runDocs runs the commands of a section in the cluster's namespace, and returns their output. replace has pairs of
 // a text of the example and its replacement; each text must occur.
-func (c cluster) documented(t *testing.T, s section, replace ...string) string {
+func (c cluster) runDocs(t *testing.T, s section, replace ...string) string {
 	t.Helper()
 	commands := commandsOf(t, s.page)[s.heading]
 	for pair := range slices.Chunk(append(replace, "kubectl", "kubectl"), 2) {

@@ -161,10 +161,10 @@ func TestEndToEnd(t *testing.T) {
 			ran++ // -run may skip some
 			before := time.Now()
 			s.say("--- %s", x.name)
-			defer s.explain(t, len(s.seen.Events(0)))
+			defer s.logFailure(t, len(s.seen.Events(0)))
 			defer func() {
 				took := time.Since(before).Round(time.Second)
-				s.note(t, !t.Failed() && !t.Skipped(), took)
+				s.recordScenario(t, !t.Failed() && !t.Skipped(), took)
 				s.say("--- failed=%v after %v: %s", t.Failed(), took, x.name)
 			}()
 			x.run(t)
@@ -192,9 +192,9 @@ func (s *suite) checkSampleSize(t *testing.T) {
 	}
 }
 
-// explain logs the events and the state of the cluster if a scenario has failed. events is the number of events before
-// it.
-func (s *suite) explain(t *testing.T, events int) {
+// logFailure logs the events and the state of the cluster if a scenario has failed. events is the number of events
+// before it.
+func (s *suite) logFailure(t *testing.T, events int) {
 	if !t.Failed() {
 		return
 	}

@@ -20,14 +20,14 @@ func (s *suite) nodeOutOfService(t *testing.T) { s.loseNode(t, "node-out-of-serv
 // out of service, Kubernetes creates the Pod again, and cannot schedule it.
 func (s *suite) loseNode(t *testing.T, namespace string, outOfService bool) {
 	const taint = "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute"
-	c := s.fresh(t, namespace, "healing", "{replicas: 3, replaceAfterNodeLoss: 45s}")
-	id := c.ready(t, 3).Status.ClusterID
-	othersKept := s.demo().keeps(t, 3) // that cluster has not asked for replacements
+	c := s.newCluster(t, namespace, "healing", "{replicas: 3, replaceAfterNodeLoss: 45s}")
+	id := c.awaitReady(t, 3).Status.ClusterID
+	othersKept := s.demo().rememberIDs(t, 3) // that cluster has not asked for replacements
 
 	node := s.spareNode(t)
-	victim := c.on(t, node)
+	victim := c.ordinalOnNode(t, node)
 	old := c.ids(t, 3)[victim]
-	c.lead(t, victim)
+	c.makeLeader(t, victim)
 
 	back := undo(t, func() error {
 		if outOfService { // it fails only if the taint was not set
@@ -46,14 +46,14 @@ func (s *suite) loseNode(t *testing.T, namespace string, outOfService bool) {
 			s.kubectl(t, "taint", "node", nodeName(node), taint)
 		}
 
-		c.replaced(t, victim, old)
+		c.awaitReplaced(t, victim, old)
 	})
-	r.more(300)
+	r.awaitWrites(300)
 	r.stop()
 	c.oneCluster(t, 3, id)
 
 	back()
-	s.demo().ready(t, 3)
+	s.demo().awaitReady(t, 3)
 	othersKept()
 }
 
@@ -64,7 +64,7 @@ func (s *suite) volumeFills(t *testing.T) {
 	s.kubectl(t, "patch", "storageclass/tight", "-p", `{"allowVolumeExpansion":true}`)
 	s.kubectl(t, "annotate", "pv", "tight-0", "tight-1", "tight-2", "pv.kubernetes.io/provisioned-by="+provisioner)
 	c.patch(t, `{"spec":{"storage":{"maxSize":"256Mi"}}}`)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	boots := c.boots(t, 3)
 
 	r := c.load(t)
@@ -75,17 +75,17 @@ func (s *suite) volumeFills(t *testing.T) {
 			s.onNode(t, n, "mount -o remount,size=256m /var/lib/tight")
 		}
 
-		c.reaches(t, "all disks have room", func(live *api.RaftCluster) error {
+		c.awaitState(t, "all disks have room", func(live *api.RaftCluster) error {
 			if is := condition(live, api.ConditionDegraded); is.Status != "False" {
 				return fmt.Errorf("%s: %s", is.Reason, is.Message)
 			}
 			return nil
 		})
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.more(300)
-	r.steady(r.stop())
+	r.awaitWrites(300)
+	r.requireSteadyWrites(r.stop())
 	c.sameBoots(t, boots)
 }
 
@@ -100,14 +100,14 @@ volumeBindingMode: WaitForFirstConsumer
 	s.apply(t, fmt.Sprintf(class, "unusable", "kubernetes.io/no-provisioner"))
 	s.apply(t, fmt.Sprintf(class, "second", provisioner))
 
-	c := s.fresh(t, "class-changed", "moving", "{replicas: 3}")
-	id := c.ready(t, 3).Status.ClusterID
+	c := s.newCluster(t, "class-changed", "moving", "{replicas: 3}")
+	id := c.awaitReady(t, 3).Status.ClusterID
 	from := len(s.seen.Of(c.namespace, c.name, 0))
 
 	r := c.load(t)
 	r.during(planned, "storageClassName changed twice", func() {
 		c.patch(t, `{"spec":{"storage":{"storageClassName":"unusable"}}}`)
-		c.reaches(t, "the first new member has no volume", func(live *api.RaftCluster) error {
+		c.awaitState(t, "the first new member has no volume", func(live *api.RaftCluster) error {
 			is := condition(live, api.ConditionReady)
 			if is.Reason != api.ReasonPodBlocked || !strings.Contains(is.Message, "persistent volumes to bind") {
 				return fmt.Errorf("%s: %s", is.Reason, is.Message)
@@ -117,11 +117,11 @@ volumeBindingMode: WaitForFirstConsumer
 
 		c.patch(t, `{"spec":{"storage":{"storageClassName":"second"}}}`)
 		c.claimsHave(t, "spec.storageClassName", "second")
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.more(300)
-	r.steady(r.stop())
+	r.awaitWrites(300)
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 	for _, live := range s.seen.Of(c.namespace, c.name, from) {
 		if live.Status.VotingMembers < 2 {

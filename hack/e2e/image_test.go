@@ -96,7 +96,7 @@ func (s *suite) loadedImage(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	img := s.exported(t)
+	img := s.exportImage(t)
 	file, err := img.ConfigFile()
 	if err != nil {
 		t.Fatal(err)
@@ -138,8 +138,8 @@ func (s *suite) loadedImage(t *testing.T) {
 	}
 }
 
-// exported exports the image from a node's container runtime.
-func (s *suite) exported(t *testing.T) v1.Image {
+// exportImage exports the image from a node's container runtime.
+func (s *suite) exportImage(t *testing.T) v1.Image {
 	t.Helper()
 	ctr, err := s.dev.Run(t.Context(), "tool", "ctr")
 	if err != nil {

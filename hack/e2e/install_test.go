@@ -19,7 +19,7 @@ func (s *suite) install(t *testing.T) {
 	c := s.demo()
 	s.kubectl(t, "version") // the API server responds
 	if _, err := s.k.Run(t.Context(), s.k.Helm, "status", release, "-n", system); err != nil {
-		c.documented(t, docInstall, "helm ", s.k.Helm+" ", "charts/raftsman", s.chart(),
+		c.runDocs(t, docInstall, "helm ", s.k.Helm+" ", "charts/raftsman", s.chart(),
 			"registry.example/raftsman", repository+" --set image.pullPolicy=Never")
 	}
 
@@ -33,13 +33,13 @@ func (s *suite) install(t *testing.T) {
 	}
 
 	_, missing := s.k.Run(t.Context(), s.k.Kubectl, "get", "raftcluster", name)
-	c.documented(t, docCreate)
+	c.runDocs(t, docCreate)
 	live := c.get(t)
 	if live.Status.VotingMembers != 3 || live.Status.ReadyReplicas != 3 {
 		t.Errorf("kubectl wait returned although the cluster is not ready: %s", kube.Brief(live))
 	}
 	if missing != nil {
-		c.announced(t)
+		c.requireAnnounced(t)
 	} else {
 		s.say("  the cluster is from an earlier run: its first statuses are not checked")
 	}
@@ -47,14 +47,14 @@ func (s *suite) install(t *testing.T) {
 	s.kubectl(t, "wait", "--for=condition=Available", "raftcluster/"+name, "--timeout=30s")
 	c.oneCluster(t, 3, live.Status.ClusterID)
 
-	if out := c.documented(t, docWrite); !strings.Contains(out, "\nOK\n") {
+	if out := c.runDocs(t, docWrite); !strings.Contains(out, "\nOK\n") {
 		t.Errorf("the Pod has not written its key:\n%s", out)
 	}
 }
 
-// announced checks every status that was written. The first must be Reconciling, so that tools do not consider the
-// cluster complete. None may be Ready during an operation.
-func (c cluster) announced(t *testing.T) {
+// requireAnnounced checks every status that was written. The first must be Reconciling, so that tools do not consider
+// the cluster complete. None may be Ready during an operation.
+func (c cluster) requireAnnounced(t *testing.T) {
 	t.Helper()
 	all := slices.DeleteFunc(c.seen.Of(c.namespace, c.name, 0), func(r *api.RaftCluster) bool {
 		return len(r.Status.Conditions) == 0
@@ -78,7 +78,7 @@ func (c cluster) announced(t *testing.T) {
 // each member's own address, where followers forward writes to the leader.
 func (s *suite) clients(t *testing.T) {
 	c := s.demo()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	s.client(t)
 
 	etcdctl := func(endpoint string, args ...string) string {
@@ -96,28 +96,28 @@ func (s *suite) clients(t *testing.T) {
 	if got := etcdctl(c.service(), "get", "by/etcdctl", "--print-value-only"); got != "hello" {
 		t.Errorf("etcdctl get: %q", got)
 	}
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go", Value: "hello"}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "by/go", Value: "hello"}); a.Error != "" {
 		t.Errorf("put with the Go client: %s", a.Error)
 	}
 
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "by/go"}); a.Value != "hello" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "by/go"}); a.Value != "hello" {
 		t.Errorf("get with the Go client: %+v", a)
 	}
 
 	before := c.members(t, 3, admin.StatusOptions{})
 	for i := range 3 {
 		key, value := fmt.Sprintf("at/%d", i), fmt.Sprint("value ", i)
-		if a := c.one(t, load.One{Endpoints: []string{c.own(i)}, Key: key, Value: value}); a.Error != "" {
+		if a := c.doAsRoot(t, load.One{Endpoints: []string{c.memberURL(i)}, Key: key, Value: value}); a.Error != "" {
 			t.Errorf("put at member %d: %s", i, a.Error)
 		}
 
 		for j := range 3 {
-			if a := c.one(t, load.One{Endpoints: []string{c.own(j)}, Key: key}); a.Value != value {
+			if a := c.doAsRoot(t, load.One{Endpoints: []string{c.memberURL(j)}, Key: key}); a.Value != value {
 				t.Errorf("get at member %d of what was put at %d: %+v", j, i, a)
 			}
 		}
 
-		if got := etcdctl(c.own(i), "get", key, "--print-value-only"); got != value {
+		if got := etcdctl(c.memberURL(i), "get", key, "--print-value-only"); got != value {
 			t.Errorf("etcdctl get at member %d: %q", i, got)
 		}
 	}
@@ -143,7 +143,7 @@ func (s *suite) clients(t *testing.T) {
 
 // columns compares the output of kubectl get with the status.
 func (s *suite) columns(t *testing.T) {
-	live := s.demo().ready(t, 3)
+	live := s.demo().awaitReady(t, 3)
 	rows := strings.Split(s.kubectl(t, "get", "raft", name, "-o", "wide"), "\n")
 	if len(rows) != 2 {
 		t.Fatalf("kubectl get raft: %q", rows)
@@ -203,7 +203,7 @@ func (s *suite) columns(t *testing.T) {
 // new operator also manages the cluster that the old one has created.
 func (s *suite) manifest(t *testing.T) {
 	old := s.demo()
-	id := old.ready(t, 3).Status.ClusterID
+	id := old.awaitReady(t, 3).Status.ClusterID
 	file := filepath.Join(s.dir, "install.yaml")
 	_, err := s.k.Run(t.Context(), "make", "-C", s.repo, "release", "RUN=manifest", "IMG="+s.image, "DIST="+s.dir)
 	if err != nil {
@@ -230,15 +230,15 @@ spec: {replicas: 3}
 `)
 
 	s.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k", Value: "v"}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "k", Value: "v"}); a.Error != "" {
 		t.Errorf("put: %s", a.Error)
 	}
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "k"}); a.Value != "v" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "k"}); a.Value != "v" {
 		t.Errorf("get: %+v", a)
 	}
 
 	s.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--timeout=60s")
-	s.gone(t, "the Pods of a deleted cluster are gone", c.namespace, "")
+	s.awaitNoPods(t, "the Pods of a deleted cluster are gone", c.namespace, "")
 
 	// The new operator manages the old cluster.
 	old.resize(t, 5)

@@ -28,7 +28,7 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	}
 
 	c.say("  SIGKILL to the leader %s: %s", leader.Name, moment)
-	if err := c.dev.Signal(ctx, c.named(leader.Name), "KILL"); err != nil {
+	if err := c.dev.Signal(ctx, c.podNamed(leader.Name), "KILL"); err != nil {
 		c.say("  the process was not running: %v", err) // because it was being replaced
 		return false, ctx.Err()
 	}
@@ -36,7 +36,7 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 	// Do not wait longer: the Pod may be removed by the operation.
 	const enough = 40 * time.Second
 	err = kube.Until(ctx, enough, c.out, leader.Name+" is ready again", func(ctx context.Context) error {
-		now, err := c.k.Member(ctx, c.named(leader.Name), admin.StatusOptions{})
+		now, err := c.k.Member(ctx, c.podNamed(leader.Name), admin.StatusOptions{})
 		if err == nil && ((now.Boot == leader.Boot && now.MemberID == leader.MemberID) || !now.Ready) {
 			err = fmt.Errorf("boot %d, ready %v", now.Boot, now.Ready)
 		}
@@ -51,40 +51,40 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 
 func (s *suite) scaleKillingLeaders(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "grow 3 to 5, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 5) }) })
-	r.more(300)
+	r.awaitWrites(300)
 	c.oneCluster(t, 5, id)
-	c.volumes(t, 5)
+	c.awaitVolumes(t, 5)
 
-	c.lead(t, 4)
+	c.makeLeader(t, 4)
 	r.during(lost, "shrink 5 to 3, leader killed", func() { c.whileKillingLeaders(t, func() { c.resize(t, 3) }) })
-	r.more(300)
+	r.awaitWrites(300)
 	r.stop()
 	c.oneCluster(t, 3, id)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 func (s *suite) rollKillingLeaders(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 	r.during(outage, "roll, leader killed", func() {
-		c.whileKillingLeaders(t, func() { c.rolled(t, fmt.Sprintf("unseated-%d", c.runs)) })
+		c.whileKillingLeaders(t, func() { c.rollPods(t, fmt.Sprintf("unseated-%d", c.runs)) })
 	})
-	r.more(300)
+	r.awaitWrites(300)
 	r.stop()
 	kept()
 }
 
 func (s *suite) rollWithoutOperator(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 	r.during(planned, "roll, operator killed", func() {
-		c.disturbed(t, false, func() { c.rolled(t, fmt.Sprintf("disturbed-%d", c.runs)) })
+		c.whileKillingOperator(t, false, func() { c.rollPods(t, fmt.Sprintf("disturbed-%d", c.runs)) })
 	})
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 }

@@ -16,7 +16,7 @@ import (
 // image is reverted.
 func (s *suite) badImage(t *testing.T) {
 	c := s.demo()
-	kept, pods := c.keeps(t, 3), c.uids(t)
+	kept, pods := c.rememberIDs(t, 3), c.uids(t)
 	r := c.load(t)
 
 	r.during(planned, "bad image, and its revert", func() {
@@ -38,30 +38,30 @@ func (s *suite) badImage(t *testing.T) {
 			return err
 		})
 
-		r.more(1500)
+		r.awaitWrites(1500)
 		left := slices.DeleteFunc(c.uids(t), func(uid string) bool { return !slices.Contains(pods, uid) })
 		if len(left) != 2 {
 			t.Errorf("%d Pods with the working image are left, want 2", len(left))
 		}
 
 		c.defaultImage(t)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 }
 
 // paused requests more replicas while the RaftCluster is paused.
 func (s *suite) paused(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	pods := c.uids(t)
 	r := c.load(t)
 
 	r.during(planned, "growth ordered while paused", func() {
 		c.patch(t, `{"spec":{"paused":true,"replicas":5}}`)
-		c.reaches(t, "paused", func(live *api.RaftCluster) error {
+		c.awaitState(t, "paused", func(live *api.RaftCluster) error {
 			is := condition(live, api.ConditionReady)
 			if is.Reason != api.ReasonPaused || is.ObservedGeneration != live.Generation {
 				return fmt.Errorf("Ready is %s because of %q", is.Status, is.Reason)
@@ -69,7 +69,7 @@ func (s *suite) paused(t *testing.T) {
 			return nil
 		})
 
-		r.more(1000)
+		r.awaitWrites(1000)
 		if now := c.uids(t); !slices.Equal(now, pods) {
 			t.Errorf("the Pods changed while paused: they are %v, were %v", now, pods)
 		}
@@ -77,10 +77,10 @@ func (s *suite) paused(t *testing.T) {
 
 	r.during(planned, "unpaused: 3 to 5", func() {
 		c.patch(t, `{"spec":{"paused":false}}`)
-		c.ready(t, 5)
+		c.awaitReady(t, 5)
 	})
 	r.during(planned, "and 5 to 3", func() { c.resize(t, 3) })
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 }
 
@@ -88,7 +88,7 @@ func (s *suite) paused(t *testing.T) {
 func (c cluster) put(t *testing.T, key, value string) {
 	t.Helper()
 	c.client(t)
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: value}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: value}); a.Error != "" {
 		t.Fatal(a.Error)
 	}
 }
@@ -96,7 +96,7 @@ func (c cluster) put(t *testing.T, key, value string) {
 // read returns the value of a key.
 func (c cluster) read(t *testing.T, key string) string {
 	t.Helper()
-	a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: key})
+	a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: key})
 	if a.Error != "" {
 		t.Fatal(a.Error)
 	}
@@ -107,23 +107,23 @@ func (c cluster) read(t *testing.T, key string) string {
 func (c cluster) deleteAndWait(t *testing.T, volumes int) {
 	t.Helper()
 	c.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--timeout=60s")
-	c.gone(t, "the Pods of a deleted cluster are gone", c.namespace, "")
-	c.volumes(t, volumes)
+	c.awaitNoPods(t, "the Pods of a deleted cluster are gone", c.namespace, "")
+	c.awaitVolumes(t, volumes)
 }
 
 // recreatedWithVolumes deletes a RaftCluster that retains its volumes, and creates it again with the same name: it is
 // the same cluster.
 func (s *suite) recreatedWithVolumes(t *testing.T) {
 	const spec = "{replicas: 3}"
-	c := s.fresh(t, "recreated-kept", "phoenix", spec)
-	id := c.ready(t, 3).Status.ClusterID
+	c := s.newCluster(t, "recreated-kept", "phoenix", spec)
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.ids(t, 3)
 	c.put(t, "from/before", "v")
 	c.deleteAndWait(t, 3)
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
+	c.requireSameIDs(t, before)
 	if got := c.read(t, "from/before"); got != "v" {
 		t.Errorf("the key that was written before holds %q", got)
 	}
@@ -136,12 +136,12 @@ func (s *suite) recreatedWithVolumes(t *testing.T) {
 // cluster.
 func (s *suite) recreatedEmpty(t *testing.T) {
 	const spec = "{replicas: 3, storage: {retention: {whenDeleted: Delete}}}"
-	c := s.fresh(t, "recreated-empty", "lamb", spec)
-	id := c.ready(t, 3).Status.ClusterID
+	c := s.newCluster(t, "recreated-empty", "lamb", spec)
+	id := c.awaitReady(t, 3).Status.ClusterID
 	c.put(t, "from/before", "v")
 	c.deleteAndWait(t, 0)
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	now := c.ready(t, 3).Status.ClusterID
+	now := c.awaitReady(t, 3).Status.ClusterID
 	if now == id {
 		t.Errorf("the new cluster has the ID of the deleted one, %s", id)
 	}
@@ -156,8 +156,8 @@ func (s *suite) recreatedEmpty(t *testing.T) {
 // claim, which outlives the RaftCluster although its spec deletes volumes.
 func (s *suite) claimOfEtcd(t *testing.T) {
 	// A first cluster provides a bound claim of that name. Its metadata and its files are then removed.
-	c := s.fresh(t, "claim-of-etcd", "etcd", "{replicas: 1}")
-	c.ready(t, 1)
+	c := s.newCluster(t, "claim-of-etcd", "etcd", "{replicas: 1}")
+	c.awaitReady(t, 1)
 	c.deleteAndWait(t, 1)
 
 	const claim = "pvc/data-etcd-0"
@@ -182,7 +182,7 @@ func (s *suite) claimOfEtcd(t *testing.T) {
 
 	const spec = "{replicas: 1, storage: {size: 2Gi, retention: {whenDeleted: Delete}}}"
 	s.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	c.quotes(t, api.ReasonPodBlocked, "claim data-etcd-0 existed before")
+	c.awaitReadyMessage(t, api.ReasonPodBlocked, "claim data-etcd-0 existed before")
 	c.deleteAndWait(t, 0)
 
 	if after := describe(); after != before {

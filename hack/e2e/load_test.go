@@ -39,8 +39,8 @@ func condition(c *api.RaftCluster, kind string) metav1.Condition {
 	return metav1.Condition{}
 }
 
-// running is a recorded load in progress.
-type running struct {
+// runningLoad is a recorded load in progress.
+type runningLoad struct {
 	s     *suite
 	t     *testing.T
 	spans *[]span    // the operations for the table
@@ -48,7 +48,7 @@ type running struct {
 }
 
 // load starts a recorded load through the client Service of a cluster, with 200 writes and 200 reads per second.
-func (c cluster) load(t *testing.T) running {
+func (c cluster) load(t *testing.T) runningLoad {
 	t.Helper()
 	c.client(t)
 	c.runs++
@@ -69,18 +69,18 @@ func (c cluster) load(t *testing.T) running {
 	}
 
 	t.Logf("load: seed=%d prefix=%s", p.Seed, p.Prefix)
-	if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
+	if _, err := c.callClientPod(t.Context(), clientPod(), http.MethodPost, "/start", p); err != nil {
 		t.Fatal(err)
 	}
 
 	t.Cleanup(func() { c.stopAbandonedLoad(t) })
-	r := running{s: c.suite, t: t, spans: &[]span{}}
+	r := runningLoad{s: c.suite, t: t, spans: &[]span{}}
 	var err error
 	if r.disk, err = load.WatchDisk(t.Context(), c.dir, time.Now().Add(-r.now())); err != nil {
 		t.Fatal(err)
 	}
 
-	r.more(200)
+	r.awaitWrites(200)
 	return r
 }
 
@@ -92,21 +92,21 @@ func (s *suite) stopAbandonedLoad(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Second)
 	defer cancel()
 	// The scenario may have stopped it, or deleted its cluster.
-	_, _ = s.order(ctx, clientPod(), http.MethodPost, "/stop", nil)
+	_, _ = s.callClientPod(ctx, clientPod(), http.MethodPost, "/stop", nil)
 }
 
 // stats returns the current statistics of the load.
-func (r running) stats(ctx context.Context) (load.Stats, error) {
+func (r runningLoad) stats(ctx context.Context) (load.Stats, error) {
 	var stats load.Stats
-	text, err := r.s.order(ctx, clientPod(), http.MethodGet, "/stats", nil)
+	text, err := r.s.callClientPod(ctx, clientPod(), http.MethodGet, "/stats", nil)
 	if err == nil {
 		err = json.Unmarshal(text, &stats)
 	}
 	return stats, err
 }
 
-// more waits until n more writes have been acknowledged.
-func (r running) more(n int) {
+// awaitWrites waits until n more writes have been acknowledged.
+func (r runningLoad) awaitWrites(n int) {
 	r.t.Helper()
 	want := -1
 	r.s.until(r.t, fmt.Sprintf("%d more writes are acknowledged", n), func(ctx context.Context) error {
@@ -128,9 +128,9 @@ func (r running) more(n int) {
 }
 
 // end ends the load and returns its result.
-func (r running) end() load.Result {
+func (r runningLoad) end() load.Result {
 	r.t.Helper()
-	packed, err := r.s.order(r.t.Context(), clientPod(), http.MethodPost, "/stop", nil)
+	packed, err := r.s.callClientPod(r.t.Context(), clientPod(), http.MethodPost, "/stop", nil)
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -150,9 +150,9 @@ func (r running) end() load.Result {
 }
 
 // stop is judged, and returns the figures.
-func (r running) stop() history.Figures {
+func (r runningLoad) stop() history.Figures {
 	r.t.Helper()
-	return figuresOf(r.judged())
+	return figuresOf(r.stopAndCheckHistory())
 }
 
 func figuresOf(result load.Result) history.Figures {
@@ -161,8 +161,9 @@ func figuresOf(result load.Result) history.Figures {
 	return figures
 }
 
-// judged ends the load and checks its history: it must be linearizable and contain every acknowledged write.
-func (r running) judged() load.Result {
+// stopAndCheckHistory ends the load and checks its history: it must be linearizable and contain every acknowledged
+// write.
+func (r runningLoad) stopAndCheckHistory() load.Result {
 	r.t.Helper()
 	result := r.end()
 	figures := figuresOf(result)
@@ -180,17 +181,17 @@ func (r running) judged() load.Result {
 	return result
 }
 
-// steady checks that writes continued: at a sufficient rate and without a long gap.
-func (r running) steady(f history.Figures) {
+// requireSteadyWrites checks that writes continued: at a sufficient rate and without a long gap.
+func (r runningLoad) requireSteadyWrites(f history.Figures) {
 	r.t.Helper()
 	if f.PerSecond < atLeast {
 		r.t.Errorf("%.0f writes per second were acknowledged, want at least %d", f.PerSecond, atLeast)
 	}
-	r.noLongGap(f)
+	r.requireNoLongGap(f)
 }
 
-// noLongGap checks that writes were never interrupted for maxGap or longer.
-func (r running) noLongGap(f history.Figures) {
+// requireNoLongGap checks that writes were never interrupted for maxGap or longer.
+func (r runningLoad) requireNoLongGap(f history.Figures) {
 	r.t.Helper()
 	if f.Gap.Length() >= maxGap {
 		r.t.Errorf("no write was acknowledged for %v, want less than %v", f.Gap, maxGap)

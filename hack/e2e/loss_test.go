@@ -17,14 +17,14 @@ func splitWords(text string) []string { return strings.Fields(text) }
 // leaderKilled kills the container of the leader under load.
 func (s *suite) leaderKilled(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 	r.during(lost, "leader's container killed", func() {
 		c.killLeader(t)
-		r.more(600)
+		r.awaitWrites(600)
 	})
-	c.ready(t, 3)
-	r.steady(r.stop())
+	c.awaitReady(t, 3)
+	r.requireSteadyWrites(r.stop())
 	kept()
 }
 
@@ -42,7 +42,7 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 		// A member can lead before the kubelet has reported the container that the signal is sent to.
 		c.kubectl(t, "wait", "-n", c.namespace, "pod/"+p, "--timeout=2m", "--for=jsonpath={.status.phase}=Running")
 
-		before, err := c.k.Member(t.Context(), c.named(p), admin.StatusOptions{})
+		before, err := c.k.Member(t.Context(), c.podNamed(p), admin.StatusOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -53,7 +53,7 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 	var all sync.WaitGroup
 	for _, p := range pods {
 		all.Go(func() {
-			if err := c.dev.Signal(t.Context(), c.named(p), "KILL"); err != nil {
+			if err := c.dev.Signal(t.Context(), c.podNamed(p), "KILL"); err != nil {
 				t.Error(err)
 			}
 		})
@@ -61,13 +61,13 @@ func (c cluster) kill(t *testing.T, pods ...string) {
 
 	all.Wait()
 	for _, p := range pods {
-		c.until(t, p+" runs again", func(ctx context.Context) error { return c.rebooted(ctx, p, boots[p]) })
+		c.until(t, p+" runs again", func(ctx context.Context) error { return c.checkRestarted(ctx, p, boots[p]) })
 	}
 }
 
-// rebooted returns nil if the member has restarted since the given boot.
-func (c cluster) rebooted(ctx context.Context, pod string, before uint64) error {
-	now, err := c.k.Member(ctx, c.named(pod), admin.StatusOptions{})
+// checkRestarted returns nil if the member has restarted since the given boot.
+func (c cluster) checkRestarted(ctx context.Context, pod string, before uint64) error {
+	now, err := c.k.Member(ctx, c.podNamed(pod), admin.StatusOptions{})
 	if err == nil && now.Boot == before {
 		err = fmt.Errorf("it still has boot number %d", now.Boot)
 	}
@@ -93,7 +93,7 @@ func (c cluster) findLeader(ctx context.Context) (admin.Status, error) {
 		return admin.Status{}, err
 	}
 	for _, p := range pods {
-		m, err := c.k.Member(ctx, c.named(p.Name), admin.StatusOptions{Quorum: true})
+		m, err := c.k.Member(ctx, c.podNamed(p.Name), admin.StatusOptions{Quorum: true})
 		if err == nil && m.Role == admin.RoleLeader && m.Quorate {
 			return m, nil
 		}
@@ -104,11 +104,11 @@ func (c cluster) findLeader(ctx context.Context) (admin.Status, error) {
 // allDeleted deletes all Pods at once under load.
 func (s *suite) allDeleted(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 	c.deleteAll(t)
-	r.more(300)
-	c.ready(t, 3)
+	r.awaitWrites(300)
+	c.awaitReady(t, 3)
 	r.stop()
 	kept()
 }
@@ -117,7 +117,7 @@ func (s *suite) allDeleted(t *testing.T) {
 // acknowledged write must already be on the disks.
 func (s *suite) allKilled(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.members(t, 3, admin.StatusOptions{})
 	r := c.load(t)
 	c.say("  SIGKILL to all members")
@@ -132,8 +132,8 @@ func (s *suite) allKilled(t *testing.T) {
 	}
 
 	all.Wait()
-	r.more(300)
-	c.ready(t, 3)
+	r.awaitWrites(300)
+	c.awaitReady(t, 3)
 	r.stop()
 	c.oneCluster(t, 3, id)
 
@@ -155,8 +155,8 @@ func (c cluster) ids(t *testing.T, n int) []string {
 	return all
 }
 
-// same checks that the member IDs have not changed, so that no member has lost its data.
-func (c cluster) same(t *testing.T, before []string) {
+// requireSameIDs checks that the member IDs have not changed, so that no member has lost its data.
+func (c cluster) requireSameIDs(t *testing.T, before []string) {
 	t.Helper()
 	if now := c.ids(t, len(before)); !slices.Equal(now, before) {
 		t.Errorf("the members are %v, were %v: a member has lost its data", now, before)
@@ -204,10 +204,10 @@ func (c cluster) uids(t *testing.T) []string {
 // volumeDeleted deletes a follower's Pod and volume under load. Writes continue, and the member returns with a new ID.
 func (s *suite) volumeDeleted(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "follower's volume deleted", func() { c.loseVolume(t, c.follower(t)) })
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 }
 
@@ -228,15 +228,15 @@ func (c cluster) loseVolume(t *testing.T, ordinal int) {
 	c.say("  deleting %s and its volume", pod)
 	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "data-"+pod, "--wait=false")
 	c.kubectl(t, "delete", "pod", "-n", c.namespace, pod, "--wait=false")
-	c.replaced(t, ordinal, old)
+	c.awaitReplaced(t, ordinal, old)
 }
 
-// replaced waits until a Pod runs a member with another ID, and the old ID has been removed from the membership.
-func (c cluster) replaced(t *testing.T, ordinal int, old string) {
+// awaitReplaced waits until a Pod runs a member with another ID, and the old ID has been removed from the membership.
+func (c cluster) awaitReplaced(t *testing.T, ordinal int, old string) {
 	t.Helper()
 	pod := c.pod(ordinal).Name
 
-	c.reaches(t, pod+" is another member", func(live *api.RaftCluster) error {
+	c.awaitState(t, pod+" is another member", func(live *api.RaftCluster) error {
 		for _, m := range live.Status.Members {
 			if m.ID == old {
 				return fmt.Errorf("member %s is still there", old)
@@ -245,7 +245,7 @@ func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 		return nil
 	})
 
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.Name == pod && m.MemberID == old {
 			t.Errorf("%s still has the ID of the member that lost its disk", pod)
@@ -266,7 +266,7 @@ func (c cluster) replaced(t *testing.T, ordinal int, old string) {
 // time, pod-0 starts without data while no other member is reachable.
 func (s *suite) firstMemberLost(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "pod-0's volume deleted", func() { c.loseVolume(t, 0) })
 	c.oneCluster(t, 3, id)
@@ -276,8 +276,8 @@ func (s *suite) firstMemberLost(t *testing.T) {
 		c.say("  deleting all Pods and pod-0's volume")
 		c.kubectl(t, "delete", "pvc", "-n", c.namespace, "data-"+c.pod(0).Name, "--wait=false")
 		c.deleteAll(t)
-		c.replaced(t, 0, old)
-		r.more(300)
+		c.awaitReplaced(t, 0, old)
+		r.awaitWrites(300)
 	})
 
 	r.stop()

@@ -28,13 +28,13 @@ func (s *suite) monitored(t *testing.T) {
 	s.awaitOperatorLease(t)
 
 	s.objectStore(t)
-	c := s.fresh(t, "monitored", name, "{}")
-	c.ready(t, 3)
-	c.documented(t, docCredentials)
-	c.documented(t, docArchive)
-	c.documented(t, docBackup)
-	c.documented(t, docSchedule)
-	c.ready(t, 3)
+	c := s.newCluster(t, "monitored", name, "{}")
+	c.awaitReady(t, 3)
+	c.runDocs(t, docCredentials)
+	c.runDocs(t, docArchive)
+	c.runDocs(t, docBackup)
+	c.runDocs(t, docSchedule)
+	c.awaitReady(t, 3)
 
 	server := prometheus.Start(t, s.alertRules(t),
 		s.scrapeJob(t, "PodMonitor", c.namespace, c.name+"-member", resource.MetricsPort),

@@ -15,60 +15,60 @@ import (
 // moved runs docs/guides/move.md twice: the first attempt goes back after the cut-over, and the second cleans up.
 func (s *suite) moved(t *testing.T) {
 	s.objectStore(t)
-	from := s.in(t, "old", name)
-	to := s.in(t, "new", name)
-	from.documented(t, docCredentials)
+	from := s.inNamespace(t, "old", name)
+	to := s.inNamespace(t, "new", name)
+	from.runDocs(t, docCredentials)
 	s.apply(t, fmt.Sprintf(fresh, from.namespace, name, "{bootstrap: {empty: {}}, backup: {target: "+s3Target+"}}"))
 	plugin := from.plugin(t)
-	from.ready(t, 3)
+	from.awaitReady(t, 3)
 	from.putArchived(t, "1-before")
 
-	to.documented(t, docMoveSecrets)
-	to.documented(t, docMoveCopy)
+	to.runDocs(t, docMoveSecrets)
+	to.runDocs(t, docMoveCopy)
 	both := from.prepareClientsForMove(t)
 	from.awaitPut(t, both, "2-first-copy")
-	to.documented(t, docMoveCutOver)
+	to.runDocs(t, docMoveCutOver)
 
-	from.reports(t, api.ConditionDegraded, api.ReasonAlarmActive, "if another cluster has taken over")
-	from.ready(t, 3)
+	from.awaitCondition(t, api.ConditionDegraded, api.ReasonAlarmActive, "if another cluster has taken over")
+	from.awaitReady(t, 3)
 	from.archivedUntil(t, time.Now())
 	out, _ := s.etcdctlIn(t.Context(), clientPod(), both, from.service(), "put", "rejected", "1")
 	if !strings.Contains(out, "corrupt cluster") {
 		t.Fatalf("a put to the frozen cluster: %s", out)
 	}
 
-	from.documented(t, docMoveSwitch)
-	out = from.documented(t, docMoveBack, "kubectl raft", fmt.Sprintf("PATH=%q kubectl-raft", plugin.path))
+	from.runDocs(t, docMoveSwitch)
+	out = from.runDocs(t, docMoveBack, "kubectl raft", fmt.Sprintf("PATH=%q kubectl-raft", plugin.path))
 	if !strings.Contains(out, "CORRUPT") {
 		t.Errorf("the old cluster had no alarm after its restart: %s", out)
 	}
 	from.awaitPut(t, both, "3-back")
 
-	to.documented(t, docMoveCopy, "move-1", "move-2")
+	to.runDocs(t, docMoveCopy, "move-1", "move-2")
 	both = from.prepareClientsForMove(t)
 	from.awaitPut(t, both, "4-second-copy")
 
 	began := time.Now()
-	to.documented(t, docMoveCutOver)
-	from.documented(t, docMoveSwitch)
+	to.runDocs(t, docMoveCutOver)
+	from.runDocs(t, docMoveSwitch)
 	to.awaitPut(t, both, "5-moved")
 	s.say("  %v from the request for the cut-over to the first write", time.Since(began).Round(time.Millisecond))
 
-	to.documented(t, docMoveCheck)
-	to.documented(t, docMoveCleanUp)
-	to.ready(t, 3)
+	to.runDocs(t, docMoveCheck)
+	to.runDocs(t, docMoveCleanUp)
+	to.awaitReady(t, 3)
 	to.checkKeys(t, "1-before", "2-first-copy", "3-back", "4-second-copy", "5-moved")
 }
 
 // prepareClientsForMove creates the Secret that works with both clusters, and copies it into the clients' Pod.
 func (c cluster) prepareClientsForMove(t *testing.T) *load.Credentials {
 	t.Helper()
-	c.documented(t, docMoveClients)
+	c.runDocs(t, docMoveClients)
 	secret := c.secret(t, "both")
 
 	paths := &load.Credentials{CA: "/certs/both.ca.crt", Cert: "/certs/both.crt", Key: "/certs/both.key"}
 	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}
-	if _, err := c.order(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
+	if _, err := c.callClientPod(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
 		t.Fatal(err)
 	}
 	return paths

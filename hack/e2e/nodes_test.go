@@ -36,8 +36,8 @@ func (s *suite) node(t *testing.T, p kube.Pod) int {
 	return 0
 }
 
-// on returns the ordinal of the only member on a node. The scenarios need every member on its own node.
-func (c cluster) on(t *testing.T, node int) int {
+// ordinalOnNode returns the ordinal of the only member on a node. The scenarios need every member on its own node.
+func (c cluster) ordinalOnNode(t *testing.T, node int) int {
 	t.Helper()
 	var here []int
 	for i := range 3 {
@@ -99,18 +99,18 @@ func (c cluster) drain(t *testing.T, node int) func() {
 // drained drains the leader's node and uncordons it.
 func (s *suite) drained(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 
 	r.during(planned, "drain of the leader's node", func() {
-		node := c.node(t, c.named(c.leader(t)))
+		node := c.node(t, c.podNamed(c.leader(t)))
 		c.drain(t, node)()
-		r.more(300)
+		r.awaitWrites(300)
 		s.kubectl(t, "uncordon", nodeName(node))
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 }
 
@@ -118,7 +118,7 @@ func (s *suite) drained(t *testing.T) {
 // node is uncordoned. The disruption budget must delay the second eviction until then.
 func (s *suite) drainedTwice(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	from := len(s.seen.Of(home, name, 0))
 	r := c.load(t)
 
@@ -142,7 +142,7 @@ func (s *suite) drainedTwice(t *testing.T) {
 		})
 
 		waits[first]()
-		r.more(1000) // longer than the interval at which kubectl retries an eviction
+		r.awaitWrites(1000) // longer than the interval at which kubectl retries an eviction
 		pods, err := c.k.Pods(t.Context(), home, api.LabelCluster+"="+name)
 		if err != nil ||
 			!slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Spec.NodeName == nodeName(pair[1-first]) }) {
@@ -152,10 +152,10 @@ func (s *suite) drainedTwice(t *testing.T) {
 		s.kubectl(t, "uncordon", nodeName(pair[first]))
 		waits[1-first]()
 		s.kubectl(t, "uncordon", nodeName(pair[1-first]))
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	for _, live := range s.seen.Of(home, name, from) {
 		if live.Status.ReadyReplicas < 2 {
 			t.Errorf("only %d members were ready while draining", live.Status.ReadyReplicas)
@@ -172,15 +172,15 @@ func (s *suite) leaderNodeOff(t *testing.T) { s.off(t, true) }
 // off powers off the node of the leader or of a follower until Kubernetes has noticed, and starts it again.
 func (s *suite) off(t *testing.T, leads bool) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	node := s.spareNode(t)
-	victim := c.on(t, node)
+	victim := c.ordinalOnNode(t, node)
 	what := "follower's node powered off"
 	if leads {
 		what = "leader's node powered off"
-		c.lead(t, victim)
+		c.makeLeader(t, victim)
 	} else {
-		c.lead(t, c.on(t, 0))
+		c.makeLeader(t, c.ordinalOnNode(t, 0))
 	}
 
 	r := c.load(t)
@@ -191,19 +191,19 @@ func (s *suite) off(t *testing.T, leads bool) {
 		if err := s.dev.StopNode(t.Context(), node); err != nil {
 			t.Fatal(err)
 		}
-		r.more(600)
-		c.reaches(t, "the lost member is reported", func(live *api.RaftCluster) error {
+		r.awaitWrites(600)
+		c.awaitState(t, "the lost member is reported", func(live *api.RaftCluster) error {
 			if is := condition(live, api.ConditionReady); is.Status != "False" {
 				return fmt.Errorf("Ready is %s", is.Status)
 			}
 			return nil
 		})
-		r.more(600)
+		r.awaitWrites(600)
 	})
 
 	back()
-	c.ready(t, 3)
-	r.more(300)
+	c.awaitReady(t, 3)
+	r.awaitWrites(300)
 	r.stop()
 	kept()
 }
@@ -225,16 +225,16 @@ func (s *suite) whilePartitioned(t *testing.T, node int, others []int, during fu
 func (s *suite) partition(t *testing.T) {
 	const long = 20 * time.Second
 	c := s.demo()
-	kept := c.keeps(t, 3)
-	leads := c.on(t, 1)
-	c.lead(t, leads)
+	kept := c.rememberIDs(t, 3)
+	leads := c.ordinalOnNode(t, 1)
+	c.makeLeader(t, leads)
 	r := c.load(t)
 	r.during(lost, "partition between leader and follower", func() {
-		s.whilePartitioned(t, 1, []int{2}, func() { pass(t, long) })
+		s.whilePartitioned(t, 1, []int{2}, func() { letTimePass(t, long) })
 	})
 	r.during(lost, "partition healed", func() {
-		c.ready(t, 3)
-		r.more(300)
+		c.awaitReady(t, 3)
+		r.awaitWrites(300)
 	})
 	r.stop()
 	kept()
@@ -244,9 +244,9 @@ func (s *suite) partition(t *testing.T) {
 // not ready.
 func (s *suite) leaderNodeCutOff(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	node := s.spareNode(t)
-	c.lead(t, c.on(t, node))
+	c.makeLeader(t, c.ordinalOnNode(t, node))
 	var others []int
 
 	for n := range nodes {
@@ -258,7 +258,7 @@ func (s *suite) leaderNodeCutOff(t *testing.T) {
 	r := c.load(t)
 	r.during(lost, "leader's node partitioned", func() {
 		s.whilePartitioned(t, node, others, func() {
-			r.more(600)
+			r.awaitWrites(600)
 			c.until(t, "the node is not ready", func(ctx context.Context) error {
 				text, err := s.k.Run(ctx, s.k.Kubectl, "get", "node", nodeName(node), "-o",
 					`jsonpath={.status.conditions[?(@.type=="Ready")].status}`)
@@ -270,8 +270,8 @@ func (s *suite) leaderNodeCutOff(t *testing.T) {
 		})
 	})
 
-	c.ready(t, 3)
-	r.more(300)
+	c.awaitReady(t, 3)
+	r.awaitWrites(300)
 	r.stop()
 	kept()
 }
@@ -279,7 +279,7 @@ func (s *suite) leaderNodeCutOff(t *testing.T) {
 // withoutDNS stops the cluster's DNS for a minute.
 func (s *suite) withoutDNS(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 
 	scale := func(n int) error {
@@ -295,16 +295,16 @@ func (s *suite) withoutDNS(t *testing.T) {
 		if err := scale(0); err != nil {
 			t.Fatal(err)
 		}
-		s.gone(t, "no DNS Pod is left", "kube-system", "k8s-app=kube-dns")
-		pass(t, time.Minute)
+		s.awaitNoPods(t, "no DNS Pod is left", "kube-system", "k8s-app=kube-dns")
+		letTimePass(t, time.Minute)
 		c.kill(t, c.pod(c.follower(t)).Name) // it must find the others, and they must find it, without DNS names
-		r.more(600)
+		r.awaitWrites(600)
 	})
 
 	back()
 	s.kubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m")
-	c.ready(t, 3)
-	r.more(300)
+	c.awaitReady(t, 3)
+	r.awaitWrites(300)
 	r.stop()
 	kept()
 }
@@ -314,7 +314,7 @@ func (s *suite) withoutDNS(t *testing.T) {
 func (s *suite) withoutAPI(t *testing.T) {
 	const server = "kube-apiserver"
 	c := s.demo()
-	kept, pods := c.keeps(t, 3), c.uids(t)
+	kept, pods := c.rememberIDs(t, 3), c.uids(t)
 	r := c.load(t)
 	thaw := undo(t, func() error { return s.dev.Thaw(context.Background(), server) })
 	defer thaw()
@@ -325,7 +325,7 @@ func (s *suite) withoutAPI(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		pass(t, time.Minute)
+		letTimePass(t, time.Minute)
 		thaw()
 
 		s.until(t, "the API server responds", func(ctx context.Context) error {
@@ -339,11 +339,11 @@ func (s *suite) withoutAPI(t *testing.T) {
 			return err
 		})
 
-		c.ready(t, 3)
-		r.more(300)
+		c.awaitReady(t, 3)
+		r.awaitWrites(300)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 	c.samePods(t, pods)
 }

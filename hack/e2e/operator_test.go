@@ -19,9 +19,9 @@ const mostKills = 4
 // killFunc kills a process at a step of an operation. It returns false if there was no such process.
 type killFunc func(ctx context.Context, moment string) (bool, error)
 
-// disturbed runs fault while the operator is killed whenever it reports a new step, and before the fault too if before
-// is set. The next operator must continue with what it finds.
-func (c cluster) disturbed(t *testing.T, before bool, fault func()) {
+// whileKillingOperator runs fault while the operator is killed whenever it reports a new step, and before the fault too
+// if before is set. The next operator must continue with what it finds.
+func (c cluster) whileKillingOperator(t *testing.T, before bool, fault func()) {
 	t.Helper()
 	c.killingAtEachStep(t, mostKills, before, fault, func(ctx context.Context, moment string) (bool, error) {
 		return true, c.killOperator(ctx, moment)
@@ -132,41 +132,45 @@ func (s *suite) killOperator(ctx context.Context, moment string) error {
 
 func (s *suite) leaderKilledWithoutOperator(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
 
 	r.during(lost, "leader killed, and the operator", func() {
-		c.disturbed(t, true, func() {
+		c.whileKillingOperator(t, true, func() {
 			c.killLeader(t)
-			r.more(600)
-			c.ready(t, 3)
+			r.awaitWrites(600)
+			c.awaitReady(t, 3)
 		})
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 }
 
 func (s *suite) scaleWithoutOperator(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
-	r.during(planned, "grow 3 to 5, operator killed", func() { c.disturbed(t, false, func() { c.resize(t, 5) }) })
+	r.during(planned, "grow 3 to 5, operator killed", func() {
+		c.whileKillingOperator(t, false, func() { c.resize(t, 5) })
+	})
 	c.oneCluster(t, 5, id)
-	c.lead(t, 4)
-	r.during(planned, "shrink 5 to 3, operator killed", func() { c.disturbed(t, false, func() { c.resize(t, 3) }) })
-	r.steady(r.stop())
+	c.makeLeader(t, 4)
+	r.during(planned, "shrink 5 to 3, operator killed", func() {
+		c.whileKillingOperator(t, false, func() { c.resize(t, 3) })
+	})
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 func (s *suite) allDeletedWithoutOperator(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	r := c.load(t)
-	c.disturbed(t, false, func() {
+	c.whileKillingOperator(t, false, func() {
 		c.deleteAll(t)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 	r.stop()
 	kept()
@@ -174,22 +178,22 @@ func (s *suite) allDeletedWithoutOperator(t *testing.T) {
 
 func (s *suite) volumeDeletedWithoutOperator(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "follower's volume deleted, operator killed", func() {
-		c.disturbed(t, false, func() { c.loseVolume(t, c.follower(t)) })
+		c.whileKillingOperator(t, false, func() { c.loseVolume(t, c.follower(t)) })
 	})
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 }
 
 func (s *suite) firstMemberLostWithoutOperator(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	r.during(lost, "pod-0's volume deleted, operator killed", func() {
-		c.disturbed(t, true, func() { c.loseVolume(t, 0) })
+		c.whileKillingOperator(t, true, func() { c.loseVolume(t, 0) })
 	})
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 }

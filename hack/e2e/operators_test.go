@@ -17,8 +17,8 @@ import (
 // statusLost deletes only the RaftCluster object and restores it without a status, as from a backup. Its members
 // continue under load, and the new object adopts them.
 func (s *suite) statusLost(t *testing.T) {
-	c := s.fresh(t, "restored", "kept", "{replicas: 3}")
-	live := c.ready(t, 3)
+	c := s.newCluster(t, "restored", "kept", "{replicas: 3}")
+	live := c.awaitReady(t, 3)
 	id := live.Status.ClusterID
 	before, pods := c.ids(t, 3), c.uids(t)
 
@@ -35,15 +35,15 @@ func (s *suite) statusLost(t *testing.T) {
 	r := c.load(t)
 	r.during(planned, "object deleted and restored", func() {
 		s.kubectl(t, "delete", "raftcluster", "-n", c.namespace, c.name, "--cascade=orphan", "--timeout=60s")
-		r.more(300)
+		r.awaitWrites(300)
 		s.apply(t, string(manifest))
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.samePods(t, pods)
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
+	c.requireSameIDs(t, before)
 	c.resize(t, 5)
 	c.oneCluster(t, 5, id)
 }
@@ -116,7 +116,7 @@ func (s *suite) operators(t *testing.T, n int, image string) {
 // twoOperators runs two operators at the same time, without leader election.
 func (s *suite) twoOperators(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	defer s.upgrade(t) // even if the scenario fails
 
 	s.upgrade(t, "replicas=2", "operator.extraArgs={--leader-elect=false}")
@@ -124,26 +124,26 @@ func (s *suite) twoOperators(t *testing.T) {
 	r := c.load(t)
 	at := c.members(t, 3, admin.StatusOptions{})[0].Membership.Index
 	r.during(planned, "grow 3 to 5 by two operators", func() { c.resize(t, 5) })
-	if grown := c.joints(t, 5, at); len(grown) != 1 {
+	if grown := c.jointIndexes(t, 5, at); len(grown) != 1 {
 		t.Errorf("growing needed the joint changes at %v, want one", grown)
 	}
 
 	r.during(planned, "roll by two operators", func() {
 		c.patch(t, fmt.Sprintf(
 			`{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"twice-%d"}}}}}`, at))
-		c.ready(t, 5)
+		c.awaitReady(t, 5)
 	})
 	r.during(planned, "shrink 5 to 3 by two operators", func() { c.resize(t, 3) })
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 // operatorUpgraded replaces the operator's image by another one of the same version while spec.image is set. No Pod of
 // a member may be changed.
 func (s *suite) operatorUpgraded(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	next := s.image + "-next"
 	if err := s.loadProduct(t.Context(), s.dir, next); err != nil {
 		t.Fatal(err)
@@ -154,15 +154,15 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 	r := c.load(t)
 	r.during(planned, "spec.image set", func() {
 		c.patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
 	r.during(planned, "operator upgraded", func() {
 		s.upgrade(t, "image.tag="+s.version+"-next")
 		s.operators(t, 1, next)
 		s.awaitOperatorLease(t)
-		r.more(1000) // gives the operator time to reconcile
-		c.ready(t, 3)
+		r.awaitWrites(1000) // gives the operator time to reconcile
+		c.awaitReady(t, 3)
 	})
 
 	r.during(planned, "and back", func() {
@@ -170,10 +170,10 @@ func (s *suite) operatorUpgraded(t *testing.T) {
 		s.operators(t, 1, s.image)
 		s.awaitOperatorLease(t)
 		c.defaultImage(t)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.samePods(t, pods)
 	c.sameBoots(t, boots)
 	c.oneCluster(t, 3, id)
@@ -186,7 +186,7 @@ const deletedNamespace = "deleted-later"
 // the restriction.
 func (s *suite) namespaced(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	everywhere := func() {
 		s.upgrade(t)
 		s.operators(t, 1, s.image)
@@ -210,7 +210,7 @@ func (s *suite) namespaced(t *testing.T) {
 		return text
 	}
 
-	outside := s.fresh(t, "outside", "unseen", "{replicas: 3}")
+	outside := s.newCluster(t, "outside", "unseen", "{replicas: 3}")
 	if here, there := may(home), may(outside.namespace); here != "yes" || !strings.HasPrefix(there, "no") {
 		t.Errorf("the operator may change StatefulSets in %s: %s; in %s: %s", home, here, outside.namespace, there)
 	}
@@ -218,13 +218,13 @@ func (s *suite) namespaced(t *testing.T) {
 	r := c.load(t)
 	r.during(planned, "grow 3 to 5, namespaced", func() { c.resize(t, 5) })
 	r.during(planned, "shrink 5 to 3, namespaced", func() { c.resize(t, 3) })
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	if live := outside.get(t); len(live.Status.Conditions) > 0 {
 		t.Errorf("a cluster outside of the operator's namespaces has a status: %v", live.Status)
 	}
 
 	s.handingOver(everywhere)
-	outside.ready(t, 3)
-	c.ready(t, 3)
+	outside.awaitReady(t, 3)
+	c.awaitReady(t, 3)
 	c.oneCluster(t, 3, id)
 }

@@ -46,9 +46,9 @@ spec: {policyName: e2e-requests}
 func (s *suite) changesByOthers(t *testing.T) {
 	s.needKubernetes(t, "1.37", "the admission policies of this scenario")
 
-	c := s.fresh(t, "others", "kept",
+	c := s.newCluster(t, "others", "kept",
 		"{replicas: 3, resources: {requests: {cpu: 10m}}, storage: {retention: {whenDeleted: Delete}}}")
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	c.put(t, "among", "others")
 
 	s.applyForScenario(t, requestsPolicy)
@@ -62,7 +62,7 @@ func (s *suite) changesByOthers(t *testing.T) {
 		return err
 	})
 	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"by-policy"}}}}}`)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	if cpu := s.kubectl(t, "get", "statefulset", "-n", c.namespace, c.name, "-o", requests); cpu != "11m" {
 		t.Errorf("the StatefulSet requests %q", cpu)
 	}
@@ -78,7 +78,7 @@ func (s *suite) changesByOthers(t *testing.T) {
 		}
 		return err
 	})
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	if now := c.uids(t); !slices.Equal(now, pods) {
 		t.Errorf("an edit of the StatefulSet replaced Pods: they are %v, were %v", now, pods)
 	}
@@ -95,7 +95,7 @@ func (s *suite) changesByOthers(t *testing.T) {
 
 	// A GitOps tool that tracks its application by label deletes what carries the label and is not in the repository.
 	s.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelInstance+"="+c.name, "--timeout=60s")
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 
 	before := c.ids(t, 3)
 	s.kubectl(t, "delete", "statefulset", "-n", c.namespace, c.name, "--timeout=60s")
@@ -112,9 +112,9 @@ func (s *suite) changesByOthers(t *testing.T) {
 		}
 		return err
 	})
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
+	c.requireSameIDs(t, before)
 	if got := c.read(t, "among"); got != "others" {
 		t.Errorf("the key holds %q", got)
 	}

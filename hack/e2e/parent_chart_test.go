@@ -27,7 +27,7 @@ func (c cluster) installShop(t *testing.T, values string, set ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 }
 
 // checkOutput runs etcdctl in a Pod, and returns an error unless its output or its error contains a text.
@@ -41,9 +41,9 @@ func (s *suite) checkOutput(ctx context.Context, pod kube.Pod, endpoint, command
 
 // parentWithPassword installs a chart whose Pod has only a password. It changes the password, and then disables TLS.
 func (s *suite) parentWithPassword(t *testing.T) {
-	c := s.in(t, "parent-password", "shop-etcd")
+	c := s.inNamespace(t, "parent-password", "shop-etcd")
 	plain := c.inPlainText().service()
-	first, second := c.named("shop-first"), c.named("shop-second")
+	first, second := c.podNamed("shop-first"), c.podNamed("shop-second")
 	expect := func(pod kube.Pod, endpoint, command, want string) {
 		t.Helper()
 		if err := c.checkOutput(t.Context(), pod, endpoint, command, want); err != nil {
@@ -78,14 +78,14 @@ func (s *suite) parentWithPassword(t *testing.T) {
 // parentWithCertificate installs a chart whose Pod mounts a Secret of its own choice. The same Pod writes before the
 // renewal, and after the first certificate has expired.
 func (s *suite) parentWithCertificate(t *testing.T) {
-	c := s.in(t, "parent-certificate", "shop-etcd")
+	c := s.inNamespace(t, "parent-certificate", "shop-etcd")
 	files := &load.Credentials{
 		CA:   "/etcd/etcd-client-ca.crt",
 		Cert: "/etcd/etcd-client.crt",
 		Key:  "/etcd/etcd-client.key",
 	}
 	put := func(ctx context.Context, key string) error {
-		_, err := s.etcdctlIn(ctx, c.named("shop-app"), files, c.service(), "put", key, "1")
+		_, err := s.etcdctlIn(ctx, c.podNamed("shop-app"), files, c.service(), "put", key, "1")
 		return err
 	}
 	expiry := func() time.Time {

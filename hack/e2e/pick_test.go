@@ -17,8 +17,8 @@ import (
 	"time"
 )
 
-// brief returns the short names of the scenarios that run by default.
-func brief() []string {
+// defaultScenarios returns the short names of the scenarios that run by default.
+func defaultScenarios() []string {
 	return []string{
 		"install", "clients", "scan", "scale", "leader killed", "Pod and volume deleted", "isolated leader", "roll",
 		"transfer",
@@ -27,8 +27,8 @@ func brief() []string {
 	}
 }
 
-// short returns a scenario's name up to the colon.
-func short(name string) string {
+// shortName returns a scenario's name up to the colon.
+func shortName(name string) string {
 	head, _, _ := strings.Cut(name, ":")
 	return head
 }
@@ -80,7 +80,8 @@ func checkPattern(run string) error {
 // takes reports whether scenario i runs. Vital ones always do.
 func (p pick) takes(i int, name string, vital bool) bool {
 	return vital ||
-		((p.all || slices.Contains(brief(), short(name))) && i%p.of == p.shard-1 && !slices.Contains(p.passed, name))
+		((p.all || slices.Contains(defaultScenarios(), shortName(name))) && i%p.of == p.shard-1 &&
+			!slices.Contains(p.passed, name))
 }
 
 // record is the stored result of a scenario.
@@ -158,8 +159,8 @@ func readRecords(file, build string) ([]record, error) {
 	return all, lines.Err()
 }
 
-// note stores the record of a scenario that has just ended.
-func (s *suite) note(t *testing.T, passed bool, took time.Duration) {
+// recordScenario stores the record of a scenario that has just ended.
+func (s *suite) recordScenario(t *testing.T, passed bool, took time.Duration) {
 	t.Helper()
 	r := record{s.scene, s.build, passed, took, s.rows, s.seen.Words()}
 	s.rows = nil
@@ -190,8 +191,8 @@ func (s *suite) printTable(t *testing.T, scenarios int) {
 			passed++
 		}
 	}
-	s.say("%d of %d scenarios have passed\n%s\n%s", passed, scenarios, table(rows), worst(rows))
-	t.Logf("%d of %d scenarios have passed\n%s\n%s", passed, scenarios, table(rows), worst(rows))
+	s.say("%d of %d scenarios have passed\n%s\n%s", passed, scenarios, table(rows), worstGaps(rows))
+	t.Logf("%d of %d scenarios have passed\n%s\n%s", passed, scenarios, table(rows), worstGaps(rows))
 }
 
 func TestPick(t *testing.T) {
@@ -200,7 +201,7 @@ func TestPick(t *testing.T) {
 		var all []string
 		for i, n := range names {
 			if p.takes(i, n, i == 0) {
-				all = append(all, short(n))
+				all = append(all, shortName(n))
 			}
 		}
 		return all
@@ -259,17 +260,17 @@ func TestScenarios(t *testing.T) {
 	known := map[string]bool{}
 	heads := map[string]bool{}
 	for _, x := range (&suite{}).scenarios() {
-		if known[x.name] || x.run == nil || short(x.name) == x.name {
+		if known[x.name] || x.run == nil || shortName(x.name) == x.name {
 			t.Errorf("%q is a duplicate, has no function, or does not say what it checks", x.name)
 		}
-		known[x.name], heads[short(x.name)] = true, true
+		known[x.name], heads[shortName(x.name)] = true, true
 	}
 
 	if len(known) < 40 {
 		t.Errorf("%d scenarios, want at least 40", len(known))
 	}
 
-	for _, b := range brief() {
+	for _, b := range defaultScenarios() {
 		if !heads[b] {
 			t.Errorf("no scenario %q, which is in brief", b)
 		}

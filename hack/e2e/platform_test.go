@@ -52,7 +52,7 @@ func (s *suite) platform(t *testing.T) {
 	policy := fmt.Sprintf(sidecarPolicy,
 		s.kubectl(t, "get", "pod", "-n", elsewhere, "client", "-o", "jsonpath={.spec.containers[0].image}"))
 	s.applyForScenario(t, policy)
-	c := s.fresh(t, "platform", "single", platformSpec)
+	c := s.newCluster(t, "platform", "single", platformSpec)
 	c.until(t, "the policy is active", func(ctx context.Context) error {
 		names, err := s.k.RunWith(ctx, fmt.Sprintf(probePod, c.namespace, ""), s.k.Kubectl, "create", "-f", "-",
 			"--dry-run=server", "-o", "jsonpath={.spec.containers[*].name}")
@@ -62,7 +62,7 @@ func (s *suite) platform(t *testing.T) {
 		return err
 	})
 	c.patch(t, `{"spec":{"paused":false}}`)
-	kept := c.keeps(t, 1)
+	kept := c.rememberIDs(t, 1)
 	for _, x := range []struct{ object, fields, want string }{
 		{
 			"pod/single-0",
@@ -94,12 +94,12 @@ func (s *suite) platform(t *testing.T) {
 	node := c.node(t, c.pod(0))
 	c.drain(t, node)()
 	s.kubectl(t, "uncordon", nodeName(node))
-	c.ready(t, 1)
+	c.awaitReady(t, 1)
 	kept()
 
 	c.deleteAndWait(t, 1)
 	s.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelInstance+"="+c.name, "--timeout=60s")
-	c.volumes(t, 1)
+	c.awaitVolumes(t, 1)
 }
 
 // applyForScenario applies objects that belong to no namespace, and deletes them when the scenario ends.
@@ -117,7 +117,7 @@ func (s *suite) applyForScenario(t *testing.T, yaml string) {
 // installedAgain installs the chart under another release name over the CRD that helm uninstall has kept, as
 // docs/guides/uninstall.md describes, and then under the first name again.
 func (s *suite) installedAgain(t *testing.T) {
-	kept := s.demo().keeps(t, 3)
+	kept := s.demo().rememberIDs(t, 3)
 	s.uninstall(t)
 
 	helm := func(args ...string) {

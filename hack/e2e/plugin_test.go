@@ -125,7 +125,7 @@ func (p plugin) start(t *testing.T, verb string, args ...string) (await func(pat
 // pluginStatus reads the status while more and more fails.
 func (s *suite) pluginStatus(t *testing.T) {
 	c := s.demo()
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	p := c.plugin(t)
 
 	s.apply(t, "{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: viewer, namespace: "+
@@ -145,9 +145,9 @@ func (s *suite) pluginStatus(t *testing.T) {
 	defer removeZones()
 
 	node := s.spareNode(t)
-	victim := c.pod(c.on(t, node)).Name
-	survivor := c.pod(c.on(t, 0))
-	c.lead(t, c.on(t, 0))
+	victim := c.pod(c.ordinalOnNode(t, node)).Name
+	survivor := c.pod(c.ordinalOnNode(t, 0))
+	c.makeLeader(t, c.ordinalOnNode(t, 0))
 
 	nodeBack := undo(t, func() error { return s.dev.StartNode(context.Background(), node) })
 	defer nodeBack()
@@ -186,7 +186,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 	}
 	nodeBack()
 	operatorBack()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 
 	c.awaitReason(t, api.ConditionDegraded, api.ReasonMajorityInOneZone)
 	p.status(t, nil, 2, `node-2 +south$`, `in zone north, .*runbook: MajorityInOneZone`)
@@ -197,7 +197,7 @@ func (s *suite) pluginStatus(t *testing.T) {
 
 func (c cluster) awaitReason(t *testing.T, kind, reason string) {
 	t.Helper()
-	c.reaches(t, reason, func(live *api.RaftCluster) error {
+	c.awaitState(t, reason, func(live *api.RaftCluster) error {
 		if is := condition(live, kind); is.Reason != reason {
 			return fmt.Errorf("%s has the reason %s", kind, is.Reason)
 		}
@@ -222,15 +222,15 @@ func (s *suite) stopOperator(t *testing.T) (back func()) {
 	if err := scale(0); err != nil {
 		t.Fatal(err)
 	}
-	s.gone(t, "no operator runs", system, api.LabelComponent+"=operator")
+	s.awaitNoPods(t, "no operator runs", system, api.LabelComponent+"=operator")
 	return undo(t, func() error { return scale(1) })
 }
 
 // pluginCommands runs every command of the plugin, on a cluster whose members share one node.
 func (s *suite) pluginCommands(t *testing.T) {
-	c := s.fresh(t, "plugin", "shop",
+	c := s.newCluster(t, "plugin", "shop",
 		"{replicas: 3, podTemplate: {spec: {nodeSelector: {kubernetes.io/hostname: "+nodeName(1)+"}}}}")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	p := c.plugin(t)
 	ctx := t.Context()
 
@@ -350,7 +350,7 @@ func (p plugin) checkChanges(t *testing.T) {
 	p.samePods(t, pods)
 
 	p.expect(t, p.command(ctx, "resume"), 0)
-	p.ready(t, 3)
+	p.awaitReady(t, 3)
 	for i, uid := range p.uids(t) {
 		if uid == pods[i] {
 			t.Errorf("%s was not restarted", p.pod(i).Name)
@@ -359,7 +359,7 @@ func (p plugin) checkChanges(t *testing.T) {
 
 	p.expect(t, p.command(ctx, "replace", "shop-1"), 1, `nothing was changed`)
 	p.expect(t, p.command(ctx, "replace", "shop-1", "--yes"), 0)
-	p.reaches(t, "shop-1 is another member", func(live *api.RaftCluster) error {
+	p.awaitState(t, "shop-1 is another member", func(live *api.RaftCluster) error {
 		for _, m := range live.Status.Members {
 			if m.ID == ids[1] {
 				return fmt.Errorf("%s is still a member", m.ID)
@@ -367,7 +367,7 @@ func (p plugin) checkChanges(t *testing.T) {
 		}
 		return nil
 	})
-	p.ready(t, 3)
+	p.awaitReady(t, 3)
 
 	awaitLog(`^shop-1 .*` + p.ids(t, 3)[1]) // from the third Pod of this name
 }

@@ -79,19 +79,20 @@ func (s *suite) production(t *testing.T) {
 	s.kubectl(t, "apply", "-f", filepath.Join(s.repo, "controllers/integration/testdata/monitoring-crds.yaml"))
 	s.applyForScenario(t, labelPolicy)
 
-	p := s.in(t, productionNamespace, "production").productionRelease(t)
+	p := s.inNamespace(t, productionNamespace, "production").productionRelease(t)
 	p.install(t)
 	p.putArchived(t, "installed")
 	p.checkClients(t)
 	p.backUp(t)
 
 	p.upgrade(t, "spec.storage.size=30Gi")
-	p.ready(t, 3)
+	p.awaitReady(t, 3)
 	p.upgrade(t, "spec.image=localhost/no-such-image:1")
-	p.quotes(t, api.ReasonPodBlocked, "no-such-image")
+	p.awaitReadyMessage(t, api.ReasonPodBlocked, "no-such-image")
 
 	p.helm(t, "rollback", p.name, "1")
-	if live := p.ready(t, 3); live.Spec.Storage.Size.String() != "20Gi" || live.Status.VolumeSize.String() != "30Gi" {
+	if live := p.awaitReady(t, 3); live.Spec.Storage.Size.String() != "20Gi" ||
+		live.Status.VolumeSize.String() != "30Gi" {
 		t.Errorf("after the rollback the spec asks for %s, and the volumes have %s, want 20Gi and 30Gi",
 			&live.Spec.Storage.Size, live.Status.VolumeSize)
 	}
@@ -196,7 +197,7 @@ func (p productionRelease) install(t *testing.T) {
 	p.helm(t, "install", p.name, p.chartPath(), "--values", p.values, "--wait")
 
 	nodes := map[string]bool{}
-	for _, m := range p.ready(t, 3).Status.Members {
+	for _, m := range p.awaitReady(t, 3).Status.Members {
 		nodes[m.Node] = true
 	}
 	if len(nodes) != 3 {

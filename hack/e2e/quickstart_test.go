@@ -177,7 +177,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 	counted := m.processes
 	if known != nil {
 		counted = maps.Clone(m.processes)
-		maps.DeleteFunc(counted, func(pid int, _ process) bool { return foreign(m.processes, known, pid) })
+		maps.DeleteFunc(counted, func(pid int, _ process) bool { return hasOlderAncestor(m.processes, known, pid) })
 	}
 
 	namespaces, mounts := map[string]bool{}, map[string]int{} // one process of each mount namespace
@@ -211,8 +211,8 @@ func machineNow(t *testing.T, known map[int]process) machine {
 	return m
 }
 
-// foreign reports whether a process descends from one that existed before, except process 1 and this one.
-func foreign(now, known map[int]process, pid int) bool {
+// hasOlderAncestor reports whether a process descends from one that existed before, except process 1 and this one.
+func hasOlderAncestor(now, known map[int]process, pid int) bool {
 	for range 64 {
 		p, ok := now[pid]
 		if !ok || p.parent <= 1 || p.parent == os.Getpid() {

@@ -27,7 +27,7 @@ func (s *suite) recovered(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	c := s.fresh(t, "recovered", name, "{}")
+	c := s.newCluster(t, "recovered", name, "{}")
 	removed := filepath.Join(s.dir, "removed-disks")
 	survivor := 0
 	kept := map[string]bool{}
@@ -36,18 +36,18 @@ func (s *suite) recovered(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(removed) })
 
 	for round := range rounds {
-		old := c.ready(t, 3).Status.ClusterID
+		old := c.awaitReady(t, 3).Status.ClusterID
 		r := c.load(t)
 		if round%3 != 1 {
 			survivor = rng.IntN(3)
 		}
 
-		r.more(rng.IntN(200))
+		r.awaitWrites(rng.IntN(200))
 		c.destroyOthers(t, survivor, round%3, removed)
 		c.awaitEmptyDisks(t, survivor)
 		onDisk := keysInLog(t, c.disk(t, survivor))
 		c.recoverFrom(t, survivor)
-		r.more(50)
+		r.awaitWrites(50)
 		c.oneCluster(t, 3, c.get(t).Status.Recovery.NewClusterID)
 		result := r.end()
 		h, l := checkRecovered(t, result.History, result.Final, onDisk)
@@ -72,7 +72,7 @@ func others(survivor int) []int {
 // contents back, which belong to an abandoned cluster by then, and way 2 deletes the claims.
 func (c cluster) destroyOthers(t *testing.T, survivor, way int, removed string) {
 	t.Helper()
-	c.altered(t, func(ordinal int, dir string) {
+	c.alterVolumes(t, func(ordinal int, dir string) {
 		aside := filepath.Join(removed, fmt.Sprint(ordinal, "-", way))
 		if err := cmp.Or(os.RemoveAll(aside), os.MkdirAll(aside, 0o755)); err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 			return err
 		})
 	}
-	c.reaches(t, "the lost quorum is reported", func(live *api.RaftCluster) error {
+	c.awaitState(t, "the lost quorum is reported", func(live *api.RaftCluster) error {
 		known := slices.ContainsFunc(live.Status.Members, func(m api.MemberStatus) bool {
 			return m.Name == c.pod(survivor).Name && m.LastKnownState != nil && m.LastKnownState.LastTerm > 0 &&
 				m.LastKnownState.Revision > 0
@@ -125,12 +125,12 @@ func (c cluster) awaitEmptyDisks(t *testing.T, survivor int) {
 // recoverFrom follows docs/guides/recovery.md.
 func (c cluster) recoverFrom(t *testing.T, survivor int) {
 	t.Helper()
-	id, _, _ := strings.Cut(c.documented(t, docLook), "\n")
+	id, _, _ := strings.Cut(c.runDocs(t, docLook), "\n")
 	rest := others(survivor)
-	out := c.documented(t, docPlan, "CLUSTER-ID", id, "demo-0", c.pod(survivor).Name, "demo-1", c.pod(rest[0]).Name,
+	out := c.runDocs(t, docPlan, "CLUSTER-ID", id, "demo-0", c.pod(survivor).Name, "demo-1", c.pod(rest[0]).Name,
 		"demo-2", c.pod(rest[1]).Name)
-	c.documented(t, docConfirm, "PLAN", regexp.MustCompile(`plan-[0-9a-f]+`).FindString(out))
-	if live := c.ready(t, 3); live.Status.ClusterID == id || live.Spec.Recovery != nil {
+	c.runDocs(t, docConfirm, "PLAN", regexp.MustCompile(`plan-[0-9a-f]+`).FindString(out))
+	if live := c.awaitReady(t, 3); live.Status.ClusterID == id || live.Spec.Recovery != nil {
 		t.Fatalf("cluster %s has kept its ID, or its spec.recovery", id)
 	}
 }
@@ -193,11 +193,11 @@ func (c cluster) checkEarlierRounds(t *testing.T, kept map[string]bool, final ma
 	}
 }
 
-// reports waits until a condition has a reason, and a message that contains a text.
-func (c cluster) reports(t *testing.T, kind, reason, text string) {
+// awaitCondition waits until a condition has a reason, and a message that contains a text.
+func (c cluster) awaitCondition(t *testing.T, kind, reason, text string) {
 	t.Helper()
 	began := time.Now()
-	live := c.reaches(t, kind+" has the reason "+reason, func(live *api.RaftCluster) error {
+	live := c.awaitState(t, kind+" has the reason "+reason, func(live *api.RaftCluster) error {
 		if is := condition(live, kind); is.Reason != reason || !strings.Contains(is.Message, text) {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
 		}

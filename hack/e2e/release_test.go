@@ -39,9 +39,9 @@ func (s *suite) released(t *testing.T) {
 	s.run(t, s.k.Helm, "install", release, file("raftsman-%s.tgz"), "-n", system, "--wait", "--timeout=3m")
 	s.operators(t, 1, image)
 
-	c := s.in(t, "released", "store-raftcluster")
+	c := s.inNamespace(t, "released", "store-raftcluster")
 	s.run(t, s.k.Helm, "install", "store", file("raftcluster-%s.tgz"), "-n", c.namespace)
-	if got := c.ready(t, 3).Status.Image; got != image {
+	if got := c.awaitReady(t, 3).Status.Image; got != image {
 		t.Errorf("the members run %s, want %s", got, image)
 	}
 	s.run(t, s.k.Helm, "test", "store", "-n", c.namespace, "--timeout=2m")

@@ -14,40 +14,40 @@ import (
 // invalidChanges makes invalid changes under load. Each must be reported with its own reason, affect no running member,
 // and leave no trace once it is reverted.
 func (s *suite) invalidChanges(t *testing.T) {
-	c := s.fresh(t, "impossible", "patient", "{replicas: 3, progressDeadline: 30s}")
-	kept, pods := c.keeps(t, 3), c.uids(t)
+	c := s.newCluster(t, "impossible", "patient", "{replicas: 3, progressDeadline: 30s}")
+	kept, pods := c.rememberIDs(t, 3), c.uids(t)
 	r := c.load(t)
 
 	r.during(planned, "limit below the request, reverted", func() {
 		c.patch(t, `{"spec":{"resources":{"requests":{"memory":"2Gi"},"limits":{"memory":"1Gi"}}}}`)
-		c.stalled(t, api.ReasonInvalidSpec, "memory")
+		c.awaitStalled(t, api.ReasonInvalidSpec, "memory")
 		c.patch(t, `{"spec":{"resources":null}}`)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
 	r.during(planned, "unsupported version, reverted", func() {
 		c.patch(t, `{"spec":{"image":"localhost/raftsman:99.0.0"}}`)
-		c.stalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is refused")
+		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, "99.0.0 is refused")
 		c.defaultImage(t)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
 	r.during(planned, "missing Secret for the server certificate, reverted", func() {
 		c.patch(t, `{"spec":{"tls":{"serverSecretName":"no-such-secret"}}}`)
-		c.stalled(t, api.ReasonInvalidSpec, "no-such-secret")
+		c.awaitStalled(t, api.ReasonInvalidSpec, "no-such-secret")
 		c.patch(t, `{"spec":{"tls":null}}`)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
 	c.samePods(t, pods)
 	r.during(planned, "missing image until the progress deadline, reverted", func() {
 		c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
-		c.stalled(t, api.ReasonDeadlineExceeded, "has made no progress for 30s")
+		c.awaitStalled(t, api.ReasonDeadlineExceeded, "has made no progress for 30s")
 		c.defaultImage(t)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 }
 
@@ -55,12 +55,12 @@ func (s *suite) invalidChanges(t *testing.T) {
 // served. With its own data, the member must return.
 func (s *suite) foreignVolume(t *testing.T) {
 	const same = "mine"
-	c, other := s.fresh(t, "ours", same, "{replicas: 3}"), s.fresh(t, "theirs", same, "{replicas: 3}")
-	kept := c.keeps(t, 3)
-	theirs := other.ready(t, 3).Status.ClusterID
+	c, other := s.newCluster(t, "ours", same, "{replicas: 3}"), s.newCluster(t, "theirs", same, "{replicas: 3}")
+	kept := c.rememberIDs(t, 3)
+	theirs := other.awaitReady(t, 3).Status.ClusterID
 	other.put(t, "of/theirs", "v")
 	other.patch(t, `{"spec":{"replicas":0}}`)
-	other.gone(t, "the other cluster is hibernated", other.namespace, api.LabelCluster+"="+other.name)
+	other.awaitNoPods(t, "the other cluster is hibernated", other.namespace, api.LabelCluster+"="+other.name)
 	r := c.load(t)
 	at := c.follower(t)
 	stash := c.disk(t, at) + ".kept"
@@ -75,29 +75,29 @@ func (s *suite) foreignVolume(t *testing.T) {
 	})
 
 	r.during(lost, "a follower with another cluster's volume", func() {
-		c.altered(t, func(_ int, dir string) {
+		c.alterVolumes(t, func(_ int, dir string) {
 			move(t, dir, stash)
 			move(t, other.disk(t, at), dir)
 		}, at)
-		c.quotes(t, api.ReasonMemberUnhealthy, "copied or moved from other members")
+		c.awaitReadyMessage(t, api.ReasonMemberUnhealthy, "copied or moved from other members")
 
 		// Without the record of its address, only the cluster ID reveals the volume.
-		c.altered(t, func(_ int, dir string) {
+		c.alterVolumes(t, func(_ int, dir string) {
 			if err := os.Remove(filepath.Join(dir, "home")); err != nil {
 				t.Fatal(err)
 			}
 		}, at)
 
-		c.stalled(t, api.ReasonClusterIDMismatch, "is a member of cluster "+theirs)
-		r.more(1000)
-		c.altered(t, func(_ int, dir string) {
+		c.awaitStalled(t, api.ReasonClusterIDMismatch, "is a member of cluster "+theirs)
+		r.awaitWrites(1000)
+		c.alterVolumes(t, func(_ int, dir string) {
 			move(t, dir, other.disk(t, at))
 			move(t, stash, dir)
 		}, at)
-		c.ready(t, 3)
+		c.awaitReady(t, 3)
 	})
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	kept()
 	if got := c.read(t, "of/theirs"); got != "" {
 		t.Errorf("a key of the other cluster is visible: %q", got)
@@ -107,16 +107,16 @@ func (s *suite) foreignVolume(t *testing.T) {
 // allDisksLost wipes all volumes at the same time. This must be reported, and neither this operator nor the next one
 // may form a new cluster.
 func (s *suite) allDisksLost(t *testing.T) {
-	c := s.fresh(t, "ashes", "lost", "{replicas: 3}")
-	id := c.ready(t, 3).Status.ClusterID
+	c := s.newCluster(t, "ashes", "lost", "{replicas: 3}")
+	id := c.awaitReady(t, 3).Status.ClusterID
 	c.wipe(t, 0, 1, 2)
-	c.stalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
+	c.awaitStalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
 	if err := s.killOperator(t.Context(), "after all disks are lost"); err != nil {
 		t.Fatal(err)
 	}
 
 	c.patch(t, `{"spec":{"progressDeadline":"15m"}}`) // a change for the next operator to reconcile
-	live := c.stalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
+	live := c.awaitStalled(t, api.ReasonAllMembersLost, "no Pod holds data of cluster "+id)
 	if live.Status.ClusterID != id {
 		t.Errorf("the status has cluster ID %s, want %s", live.Status.ClusterID, id)
 	}
@@ -136,9 +136,9 @@ func (c cluster) disk(t *testing.T, ordinal int) string {
 	return c.kubectl(t, "get", "pv", volume, "-o", "jsonpath={.spec.local.path}")
 }
 
-// altered changes the volumes of some members while their processes are suspended, and then kills them. They restart
-// with the changed volumes.
-func (c cluster) altered(t *testing.T, change func(ordinal int, dir string), ordinals ...int) {
+// alterVolumes changes the volumes of some members while their processes are suspended, and then kills them. They
+// restart with the changed volumes.
+func (c cluster) alterVolumes(t *testing.T, change func(ordinal int, dir string), ordinals ...int) {
 	t.Helper()
 	for _, signal := range []string{"STOP", "KILL"} {
 		var all errgroup.Group
@@ -160,7 +160,7 @@ func (c cluster) altered(t *testing.T, change func(ordinal int, dir string), ord
 // wipe deletes the data of some running members, and of all of them before any restarts.
 func (c cluster) wipe(t *testing.T, ordinals ...int) {
 	t.Helper()
-	c.altered(t, func(ordinal int, dir string) {
+	c.alterVolumes(t, func(ordinal int, dir string) {
 		c.say("  wiping the volume of %s", c.pod(ordinal).Name)
 		for _, name := range entries(t, dir) {
 			if err := os.RemoveAll(filepath.Join(dir, name)); err != nil {

@@ -29,14 +29,14 @@ rules:
 
 func (s *suite) auditLog() string { return filepath.Join(s.dir, "audit.log") }
 
-// audited writes the policy and returns the flags for the API server's audit log. It removes an old log unless the
-// cluster is kept.
-func (s *suite) audited() ([]string, error) {
+// setUpAuditLog writes the policy and returns the flags for the API server's audit log. It removes an old log unless
+// the cluster is kept.
+func (s *suite) setUpAuditLog() ([]string, error) {
 	policy := filepath.Join(s.dir, "audit-policy.yaml")
 	if err := os.WriteFile(policy, []byte(auditPolicy), 0o644); err != nil {
 		return nil, err
 	}
-	if !keep() {
+	if !keepsCluster() {
 		if err := os.Remove(s.auditLog()); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
 		}

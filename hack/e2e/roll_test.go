@@ -14,15 +14,15 @@ import (
 // effect on clients.
 func (s *suite) roll(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.ids(t, 3)
 	pods := c.uids(t)
 	leader := c.leader(t)
 	from := len(s.seen.Of(home, name, 0))
 	mark := fmt.Sprintf("%d", from)
 	r := c.load(t)
-	r.during(planned, "roll", func() { c.rolled(t, mark) })
-	r.steady(r.stop())
+	r.during(planned, "roll", func() { c.rollPods(t, mark) })
+	r.requireSteadyWrites(r.stop())
 	now, err := s.k.Pods(t.Context(), home, api.LabelCluster+"="+name)
 	if err != nil {
 		t.Fatal(err)
@@ -52,15 +52,15 @@ func (s *suite) roll(t *testing.T) {
 	}
 
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
+	c.requireSameIDs(t, before)
 }
 
-// rolled changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
-func (c cluster) rolled(t *testing.T, mark string) {
+// rollPods changes an annotation in the Pod template and waits with kubectl wait until all Pods have it.
+func (c cluster) rollPods(t *testing.T, mark string) {
 	t.Helper()
 	c.patch(t, `{"spec":{"podTemplate":{"metadata":{"annotations":{"e2e.raftsman.dev/roll":"`+mark+`"}}}}}`)
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "raftcluster/"+c.name, "--timeout=4m")
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 }
 
 // patch applies a JSON merge patch to the RaftCluster.
@@ -79,15 +79,15 @@ func (c cluster) defaultImage(t *testing.T) {
 // hibernate scales to zero replicas and back. The Pods stop; membership and data remain.
 func (s *suite) hibernate(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	s.client(t)
 	before := c.ids(t, 3)
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "winter", Value: "sleep"}); a.Error != "" {
 		t.Fatal(a.Error)
 	}
 
 	s.kubectl(t, "scale", "raftcluster/"+name, "--replicas=0")
-	c.reaches(t, "hibernated", func(live *api.RaftCluster) error {
+	c.awaitState(t, "hibernated", func(live *api.RaftCluster) error {
 		ready := condition(live, api.ConditionReady)
 		if ready.Reason != api.ReasonHibernated || ready.Status != "True" || live.Status.Replicas != 0 {
 			return fmt.Errorf("Ready is %q because of %s", ready.Status, ready.Reason)
@@ -95,12 +95,12 @@ func (s *suite) hibernate(t *testing.T) {
 		return nil
 	})
 
-	s.gone(t, "no Pod is left", home, api.LabelCluster+"="+name)
-	c.volumes(t, 3)
+	s.awaitNoPods(t, "no Pod is left", home, api.LabelCluster+"="+name)
+	c.awaitVolumes(t, 3)
 	c.resize(t, 3)
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
+	c.requireSameIDs(t, before)
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "winter"}); a.Value != "sleep" {
 		t.Errorf("the key that was written before hibernation holds %+v", a)
 	}
 

@@ -22,30 +22,30 @@ func (s *suite) rotation(t *testing.T) {
 	if err != nil {
 		t.Fatalf("invalid RAFTSMAN_E2E_ROTATE: give a duration such as 30m: %v", err)
 	}
-	c := s.fresh(t, "rotation", "rotated",
+	c := s.newCluster(t, "rotation", "rotated",
 		"{replicas: 3, tls: {clients: Disable, certificateLifetime: 1m, trustDelay: 10s}}")
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 	pods := c.uids(t)
 	boots := c.boots(t, 3)
 	from := len(s.seen.Of(c.namespace, c.name, 0))
 	r := c.inPlainText().load(t)
-	c.refuses(t)
+	c.requireNoService(t)
 	r.during(planned, "Disable to Allow", func() {
 		c.setClientMode(t, api.TLSAllow)
 		c.reportsPlainClient(t)
 	})
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 
 	defer c.followCredentials(t)()
 	r = c.load(t) // the same clients, now configured for TLS
 	r.during(planned, "Allow to Require", func() { c.setClientMode(t, api.TLSRequire) })
-	c.inPlainText().refuses(t)
+	c.inPlainText().requireNoService(t)
 	for n, began := 1, time.Now(); n == 1 || time.Since(began) < long; n++ {
 		r.during(planned, fmt.Sprintf("rotation %d of both CAs", n), func() { c.rotateCAs(t, fmt.Sprint(n)) })
 	}
 	r.during(planned, "Require to Allow", func() { c.setClientMode(t, api.TLSAllow) })
 	c.inPlainText().put(t, "plain", "again")
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.samePods(t, pods)
 	c.sameBoots(t, boots)
 	for _, live := range s.seen.Of(c.namespace, c.name, from) { // the operator must not lose contact either
@@ -54,7 +54,7 @@ func (s *suite) rotation(t *testing.T) {
 		}
 	}
 	c.deleteFollower(t) // the members may have kept their connections so far
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	kept()
 }
 
@@ -62,7 +62,7 @@ func (s *suite) rotation(t *testing.T) {
 func (c cluster) setClientMode(t *testing.T, mode api.TLSMode) {
 	t.Helper()
 	c.patch(t, fmt.Sprintf(`{"spec":{"tls":{"clients":%q}}}`, mode))
-	live := c.ready(t, 3)
+	live := c.awaitReady(t, 3)
 	encrypted := condition(live, api.ConditionEncrypted)
 	if live.Status.TLS.Clients != mode || (encrypted.Status == "True") != (mode == api.TLSRequire) {
 		t.Errorf("Ready after a change to %s, but status.tls is %+v and Encrypted is %q",
@@ -70,11 +70,11 @@ func (c cluster) setClientMode(t *testing.T, mode api.TLSMode) {
 	}
 }
 
-// refuses checks that no member serves the suite's clients.
-func (c cluster) refuses(t *testing.T) {
+// requireNoService checks that no member serves the suite's clients.
+func (c cluster) requireNoService(t *testing.T) {
 	t.Helper()
-	all := []string{c.own(0), c.own(1), c.own(2)}
-	if a := c.one(t, load.One{Endpoints: all, Key: "k", Timeout: 2 * time.Second}); a.Error == "" {
+	all := []string{c.memberURL(0), c.memberURL(1), c.memberURL(2)}
+	if a := c.doAsRoot(t, load.One{Endpoints: all, Key: "k", Timeout: 2 * time.Second}); a.Error == "" {
 		t.Errorf("a get at %v succeeded", all)
 	}
 }
@@ -83,7 +83,7 @@ func (c cluster) refuses(t *testing.T) {
 func (c cluster) reportsPlainClient(t *testing.T) {
 	t.Helper()
 	ip := c.kubectl(t, "get", "pod", "-n", elsewhere, clientPod().Name, "-o", "jsonpath={.status.podIP}")
-	c.reaches(t, "the status names the plain-text client "+ip, func(live *api.RaftCluster) error {
+	c.awaitState(t, "the status names the plain-text client "+ip, func(live *api.RaftCluster) error {
 		is, reason := live.Status.TLS, condition(live, api.ConditionEncrypted).Reason
 		if is.Clients != api.TLSAllow || !slices.Contains(is.PlainTextClients, ip) ||
 			reason != api.ReasonPlainTextAllowed {
@@ -119,7 +119,7 @@ func (c cluster) rotateCAs(t *testing.T, request string) {
 	connections := 0
 
 	c.until(t, "the CAs are replaced", func(context.Context) error {
-		at := c.own(connections % 3)
+		at := c.memberURL(connections % 3)
 		connections++
 
 		answer := c.oneFrom(t, clientPod(), load.One{

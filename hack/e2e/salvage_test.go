@@ -14,12 +14,12 @@ import (
 // docs/guides/damaged-data.md.
 func (s *suite) salvaged(t *testing.T) {
 	s.objectStore(t)
-	c := s.fresh(t, "salvaged", name, "{replicas: 1, networkPolicy: {clients: [{namespaceSelector: {}}]}}")
-	c.ready(t, 1)
-	c.documented(t, docCredentials)
+	c := s.newCluster(t, "salvaged", name, "{replicas: 1, networkPolicy: {clients: [{namespaceSelector: {}}]}}")
+	c.awaitReady(t, 1)
+	c.runDocs(t, docCredentials)
 	c.put(t, "kept", "1")
 
-	c.altered(t, func(_ int, dir string) {
+	c.alterVolumes(t, func(_ int, dir string) {
 		if err := os.Truncate(filepath.Join(dir, "identity"), 20); err != nil {
 			t.Fatal(err)
 		}
@@ -31,13 +31,13 @@ func (s *suite) salvaged(t *testing.T) {
 		}
 		return err
 	})
-	c.say("  %s", c.documented(t, docSalvage))
+	c.say("  %s", c.runDocs(t, docSalvage))
 
 	restored := c
 	restored.name = "restored"
 	spec := "{replicas: 1, bootstrap: {restore: {from: {s3: {" + s3Bucket + ", prefix: salvaged/export}}}}}"
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, restored.name, spec))
-	restored.ready(t, 1)
+	restored.awaitReady(t, 1)
 	if !restored.keys(t, "kept")["kept"] {
 		t.Error("the export lacks the key")
 	}

@@ -15,27 +15,27 @@ import (
 // scale grows the cluster to five members and shrinks it back to three under load.
 func (s *suite) scale(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.members(t, 3, admin.StatusOptions{})
 	r := c.load(t)
 	r.during(planned, "grow 3 to 5", func() { c.resize(t, 5) })
-	r.more(300)
-	grown := c.joints(t, 5, before[0].Membership.Index)
+	r.awaitWrites(300)
+	grown := c.jointIndexes(t, 5, before[0].Membership.Index)
 	if len(grown) != 1 {
 		t.Errorf("growing needed the joint changes at %v, want one", grown)
 	}
 
-	r.during(planned, "transfer to the last", func() { c.lead(t, 4) }) // so that the leader is among those to remove
+	r.during(planned, "transfer to the last", func() { c.makeLeader(t, 4) }) // so that the leader must be removed
 	now := c.members(t, 5, admin.StatusOptions{})
 	r.during(planned, "shrink 5 to 3, the leader leaves", func() { c.resize(t, 3) })
-	r.more(300)
-	if shrunk := c.joints(t, 3, now[0].Membership.Index); len(shrunk) != 1 {
+	r.awaitWrites(300)
+	if shrunk := c.jointIndexes(t, 3, now[0].Membership.Index); len(shrunk) != 1 {
 		t.Errorf("shrinking needed the joint changes at %v, want one", shrunk)
 	}
 
-	r.steady(r.stop())
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 // resize scales with kubectl scale and waits with kubectl wait. When that returns, the cluster must have the new size:
@@ -47,11 +47,11 @@ func (c cluster) resize(t *testing.T, to int32) {
 	if live := c.get(t); live.Status.VotingMembers != to || live.Status.Replicas != to {
 		t.Errorf("kubectl wait returned although the cluster is not Ready with %d voters: %s", to, kube.Brief(live))
 	}
-	c.ready(t, to)
+	c.awaitReady(t, to)
 }
 
-// lead transfers leadership to a member.
-func (c cluster) lead(t *testing.T, ordinal int) {
+// makeLeader transfers leadership to a member.
+func (c cluster) makeLeader(t *testing.T, ordinal int) {
 	t.Helper()
 	to := c.members(t, ordinal+1, admin.StatusOptions{})[ordinal]
 	c.until(t, to.Name+" leads", func(ctx context.Context) error {
@@ -60,15 +60,15 @@ func (c cluster) lead(t *testing.T, ordinal int) {
 			return nil
 		}
 		request := admin.TransferRequest{ClusterID: to.ClusterID, To: to.MemberID}
-		if err := c.k.Transfer(ctx, c.named(leader), request); err != nil {
+		if err := c.k.Transfer(ctx, c.podNamed(leader), request); err != nil {
 			return err
 		}
 		return fmt.Errorf("%s leads", leader)
 	})
 }
 
-// volumes waits until the given number of volumes is left. The volumes of removed members are deleted.
-func (c cluster) volumes(t *testing.T, want int) {
+// awaitVolumes waits until the given number of volumes is left. The volumes of removed members are deleted.
+func (c cluster) awaitVolumes(t *testing.T, want int) {
 	t.Helper()
 	c.until(t, fmt.Sprintf("%d volumes are left", want), func(ctx context.Context) error {
 		text, err := c.k.Run(ctx, c.k.Kubectl, "get", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name, "-o",
@@ -80,8 +80,8 @@ func (c cluster) volumes(t *testing.T, want int) {
 	})
 }
 
-// joints returns the log indexes after behind at which the members' output reports a joint configuration.
-func (c cluster) joints(t *testing.T, n int, behind uint64) []uint64 {
+// jointIndexes returns the log indexes after behind at which the members' output reports a joint configuration.
+func (c cluster) jointIndexes(t *testing.T, n int, behind uint64) []uint64 {
 	t.Helper()
 	var at []uint64
 	heard := false

@@ -79,13 +79,13 @@ type attempt struct {
 // As a control, the right identities scan the other tenant's cluster, which they may damage. Every request must be
 // served there, so none fails merely because it is malformed.
 func (s *suite) scanned(t *testing.T) {
-	c, other := s.demo(), s.fresh(t, "tenant", name, "{replicas: 1}")
+	c, other := s.demo(), s.newCluster(t, "tenant", name, "{replicas: 1}")
 	s.applyForScenario(t, "---\n"+metricsReader)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	neighbour := c.scanPod(t, "neighbour", false)
 	client := c.scanPod(t, "certified", true)
 	tenant := other.scanPod(t, "tenant", true)
-	other.ready(t, 1)
+	other.awaitReady(t, 1)
 	mounted := &load.Credentials{CA: "/certs/ca.crt", Cert: "/certs/tls.crt", Key: "/certs/tls.key"}
 	if _, err := s.etcdctlIn(t.Context(), client, mounted, c.service(), "put", scan.Key, "secret"); err != nil {
 		t.Fatal(err)
@@ -137,8 +137,8 @@ func (c cluster) scanPod(t *testing.T, name string, certified bool) kube.Pod {
 		}
 	})
 
-	c.startClient(t, c.named(name), volume)
-	return c.named(name)
+	c.startClient(t, c.podNamed(name), volume)
+	return c.podNamed(name)
 }
 
 // caller returns a caller with the certificate of the operator, or with that in the Secret NAME-holder.
@@ -260,7 +260,7 @@ func TestListeningPortIsFound(t *testing.T) {
 // part in the cluster and its state.
 func (c cluster) fingerprint(t *testing.T) (all []string) {
 	t.Helper()
-	for _, m := range c.equal(t, 3) {
+	for _, m := range c.requireEqualStates(t, 3) {
 		all = append(all, fmt.Sprintf("%s: %s, boot %d, term %d, %s, revision %d, state %s, access %+v, membership %+v",
 			m.Name, m.State, m.Boot, m.Term, m.Role, m.Revision, m.StateHash, m.Access, m.Membership))
 	}

@@ -125,8 +125,8 @@ func (s *suite) killObjectStore(ctx context.Context, moment string) error {
 	return err
 }
 
-// in returns a cluster that does not exist yet, in a new namespace that is deleted when the test ends.
-func (s *suite) in(t *testing.T, namespace, name string) cluster {
+// inNamespace returns a cluster that does not exist yet, in a new namespace that is deleted when the test ends.
+func (s *suite) inNamespace(t *testing.T, namespace, name string) cluster {
 	t.Helper()
 	s.deleteAfterwards(t, namespace)
 	s.restrict(t, namespace)

@@ -118,10 +118,10 @@ func (s *suite) staleAddresses(t *testing.T) {
 	alone := "- --initial-cluster=first-0=https://$(POD_IP):2380"
 	s.apply(t,
 		fmt.Sprintf(unmanagedSet, "first", 1, s.image, alone)+fmt.Sprintf(unmanagedSet, "other", 2, s.image, ""))
-	s.gather(t)
+	s.joinWithEtcdctl(t)
 	old := s.addresses(t)
 	firstURL := "https://first-0.peers.unmanaged.svc:2379"
-	if a := c.one(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{firstURL}, Key: "k", Value: "before"}); a.Error != "" {
 		t.Fatalf("put: %s", a.Error)
 	}
 
@@ -164,10 +164,10 @@ func (s *suite) staleAddresses(t *testing.T) {
 
 	for _, p := range unmanagedPods() {
 		at := fmt.Sprintf("https://%s.peers.unmanaged.svc:2379", p.Name)
-		if a := c.one(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
+		if a := c.doAsRoot(t, load.One{Endpoints: []string{at}, Key: "k"}); a.Value != "before" {
 			t.Errorf("get at %s: %+v", p.Name, a)
 		}
-		if a := c.one(t, load.One{Endpoints: []string{at}, Key: "after/" + p.Name, Value: "v"}); a.Error != "" {
+		if a := c.doAsRoot(t, load.One{Endpoints: []string{at}, Key: "after/" + p.Name, Value: "v"}); a.Error != "" {
 			t.Errorf("put at %s: %s", p.Name, a.Error)
 		}
 	}
@@ -200,8 +200,9 @@ func (s *suite) addresses(t *testing.T) map[string]bool {
 	return ips
 }
 
-// gather adds the other members to the first member's cluster with etcdctl, first as learners and then as voters.
-func (s *suite) gather(t *testing.T) {
+// joinWithEtcdctl adds the other members to the first member's cluster with etcdctl, first as learners and then as
+// voters.
+func (s *suite) joinWithEtcdctl(t *testing.T) {
 	t.Helper()
 	etcdctl := func(ctx context.Context, args ...string) (string, error) {
 		return s.unmanaged().etcdctl(ctx, "https://first-0.peers.unmanaged.svc:2379", args...)

@@ -99,13 +99,13 @@ func begin(t *testing.T) *suite {
 	}
 
 	t.Cleanup(func() { s.end(t) })
-	if !keep() { // remove what an interrupted run has left
+	if !keepsCluster() { // remove what an interrupted run has left
 		if _, err := s.dev.Run(ctx, "down"); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	flags, err := s.audited()
+	flags, err := s.setUpAuditLog()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,12 +164,12 @@ func (s *suite) killStoreLeaders(t *testing.T) {
 	})
 }
 
-// keep reports whether the cluster remains after the tests, so that it can be inspected and used again.
-func keep() bool { return os.Getenv("RAFTSMAN_E2E_KEEP") != "" }
+// keepsCluster reports whether the cluster remains after the tests, so that it can be inspected and used again.
+func keepsCluster() bool { return os.Getenv("RAFTSMAN_E2E_KEEP") != "" }
 
 // end removes the development cluster, unless it is to be kept.
 func (s *suite) end(t *testing.T) {
-	if keep() {
+	if keepsCluster() {
 		s.say("RAFTSMAN_E2E_KEEP is set: %s --name %s down removes the cluster", s.dev.Bin, s.dev.Name)
 		return
 	}
@@ -242,7 +242,7 @@ func (s *suite) images(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(
-		s.product(ctx),
+		s.buildImage(ctx),
 		kube.Build(ctx, filepath.Join(s.repo, "hack/e2e"), "./cmd/e2e-client", client),
 		s.dev.Image(ctx, filepath.Join(s.repo, "hack/e2e/Dockerfile"), clientTag, filepath.Join(s.dir, "client.tar"),
 			"/out/e2e-client="+client, "/out/etcdctl="+etcdctl),
@@ -255,8 +255,8 @@ func imageOf(version string) string { return repository + ":" + version }
 // productPrograms returns the names of Raftsman's own programs in its image.
 func productPrograms() []string { return []string{"raftsman", "raftsman-operator"} }
 
-// product builds Raftsman's programs into the suite's directory, makes their image, and loads it on every node.
-func (s *suite) product(ctx context.Context) error {
+// buildImage builds Raftsman's programs into the suite's directory, makes their image, and loads it on every node.
+func (s *suite) buildImage(ctx context.Context) error {
 	for _, program := range productPrograms() {
 		if err := kube.Build(ctx, s.repo, "./cmd/"+program, filepath.Join(s.dir, program)); err != nil {
 			return err
@@ -304,7 +304,7 @@ func (s *suite) apply(t *testing.T, yaml string, args ...string) {
 	}
 }
 
-// until polls check until it returns nil. For changes of a RaftCluster, use reaches, which watches it.
+// until polls check until it returns nil. For changes of a RaftCluster, use awaitState, which watches it.
 func (s *suite) until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
 	if err := kube.Until(t.Context(), waitLimit, s.out, what, check); err != nil {
@@ -331,7 +331,7 @@ func (c cluster) pod(ordinal int) kube.Pod {
 	return kube.Pod{Namespace: c.namespace, Name: fmt.Sprintf("%s-%d", c.name, ordinal)}
 }
 
-func (c cluster) named(pod string) kube.Pod { return kube.Pod{Namespace: c.namespace, Name: pod} }
+func (c cluster) podNamed(pod string) kube.Pod { return kube.Pod{Namespace: c.namespace, Name: pod} }
 
 // get returns the current RaftCluster.
 func (c cluster) get(t *testing.T) *api.RaftCluster {
@@ -343,8 +343,8 @@ func (c cluster) get(t *testing.T) *api.RaftCluster {
 	return live
 }
 
-// reaches watches the RaftCluster until check returns nil.
-func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster) error) *api.RaftCluster {
+// awaitState watches the RaftCluster until check returns nil.
+func (c cluster) awaitState(t *testing.T, what string, check func(*api.RaftCluster) error) *api.RaftCluster {
 	t.Helper()
 	limit := time.NewTimer(waitLimit)
 	defer limit.Stop()
@@ -374,9 +374,9 @@ func (c cluster) reaches(t *testing.T, what string, check func(*api.RaftCluster)
 	}
 }
 
-// ready waits until the cluster is Ready with exactly the given number of voters, and until the members confirm it: the
-// status may be older than the last change, especially while no operator runs.
-func (c cluster) ready(t *testing.T, voters int32) *api.RaftCluster {
+// awaitReady waits until the cluster is Ready with exactly the given number of voters, and until the members confirm
+// it: the status may be older than the last change, especially while no operator runs.
+func (c cluster) awaitReady(t *testing.T, voters int32) *api.RaftCluster {
 	t.Helper()
 	what := fmt.Sprintf("Ready with %d voters", voters)
 
@@ -392,15 +392,15 @@ func (c cluster) ready(t *testing.T, voters int32) *api.RaftCluster {
 		return nil
 	}
 
-	c.reaches(t, what, is)
+	c.awaitState(t, what, is)
 	c.until(t, fmt.Sprintf("%d members serve", voters), func(ctx context.Context) error {
-		return c.serve(ctx, int(voters))
+		return c.checkServing(ctx, int(voters))
 	})
-	return c.reaches(t, what, is)
+	return c.awaitState(t, what, is)
 }
 
-// serve returns an error until exactly n Pods run, are ready, and have a quorum.
-func (c cluster) serve(ctx context.Context, n int) error {
+// checkServing returns an error until exactly n Pods run, are ready, and have a quorum.
+func (c cluster) checkServing(ctx context.Context, n int) error {
 	pods, err := c.k.Pods(ctx, c.namespace, api.LabelCluster+"="+c.name)
 	if err != nil {
 		return err
@@ -414,7 +414,7 @@ func (c cluster) serve(ctx context.Context, n int) error {
 			return fmt.Errorf("%s is not ready", p.Name)
 		}
 
-		m, err := c.k.Member(ctx, c.named(p.Name), admin.StatusOptions{Quorum: true})
+		m, err := c.k.Member(ctx, c.podNamed(p.Name), admin.StatusOptions{Quorum: true})
 		switch {
 		case err != nil:
 			return err
@@ -459,21 +459,21 @@ func (c cluster) oneCluster(t *testing.T, n int, id string) {
 	}
 }
 
-// keeps waits until the cluster is Ready with n voters. Call the returned function at the end of the scenario: it
+// rememberIDs waits until the cluster is Ready with n voters. Call the returned function at the end of the scenario: it
 // checks that cluster ID and member IDs are still the same.
-func (c cluster) keeps(t *testing.T, n int) (kept func()) {
+func (c cluster) rememberIDs(t *testing.T, n int) (kept func()) {
 	t.Helper()
-	id := c.ready(t, int32(n)).Status.ClusterID
+	id := c.awaitReady(t, int32(n)).Status.ClusterID
 	before := c.ids(t, n)
 	return func() {
 		t.Helper()
 		c.oneCluster(t, n, id)
-		c.same(t, before)
+		c.requireSameIDs(t, before)
 	}
 }
 
-// gone waits until the selector matches no Pod.
-func (s *suite) gone(t *testing.T, what, namespace, selector string) {
+// awaitNoPods waits until the selector matches no Pod.
+func (s *suite) awaitNoPods(t *testing.T, what, namespace, selector string) {
 	t.Helper()
 	s.until(t, what, func(ctx context.Context) error {
 		pods, err := s.k.Pods(ctx, namespace, selector)
@@ -505,8 +505,10 @@ func (c cluster) url(host string) string {
 // service returns the URL of the client Service.
 func (c cluster) service() string { return c.url(c.name) }
 
-// own returns the URL of a single member.
-func (c cluster) own(ordinal int) string { return c.url(c.pod(ordinal).Name + "." + c.name + "-peer") }
+// memberURL returns the URL of a single member.
+func (c cluster) memberURL(ordinal int) string {
+	return c.url(c.pod(ordinal).Name + "." + c.name + "-peer")
+}
 
 // lines joins strings for output on separate lines.
 func lines(all []string) string { return strings.Join(all, "\n  ") }

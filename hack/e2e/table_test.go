@@ -20,8 +20,8 @@ const (
 	outage  kind = "outage"  // loss of a quorum: no writes until it is restored
 )
 
-// most returns the longest permitted write gap, or 0 if there is no limit.
-func (k kind) most() time.Duration {
+// maxWriteGap returns the longest permitted write gap, or 0 if there is no limit.
+func (k kind) maxWriteGap() time.Duration {
 	switch k {
 	case planned:
 		return time.Second
@@ -48,7 +48,7 @@ type row struct {
 
 // checkLimits returns an error if the row exceeds the limits of its kind.
 func (r row) checkLimits() error {
-	most := r.Kind.most()
+	most := r.Kind.maxWriteGap()
 	switch {
 	case most > 0 && r.Gap > most:
 		return fmt.Errorf("%s: no write was acknowledged for %v, the limit is %v", r.Operation, r.Gap, most)
@@ -59,7 +59,7 @@ func (r row) checkLimits() error {
 }
 
 // during runs an operation and adds it to the table.
-func (r running) during(k kind, what string, do func()) {
+func (r runningLoad) during(k kind, what string, do func()) {
 	r.t.Helper()
 	x := span{kind: k, what: what, from: r.now()}
 	do()
@@ -68,7 +68,7 @@ func (r running) during(k kind, what string, do func()) {
 }
 
 // now returns the time on the clock of the load.
-func (r running) now() time.Duration {
+func (r runningLoad) now() time.Duration {
 	r.t.Helper()
 	stats, err := r.stats(r.t.Context())
 	if err != nil {
@@ -78,7 +78,7 @@ func (r running) now() time.Duration {
 }
 
 // rows adds a row for every operation during a load and judges it. A load without operations gets a single row.
-func (r running) rows(result load.Result) {
+func (r runningLoad) rows(result load.Result) {
 	r.t.Helper()
 	spans := *r.spans
 	if len(spans) == 0 {
@@ -122,14 +122,14 @@ func table(rows []row) string {
 	fmt.Fprintln(w, "SCENARIO\tOPERATION\tKIND\tTOOK\tWRITE GAP\tFAILED\tDISCARDED")
 	for _, r := range rows {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%v\t%d\t%d\n",
-			short(r.Scenario), r.Operation, r.Kind, r.Took, r.Gap, r.GaveUp, r.Discarded)
+			shortName(r.Scenario), r.Operation, r.Kind, r.Took, r.Gap, r.GaveUp, r.Discarded)
 	}
 	_ = w.Flush() // writes to memory cannot fail
 	return text.String()
 }
 
-// worst returns one line for each kind with its longest write gap and its number of failed operations.
-func worst(rows []row) string {
+// worstGaps returns one line for each kind with its longest write gap and its number of failed operations.
+func worstGaps(rows []row) string {
 	text := ""
 	for _, k := range []kind{planned, lost, outage} {
 		of := slices.DeleteFunc(slices.Clone(rows), func(r row) bool { return r.Kind != k })

@@ -18,7 +18,7 @@ func (c cluster) undoMistakes(t *testing.T, publicKey string, second time.Time) 
 	// kubectl accepts no namespace before the name of a plugin.
 	command := fmt.Sprintf("echo y | %q revert -n %s", c.plugin(t).path+"/kubectl-raft", c.namespace)
 	revert := func(s section, want string, replace ...string) string {
-		out := c.documented(t, s, append(replace, "kubectl raft revert", command)...)
+		out := c.runDocs(t, s, append(replace, "kubectl raft revert", command)...)
 		c.say("%s", out)
 		if !strings.Contains(out, want) {
 			t.Fatalf("the output of %q lacks %q", s.heading, want)
@@ -42,12 +42,12 @@ func (c cluster) undoMistakes(t *testing.T, publicKey string, second time.Time) 
 	revert(docUndoCheck, "There is nothing to revert.", "8811", before)
 
 	etcdctl("compaction", strconv.Itoa(makeMistake()))
-	c.documented(t, docUndoCopy,
+	c.runDocs(t, docUndoCopy,
 		exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", publicKey, "default/demo", c.namespace+"/"+c.name)
 	if out := revert(docUndoFromCopy, "Reverted 1 key"); strings.Contains(out, "not an earlier state") {
 		t.Error("the copy was taken for an unrelated cluster")
 	}
-	c.documented(t, docUndoCleanUp)
+	c.runDocs(t, docUndoCleanUp)
 
 	if !c.keys(t, "/shop/")[undoneKey] {
 		t.Errorf("%s is not back", undoneKey)

@@ -25,9 +25,10 @@ func (s *suite) egressDropped(t *testing.T) {
 		"ip saddr %s/24 tcp dport 2380 drop; }; }" // all Pods of the node
 
 	c := s.demo()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	node := c.followerNode(t)
-	address := c.kubectl(t, "get", "pod", "-n", c.namespace, c.pod(c.on(t, node)).Name, "-o=jsonpath={.status.podIP}")
+	address := c.kubectl(t, "get", "pod", "-n", c.namespace, c.pod(c.ordinalOnNode(t, node)).Name,
+		"-o=jsonpath={.status.podIP}")
 
 	c.rollWhileUnhealthy(t, admin.CauseNetwork, nodeFault{
 		node:  node,
@@ -52,7 +53,7 @@ func (s *suite) diskFrozen(t *testing.T) {
 // followerNode returns the node of a follower.
 func (c cluster) followerNode(t *testing.T) int {
 	t.Helper()
-	if c.pod(c.on(t, 1)).Name == c.leader(t) {
+	if c.pod(c.ordinalOnNode(t, 1)).Name == c.leader(t) {
 		return 2
 	}
 	return 1
@@ -64,7 +65,7 @@ func (c cluster) rollWhileUnhealthy(t *testing.T, cause admin.Cause, fault nodeF
 	t.Helper()
 	const observed = 20 * time.Second // a rollout replaces a Pod in a few seconds
 
-	victim := c.pod(c.on(t, fault.node)).Name
+	victim := c.pod(c.ordinalOnNode(t, fault.node)).Name
 	members := c.ids(t, 3)
 	others := c.runningPodsExcept(t, victim)
 	r := c.load(t)
@@ -78,21 +79,22 @@ func (c cluster) rollWhileUnhealthy(t *testing.T, cause admin.Cause, fault nodeF
 	})
 	defer heal()
 
-	c.reports(t, api.ConditionDegraded, api.ReasonMemberUnhealthy, fmt.Sprintf("%s is unhealthy (%s)", victim, cause))
+	c.awaitCondition(t, api.ConditionDegraded, api.ReasonMemberUnhealthy,
+		fmt.Sprintf("%s is unhealthy (%s)", victim, cause))
 
 	c.patchSpec(t, fmt.Sprintf(`{podTemplate: {metadata: {annotations: {e2e.raftsman.dev/roll: "%d"}}}}`,
 		time.Now().Unix()))
-	c.reports(t, api.ConditionProgressing, api.ReasonRollingUpdate, "waiting")
-	pass(t, observed)
+	c.awaitCondition(t, api.ConditionProgressing, api.ReasonRollingUpdate, "waiting")
+	letTimePass(t, observed)
 	if now := c.runningPodsExcept(t, victim); !slices.Equal(now, others) {
 		t.Errorf("while %s is unhealthy, the other Pods have changed from %v to %v", victim, others, now)
 	}
-	r.more(100)
+	r.awaitWrites(100)
 
 	heal()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	r.stop()
-	c.same(t, members)
+	c.requireSameIDs(t, members)
 	if slices.ContainsFunc(c.uids(t), func(uid string) bool { return slices.Contains(others, uid) }) {
 		t.Error("the cluster is ready, but the rollout has not replaced every Pod")
 	}

@@ -72,16 +72,16 @@ func (l *directClient) ask(t *testing.T) (written, read bool) {
 	return written, read
 }
 
-// refused checks that an isolated member serves neither reads nor writes.
-func (l *directClient) refused(t *testing.T) {
+// requireRefused checks that an isolated member serves neither reads nor writes.
+func (l *directClient) requireRefused(t *testing.T) {
 	t.Helper()
 	if written, read := l.ask(t); written || read {
 		t.Errorf("attempt %d on the isolated member: write succeeded: %v, read succeeded: %v", l.asked, written, read)
 	}
 }
 
-// serves waits until the member serves reads and writes through this connection.
-func (c cluster) serves(t *testing.T, l *directClient) {
+// awaitServing waits until the member serves reads and writes through this connection.
+func (c cluster) awaitServing(t *testing.T, l *directClient) {
 	t.Helper()
 	c.until(t, "the member serves requests through its node", func(context.Context) error {
 		if written, read := l.ask(t); !written || !read {
@@ -95,16 +95,16 @@ func (c cluster) serves(t *testing.T, l *directClient) {
 // member's status must report that it has stepped down.
 func (s *suite) isolatedLeader(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
-	leader := c.named(c.leader(t))
+	leader := c.podNamed(c.leader(t))
 	l := c.directClient(t, leader)
 	before, err := c.k.Member(t.Context(), leader, admin.StatusOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	c.serves(t, l)
+	c.awaitServing(t, l)
 	c.say("  isolating %s", leader.Name)
 	if err := c.dev.Isolate(t.Context(), leader); err != nil {
 		t.Fatal(err)
@@ -117,9 +117,9 @@ func (s *suite) isolatedLeader(t *testing.T) {
 	})
 	defer rejoin()
 
-	l.refused(t)
+	l.requireRefused(t)
 	c.until(t, leader.Name+" steps down", func(ctx context.Context) error {
-		l.refused(t)
+		l.requireRefused(t)
 		now, err := c.k.Member(ctx, leader, admin.StatusOptions{})
 		switch {
 		case err != nil:
@@ -133,35 +133,35 @@ func (s *suite) isolatedLeader(t *testing.T) {
 
 	// The member sends its clients away, and a port forwarding ends once one of its connections is reset.
 	for range 3 {
-		c.directClient(t, leader).refused(t)
+		c.directClient(t, leader).requireRefused(t)
 	}
 
 	if other := c.leader(t); other == leader.Name {
 		t.Errorf("%s is still the leader although it is isolated", other)
 	}
 
-	r.more(300) // the other members continue
+	r.awaitWrites(300) // the other members continue
 	rejoin()
-	c.ready(t, 3)
-	c.serves(t, c.directClient(t, leader))
-	r.steady(r.stop())
+	c.awaitReady(t, 3)
+	c.awaitServing(t, c.directClient(t, leader))
+	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 }
 
 // isolatedFromOperator isolates a member that is a quorum by itself, and so stays ready.
 func (s *suite) isolatedFromOperator(t *testing.T) {
-	c := s.fresh(t, "isolated", name, "{replicas: 1}")
-	c.ready(t, 1)
+	c := s.newCluster(t, "isolated", name, "{replicas: 1}")
+	c.awaitReady(t, 1)
 
 	if err := c.dev.Isolate(t.Context(), c.pod(0)); err != nil {
 		t.Fatal(err)
 	}
-	c.reports(t, api.ConditionAvailable, api.ReasonMemberUnreachable, "unknown whether a quorum serves")
+	c.awaitCondition(t, api.ConditionAvailable, api.ReasonMemberUnreachable, "unknown whether a quorum serves")
 
 	if err := c.dev.Rejoin(t.Context(), c.pod(0)); err != nil {
 		t.Fatal(err)
 	}
-	c.ready(t, 1)
+	c.awaitReady(t, 1)
 }
 
 // stopFor suspends a member's process while during runs.
@@ -182,8 +182,8 @@ func (c cluster) stopFor(t *testing.T, ordinal int, during func()) {
 	during()
 }
 
-// pass waits for the given time. Use it only if the duration itself is tested.
-func pass(t *testing.T, long time.Duration) {
+// letTimePass waits for the given time. Use it only if the duration itself is tested.
+func letTimePass(t *testing.T, long time.Duration) {
 	t.Helper()
 	timer := time.NewTimer(long)
 	defer timer.Stop()
@@ -199,15 +199,15 @@ func pass(t *testing.T, long time.Duration) {
 func (s *suite) stoppedBriefly(t *testing.T) {
 	const long = 10 * time.Second
 	c := s.demo()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	victim := c.follower(t)
 	before := c.members(t, 3, admin.StatusOptions{})[victim]
 	r := c.load(t)
-	r.during(lost, "follower stopped for 10 s", func() { c.stopFor(t, victim, func() { pass(t, long) }) })
-	c.ready(t, 3)
-	r.more(300)
-	r.steady(r.stop())
-	after := c.equal(t, 3)[victim]
+	r.during(lost, "follower stopped for 10 s", func() { c.stopFor(t, victim, func() { letTimePass(t, long) }) })
+	c.awaitReady(t, 3)
+	r.awaitWrites(300)
+	r.requireSteadyWrites(r.stop())
+	after := c.requireEqualStates(t, 3)[victim]
 	if after.Boot != before.Boot || after.Snapshots != before.Snapshots {
 		t.Errorf("%s had boot number %d and %d snapshots, and now has %d and %d: it did not catch up from the log",
 			after.Name, before.Boot, before.Snapshots, after.Boot, after.Snapshots)
@@ -227,14 +227,14 @@ func (s *suite) stoppedLong(t *testing.T) {
 	// writers.
 	const inFlight = 256 * 128
 	c := s.demo()
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.client(t)
 	victim := c.follower(t)
 	before := c.members(t, 3, admin.StatusOptions{})[victim]
-	leader := c.named(c.leader(t))
+	leader := c.podNamed(c.leader(t))
 
 	// Requests to the victim would hang.
-	running := slices.Delete([]string{c.own(0), c.own(1), c.own(2)}, victim, victim+1)
+	running := slices.Delete([]string{c.memberURL(0), c.memberURL(1), c.memberURL(2)}, victim, victim+1)
 	c.stopFor(t, victim, func() {
 		for i := range most {
 			first := c.logStart(t, leader.Name)
@@ -252,7 +252,7 @@ func (s *suite) stoppedLong(t *testing.T) {
 			}
 
 			began := time.Now()
-			if _, err := c.order(t.Context(), clientPod(), "POST", "/fill", job); err != nil {
+			if _, err := c.callClientPod(t.Context(), clientPod(), "POST", "/fill", job); err != nil {
 				t.Fatal(err)
 			}
 
@@ -261,8 +261,8 @@ func (s *suite) stoppedLong(t *testing.T) {
 		t.Fatalf("the leader's log is not truncated after %d writes", batch*most)
 	})
 
-	c.ready(t, 3)
-	after := c.equal(t, 3)[victim]
+	c.awaitReady(t, 3)
+	after := c.requireEqualStates(t, 3)[victim]
 
 	// The kubelet may have restarted the suspended process. In that case, the log of the previous container shows the
 	// snapshot.
@@ -283,15 +283,15 @@ func (s *suite) stoppedLong(t *testing.T) {
 // logStart returns the first index in a member's log.
 func (c cluster) logStart(t *testing.T, pod string) uint64 {
 	t.Helper()
-	m, err := c.k.Member(t.Context(), c.named(pod), admin.StatusOptions{})
+	m, err := c.k.Member(t.Context(), c.podNamed(pod), admin.StatusOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return m.First
 }
 
-// equal waits until all members have applied the same index, and checks that their states are equal.
-func (c cluster) equal(t *testing.T, n int) []admin.Status {
+// requireEqualStates waits until all members have applied the same index, and checks that their states are equal.
+func (c cluster) requireEqualStates(t *testing.T, n int) []admin.Status {
 	t.Helper()
 	var all []admin.Status
 

@@ -47,12 +47,12 @@ func clusterVersionOf(release string) string {
 //	with an image   keeps its Pod
 func (s *suite) upgraded(t *testing.T) {
 	this, next := s.version, s.buildNext(t)
-	c := s.fresh(t, "following", "unnamed", "{replicas: 3}")
-	pinned := s.fresh(t, "settled", "named", fmt.Sprintf("{replicas: 1, image: %q}", s.image))
+	c := s.newCluster(t, "following", "unnamed", "{replicas: 3}")
+	pinned := s.newCluster(t, "settled", "named", fmt.Sprintf("{replicas: 1, image: %q}", s.image))
 	p := c.plugin(t)
 
-	id := c.ready(t, 3).Status.ClusterID
-	pinned.ready(t, 1)
+	id := c.awaitReady(t, 3).Status.ClusterID
+	pinned.awaitReady(t, 1)
 	pinnedPods := pinned.uids(t)
 	defer s.upgrade(t) // even if the scenario fails
 	r := c.load(t)
@@ -62,7 +62,7 @@ func (s *suite) upgraded(t *testing.T) {
 		s.upgrade(t, "image.tag="+next)
 		c.awaitRelease(t, next, this)
 		s.demo().awaitRelease(t, next, this)
-		c.mixed(t, from, this, next)
+		c.requireMixedVersions(t, from, this, next)
 	})
 	c.checkGrantedTTL(t, shortTTL)
 	if !c.wasQueued() && !s.demo().wasQueued() {
@@ -71,7 +71,7 @@ func (s *suite) upgraded(t *testing.T) {
 
 	// The old release must also read a data directory that the next one has created.
 	c.loseVolume(t, c.follower(t))
-	kept := c.keeps(t, 3)
+	kept := c.rememberIDs(t, 3)
 
 	r.during(planned, "helm rollback to "+this, func() {
 		s.rollBack(t)
@@ -87,7 +87,7 @@ func (s *suite) upgraded(t *testing.T) {
 	c.stopFor(t, c.follower(t), func() {
 		c.awaitReason(t, api.ConditionDegraded, api.ReasonMemberUnhealthy)
 		p.expect(t, p.command(t.Context(), "finalize-upgrade", "--yes"), 0, "finalizes the upgrade")
-		r.more(1000) // gives the operator time to reconcile
+		r.awaitWrites(1000) // gives the operator time to reconcile
 		if u := c.get(t).Status.Upgrade; u == nil || u.Finalizing {
 			t.Errorf("the upgrade is finalized while a member is down: %+v", u)
 		}
@@ -98,7 +98,7 @@ func (s *suite) upgraded(t *testing.T) {
 	pods, boots := c.uids(t), c.boots(t, 3)
 	r.during(planned, "helm rollback, refused", func() {
 		s.rollBack(t)
-		c.stalled(t, api.ReasonUnsupportedUpgradePath, this+" is refused")
+		c.awaitStalled(t, api.ReasonUnsupportedUpgradePath, this+" is refused")
 		s.demo().awaitRelease(t, this, this)
 	})
 	c.samePods(t, pods)
@@ -106,7 +106,7 @@ func (s *suite) upgraded(t *testing.T) {
 	c.survivesUncheckedDowngrade(t, r, next)
 
 	r.stop()
-	c.equal(t, 3)
+	c.requireEqualStates(t, 3)
 	c.oneCluster(t, 3, id)
 	kept() // a member with another hash would have been replaced
 	pinned.samePods(t, pinnedPods)
@@ -114,7 +114,7 @@ func (s *suite) upgraded(t *testing.T) {
 
 // survivesUncheckedDowngrade gives a finalized cluster the old release under a tag that is no version, and then its own
 // release again.
-func (c cluster) survivesUncheckedDowngrade(t *testing.T, r running, own string) {
+func (c cluster) survivesUncheckedDowngrade(t *testing.T, r runningLoad, own string) {
 	t.Helper()
 	if err := c.loadProduct(t.Context(), c.dir, imageOf("old")); err != nil {
 		t.Fatal(err)
@@ -128,7 +128,7 @@ func (c cluster) survivesUncheckedDowngrade(t *testing.T, r running, own string)
 		}
 		return err
 	})
-	r.more(1000)
+	r.awaitWrites(1000)
 	if live := c.get(t); live.Status.ReadyReplicas != 2 || live.Status.UpdatedReplicas != 1 {
 		t.Errorf("the old release has not stopped exactly one member: %s", kube.Brief(live))
 	}
@@ -149,7 +149,7 @@ func (s *suite) rollBack(t *testing.T) {
 func (c cluster) awaitRelease(t *testing.T, runs, behavesLike string) {
 	t.Helper()
 	want := clusterVersionOf(behavesLike)
-	c.reaches(t, fmt.Sprintf("release %s with cluster version %s", runs, want), func(live *api.RaftCluster) error {
+	c.awaitState(t, fmt.Sprintf("release %s with cluster version %s", runs, want), func(live *api.RaftCluster) error {
 		s := live.Status
 		if s.Image != imageOf(runs) || s.ClusterVersion != want || (s.Upgrade == nil) != (runs == behavesLike) {
 			return fmt.Errorf("image %s, cluster version %s, upgrade %+v", s.Image, s.ClusterVersion, s.Upgrade)
@@ -157,7 +157,7 @@ func (c cluster) awaitRelease(t *testing.T, runs, behavesLike string) {
 		return nil
 	})
 
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.checkVersion(t, 3, runs)
 	for _, m := range c.members(t, 3, admin.StatusOptions{}) {
 		if m.ClusterVersion != want {
@@ -204,9 +204,9 @@ func (c cluster) checkVersion(t *testing.T, n int, want string) {
 	}
 }
 
-// mixed checks the statuses from the given one on: at some time, members of both versions ran together, and at most one
-// member was not ready at any time.
-func (c cluster) mixed(t *testing.T, from int, versions ...string) {
+// requireMixedVersions checks the statuses from the given one on: at some time, members of both versions ran together,
+// and at most one member was not ready at any time.
+func (c cluster) requireMixedVersions(t *testing.T, from int, versions ...string) {
 	t.Helper()
 	slices.Sort(versions)
 	both := false
@@ -229,10 +229,10 @@ func (c cluster) mixed(t *testing.T, from int, versions ...string) {
 	}
 }
 
-// stalled waits until the cluster is Stalled with the given reason and a message that contains says.
-func (c cluster) stalled(t *testing.T, reason, says string) *api.RaftCluster {
+// awaitStalled waits until the cluster is Stalled with the given reason and a message that contains says.
+func (c cluster) awaitStalled(t *testing.T, reason, says string) *api.RaftCluster {
 	t.Helper()
-	return c.reaches(t, "Stalled by "+reason, func(live *api.RaftCluster) error {
+	return c.awaitState(t, "Stalled by "+reason, func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionStalled)
 		if is.Status != "True" || is.Reason != reason || is.ObservedGeneration != live.Generation ||
 			!strings.Contains(is.Message, says) {

@@ -23,7 +23,7 @@ const reportedWithin = 30 * time.Second
 // growVolumes increases storage.size under load. All volumes must grow, and no Pod may be replaced or restarted.
 func (s *suite) growVolumes(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before, boots := c.uids(t), c.boots(t, 3)
 	size := c.get(t).Spec.Storage.Size
 	was := size.String()
@@ -47,16 +47,16 @@ func (s *suite) growVolumes(t *testing.T) {
 		return err
 	})
 
-	r.more(300)
-	c.ready(t, 3)
-	r.steady(r.stop())
+	r.awaitWrites(300)
+	c.awaitReady(t, 3)
+	r.requireSteadyWrites(r.stop())
 	c.samePods(t, before)
 	c.sameBoots(t, boots)
 	c.oneCluster(t, 3, id)
 	c.resize(t, 5) // the re-created StatefulSet still creates Pods, with volumes of the new size
-	c.volumes(t, 5)
+	c.awaitVolumes(t, 5)
 	c.resize(t, 3)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 // boots returns the boot numbers of the members by ID.
@@ -81,20 +81,20 @@ func (c cluster) sameBoots(t *testing.T, before map[string]uint64) {
 // replaced by a member with a new ID, and pod-0 does not form a new cluster.
 func (s *suite) volumesDamaged(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	r := c.load(t)
 	for _, ordinal := range []int{0, c.follower(t)} {
 		old := c.members(t, 3, admin.StatusOptions{})[ordinal].MemberID
 		r.during(lost, fmt.Sprintf("identity of %s damaged", c.pod(ordinal).Name), func() {
 			c.damage(t, ordinal)
-			c.replaced(t, ordinal, old)
+			c.awaitReplaced(t, ordinal, old)
 		})
 	}
 
-	r.more(300)
+	r.awaitWrites(300)
 	r.stop()
 	c.oneCluster(t, 3, id)
-	c.volumes(t, 3)
+	c.awaitVolumes(t, 3)
 }
 
 // damage overwrites the identity file of a member and kills its container.
@@ -161,7 +161,7 @@ func (s *suite) clusterOnMounts(t *testing.T, mount string) cluster {
 	c := cluster{suite: s, namespace: "tight", name: "tight"}
 	t.Cleanup(func() { c.removeTightCluster(t) })
 	s.apply(t, text+tight)
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	return c
 }
 
@@ -178,7 +178,7 @@ func (s *suite) leaveFree(t *testing.T, node, mib int) {
 func (s *suite) diskFull(t *testing.T) {
 	c := s.tightCluster(t)
 	put := func(key string) string {
-		return c.one(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
+		return c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: key, Value: "v"}).Error
 	}
 
 	leave := func(mib int) { // leaves the given number of free MiB on every volume
@@ -188,7 +188,7 @@ func (s *suite) diskFull(t *testing.T) {
 	}
 
 	degraded := func(what, message string) {
-		c.reaches(t, what, func(live *api.RaftCluster) error {
+		c.awaitState(t, what, func(live *api.RaftCluster) error {
 			is := condition(live, api.ConditionDegraded)
 			if is.Status != "True" || is.Reason != api.ReasonLowDiskSpace || !strings.Contains(is.Message, message) {
 				return fmt.Errorf("Degraded is %s, %s: %s", is.Status, is.Reason, is.Message)
@@ -208,12 +208,12 @@ func (s *suite) diskFull(t *testing.T) {
 	if e := put("while/full"); !strings.Contains(e, "space") {
 		t.Errorf("a put without space: %q", e)
 	}
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Key: "while/filling"}); a.Value != "v" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Key: "while/filling"}); a.Value != "v" {
 		t.Errorf("a get without space: %+v", a)
 	}
 
 	c.patch(t, `{"spec":{"storage":{"size":"192Mi"}}}`)
-	c.reaches(t, "the volumes cannot grow", func(live *api.RaftCluster) error {
+	c.awaitState(t, "the volumes cannot grow", func(live *api.RaftCluster) error {
 		if is := condition(live, api.ConditionStalled); is.Reason != api.ReasonVolumeExpansionRefused {
 			return fmt.Errorf("Stalled is %q: %s", is.Reason, is.Message)
 		}
@@ -225,8 +225,8 @@ func (s *suite) diskFull(t *testing.T) {
 		s.onNode(t, n, "rm -f /var/lib/tight/ballast")
 	}
 
-	c.ready(t, 3)
-	c.reaches(t, "not degraded", func(live *api.RaftCluster) error {
+	c.awaitReady(t, 3)
+	c.awaitState(t, "not degraded", func(live *api.RaftCluster) error {
 		if is := condition(live, api.ConditionDegraded); is.Status != "False" {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
 		}
@@ -241,11 +241,11 @@ func (s *suite) diskFull(t *testing.T) {
 
 // checkAlarm checks that the status reports an alarm that a client has activated.
 func (c cluster) checkAlarm(t *testing.T) {
-	if a := c.one(t, load.One{Endpoints: []string{c.service()}, Alarm: true}); a.Error != "" {
+	if a := c.doAsRoot(t, load.One{Endpoints: []string{c.service()}, Alarm: true}); a.Error != "" {
 		t.Fatalf("activate an alarm: %s", a.Error)
 	}
 
-	c.reaches(t, "the alarm is reported", func(live *api.RaftCluster) error {
+	c.awaitState(t, "the alarm is reported", func(live *api.RaftCluster) error {
 		if is := condition(live, api.ConditionDegraded); is.Reason != api.ReasonAlarmActive {
 			return fmt.Errorf("%s: %s", is.Reason, is.Message)
 		}
@@ -290,7 +290,7 @@ func (s *suite) onNode(t *testing.T, node int, line string) {
 // within seconds, and the operator must repair nothing. When the members continue, so does the cluster.
 func (s *suite) quorumLost(t *testing.T) {
 	c := s.demo()
-	id := c.ready(t, 3).Status.ClusterID
+	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.ids(t, 3)
 	leader, other := c.leader(t), c.pod(c.follower(t)).Name
 	left := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { n := c.pod(i).Name; return n != leader && n != other })
@@ -298,13 +298,13 @@ func (s *suite) quorumLost(t *testing.T) {
 	c.say("  SIGSTOP to %v", stopped)
 
 	for _, p := range stopped {
-		if err := c.dev.Signal(t.Context(), c.named(p), "STOP"); err != nil {
+		if err := c.dev.Signal(t.Context(), c.podNamed(p), "STOP"); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	began := time.Now()
-	c.reaches(t, "QuorumLost", func(live *api.RaftCluster) error {
+	c.awaitState(t, "QuorumLost", func(live *api.RaftCluster) error {
 		is := condition(live, api.ConditionAvailable)
 		if is.Status != "False" || is.Reason != api.ReasonQuorumLost {
 			return fmt.Errorf("Available is %s, %s", is.Status, is.Reason)
@@ -319,14 +319,14 @@ func (s *suite) quorumLost(t *testing.T) {
 	}
 
 	for _, p := range stopped {
-		if err := c.dev.Signal(t.Context(), c.named(p), "CONT"); err != nil {
+		if err := c.dev.Signal(t.Context(), c.podNamed(p), "CONT"); err != nil {
 			c.say("  %s was restarted in the meantime: %v", p, err) // because its liveness probe failed
 		}
 	}
 
-	c.ready(t, 3)
+	c.awaitReady(t, 3)
 	c.oneCluster(t, 3, id)
-	c.same(t, before)
+	c.requireSameIDs(t, before)
 	for _, m := range c.get(t).Status.Members {
 		if m.LastKnownState != nil {
 			t.Errorf("%s still has the field lastKnownState in the status", m.Name)

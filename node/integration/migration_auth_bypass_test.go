@@ -107,7 +107,7 @@ func (o *oldEtcd) forwardResponses(method string, from grpc.ClientStream, to grp
 // addSilentMember adds a member that never starts. A learner does not count for the quorum.
 func (e *migrationSource) addSilentMember() {
 	e.t.Helper()
-	e.ok(e.client.MemberAddAsLearner(e.ctx(), []string{"http://" + nodetest.FreeAddress(e.t)}))
+	e.requireSuccess(e.client.MemberAddAsLearner(e.ctx(), []string{"http://" + nodetest.FreeAddress(e.t)}))
 }
 
 func TestMigrationRefusesAuthBypass(t *testing.T) {

@@ -81,7 +81,7 @@ func TestMigrationUnderWrites(t *testing.T) {
 
 	const manyKeys = 2500 // more than one page of the comparison
 	source.putMany(manyKeys)
-	source.ok(source.client.Compact(source.ctx(), source.revision()))
+	source.requireSuccess(source.client.Compact(source.ctx(), source.revision()))
 	revoked := source.grant(time.Hour)
 	source.put("revoked", "v", clientv3.WithLease(revoked))
 	source.put("leased", "v", clientv3.WithLease(source.grant(2*time.Hour)))
@@ -95,10 +95,10 @@ func TestMigrationUnderWrites(t *testing.T) {
 	waitForWriter := writeUntilRejected(source.ctx(), source.client)
 	steps := &migrationScript{
 		afterSnapshot: func() {
-			source.ok(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix()))
-			source.ok(source.client.Compact(source.ctx(), past+1))
+			source.requireSuccess(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix()))
+			source.requireSuccess(source.client.Compact(source.ctx(), past+1))
 		},
-		beforeComparison: func() { source.ok(source.client.Revoke(source.ctx(), revoked)) },
+		beforeComparison: func() { source.requireSuccess(source.client.Revoke(source.ctx(), revoked)) },
 		whenReady:        func() { source.addUser("late") },
 		beforeFreeze:     func() { source.put("last", "v", clientv3.WithLease(source.grant(4*time.Hour))) },
 	}
@@ -136,11 +136,11 @@ func TestMigrationOfHistoryBeyondTheLimits(t *testing.T) {
 	long := strings.Repeat("k", limit.KeyBytes+1)
 	source.put("leased", "v", clientv3.WithLease(source.grant(time.Hour)))
 	source.put(long, "v")
-	source.ok(source.client.Delete(source.ctx(), long))
+	source.requireSuccess(source.client.Delete(source.ctx(), long))
 
 	const unknownAccess = 7
-	source.ok(source.client.RoleAdd(source.ctx(), "odd"))
-	source.ok(source.client.RoleGrantPermission(source.ctx(), "odd", "a", "", unknownAccess))
+	source.requireSuccess(source.client.RoleAdd(source.ctx(), "odd"))
+	source.requireSuccess(source.client.RoleGrantPermission(source.ctx(), "odd", "a", "", unknownAccess))
 
 	steps := &migrationScript{whenReady: func() { source.put("later", "v") }}
 	to := newMigrationTarget(t)
@@ -156,7 +156,7 @@ func TestMigrationProgress(t *testing.T) {
 	t.Parallel()
 	source := startEtcd(t, "source")
 	source.putMany(150)
-	source.ok(source.client.Compact(source.ctx(), source.revision()))
+	source.requireSuccess(source.client.Compact(source.ctx(), source.revision()))
 	source.putMany(300) // in three revisions
 
 	var out strings.Builder

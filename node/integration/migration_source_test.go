@@ -32,15 +32,15 @@ func (e *migrationSource) endpoint() string { return e.config.Endpoints[0] }
 // ctx returns the context of one request.
 func (e *migrationSource) ctx() context.Context { return nodetest.Context(e.t) }
 
-// ok takes the results of a request that must succeed.
-func (e *migrationSource) ok(_ any, err error) {
+// requireSuccess takes the results of a request that must succeed.
+func (e *migrationSource) requireSuccess(_ any, err error) {
 	e.t.Helper()
 	nodetest.NoError(e.t, err)
 }
 
 func (e *migrationSource) put(key, value string, options ...clientv3.OpOption) {
 	e.t.Helper()
-	e.ok(e.client.Put(e.ctx(), key, value, options...))
+	e.requireSuccess(e.client.Put(e.ctx(), key, value, options...))
 }
 
 // putMany writes n keys.
@@ -51,7 +51,7 @@ func (e *migrationSource) putMany(n int) {
 		puts = append(puts, clientv3.OpPut(fmt.Sprintf("many/%05d", i), "v"))
 	}
 	for batch := range slices.Chunk(puts, 100) {
-		e.ok(e.client.Txn(e.ctx()).Then(batch...).Commit())
+		e.requireSuccess(e.client.Txn(e.ctx()).Then(batch...).Commit())
 	}
 }
 
@@ -74,19 +74,19 @@ func (e *migrationSource) revision() int64 {
 func (e *migrationSource) addUser(name string) {
 	e.t.Helper()
 	read := clientv3.PermissionType(clientv3.PermRead)
-	e.ok(e.client.RoleAdd(e.ctx(), name))
-	e.ok(e.client.RoleGrantPermission(e.ctx(), name, name, clientv3.GetPrefixRangeEnd(name), read))
-	e.ok(e.client.UserAdd(e.ctx(), name, nodetest.Password))
-	e.ok(e.client.UserGrantRole(e.ctx(), name, name))
+	e.requireSuccess(e.client.RoleAdd(e.ctx(), name))
+	e.requireSuccess(e.client.RoleGrantPermission(e.ctx(), name, name, clientv3.GetPrefixRangeEnd(name), read))
+	e.requireSuccess(e.client.UserAdd(e.ctx(), name, nodetest.Password))
+	e.requireSuccess(e.client.UserGrantRole(e.ctx(), name, name))
 }
 
 // enableAuth enables authentication, and connects as root.
 func (e *migrationSource) enableAuth() {
 	e.t.Helper()
-	e.ok(e.client.UserAdd(e.ctx(), "root", nodetest.Password))
-	e.ok(e.client.RoleAdd(e.ctx(), "root"))
-	e.ok(e.client.UserGrantRole(e.ctx(), "root", "root"))
-	e.ok(e.client.AuthEnable(e.ctx()))
+	e.requireSuccess(e.client.UserAdd(e.ctx(), "root", nodetest.Password))
+	e.requireSuccess(e.client.RoleAdd(e.ctx(), "root"))
+	e.requireSuccess(e.client.UserGrantRole(e.ctx(), "root", "root"))
+	e.requireSuccess(e.client.AuthEnable(e.ctx()))
 
 	e.config.User = "root"
 	e.config.Password = nodetest.Password
@@ -97,7 +97,7 @@ func (e *migrationSource) enableAuth() {
 func (e *migrationSource) freeze(member uint64) {
 	e.t.Helper()
 	alarm := &pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: member, Alarm: pb.AlarmType_CORRUPT}
-	e.ok(pb.NewMaintenanceClient(e.client.ActiveConnection()).Alarm(e.ctx(), alarm))
+	e.requireSuccess(pb.NewMaintenanceClient(e.client.ActiveConnection()).Alarm(e.ctx(), alarm))
 }
 
 // wantAlarms checks for which member IDs there are alarms.

@@ -167,7 +167,9 @@ func TestMigrationFromRaftsman(t *testing.T) {
 
 	waitForWriter := writeUntilRejected(source.ctx(), source.client)
 	steps := &migrationScript{
-		afterSnapshot:    func() { source.ok(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix())) },
+		afterSnapshot: func() {
+			source.requireSuccess(source.client.Delete(source.ctx(), "many/0001", clientv3.WithPrefix()))
+		},
 		beforeComparison: func() { source.put("many/00002", "changed") },
 		whenReady:        func() { source.addUser("late") },
 		beforeFreeze:     func() { source.put("last", "v", clientv3.WithLease(source.grant(2*time.Hour))) },

@@ -121,7 +121,7 @@ func (w *witness) renewOnce(lease clientv3.LeaseID) {
 // waits on a global channel, which stops virtual time.
 func (w *witness) watch() {
 	x := w.trial
-	for x.pass(x.heartbeat) {
+	for x.letTimePass(x.heartbeat) {
 		request := &pb.WatchCreateRequest{Key: []byte("small/" + w.name), StartRevision: w.watched.Load() + 1}
 		stream, err := pb.NewWatchClient(w.ActiveConnection()).Watch(x.t.Context(), grpc.WaitForReady(true))
 		if err == nil {
@@ -270,7 +270,7 @@ func (x *trial) abandonLease() {
 
 	x.requests.Go(func() {
 		for time.Since(granted) < x.latestExpiry() {
-			if !x.pass(x.period()) {
+			if !x.letTimePass(x.period()) {
 				return
 			}
 		}
@@ -316,7 +316,7 @@ func (x *trial) queueForLock() lockQueue {
 		})
 	}
 
-	x.pass(x.period()) // until all have their keys
+	x.letTimePass(x.period()) // until all have their keys
 	return q
 }
 
@@ -338,7 +338,7 @@ func (x *trial) checkClientsAreServed(locks lockQueue) {
 			return
 		}
 
-		x.pass(x.period())
+		x.letTimePass(x.period())
 		if w.watched.Load() != response.Header.Revision {
 			x.violate("after the faults, the watch of %s misses its put", w.name)
 		}

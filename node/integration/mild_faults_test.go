@@ -177,8 +177,8 @@ func (x *trial) violate(format string, args ...any) {
 	}
 }
 
-// pass lets virtual time pass. It returns false once the test has ended.
-func (x *trial) pass(d time.Duration) bool { return wait.Sleep(x.t.Context(), d) == nil }
+// letTimePass lets virtual time pass. It returns false once the test has ended.
+func (x *trial) letTimePass(d time.Duration) bool { return wait.Sleep(x.t.Context(), d) == nil }
 
 func (x *trial) run() {
 	x.putKeys("large/", 100, 5000)
@@ -194,15 +194,15 @@ func (x *trial) run() {
 		x.requests.Go(func() { w.sendRequests(sending) })
 	}
 
-	x.pass(x.period())
+	x.letTimePass(x.period())
 	end := time.Now().Add(x.duration)
 	x.apply(x.shared, x.names)
 	x.causeLocalFaults()
-	x.pass(time.Until(end))
+	x.letTimePass(time.Until(end))
 	x.witnesses[0].renewOnce(longLease)
 	x.heal()
 
-	x.pass(recoveryPeriods * x.period())
+	x.letTimePass(recoveryPeriods * x.period())
 	stopSending()
 	x.checkPages()
 	x.requests.Wait()
@@ -214,9 +214,9 @@ func (x *trial) run() {
 // causeLocalFaults causes each repetition of the local fault, on top of the shared fault.
 func (x *trial) causeLocalFaults() {
 	for range x.times {
-		x.pass(x.pause)
+		x.letTimePass(x.pause)
 		x.apply(x.local, x.targets())
-		x.pass(x.length)
+		x.letTimePass(x.length)
 		x.heal()
 		x.apply(x.shared, x.names)
 	}
@@ -242,7 +242,7 @@ func (x *trial) observeLeadership() {
 	members := x.cluster.Members()
 	term := members["a"].Runner.Status().Term
 
-	for x.pass(x.heartbeat) {
+	for x.letTimePass(x.heartbeat) {
 		x.mu.Lock()
 		led := false
 		for _, m := range members {
