@@ -135,6 +135,9 @@ type Response struct {
 	Events []*Event
 	// Large, if not nil, stands for the events of Revision, and Events is empty.
 	Large *Large
-	// Request is the watcher's request; nil if ID is -1.
+	// Request is the watcher's request; nil for the progress of the whole stream and for a rejected request.
 	Request *Request
 }
+
+// isStreamProgress does not rely on the ID, because a client may give a watcher the ID -1.
+func (r *Response) isStreamProgress() bool { return r.Request == nil && !r.Created }

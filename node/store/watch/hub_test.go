@@ -189,6 +189,17 @@ func TestRevisionsAreNotMergedAcrossProgress(t *testing.T) {
 	b.wantResponses("0@1 created", "0@3 k001=a/2 k001=b/3", "-1@3", "0@4 k001=c/4")
 }
 
+func TestProgressFollowsEventsOfWatcherMinusOne(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.watch(Request{Key: key(1), ID: -1})
+	b.write(put(1, "a"))
+	b.write(put(2, "b"))
+	b.runUntilIdle()
+	b.stream.Progress()
+	b.runUntilIdle()
+	b.wantResponses("-1@1 created", "-1@2 k001=a/2", "-1@3")
+}
+
 func TestStartRevisions(t *testing.T) {
 	b := newFixture(t, Options{})
 	for _, v := range []string{"a", "b", "c"} {

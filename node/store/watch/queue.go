@@ -137,7 +137,7 @@ func (s *Stream) answerProgress(synced *watcherGroup) bool {
 		w.lastResponse = 0 // or the client could receive event 10, and then progress 9
 	}
 
-	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].ID == noWatcherID && !s.mu.items[n-1].Created {
+	if n := len(s.mu.items); n > 0 && s.mu.items[n-1].isStreamProgress() {
 		s.mu.items[n-1].Revision = synced.revision
 	} else {
 		s.pushLocked(item{Response: Response{ID: noWatcherID, Revision: synced.revision}})
