@@ -1,10 +1,11 @@
-# A cluster for production, with nightly backups and monitoring. docs/reference/api.md describes all fields.
+# A cluster for production, with nightly backups and monitoring: see docs/guides/production.md.
 #
-# It needs three nodes, and three Secrets (docs/guides/disaster-recovery.md): s3, backup-identity and backup-signing.
-# Keep copies of the last two outside Kubernetes. Applied to an empty namespace, this file restores the newest data.
+# It needs three nodes, and three Secrets (docs/guides/disaster-recovery.md): s3, backup-identity
+# and backup-signing. Keep copies of the last two outside Kubernetes. Applied to an empty
+# namespace, this file restores the newest data.
 #
-# With the chart raftcluster, the first spec is the value spec, the second one is schedules.nightly without its
-# clusterName, and podMonitor.enabled stands for the PodMonitor.
+# With the chart raftcluster, the first spec is the value spec, the second spec is
+# schedules.nightly without its clusterName, and podMonitor.enabled stands for the PodMonitor.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
@@ -12,7 +13,7 @@ metadata:
   labels: {team: platform}
 spec:
   replicas: 3
-  # With a fixed image, an upgrade of the operator does not restart the members. Name your own registry.
+  # With a fixed image, an upgrade of the operator does not restart the members.
   image: registry.example/raftsman:0.2.0
   # For all objects that the operator creates.
   commonMetadata:
@@ -40,6 +41,19 @@ spec:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
                   matchLabels: {app.kubernetes.io/instance: production}
+  # Each application gets a certificate for its own keys. The operator writes and renews the Secret.
+  access:
+    - user: shop
+      prefixes: [shop/]
+      certificate: {secretName: production-shop}
+  # Name the namespaces of your applications and of your Prometheus.
+  networkPolicy:
+    clients:
+      - namespaceSelector:
+          matchLabels: {kubernetes.io/metadata.name: shop}
+    metrics:
+      - namespaceSelector:
+          matchLabels: {kubernetes.io/metadata.name: monitoring}
   # The operator issues all certificates. To present your own to clients:
   # tls: {serverSecretName: production-server}
   # All changes are archived here every few seconds.
@@ -69,8 +83,8 @@ spec:
     clusterName: production
     verify: true
 ---
-# For the Prometheus operator. Omit it if Raftsman's chart has metrics.podMonitor.enabled, which covers all clusters.
-# That chart also has the alerts and dashboards, see docs/guides/monitoring.md.
+# For the Prometheus operator. Omit it if Raftsman's chart has metrics.podMonitor.enabled, which
+# covers all clusters. That chart also has the alerts and dashboards, see docs/guides/monitoring.md.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
@@ -92,6 +106,9 @@ spec:
           secret: {name: production-metrics, key: tls.crt}
         keySecret: {name: production-metrics, key: tls.key}
       relabelings:
-        - {action: replace, targetLabel: job, sourceLabels: [__meta_kubernetes_namespace], replacement: etcd/$1/production}
+        - action: replace
+          targetLabel: job
+          sourceLabels: [__meta_kubernetes_namespace]
+          replacement: etcd/$1/production
         - {action: replace, targetLabel: name, replacement: production}
         - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}

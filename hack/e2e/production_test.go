@@ -19,6 +19,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/resource"
+	"raftsman.dev/hack/stress/load"
 	"raftsman.dev/node/backup/etcdclient"
 )
 
@@ -83,6 +84,7 @@ func (s *suite) production(t *testing.T) {
 	p.install(t)
 	p.putArchived(t, "installed")
 	p.checkClients(t)
+	p.checkAccess(t)
 	p.backUp(t)
 
 	p.upgrade(t, "spec.storage.size=30Gi")
@@ -103,10 +105,11 @@ func (s *suite) production(t *testing.T) {
 	p.install(t)
 	p.verifiedRestore(t)
 	p.checkKeys(t, "installed", "rolled-back")
+	p.checkAccess(t)
 }
 
 // productionRelease creates the keys, and turns the sample into values. It changes only what the sample leaves to the
-// user: image, bucket, recipient and server certificate.
+// user: image, bucket, recipient, server certificate and the clients' namespace.
 func (c cluster) productionRelease(t *testing.T) productionRelease {
 	t.Helper()
 	text, readErr := os.ReadFile(filepath.Join(c.repo, "config/samples/production.yaml"))
@@ -122,6 +125,7 @@ func (c cluster) productionRelease(t *testing.T) productionRelease {
 		"region: eu-central-1", "endpoint: "+s3URL+"\n        pathStyle: true",
 		"age1"+strings.Repeat("q", 58), identity.Recipient().String(),
 		"# tls:", "tls:",
+		"metadata.name: shop", "metadata.name: "+elsewhere,
 	).Replace(string(text))
 
 	specs := map[string]map[string]any{}
@@ -231,6 +235,28 @@ func (p productionRelease) checkClients(t *testing.T) {
 		if err := scrapeOnce(address, config); err != nil {
 			t.Errorf("scrape %s as %s: %v", p.pod(0).Name, host, err)
 		}
+	}
+}
+
+// checkAccess checks that the sample's application can read its own keys, and no others.
+func (p productionRelease) checkAccess(t *testing.T) {
+	t.Helper()
+	p.kubectl(t, "wait", "-n", p.namespace, "raftcluster/"+p.name, "--for=condition=AccessControlled", "--timeout=1m")
+
+	const base = "/certs/production-shop"
+	secret := p.secret(t, "shop")
+	paths := &load.Credentials{CA: base + ".ca.crt", Cert: base + ".crt", Key: base + ".key"}
+	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}
+	if _, err := p.order(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := p.etcdctlIn(t.Context(), clientPod(), paths, p.service(), "get", "shop/a"); err != nil {
+		t.Errorf("the user shop cannot read its own key: %v", err)
+	}
+	out, err := p.etcdctlIn(t.Context(), clientPod(), paths, p.service(), "get", "installed")
+	if !strings.Contains(out, "permission denied") {
+		t.Errorf("the user shop reads another key: got %q and %v, want permission denied", out, err)
 	}
 }
 

@@ -109,6 +109,19 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 	}
 }
 
+// TestDocumentsShowTheProductionSample: readers copy the manifest from the page, but the tests install the file.
+func TestDocumentsShowTheProductionSample(t *testing.T) {
+	const page, sample = "docs/guides/production.md", "config/samples/production.yaml"
+	text, err := os.ReadFile(filepath.Join(root, sample))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if !strings.Contains(documents(t)[page], "```yaml\n"+string(text)+"```\n") {
+		t.Errorf("the manifest in %s differs from %s: copy the file into the page", page, sample)
+	}
+}
+
 // TestSourcesNameExistingPages: error messages, comments and tests that rarely run name only pages that exist.
 func TestSourcesNameExistingPages(t *testing.T) {
 	named := regexp.MustCompile(`\bdocs/[\w/-]+\.md\b`)
