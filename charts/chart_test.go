@@ -296,6 +296,26 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
+// TestValuesForOpenShift: the documented values remove all user and group IDs, and keep the other restrictions.
+func TestValuesForOpenShift(t *testing.T) {
+	page, err := os.ReadFile("../docs/guides/platforms.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := filepath.Join(t.TempDir(), "values.yaml")
+	if err := os.WriteFile(values, regexp.MustCompile(`(?m)^podSecurityContext:.*`).Find(page), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	out := template(t, "--values="+values, "--set=crds.enabled=false")
+	if id := regexp.MustCompile(`(runAsUser|runAsGroup|fsGroup):.*`).FindString(out); id != "" {
+		t.Errorf("a Pod still has %s", id)
+	}
+	if !strings.Contains(out, "runAsNonRoot: true") {
+		t.Error("the Pods have lost runAsNonRoot")
+	}
+}
+
 // TestEveryValueIsExplained: each value has a comment directly above it.
 func TestEveryValueIsExplained(t *testing.T) {
 	for _, chart := range []string{"raftsman", "raftcluster"} {

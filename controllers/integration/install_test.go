@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -167,6 +168,32 @@ func TestSamples(t *testing.T) {
 			separator := []byte("\n---\n")
 			dryRun(t, bytes.Join(slices.DeleteFunc(bytes.Split(text, separator), isMonitor), separator))
 		}
+	}
+}
+
+// TestDocumentedExamples checks the examples of some pages on the API server. A bare spec belongs to a RaftCluster.
+func TestDocumentedExamples(t *testing.T) {
+	t.Parallel()
+	const header = "apiVersion: raftsman.dev/v1beta1\nkind: RaftCluster\nmetadata: {name: demo}\n"
+	example := regexp.MustCompile("(?s)```yaml\n((?:apiVersion|spec):.*?)```")
+
+	for _, page := range []string{"README.md", "reference/api.md", "reference/api-backups.md", "guides/platforms.md"} {
+		t.Run(page, func(t *testing.T) {
+			text, err := os.ReadFile(filepath.Join("../../docs", page))
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			var manifests []string
+			for _, m := range example.FindAllStringSubmatch(string(text), -1) {
+				manifest := m[1]
+				if strings.HasPrefix(manifest, "spec:") {
+					manifest = header + manifest
+				}
+				manifests = append(manifests, manifest)
+			}
+			dryRun(t, []byte(strings.Join(manifests, "---\n"))) // kubectl also fails if there is no object
+		})
 	}
 }
 

@@ -4,12 +4,15 @@ import { posix } from "node:path";
 
 const repository = process.env.REPOSITORY_URL;
 
+// In docs/README.md, this comment separates the home page from the table of contents.
+const sidebarMark = "<!-- Sidebar:";
+
 // readSidebar turns the headings and lists of the front page into the sidebar, so that there is one table of contents.
 function readSidebar() {
   const parts = [];
   let group;
 
-  for (const line of readFileSync("docs/README.md", "utf8").split("\n")) {
+  for (const line of readFileSync("docs/README.md", "utf8").split(sidebarMark)[1].split("\n")) {
     const page = line.match(/^- \[(.+?)\]\((.+?)\.md\)/);
     if (line.startsWith("## ")) {
       group = { text: line.slice(3), items: [] };
@@ -55,8 +58,27 @@ function linkToSource(state) {
   }
 }
 
-// These pages have wide tables or drawings, which get the room of the outline.
-const widePages = /\/(api|metrics|differences|architecture)\.md$/;
+function omitContents(state) {
+  state.src = state.src.split(sidebarMark)[0];
+}
+
+// escapeBraces keeps Vue from evaluating a Helm template in the text, such as {{ .Release.Name }}.
+function escapeBraces(md) {
+  const render = md.renderer.rules.text;
+  md.renderer.rules.text = (...args) => render(...args).replaceAll("{{", "&#123;&#123;");
+}
+
+// These pages have wide tables, drawings or manifests, which get the room of the outline.
+const widePages = /\/(metrics|differences|architecture|production)\.md$/;
+
+// These pages have no outline either, and their own rules in style.css.
+const pageClasses = {
+  "index.md": "home",
+  "reference/api.md": "fields",
+  "reference/api-backups.md": "fields",
+  "reference/status.md": "fields",
+  "reference/charts.md": "fields",
+};
 
 const sidebar = readSidebar();
 
@@ -69,12 +91,17 @@ export default {
   rewrites: { "README.md": "index.md" },
   head: [["style", {}, readFileSync("style.css", "utf8")]],
   transformPageData(page) {
-    page.frontmatter.aside = !widePages.test(page.relativePath);
+    page.frontmatter.pageClass = pageClasses[page.relativePath];
+    page.frontmatter.aside = !page.frontmatter.pageClass && !widePages.test(page.relativePath);
   },
   markdown: {
     anchor: { slugify },
     attrs: { disable: true }, // braces are text, as on GitHub
-    config: (md) => md.core.ruler.push("link-to-source", linkToSource),
+    config(md) {
+      md.core.ruler.before("normalize", "omit-contents", omitContents);
+      md.core.ruler.push("link-to-source", linkToSource);
+      escapeBraces(md);
+    },
   },
   themeConfig: {
     sidebar,

@@ -3,27 +3,27 @@ package main
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
+	"text/template"
 
 	"sigs.k8s.io/yaml"
 )
 
-const apiIntroduction = `# Custom resources
+// templateDir has the text and the examples of the pages. A template asks for the table of a group of fields like this:
+//
+//	{{ spec "RaftCluster" "replicas" "image" }}
+const templateDir = "hack/reference/pages"
 
-<!-- Written by hack/reference: change the types in api/v1beta1, and run make generate. -->
-
-The fields of raftsman.dev/v1beta1: [RaftCluster](#raftcluster) · [RaftBackup](#raftbackup) ·
-[RaftBackupSchedule](#raftbackupschedule). [Conditions and reasons](conditions.md) have their own page.
-
-A duration has the units ms, s, m and h, such as 90s or 720h. A quantity is a number with Kubernetes' suffixes, such as
-20Gi. A field whose name ends with Name refers to an object in the same namespace.
-`
+const templateNotice = "<!-- Written by hack/reference: change " + templateDir +
+	" or the source of a table, and run make generate. -->"
 
 // crd has the parts of a CustomResourceDefinition that the page shows.
 type crd struct {
@@ -50,8 +50,8 @@ type schema struct {
 	Items       *schema
 	// AdditionalProperties describes the values of a map.
 	AdditionalProperties *schema
-	IsQuantity           bool                       `json:"x-kubernetes-int-or-string"`
-	Rules                []struct{ Message string } `json:"x-kubernetes-validations"`
+	IsQuantity           bool                    `json:"x-kubernetes-int-or-string"`
+	Rules                []struct{ Rule string } `json:"x-kubernetes-validations"`
 }
 
 // kubernetesTypes are the types of Kubernetes itself, by the end of their path. The page leaves out their fields.
@@ -64,87 +64,154 @@ var kubernetesTypes = map[string]string{
 	"networkPolicy.metrics": "list of NetworkPolicyPeer",
 }
 
-// apiPage is docs/reference/api.md. It lists the fields of a type once, and refers to that place afterwards.
-type apiPage struct {
-	page
-	listed []listedType
-	kind   string
+// sharedTypes occur in several places. Their fields are listed at one path of a spec, and the other places link to it.
+var sharedTypes = []struct{ kind, path, link string }{
+	{"RaftCluster", "backup.target", "[backup.target](api.md#backups)"},
+	{"RaftCluster", "backup.encryption", "[backup.encryption](api.md#backups)"},
+	{"RaftCluster", "commonMetadata", "[commonMetadata](api.md#customize-services-jobs-and-labels)"},
+	{"RaftBackup", "", "[RaftBackup](api-backups.md#raftbackup)"},
 }
 
-// listedType is a place at which the page has listed the fields of a type.
-type listedType struct {
-	kind, path string
-	fields     map[string]schema
-}
+// readKinds returns the schemas of the CRDs in a directory, by kind.
+func readKinds(dir string) (map[string]schema, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
+	if err != nil {
+		return nil, err
+	}
 
-// apiReference returns docs/reference/api.md for the CRDs in a directory.
-func apiReference(dir string) (string, error) {
-	p := &apiPage{}
-	p.WriteString(apiIntroduction)
-
-	for _, plural := range []string{"raftclusters", "raftbackups", "raftbackupschedules"} {
-		text, err := os.ReadFile(filepath.Join(dir, "raftsman.dev_"+plural+".yaml"))
+	kinds := map[string]schema{}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		var c crd
 		if err := yaml.Unmarshal(text, &c); err != nil {
-			return "", fmt.Errorf("%s: %w", plural, err)
+			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		p.resource(c.Spec.Names.Kind, c.Spec.Versions[0].Schema.OpenAPIV3Schema)
+		kinds[c.Spec.Names.Kind] = c.Spec.Versions[0].Schema.OpenAPIV3Schema
+	}
+	return kinds, nil
+}
+
+// fillTemplates returns the pages of templateDir by file name. It fails unless each field is in exactly one group.
+func fillTemplates(kinds map[string]schema) (map[string]string, error) {
+	spec := &fieldTables{kinds: kinds, part: "spec", groups: map[fieldName]int{}}
+	status := &fieldTables{kinds: kinds, part: "status", groups: map[fieldName]int{}}
+	templates, err := template.New("").Funcs(template.FuncMap{
+		"notice": func() string { return templateNotice },
+		"spec":   spec.group,
+		"status": status.group,
+		"values": chartValues,
+	}).ParseGlob(templateDir + "/*.tmpl")
+	if err != nil {
+		return nil, err
+	}
+
+	pages := map[string]string{}
+	for _, t := range templates.Templates() {
+		var text strings.Builder
+		if err := t.Execute(&text, nil); err != nil {
+			return nil, err
+		}
+		pages[strings.TrimSuffix(t.Name(), ".tmpl")] = text.String()
+	}
+	return pages, errors.Join(spec.checkGroups(), status.checkGroups())
+}
+
+// fieldTables writes the tables for one part of the resources: spec or status.
+type fieldTables struct {
+	kinds map[string]schema
+	part  string
+	// groups counts the tables in which each top-level field has appeared.
+	groups map[fieldName]int
+}
+
+type fieldName struct{ kind, name string }
+
+// group returns the table of some top-level fields, in the given order, with all fields below them.
+func (f *fieldTables) group(kind string, names ...string) (string, error) {
+	object := f.kinds[kind].Properties[f.part]
+	p := &page{}
+	p.table("field", "type", "description")
+
+	for _, name := range names {
+		if _, ok := object.Properties[name]; !ok {
+			return "", fmt.Errorf("%s has no field %s.%s", kind, f.part, name)
+		}
+		f.groups[fieldName{kind, name}]++
+		f.addRows(p, object, "", name)
 	}
 	return p.String(), nil
 }
 
-// resource adds the spec and the status of a kind.
-func (p *apiPage) resource(kind string, root schema) {
-	p.kind = kind
-	p.paragraph("## " + kind)
-	p.paragraph(root.Description)
+func (f *fieldTables) checkGroups() error {
+	var problems []error
+	for kind, root := range f.kinds {
+		for name := range root.Properties[f.part].Properties {
+			if n := f.groups[fieldName{kind, name}]; n != 1 {
+				problems = append(problems, fmt.Errorf("%s %s.%s is in %d groups: name it once in %s",
+					kind, f.part, name, n, templateDir))
+			}
+		}
+	}
+	return errors.Join(problems...)
+}
 
-	for _, part := range []string{"spec", "status"} {
-		p.paragraph(fmt.Sprintf("### %s %s", kind, part))
-		p.paragraph(root.Properties[part].Description)
-		p.table("field", "type", "default", "description")
-		p.fields(part, root.Properties[part])
+// addRows adds the row for a field of an object, followed by the rows of its own fields.
+func (f *fieldTables) addRows(p *page, object schema, prefix, name string) {
+	field, path := object.Properties[name], prefix+name
+	known := f.knownType(path, field)
+
+	details := cmp.Or(known, typeOf(field)) + boundsOf(field) + defaultOf(field)
+	if f.part == "spec" && slices.Contains(object.Required, name) {
+		details += "; **required**"
+	}
+	p.row(code(path), details, field.Description)
+	if known != "" {
+		return
+	}
+
+	if field.Items != nil {
+		field = *field.Items
+		path += "[]"
+	}
+	for _, child := range fieldOrder(field) {
+		f.addRows(p, field, path+".", child)
 	}
 }
 
-// fields adds a row for each field of an object, followed by the rows of its own fields.
-func (p *apiPage) fields(path string, object schema) {
-	p.listed = append(p.listed, listedType{kind: p.kind, path: path, fields: object.Properties})
-
+// fieldOrder returns the names of an object's fields: required fields, then plain values, then nested objects.
+func fieldOrder(object schema) []string {
+	var required, plain, nested []string
 	for _, name := range slices.Sorted(maps.Keys(object.Properties)) {
-		field, below := object.Properties[name], path+"."+name
-		known := p.knownType(below, field)
-
-		preset := defaultOf(field)
-		if slices.Contains(object.Required, name) {
-			preset = "required"
-		}
-		p.row(code(below), cmp.Or(known, typeOf(field)), preset, describe(field))
-
 		switch {
-		case known != "":
-		case field.Items != nil:
-			p.fields(below+"[]", *field.Items)
+		case slices.Contains(object.Required, name):
+			required = append(required, name)
+		case len(object.Properties[name].Properties) == 0:
+			plain = append(plain, name)
 		default:
-			p.fields(below, field)
+			nested = append(nested, name)
 		}
 	}
+	return slices.Concat(required, plain, nested)
 }
 
 // knownType returns the type of a field whose own fields need not be listed; empty for any other.
-func (p *apiPage) knownType(path string, field schema) string {
+func (f *fieldTables) knownType(path string, field schema) string {
 	for end, name := range kubernetesTypes {
-		if strings.HasSuffix(path, end) {
+		if strings.HasSuffix("."+path, end) {
 			return name
 		}
 	}
 
-	for _, earlier := range p.listed {
-		if len(field.Properties) > 1 && reflect.DeepEqual(field.Properties, earlier.fields) {
-			return fmt.Sprintf("as %s of %s", code(earlier.path), earlier.kind)
+	for _, shared := range sharedTypes {
+		listed := f.kinds[shared.kind].Properties["spec"]
+		for name := range strings.FieldsFuncSeq(shared.path, func(r rune) bool { return r == '.' }) {
+			listed = listed.Properties[name]
+		}
+		if path != shared.path && reflect.DeepEqual(field.Properties, listed.Properties) {
+			return "as " + shared.link
 		}
 	}
 	return ""
@@ -164,8 +231,6 @@ func typeOf(s schema) string {
 		return "duration"
 	case s.Format == "date-time":
 		return "time"
-	case s.Minimum != nil && s.Maximum != nil:
-		return fmt.Sprintf("%s, %d to %d", s.Type, *s.Minimum, *s.Maximum)
 	}
 	return s.Type
 }
@@ -174,16 +239,27 @@ func defaultOf(s schema) string {
 	if s.Default == nil || s.Type == "object" {
 		return ""
 	}
-	return code(strings.Trim(string(s.Default), `"`))
+	return "; default " + code(strings.Trim(string(s.Default), `"`))
 }
 
-// describe returns the comment of a field, and the messages of its validation rules.
-func describe(s schema) string {
-	text := s.Description
-	for _, rule := range s.Rules {
-		if rule.Message != "" {
-			text += " *Rule: " + strings.ReplaceAll(rule.Message, "*", `\*`) + ".*"
+// rangeRules match the validation rules that bound a duration or a quantity. OpenAPI has bounds only for numbers.
+var rangeRules = []*regexp.Regexp{
+	regexp.MustCompile(`^duration\(self\) >= duration\('(\w+)'\) && duration\(self\) <= duration\('(\w+)'\)`),
+	regexp.MustCompile(`^!\S+isLessThan\(quantity\('(\w+)'\)\) && !\S+isGreaterThan\(quantity\('(\w+)'\)\)`),
+}
+
+// boundsOf returns the range of a field, such as ", 1s to 1h"; empty if it has none.
+func boundsOf(s schema) string {
+	if s.Minimum != nil && s.Maximum != nil {
+		return fmt.Sprintf(", %d to %d", *s.Minimum, *s.Maximum)
+	}
+
+	for _, validation := range s.Rules {
+		for _, pattern := range rangeRules {
+			if m := pattern.FindStringSubmatch(validation.Rule); m != nil {
+				return fmt.Sprintf(", %s to %s", m[1], m[2])
+			}
 		}
 	}
-	return text
+	return ""
 }

@@ -1,6 +1,6 @@
-// Reference writes the generated pages of docs/reference: the fields of the custom resources, conditions, metrics with
-// alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are three directories: with
-// the programs raftsman and raftsman-operator, with the CRDs, and for the pages.
+// Reference writes the generated pages of docs/reference: the fields of the custom resources, the values of the charts,
+// conditions, metrics with alerts, and flags. `make generate` runs it in the root of the repository. Its arguments are
+// three directories: with the programs raftsman and raftsman-operator, with the CRDs, and for the pages.
 package main
 
 import (
@@ -24,7 +24,11 @@ func main() {
 }
 
 func write(programs, crds, docs string) error {
-	api, err := apiReference(crds)
+	kinds, err := readKinds(crds)
+	if err != nil {
+		return err
+	}
+	pages, err := fillTemplates(kinds)
 	if err != nil {
 		return err
 	}
@@ -44,12 +48,15 @@ func write(programs, crds, docs string) error {
 		return err
 	}
 
-	return errors.Join(
-		os.WriteFile(filepath.Join(docs, "api.md"), []byte(api), 0o644),
-		os.WriteFile(filepath.Join(docs, "metrics.md"), []byte(metrics.String()), 0o644),
-		os.WriteFile(filepath.Join(docs, "conditions.md"), []byte(conditions.String()), 0o644),
-		os.WriteFile(filepath.Join(docs, "flags.md"), []byte(flags.String()), 0o644),
-	)
+	pages["metrics.md"] = metrics.String()
+	pages["conditions.md"] = conditions.String()
+	pages["flags.md"] = flags.String()
+	for name, text := range pages {
+		if err := os.WriteFile(filepath.Join(docs, name), []byte(text), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // page is a page in Markdown.

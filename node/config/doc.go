@@ -34,7 +34,7 @@
 //     nodeOptions.register in cmd/raftsman/node.go.
 //  2. Spec. Add the field to RaftClusterSpec in api/v1beta1/types.go, in the styles of that package's doc. Its comment
 //     is what `kubectl explain` and docs/reference/api.md show, and its markers define the validation. Each validation
-//     message says how to fix the spec. Run `make generate`.
+//     message says how to fix the spec. Name it in a group of hack/reference/pages/api.md.tmpl. Run `make generate`.
 //  3. Pod. Add the flag to args in controllers/resource/statefulset.go, but only if the field is set. A new flag in
 //     every Pod would restart the members of all clusters when the operator is upgraded, and members of an older image
 //     do not support it. List the flag in controllers/resource/testdata/member-contract.txt.
@@ -42,7 +42,7 @@
 //     `go test ./controllers/resource -args -rewrite`, and read the diff: demo.golden.yaml must not change.
 //  5. Validation. Add an invalid value to refusals in controllers/integration/validation_test.go.
 //  6. Documentation. Add a line to CHANGELOG.md, and to the page in docs that a user would look in. Add the field to
-//     config/samples/production.yaml if most clusters should set it, and its name to
+//     config/samples/production.yaml and docs/guides/production.md if most clusters should set it, and its name to
 //     charts/raftcluster/values.schema.json.
 //
 // A setting of the operator itself is a flag in cmd/raftsman-operator and, if needed, a value in values.yaml and
