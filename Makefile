@@ -134,6 +134,7 @@ test-integration: build bin/devcluster ## run the tests of large volumes, and wi
 	cd hack/stress && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
 	cd hack/e2e && $(GO_TEST) -count=1 ./...
 	$(MAKE) suite RUN=clients
+	$(MAKE) suite RUN=storage
 
 ## with the options of e2e
 .PHONY: test-e2e
@@ -175,7 +176,7 @@ e2e: ## run the short end-to-end scenarios on a development cluster (root)
 		$(GO_TEST) -count=1 -v -timeout 150m -run 'TestEndToEnd$(if $(RUN),/(install:|$(quoted_run)))' .
 
 ## RUN=clients|clients-extra|snapshots|monitoring|page|screenshots
-## RUN=devcluster|signer|upgrade|fuzz
+## RUN=storage|devcluster|signer|upgrade|fuzz
 .PHONY: suite
 suite: ## run one further suite of tests
 	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(quoted_run)'

@@ -19,7 +19,7 @@ tool golangci-lint fmt --diff || {
   status=1
 }
 
-for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen hack/stress; do
+for module in . hack/dashboards hack/devcluster hack/e2e hack/kubestorage hack/protogen hack/stress; do
   step "module $module"
   (cd "$module" && tool golangci-lint run) || status=1
 done

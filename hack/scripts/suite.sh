@@ -12,6 +12,9 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
                    PERF=yes     also run etcdctl check perf, for two minutes
   clients-extra  clients for Node (needs npm) and Python; Patroni and RabbitMQ (root)
                    ONLY=Node    only the tests whose names begin with TestNode
+  storage        Kubernetes' own tests of its etcd3 store and its cacher, against three members
+                   ONLY=etcd3/TestList  only the tests of this package that match
+                   SYSTEM=etcd          against three members of etcd
   snapshots      move keys between etcd and Raftsman by snapshots
                    KEYS=10000   number of keys (default 1000000)
                    SEED=N       repeat the run with this seed
@@ -61,6 +64,15 @@ case ${1:-} in
     [ -z "${ONLY:-}" ] || selected=Test$ONLY
     build
     RAFTSMAN_CLIENTS=$raftsman run_tests hack/e2e ./clients -timeout 15m -run "$selected"
+    ;;
+
+  storage)
+    etcd=
+    [ "${SYSTEM:-}" != etcd ] || etcd=$(go run -C hack/devcluster . tool etcd)
+    tests=$PWD/bin/kubestorage
+    go test -C hack/kubestorage -vet=off -c -ldflags '-s -w' -o "$tests/" k8s.io/apiserver/pkg/storage/{cacher,etcd3}
+    RAFTSMAN_STORAGE_ETCD=$etcd RAFTSMAN_STORAGE_TESTS=$tests run_tests hack/kubestorage . -timeout 15m \
+      -parallel 8 -run "Test/${ONLY:-}"
     ;;
 
   snapshots)

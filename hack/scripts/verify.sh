@@ -46,7 +46,7 @@ git apply --check hack/upgrade/*.patch
 step linters
 hack/scripts/lint.sh
 
-for module in . hack/dashboards hack/devcluster hack/e2e hack/protogen hack/stress; do
+for module in . hack/dashboards hack/devcluster hack/e2e hack/kubestorage hack/protogen hack/stress; do
   step "tidy $module"
   (cd "$module" && go mod tidy -diff)
 done
