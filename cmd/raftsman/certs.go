@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -13,36 +15,59 @@ import (
 // newCertsCommand is `raftsman certs`: it creates the certificates of a cluster outside Kubernetes.
 func newCertsCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "certs --dir DIR --hosts HOST,...",
-		Short: "Create the certificates of a cluster without Kubernetes",
-		Long: `Create a new directory with the certificates of one cluster. They are not renewed.
-  member/    the TLS directory of every member (--tls-dir)
+		Use:   "certs --dir DIR --hosts HOST,... [--from DIR]",
+		Short: "Create or renew the certificates of a cluster without Kubernetes",
+		Long: `Create a new directory with the certificates of one cluster. No file is ever overwritten.
+  member/    the TLS directory of the members at these hosts (--tls-dir)
   operator/  the certificate for the admin port
   client/    the certificate of the user root
-  roots/     both CAs with their keys; do not copy them to the members`,
+  roots/     two new CAs with their keys; not with --from
+
+For a new host or a renewal, name the first directory with --from. Its CAs then sign, so the running cluster accepts
+the new certificates.
+
+The keys of the CAs give full access to the cluster. Keep them away from the members, and keep an encrypted copy of
+the first directory.`,
 		Args: noArguments,
 	}
 
 	f := cmd.Flags()
 	dir := f.String("dir", "", "directory to create; it must not exist")
+	from := f.String("from", "", "directory of an earlier run whose CAs sign (default: create new CAs)")
 	cluster := f.String("cluster", "default", "name of the cluster in the certificates")
 	hosts := f.StringSlice("hosts", []string{"localhost", "127.0.0.1"},
 		"DNS names and IP addresses at which clients reach the members")
-	lifetime := f.Duration("lifetime", 365*24*time.Hour, "how long the CAs and certificates are valid")
+	lifetime := f.Duration("lifetime", 365*24*time.Hour,
+		"how long the certificates are valid; new CAs are valid for at least ten years")
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		now := time.Now()
-		if err := certs.Create(*dir, *cluster, *hosts, now, *lifetime); err != nil {
+
+		var err error
+		switch {
+		case !f.Changed("from"):
+			err = certs.Create(*dir, *cluster, *hosts, now, *lifetime)
+		case *from == "": // an unset variable in a script must not create new CAs
+			err = errors.New("--from is empty: name the directory in which `raftsman certs` has created the CAs")
+		case f.Changed("cluster"):
+			err = errors.New("--from keeps the name of the cluster: remove --cluster")
+		case !f.Changed("hosts"): // a renewal for localhost alone would lock the clients out
+			err = errors.New("--from needs --hosts: list the hosts of all members that get the new certificates")
+		default:
+			err = certs.Issue(*dir, *from, *hosts, now, *lifetime)
+		}
+		if err != nil {
 			return err
 		}
 
 		client := certs.CredentialFiles(filepath.Join(*dir, certs.DirClient))
-		_, err := fmt.Fprintf(cmd.OutOrStdout(),
+		_, err = fmt.Fprintf(cmd.OutOrStdout(),
 			"members: raftsman node --tls-dir=%s\n"+
 				"clients: etcdctl --cacert=%s --cert=%s --key=%s\n"+
-				"replace the certificates before %s\n",
+				"renew the certificates before %s, with --from=%s\n"+
+				"that directory has the keys of the CAs: keep it away from the members, and keep an encrypted copy\n",
 			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key,
-			now.Add(*lifetime).UTC().Format(time.RFC3339))
+			now.Add(*lifetime).UTC().Format(time.RFC3339), cmp.Or(*from, *dir))
 		return err
 	}
 

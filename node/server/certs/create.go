@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,6 +24,18 @@ const (
 	DirRoots = "roots"
 )
 
+// The names of the CAs in DirRoots.
+const (
+	memberCA = "member"
+	clientCA = "client"
+)
+
+// caFiles returns the certificate and the key of a CA in a directory of Create.
+func caFiles(dir, name string) Files {
+	base := filepath.Join(dir, DirRoots, name)
+	return Files{Cert: base + ".crt", Key: base + ".key"}
+}
+
 // CredentialFiles returns the files of a directory that has the form of a Kubernetes TLS Secret.
 func CredentialFiles(dir string) Files {
 	return Files{
@@ -32,15 +45,47 @@ func CredentialFiles(dir string) Files {
 	}
 }
 
+// CALifetime is the least time for which the CAs of Create are valid. A certificate cannot outlive its CA, so CAs
+// that expired with the first certificates could not renew them.
+const CALifetime = 10 * 365 * 24 * time.Hour
+
 // Create makes a new directory with two CAs and all certificates of a cluster whose members run at the hosts. It
 // never overwrites: if the directory exists, the error matches os.ErrExist. Other errors name an invalid flag, or come
 // from the file system.
 func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Duration) error {
+	if !regexp.MustCompile(`^[\w.-]+$`).MatchString(cluster) {
+		return fmt.Errorf("--cluster is %q: use letters, digits, dots, hyphens and underscores", cluster)
+	}
+	if err := checkRequest(dir, hosts, lifetime); err != nil {
+		return err
+	}
+
+	cas := map[string]*pki.CA{}
+	for _, name := range []string{memberCA, clientCA} {
+		ca, err := pki.NewCA("raftsman "+name+" root", now, max(lifetime, CALifetime))
+		if err != nil {
+			return err
+		}
+		cas[name] = ca
+	}
+
+	files, err := issueAll(cas, cluster, hosts, now, lifetime)
+	if err != nil {
+		return err
+	}
+	for name, ca := range cas {
+		paths := caFiles("", name)
+		files[paths.Cert] = ca.Cert
+		files[paths.Key] = ca.Key
+	}
+	return files.write(dir)
+}
+
+// checkRequest checks the arguments that Create and Issue share.
+func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 	switch {
 	case dir == "":
 		return errors.New("--dir is missing: name a new directory for the certificates")
-	case !regexp.MustCompile(`^[\w.-]+$`).MatchString(cluster):
-		return fmt.Errorf("--cluster is %q: use letters, digits, dots, hyphens and underscores", cluster)
 	case len(hosts) == 0:
 		return errors.New("--hosts is empty: list the DNS names and IP addresses at which clients reach the members")
 	case lifetime <= 0:
@@ -56,32 +101,17 @@ func Create(dir, cluster string, hosts []string, now time.Time, lifetime time.Du
 	if _, err := os.Lstat(dir); err == nil {
 		return fmt.Errorf("%s: %w: name a new directory, because certificates are never overwritten", dir, os.ErrExist)
 	}
-
-	files, err := issueAll(cluster, hosts, now, lifetime)
-	if err != nil {
-		return err
-	}
-	if err := files.write(filepath.Clean(dir)); err != nil {
-		return fmt.Errorf("create directory %s: %w", dir, err)
-	}
-
 	return nil
 }
 
-// issueAll returns the files of Create, by their paths below its directory.
-func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Duration) (contents, error) {
-	all := contents{}
-	cas := map[string]*pki.CA{}
-	for _, name := range []string{"member", "client"} {
-		ca, err := pki.NewCA("raftsman "+name+" root", now, lifetime)
-		if err != nil {
-			return nil, err
-		}
-		cas[name] = ca
-		all[filepath.Join(DirRoots, name+".crt")] = ca.Cert
-		all[filepath.Join(DirRoots, name+".key")] = ca.Key
-	}
-
+// issueAll returns the files of DirMember, DirOperator and DirClient, by their relative paths.
+func issueAll(
+	cas map[string]*pki.CA,
+	cluster string,
+	hosts []string,
+	now time.Time,
+	lifetime time.Duration,
+) (contents, error) {
 	member := pki.Leaf{
 		CommonName: "member",
 		URI:        pki.Identity{Cluster: cluster, Role: pki.RoleMember}.URI(),
@@ -102,11 +132,13 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 		ca    *pki.CA
 		leaf  pki.Leaf
 	}{
-		{Options{Dir: DirMember}.Files(Peer), cas["member"], member},
-		{Options{Dir: DirMember}.Files(Client), cas["client"], server},
-		{CredentialFiles(DirOperator), cas["member"], operator},
-		{CredentialFiles(DirClient), cas["client"], client},
+		{Options{Dir: DirMember}.Files(Peer), cas[memberCA], member},
+		{Options{Dir: DirMember}.Files(Client), cas[clientCA], server},
+		{CredentialFiles(DirOperator), cas[memberCA], operator},
+		{CredentialFiles(DirClient), cas[clientCA], client},
 	}
+
+	all := contents{}
 	for _, h := range holders {
 		pair, err := h.ca.Issue(h.leaf, now, lifetime)
 		if err != nil {
@@ -121,20 +153,48 @@ func issueAll(cluster string, hosts []string, now time.Time, lifetime time.Durat
 
 // write creates a directory with all files, or nothing. Only the owner can read it.
 func (c contents) write(dir string) error {
+	dir = filepath.Clean(dir)
 	temporary, err := os.MkdirTemp(filepath.Dir(dir), ".certs-")
 	if err != nil {
-		return err
+		return fmt.Errorf("create directory %s: %w", dir, err)
 	}
 	defer os.RemoveAll(temporary)
 
+	if err := c.writeSynced(temporary); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
+
+	// The rename fails if another command has created the directory meanwhile.
+	if err := os.Rename(temporary, dir); err != nil {
+		return fmt.Errorf("create directory %s: %w", dir, err)
+	}
+	return syncPath(filepath.Dir(dir))
+}
+
+// writeSynced writes all files durably. Otherwise a power failure could destroy the only copy of a CA's key after
+// other machines have begun to use its certificates.
+func (c contents) writeSynced(dir string) error {
 	for name, data := range c {
-		path := filepath.Join(temporary, name)
+		path := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, data, 0o600)); err != nil {
 			return err
 		}
 	}
 
-	return os.Rename(temporary, dir)
+	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		return syncPath(path)
+	})
+}
+
+func syncPath(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
 
 // OperatorConfig returns the settings for connections to the admin ports of the cluster that an operator's certificate

@@ -176,7 +176,7 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		"client":           must(f.connect(Client, f.as(DirClient))),
 	}
 
-	f.clock = f.clock.Add(2 * time.Hour) // expiry closes nothing
+	f.clock = f.clock.Add(CALifetime + time.Hour) // expiry closes nothing
 	for i, step := range []struct {
 		file, text string
 		closes     []string

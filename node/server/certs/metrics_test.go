@@ -36,10 +36,10 @@ func TestTLSMetricsFollowFiles(t *testing.T) {
 			t.Errorf("raftsman_tls_reload_failed is not %v: %v", reloadFailed, got)
 		}
 
-		for _, kind := range []string{"certificate", "root"} {
+		for kind, lifetime := range map[string]time.Duration{"certificate": time.Hour, "root": certs.CALifetime} {
 			name := "raftsman_tls_" + kind + "_expiry_timestamp_seconds"
 			peer := name + `{port="peer"}`
-			if want := float64(now.Add(time.Hour).Unix()); got[peer] != want {
+			if want := float64(now.Add(lifetime).Unix()); got[peer] != want {
 				t.Errorf("%s of the peer port is %v, want %v", name, got[peer], want)
 			}
 			if _, exists := got[name+`{port="client"}`]; exists {

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"crypto/tls"
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"raftsman.dev/api/pki"
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/certs"
+)
+
+func runCerts(t *testing.T, flags string) {
+	t.Helper()
+	_, err := execute(t.Context(), "raftsman certs "+flags)
+	nodetest.NoError(t, err)
+}
+
+// rootTLS returns the settings of a client that has the files of a directory, and expects a host.
+func rootTLS(t *testing.T, dir, host string) *tls.Config {
+	t.Helper()
+	files := certs.CredentialFiles(filepath.Join(dir, certs.DirClient))
+	pair, err := tls.LoadX509KeyPair(files.Cert, files.Key)
+	nodetest.NoError(t, err)
+
+	text, err := os.ReadFile(files.CA)
+	nodetest.NoError(t, err)
+	cas, err := pki.ParseCertificates(text)
+	nodetest.NoError(t, err)
+
+	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: pki.NewPool(cas), ServerName: host}
+}
+
+// TestCertsForARunningCluster: a member on a new host joins, and a renewal needs no restart and no change of clients.
+func TestCertsForARunningCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runCerts(t, "--dir first --hosts host-a --cluster shop")
+	nodetest.NoError(t, os.CopyFS("installed", os.DirFS("first/member")))
+
+	c := nodetest.NewCluster(t)
+	c.ClientTLS = rootTLS(t, "first", "host-a")
+	c.Bootstrap(func(cfg *node.Config) { cfg.TLSDir = "installed" }, "a")
+	nodetest.Put(t, c.KV("a"), "k", "v")
+
+	runCerts(t, "--from first --dir added --hosts host-d")
+	cfg := c.NewConfig("d")
+	cfg.TLSDir = "added/member"
+	c.Start(cfg)
+	c.Join(pb.NewClusterClient(c.Dial("a")), "d")
+	c.AwaitReady("d")
+
+	atNewHost := pb.NewKVClient(c.DialTLS("d", rootTLS(t, "first", "host-d")))
+	if got := nodetest.Get(t, atNewHost, "k"); got != "v" {
+		t.Errorf("the new member returns %q", got)
+	}
+
+	// Only the renewed certificate has the name alias.
+	runCerts(t, "--from first --dir renewed --hosts host-a,alias")
+	nodetest.NoError(t, os.RemoveAll("installed"))
+	nodetest.NoError(t, os.Rename("renewed/member", "installed"))
+	nodetest.Eventually(t, "the reload", func() error { return c.TryRead("a", rootTLS(t, "first", "alias")) })
+
+	nodetest.NoError(t, c.TryRead("d", rootTLS(t, "renewed", "host-d")))
+	nodetest.Put(t, atNewHost, "k", "after the renewal")
+}
+
+// TestCertsProtectsTheCAs: their keys are neither overwritten nor copied.
+func TestCertsProtectsTheCAs(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runCerts(t, "--dir first")
+	before := nodetest.DescribeDir(t, "first")
+
+	wantError(t, "raftsman certs --dir first", "never overwritten")
+	wantError(t, "raftsman certs --from first --dir first --hosts d", "never overwritten")
+	wantError(t, "raftsman certs --from first --dir next", "needs --hosts")
+	wantError(t, "raftsman certs --from first --dir next --hosts d --cluster other", "remove --cluster")
+	wantError(t, "raftsman certs --from= --dir next --hosts d", "--from is empty")
+	runCerts(t, "--from first --dir next --hosts d")
+
+	if nodetest.DescribeDir(t, "first") != before {
+		t.Error("the first directory has changed")
+	}
+	if _, err := os.Stat("next/roots"); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the CAs were copied: %v", err)
+	}
+}

@@ -1,0 +1,102 @@
+package certs
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"raftsman.dev/api/pki"
+)
+
+const (
+	adviceReplaceCAs = "replace the CAs, as docs/guides/standalone.md describes"
+	adviceRestore    = "restore the directory from your copy, or " + adviceReplaceCAs
+)
+
+// Issue makes a new directory like Create, but signs with the CAs that Create has left in the directory from. So a
+// running cluster accepts the certificates, whether they are for a new host or replace expiring certificates.
+//
+// It only reads from, and does not copy the keys of the CAs. It fails like Create, and if a CA is missing, belongs to
+// another cluster, or is not valid for the whole lifetime.
+func Issue(dir, from string, hosts []string, now time.Time, lifetime time.Duration) error {
+	if err := checkRequest(dir, hosts, lifetime); err != nil {
+		return err
+	}
+
+	earlier := Options{Dir: filepath.Join(from, DirMember)}
+	members, memberCert, err := loadCA(caFiles(from, memberCA), earlier.Files(Peer).Cert)
+	if err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+	clients, _, err := loadCA(caFiles(from, clientCA), earlier.Files(Client).Cert)
+	if err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+
+	if err := cmp.Or(checkValidity(members, now, lifetime), checkValidity(clients, now, lifetime)); err != nil {
+		return fmt.Errorf("--from: %w", err)
+	}
+
+	// Members reject a peer whose certificate names another cluster, even if their CA has signed it.
+	identity, ok := pki.IdentityOf(memberCert)
+	if !ok {
+		return fmt.Errorf("--from: %s names no cluster: %s", earlier.Files(Peer).Cert, adviceRestore)
+	}
+
+	cas := map[string]*pki.CA{memberCA: members, clientCA: clients}
+	files, err := issueAll(cas, identity.Cluster, hosts, now, lifetime)
+	if err != nil {
+		return err
+	}
+	return files.write(dir)
+}
+
+// loadCA reads a CA, and a certificate that it must have signed. That certificate may have expired: a late renewal
+// must still work.
+func loadCA(f Files, signedPath string) (*pki.CA, *x509.Certificate, error) {
+	read := contents{}
+	for _, path := range []string{f.Cert, f.Key, signedPath} {
+		if err := read.add(path); err != nil {
+			return nil, nil, fmt.Errorf("cannot read %s: %w: name the directory in which `raftsman certs` has "+
+				"created the CAs; if it is lost, %s", path, cmp.Or(errors.Unwrap(err), err), adviceReplaceCAs)
+		}
+	}
+
+	ca, err := pki.ParseCA(pki.KeyPair{Cert: read[f.Cert], Key: read[f.Key]})
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s and %s are not a CA and its key: %w: %s", f.Cert, f.Key, err, adviceRestore)
+	}
+
+	signed, err := pki.ParseCertificates(read[signedPath])
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w: %s", signedPath, err, adviceRestore)
+	}
+	if err := signed[0].CheckSignatureFrom(ca.Certificate); err != nil {
+		return nil, nil, fmt.Errorf("the CA %s has not signed %s: %w: %s", f.Cert, signedPath, err, adviceRestore)
+	}
+	return ca, signed[0], nil
+}
+
+// checkValidity rejects a CA that is not valid for the whole lifetime. Signing would shorten the certificates without
+// an error, and they would expire before a yearly renewal.
+func checkValidity(ca *pki.CA, now time.Time, lifetime time.Duration) error {
+	c := ca.Certificate
+	name := c.Subject.CommonName
+	expiry := c.NotAfter.Format(time.RFC3339)
+	remaining := c.NotAfter.Sub(now)
+
+	switch {
+	case now.Before(c.NotBefore):
+		return fmt.Errorf("the CA %q is not valid before %s: check this machine's clock",
+			name, c.NotBefore.Format(time.RFC3339))
+	case remaining <= 0:
+		return fmt.Errorf("the CA %q has expired at %s: %s", name, expiry, adviceReplaceCAs)
+	case remaining < lifetime:
+		return fmt.Errorf("the CA %q expires at %s, before the new certificates would: set --lifetime below %v, or %s",
+			name, expiry, remaining.Truncate(time.Minute), adviceReplaceCAs)
+	}
+	return nil
+}

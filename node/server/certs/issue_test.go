@@ -1,0 +1,54 @@
+package certs
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestIssueChecksTheCAs: unusable CAs are rejected with the reason, and leave no files.
+func TestIssueChecksTheCAs(t *testing.T) {
+	own, other := newFixture(t), newFixture(t)
+
+	for name, c := range map[string]struct {
+		age     time.Duration
+		missing string
+		foreign []string // files from another cluster
+		want    string   // part of the error; empty for success
+	}{
+		"expired certificates": {age: 2 * time.Hour},
+		"just enough time":     {age: CALifetime - 61*time.Minute},
+		"expiring CAs":         {age: CALifetime - 59*time.Minute, want: "set --lifetime below 5"},
+		"expired CAs":          {age: CALifetime, want: "has expired"},
+		"wrong clock":          {age: -time.Hour, want: "clock"},
+		"no key of a member":   {missing: "member/member.key"},
+		"no CAs":               {missing: "roots", want: "roots/member.crt: no such file"},
+		"no key of a CA":       {missing: "roots/client.key", want: "roots/client.key: no such file"},
+		"foreign key":          {foreign: []string{"roots/member.key"}, want: "not a CA and its key"},
+		"foreign member CA":    {foreign: []string{"roots/member.key", "roots/member.crt"}, want: "has not signed"},
+		"foreign client CA":    {foreign: []string{"roots/client.key", "roots/client.crt"}, want: "has not signed"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			from, parent := t.TempDir(), t.TempDir()
+			check(os.CopyFS(from, os.DirFS(own.dir)))
+			if c.missing != "" {
+				check(os.RemoveAll(filepath.Join(from, c.missing)))
+			}
+			for _, file := range c.foreign {
+				check(os.WriteFile(filepath.Join(from, file), must(os.ReadFile(filepath.Join(other.dir, file))), 0o600))
+			}
+
+			err := Issue(filepath.Join(parent, "new"), from, []string{"d"}, own.clock.Add(c.age), time.Hour)
+			switch {
+			case c.want == "":
+				check(err)
+			case err == nil || !strings.Contains(err.Error(), c.want):
+				t.Errorf("error %v, want %q", err, c.want)
+			case len(must(os.ReadDir(parent))) > 0:
+				t.Error("the failure has left files")
+			}
+		})
+	}
+}
