@@ -25,7 +25,7 @@ const (
 	topicOperator  = "operator"
 	topicSpec      = "spec"
 	topicPlacement = "placement"
-	topicBackups   = "backups"
+	topicBackups   = status.TopicBackups
 	topicAccess    = "access"
 )
 

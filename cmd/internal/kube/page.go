@@ -9,11 +9,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/cmd/internal/page"
 	"raftsman.dev/cmd/internal/status"
 )
 
-// slowReadInterval is how often the page's source reads the events and the certificate again.
+// slowReadInterval is how often the page's source reads the events, the backups and the certificate again.
 const slowReadInterval = 5 * time.Second
 
 // pageSource describes a cluster to the live page.
@@ -21,6 +22,8 @@ type pageSource struct {
 	cluster    Cluster
 	ports      metricsPorts
 	operations []page.Operation
+	backups    reading[[]api.RaftBackup]
+	schedules  reading[[]api.RaftBackupSchedule]
 	readAt     time.Time
 }
 
@@ -42,7 +45,13 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 		s.readSlowly(ctx, c)
 	}
 
-	described := page.Cluster{Name: c.Name, Location: "namespace " + c.Namespace, Operations: s.operations}
+	described := page.Cluster{
+		Name:       c.Name,
+		Location:   "namespace " + c.Namespace,
+		Operations: s.operations,
+		Status:     s.describeProtection(c, time.Now()),
+		Archives:   c.Archives(),
+	}
 	operation := c.describeOperation(time.Now())
 	switch {
 	case c.Spec.Paused:
@@ -73,14 +82,41 @@ func (s *pageSource) describe(ctx context.Context) (page.Cluster, error) {
 	return described, nil
 }
 
-// readSlowly reads what changes rarely. After an error the page continues with what it has.
+// describeProtection returns what the status screen says about the certificates, and about backups if there may be any.
+func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster {
+	described := c.describe(now)
+	c.checkCertificates(described, now)
+	if described.CertificatesExpireAt.IsZero() {
+		described.Certificates = ""
+	}
+
+	listed := s.backups.err == nil && s.schedules.err == nil
+	usesBackups := len(s.backups.value) > 0 || len(s.schedules.value) > 0 || c.Archives()
+	if listed && !usesBackups {
+		return *described
+	}
+
+	describeBackups(described, s.backups, s.schedules, now)
+	c.checkBackups(described, s.backups, s.schedules)
+	if described.LastBackupAt.IsZero() {
+		described.Backups = "" // the target may have backups without a RaftBackup, such as the archive's own
+	}
+	return *described
+}
+
+// readSlowly reads what changes rarely. After an error the backups are unknown, and the page continues with the
+// certificate and the events that it has.
 func (s *pageSource) readSlowly(ctx context.Context, c Cluster) {
 	s.readAt = time.Now()
+	backups := start(ctx, c.backups)
+	schedules := start(ctx, c.schedules)
+
 	if ports, err := c.metricsPorts(ctx); err == nil {
 		s.ports = ports
 	}
 
 	events, err := c.events(ctx)
+	s.backups, s.schedules = backups(), schedules()
 	if err != nil {
 		return
 	}

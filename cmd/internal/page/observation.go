@@ -27,6 +27,8 @@ type observation struct {
 	reports     map[string]*report // by name; one for each member of cluster
 	trace       *trace             // the newest one
 	load        load
+	// archives says that the last leader has reported an archive. Followers do not report it.
+	archives bool
 }
 
 // report is what one member has reported.
@@ -72,8 +74,11 @@ func (o *observation) add(a answer) {
 
 	r.activity = a.activity
 	r.received = a.received
-	skew := clockSkew(a)
+	if a.activity.Status.Role == admin.RoleLeader {
+		o.archives = a.activity.Status.Archive != nil
+	}
 
+	skew := clockSkew(a)
 	for _, event := range a.activity.Events {
 		event.Time = event.Time.Add(skew)
 		r.events = append(r.events, event)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/status"
 )
 
 // Source returns what the caller knows about the cluster without asking its members. It is called once per second
@@ -28,6 +29,11 @@ type Cluster struct {
 	Operations []Operation
 	// Writing says that the load of ActionStartLoad is running.
 	Writing bool
+
+	// Status has the lines and checks about backups and certificates. The page leaves out a topic without a check.
+	Status status.Cluster
+	// Archives says that the cluster should have an archive. Its state comes from the leader.
+	Archives bool
 }
 
 // Member is one member, and the way to its metrics port.

@@ -23,6 +23,8 @@ type view struct {
 	Election *election `json:"election"`
 	Timeline []entry   `json:"timeline"`
 	Curves   curves    `json:"curves"`
+
+	Protection []topic `json:"protection"`
 }
 
 // level says how good a state is. The page shows it by colour, shape and word.
@@ -51,6 +53,8 @@ func newView(o *observation, controls bool, now time.Time) *view {
 		Election: currentElection(o, present, elections),
 		Timeline: newTimeline(o, elections, now),
 		Curves:   o.load.curves(now),
+
+		Protection: newProtection(o, present),
 	}
 
 	if o.sourceError != nil {

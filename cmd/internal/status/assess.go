@@ -22,6 +22,9 @@ const (
 	TopicCertificates = "certificates"
 )
 
+// TopicBackups is the topic of checks that the caller adds, because members do not report backups.
+const TopicBackups = "backups"
+
 // The runbooks of the checks that Assess adds. api/v1beta1 has the same names, but importing it would link Kubernetes'
 // types into raftsman. A test compares them.
 const (
@@ -52,7 +55,7 @@ func (c *Cluster) Assess() {
 	c.checkDisks()
 	c.checkAlarms()
 	c.checkVersions(leader)
-	c.checkArchive(leader)
+	c.CheckArchive(leader)
 }
 
 func (c *Cluster) observation() admin.Observation {
@@ -412,7 +415,8 @@ func (c *Cluster) checkVersions(leader *admin.Status) {
 	}
 }
 
-func (c *Cluster) checkArchive(leader *admin.Status) {
+// CheckArchive sets the line about the archive from the leader's report, and adds its problems. leader may be nil.
+func (c *Cluster) CheckArchive(leader *admin.Status) {
 	if leader == nil || leader.Archive == nil {
 		return
 	}

@@ -42,7 +42,7 @@ type cluster struct {
 
 // startCluster runs `raftsman local` as a new user would, except for its ports, and returns when it has opened the
 // page. Its browser is a script that notes the URL.
-func startCluster(t *testing.T) *cluster {
+func startCluster(t *testing.T, memberFlags ...string) *cluster {
 	t.Helper()
 	binary := os.Getenv(envBinary)
 	if binary == "" {
@@ -57,9 +57,14 @@ func startCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, layout: launch.Layout(dir, base, 2*members.Size), tempDir: t.TempDir()}
 	log := launch.Member{Log: filepath.Join(dir, "local.log")}
 
+	args := []string{"env", "BROWSER=" + opener, "TMPDIR=" + c.tempDir}
+	args = append(args, binary, "local", fmt.Sprint("--base-port=", base))
+	if len(memberFlags) > 0 {
+		args = append(args, "--")
+	}
+
 	var err error
-	c.process, err = launch.Start(log.Log,
-		"env", "BROWSER="+opener, "TMPDIR="+c.tempDir, binary, "local", fmt.Sprint("--base-port=", base))
+	c.process, err = launch.Start(log.Log, append(args, memberFlags...)...)
 	must(t, err)
 
 	t.Cleanup(func() {

@@ -49,6 +49,7 @@ func TestKillTheLeader(t *testing.T) {
 	b.await("#verdict", survivesOne)
 	b.await("#trace", `^Committed after [\d.]+ m?s, when [23] of 3 voters had it on disk\.`)
 	b.await("#charts", `now [1-9][\d,]*/s.*median [\d.]+ ms`)
+	b.await("#protection", "^$")
 	b.checkAccessibility("healthy")
 
 	old := b.leader()
@@ -128,10 +129,11 @@ func TestAddAndRemove(t *testing.T) {
 
 // TestLostQuorum: the page never says that a cluster serves which does not, even after it has lost its own server.
 func TestLostQuorum(t *testing.T) {
-	c := startCluster(t)
+	c := startCluster(t, "--archive="+t.TempDir(), "--archive-interval=1s")
 	b := openBrowser(t, c.pageURL)
 	leader := b.leader()
 	frozen, killed := b.followers()
+	b.await("#protection", `^Archive ok has the changes until \d+s ago, revision \d+; a restore replays`)
 
 	b.click("Freeze " + frozen)
 	b.await(rowOf(frozen), "Frozen")
@@ -141,6 +143,7 @@ func TestLostQuorum(t *testing.T) {
 	b.click("Kill " + killed)
 	b.await("#verdict", noQuorum)
 	b.await("#election", "^The leader "+leader+" stepped down: lost contact with a quorum.* No leader")
+	b.await("#protection", "unknown no leader answers this page$")
 
 	b.click("Write a key")
 	b.await("#command-error", "write")

@@ -6,6 +6,7 @@ import { html, render } from "./dom.js";
 import { renderElection } from "./election.js";
 import { clock } from "./format.js";
 import { renderMembers } from "./members.js";
+import { renderProtection } from "./protection.js";
 import { renderDisconnected, renderSummary } from "./summary.js";
 import { renderTimeline } from "./timeline.js";
 import { renderTrace } from "./trace.js";
@@ -33,6 +34,7 @@ function show(view) {
   renderSummary(view);
   renderToolbar(view);
   renderMembers(view);
+  renderProtection(view);
   renderTrace(view);
   renderElection(view);
   renderCharts(view);

@@ -1,0 +1,71 @@
+package page
+
+import (
+	"cmp"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/status"
+)
+
+// topic is the state of the backups, the archive or the certificates, in the words of the status screen.
+type topic struct {
+	Name  string `json:"name"`
+	Level level  `json:"level"`
+	Text  string `json:"text"`
+	// Findings are the messages of the checks that have not passed.
+	Findings []string `json:"findings,omitempty"`
+}
+
+// newProtection returns the topics that apply to the cluster.
+func newProtection(o *observation, p *present) []topic {
+	described := o.cluster.Status
+	current := described
+	if o.sourceError != nil { // "the newest is 5m old" would stay on the page for hours
+		current = status.Cluster{}
+	}
+
+	topics := []topic{}
+	if described.Has(status.TopicBackups) {
+		topics = append(topics, newTopic(status.TopicBackups, current.Backups, current.Checks))
+	}
+	if o.cluster.Archives || o.archives {
+		topics = append(topics, p.archive())
+	}
+	if described.Has(status.TopicCertificates) {
+		topics = append(topics, newTopic(status.TopicCertificates, current.Certificates, current.Checks))
+	}
+	return topics
+}
+
+// archive uses only a recent answer of the leader: the lag in an older answer may have grown since.
+func (p *present) archive() topic {
+	var s status.Cluster
+	if p.leader == nil {
+		s.Undetermined(status.TopicArchive, "no leader answers this page")
+	} else {
+		s.CheckArchive(p.leader.status())
+	}
+	return newTopic(status.TopicArchive, s.Archive, s.Checks)
+}
+
+// newTopic combines a line of the status screen, which is empty if it is unknown, with the checks of its topic.
+func newTopic(name, line string, checks []status.Check) topic {
+	t := topic{Name: name, Text: cmp.Or(line, "unknown")}
+	found := map[status.Result]bool{}
+	for _, check := range checks {
+		if check.Topic == name && check.Result != status.Passed {
+			found[check.Result] = true
+			t.Findings = append(t.Findings, admin.RedactKeys(check.Message))
+		}
+	}
+
+	switch {
+	case found[status.Warning] || found[status.Failed]:
+		t.Level = levelWarning
+	case found[status.Undetermined] || line == "":
+		t.Level = levelUnknown
+	default:
+		t.Level = levelOK
+	}
+	return t
+}

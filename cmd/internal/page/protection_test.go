@@ -1,0 +1,48 @@
+package page
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/cmd/internal/status"
+)
+
+func TestProtection(t *testing.T) {
+	w := newWorld("a", "b", "c")
+	wantTopics := func(v *view, want ...string) {
+		t.Helper()
+		if got := fmt.Sprint(v.Protection); got != "["+strings.Join(want, " ")+"]" {
+			t.Errorf("the page shows %s, want %s", got, want)
+		}
+	}
+	wantTopics(w.view())
+
+	w.cluster.Archives = true
+	wantTopics(w.view(), "{archive unknown unknown []}")
+
+	w.cluster.Archives = false
+	w.status("a").Name = "a"
+	w.status("a").Archive = &admin.Archive{Problem: "denied"}
+	wantTopics(w.view(), "{archive warning unknown [a cannot archive changes: denied]}")
+
+	w.status("a").Archive = &admin.Archive{Revision: 7, Until: w.now, RPOSeconds: 3, ReplayBytes: new(int64(512))}
+	s := &w.cluster.Status
+	s.Backups, s.Certificates = "1h old", "2d left"
+	s.Pass(status.TopicBackups, "complete")
+	s.Add(status.TopicCertificates, status.Warning, "", "not renewed")
+	wantTopics(w.view(),
+		"{backups ok 1h old []}",
+		"{archive ok has the changes until 3s ago, revision 7; a restore replays up to 512 B []}",
+		"{certificates warning 2d left [not renewed]}")
+
+	// Old information is not shown as the present.
+	o := w.observe()
+	o.setCluster(Cluster{}, errors.New("the API server does not answer"))
+	wantTopics(newView(o, false, w.now.Add(answerLifetime)),
+		"{backups unknown unknown []}",
+		"{archive unknown unknown [no leader answers this page]}",
+		"{certificates unknown unknown []}")
+}
