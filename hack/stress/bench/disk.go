@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"math"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -42,18 +40,6 @@ func guardSpace(ctx context.Context, dir string) (guarded context.Context, stop 
 		}
 	}()
 	return ctx, func() { cancel(nil) }
-}
-
-// allocated returns the bytes that a file, or all files below a directory, occupy on the disk.
-func allocated(path string) (bytes float64) {
-	// A running member deletes files during the walk, so errors are expected.
-	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
-		if err == nil {
-			bytes += 512 * float64(info.Sys().(*syscall.Stat_t).Blocks)
-		}
-		return nil
-	})
-	return bytes
 }
 
 // deviceWrites syncs all files, and returns the bytes that all processes have written to the block device of dir. It

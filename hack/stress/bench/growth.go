@@ -172,7 +172,7 @@ func (o *growthOptions) grow(ctx context.Context, s system, d dataset, m *measur
 			m.add(figure{row, f.Quantity, f.Unit, f.digits, bar{}}, costs.values[f])
 			o.progress("    %s: %.*f %s", f.Quantity, f.digits, costs.values[f], f.Unit)
 		}
-		m.add(figure{row, "disk", "MB", 0, bar{}}, allocated(member.Members[0].Dir)/1e6)
+		m.add(figure{row, "disk", "MB", 0, bar{}}, members.Allocated(member.Members[0].Dir)/1e6)
 		sizes = append(sizes, costs)
 	}
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -102,47 +101,22 @@ func (t *kubeTrial) newMember(ctx context.Context) error {
 
 // remove kills a member, removes it from the cluster, and deletes its data.
 func (t *kubeTrial) remove(ctx context.Context, client pb.ClusterClient, member int) error {
-	if err := t.cluster.KillMember(member); err != nil {
-		return err
-	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 
-	err := insist(ctx, func(ctx context.Context) error {
-		_, err := client.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: t.ids[member]})
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("remove a member: %w", err)
-	}
-	return os.RemoveAll(t.cluster.Members[member].Dir)
+	return t.cluster.RemoveMember(ctx, client, member, t.ids[member])
 }
 
-// addLearner starts an empty member and adds it as a learner. began is the start of its process. Raftsman adds a member
-// that runs, and etcd starts a member that was added.
+// addLearner starts an empty member and adds it as a learner. began is the start of its process.
 func (t *kubeTrial) addLearner(
 	ctx context.Context,
 	client pb.ClusterClient,
 	member int,
 ) (id uint64, began time.Time, err error) {
-	request := &pb.MemberAddRequest{PeerURLs: []string{"https://" + t.cluster.Members[member].Peer}, IsLearner: true}
-	add := func(ctx context.Context) error {
-		added, err := client.MemberAdd(ctx, request)
-		id = added.GetMember().GetID()
-		return err
-	}
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
 
-	if t.isEtcd() {
-		if err := insist(ctx, add); err != nil {
-			return 0, began, err
-		}
-		return id, time.Now(), t.cluster.StartMember(member, "--initial-cluster-state=existing")
-	}
-
-	began = time.Now()
-	if err := t.cluster.StartMember(member); err != nil {
-		return 0, began, err
-	}
-	err = insist(ctx, add)
-	return id, began, err
+	return t.cluster.AddLearner(ctx, client, member)
 }
 
 func (t *kubeTrial) isEtcd() bool { return t.subject.Name == "etcd" }

@@ -9,6 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"gonum.org/v1/plot/plotter"
+
+	"raftsman.dev/hack/stress/members"
 )
 
 // levelBy is the factor by which disk use may grow from the third to the last quarter of a run and still count as
@@ -116,7 +118,7 @@ func (t *kubeTrial) watchDisk(ctx context.Context) (points curve) {
 	for began := time.Now(); ctx.Err() == nil; pause(ctx, every) {
 		megabytes := 0.0
 		for _, m := range t.cluster.Members {
-			megabytes += allocated(m.Dir) / 1e6 / float64(len(t.cluster.Members))
+			megabytes += members.Allocated(m.Dir) / 1e6 / float64(len(t.cluster.Members))
 		}
 
 		points = append(points, plotter.XY{X: time.Since(began).Seconds(), Y: megabytes})

@@ -46,7 +46,7 @@ func (t *kubeTrial) snapshot(ctx context.Context) (err error) {
 		return err
 	}
 	t.record(figure{"snapshot save", "time", "s", 2, atMost(1)}, took)
-	t.record(figure{"snapshot save", "size", "MB", 0, bar{}}, allocated(backup)/1e6)
+	t.record(figure{"snapshot save", "size", "MB", 0, bar{}}, members.Allocated(backup)/1e6)
 
 	if !t.isEtcd() {
 		backup = filepath.Join(dir, "backups")
@@ -56,7 +56,7 @@ func (t *kubeTrial) snapshot(ctx context.Context) (err error) {
 		}
 	}
 	t.record(figure{"backup", "time", "s", 2, atMost(1)}, took)
-	t.record(figure{"backup", "size", "MB", 0, bar{}}, allocated(backup)/1e6)
+	t.record(figure{"backup", "size", "MB", 0, bar{}}, members.Allocated(backup)/1e6)
 
 	return t.restore(ctx, backup, dir)
 }

@@ -3,6 +3,7 @@ package members
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path"
@@ -10,6 +11,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -92,6 +94,18 @@ func processStatus(pid int) (procfs.ProcStatus, error) {
 		return s, fmt.Errorf("memory of member process %d: %w", pid, err)
 	}
 	return s, nil
+}
+
+// Allocated returns the bytes that a file, or all files below a directory, occupy on the disk.
+func Allocated(path string) (bytes float64) {
+	// A running member deletes files during the walk, so errors are expected.
+	_ = filepath.Walk(path, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil {
+			bytes += 512 * float64(info.Sys().(*syscall.Stat_t).Blocks)
+		}
+		return nil
+	})
+	return bytes
 }
 
 // Cgroup is a control group that measures or limits the memory of its processes, including their page cache and kernel
