@@ -181,7 +181,7 @@ e2e: ## run the short end-to-end scenarios on a development cluster (root)
 suite: ## run one further suite of tests
 	@SIGNER_TESTS='$(SIGNER_TESTS)' EXTRA_CLIENTS='$(EXTRA_CLIENTS)' hack/scripts/suite.sh '$(quoted_run)'
 
-## RUN=migration|start|small|tenants  FOR=5m
+## RUN=large|migration|start|small|tenants  FOR=5m
 .PHONY: kubestore
 kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
 	@hack/scripts/kubestore.sh '$(quoted_run)'

@@ -10,6 +10,12 @@ usage: make kubestore [RUN=NAME] [OPTION=VALUE ...]
   (no RUN)   create, list, watch and delete objects while leaders are killed (root)
                FOR=5m           duration (default 20m)
                OBJECTS=10000    one round with this number of objects
+  large      roll Deployments on simulated nodes while members fail, and compare with etcd
+               SYSTEM=etcd      only raftsman or only etcd (default: both in turn)
+               FOR=5m           duration (default 45m, on etcd 10m); growth is checked from 30m on
+               NODES=100        number of nodes (default 1000)
+               PODS=200         number of Pods, a multiple of 20 (default 2000)
+               OUT=DIRECTORY    for tables, plots, samples and logs (default hack/e2e/out/large)
   migration  move an API server from etcd to Raftsman and back (root)
   start      start an API server with 20,000 Pods and 100 CRDs on small members (root)
                KUBERNETES=1.37  version of Kubernetes
@@ -28,6 +34,14 @@ case ${1:-} in
     [ -z "${OBJECTS:-}" ] || duration=0s
     RAFTSMAN_KUBESTORE=1 run_tests -timeout 0 -run TestKubeStore \
       -kubestore.for "${FOR:-$duration}" ${OBJECTS:+-kubestore.objects "$OBJECTS"}
+    ;;
+
+  large)
+    build
+    RAFTSMAN_KUBESTORE_LARGE=$raftsman run_tests -timeout 0 -run TestLargeCluster \
+      -kubestore.out "$(realpath -m "${OUT:-hack/e2e/out/large}")" \
+      ${SYSTEM:+-kubestore.system "$SYSTEM"} ${FOR:+-kubestore.for "$FOR"} \
+      ${NODES:+-kubestore.nodes "$NODES"} ${PODS:+-kubestore.pods "$PODS"}
     ;;
 
   migration)

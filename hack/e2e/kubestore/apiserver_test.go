@@ -30,10 +30,11 @@ func must(t *testing.T, err error) {
 
 // apiServer is a kube-apiserver without the rest of a cluster, and the clients of its administrator.
 type apiServer struct {
-	url  string
-	web  *http.Client
-	core coreclient.CoreV1Interface
-	stop func()
+	url    string
+	config *rest.Config
+	web    *http.Client
+	core   coreclient.CoreV1Interface
+	stop   func()
 }
 
 // runAPIServer starts the API server of the version in KUBERNETES on a store. It does not wait until it responds.
@@ -63,16 +64,16 @@ func runAPIServer(t *testing.T, store []string, files certs.Files, flags ...stri
 		"--service-account-issuer=https://kubernetes.default.svc",
 		"--service-account-key-file="+signer, "--service-account-signing-key-file="+signer)...)
 
-	config := &rest.Config{
+	server.config = &rest.Config{
 		Host:            server.url,
 		BearerToken:     token,
 		QPS:             -1,                                   // the tests set their own pace
 		TLSClientConfig: rest.TLSClientConfig{Insecure: true}, // the API server signs its own certificate
 		ContentConfig:   rest.ContentConfig{ContentType: machinery.ContentTypeProtobuf},
 	}
-	server.web, err = rest.HTTPClientFor(config)
+	server.web, err = rest.HTTPClientFor(server.config)
 	must(t, err)
-	server.core, err = coreclient.NewForConfigAndClient(config, server.web)
+	server.core, err = coreclient.NewForConfigAndClient(server.config, server.web)
 	must(t, err)
 	return server
 }

@@ -15,5 +15,13 @@
 // `make kubestore RUN=tenants` runs two API servers as tenants of one cluster, with the calls and the flags of Kamaji.
 // One of them loses all its keys, and gets them back with `raftsman revert`. It does not need root.
 //
+// `make kubestore RUN=large` runs an API server, a controller manager and a scheduler with 1,000 nodes that kwok
+// simulates, first on Raftsman with its archive, then on etcd. Deployments roll, nine leaders are killed, and a member
+// is replaced (large_faults_test.go). The members' memory, goroutines, open files and disk must level off
+// (large_growth_test.go), and a restore at the end must equal every member. The samples, tables and plots are written
+// also if a check fails. The systems can run separately: the report includes the other system's last run in the same
+// directory, if that had as many nodes and Pods. Compare latencies only from runs of at least ten minutes: in a shorter
+// run, a request that one fault delays can end after the next fault.
+//
 // `make kubestore RUN=help` lists the options.
 package kubestore

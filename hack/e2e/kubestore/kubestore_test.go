@@ -47,6 +47,12 @@ type flags struct {
 	lasts   *time.Duration
 	every   *time.Duration
 	cluster *string
+
+	// Only for TestLargeCluster.
+	system *string
+	nodes  *int
+	pods   *int
+	out    *string
 }
 
 var asked = flags{
@@ -54,6 +60,11 @@ var asked = flags{
 	lasts:   flag.Duration("kubestore.for", 0, "start new rounds for this duration; at least one runs"),
 	every:   flag.Duration("kubestore.every", 30*time.Second, "interval at which the store's leader is killed"),
 	cluster: flag.String("kubestore.cluster", "kubestore", "name of the development cluster"),
+
+	system: flag.String("kubestore.system", "", "raftsman or etcd; by default both in turn"),
+	nodes:  flag.Int("kubestore.nodes", 1000, "number of simulated nodes"),
+	pods:   flag.Int("kubestore.pods", 2000, "number of simulated Pods"),
+	out:    flag.String("kubestore.out", "../out/large", "directory for tables, plots, samples and logs"),
 }
 
 // stage is a Kubernetes cluster, and the state of the test.

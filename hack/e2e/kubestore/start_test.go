@@ -13,6 +13,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	machinery "k8s.io/apimachinery/pkg/runtime"
@@ -136,24 +137,32 @@ func (s *filledStore) awaitCached(path, name string) {
 }
 
 func (s *filledStore) startMembers(binary string) {
-	system := members.Raftsman([]string{binary})
+	s.group = startGroup(s.t, members.Raftsman([]string{binary}), members.Limits{Memory: s.size.memory})
+	s.kv = pb.NewKVClient(dial(s.t, s.group.Members[0].Client, s.group.Credentials))
+}
+
+// startGroup runs members with mTLS until the test ends.
+func startGroup(t *testing.T, system members.System, limits members.Limits) *members.Limited {
 	system.TLS = true
+	group, err := members.StartLimited(t.Context(), system, t.TempDir(), limits)
+	must(t, err)
 
-	group, err := members.StartLimited(s.t.Context(), system, s.t.TempDir(), members.Limits{Memory: s.size.memory})
-	s.must(err)
-	s.group = group
-	s.t.Cleanup(func() {
-		if s.t.Failed() {
-			s.t.Log(group.Tails())
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(group.Tails())
 		}
-		s.must(group.Close())
+		must(t, group.Close())
 	})
+	return group
+}
 
-	conn, err := grpc.NewClient(group.Members[0].Client,
-		grpc.WithTransportCredentials(group.Credentials), grpc.WithNoProxy())
-	s.must(err)
-	s.t.Cleanup(func() { s.must(conn.Close()) })
-	s.kv = pb.NewKVClient(conn)
+// dial returns a connection to a member, which is closed when the test ends.
+func dial(t *testing.T, address string, security credentials.TransportCredentials) *grpc.ClientConn {
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
+	must(t, err)
+
+	t.Cleanup(func() { must(t, conn.Close()) })
+	return conn
 }
 
 // storeObjects writes the objects as an API server would have stored them, which is much faster than creating them.

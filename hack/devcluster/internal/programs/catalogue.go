@@ -9,10 +9,12 @@ import (
 const (
 	containerdVersion   = "v2.4.2"
 	helmVersion         = "v4.3.1"
+	kwokVersion         = "v0.8.0"
 	prebuiltHelmVersion = "4.2.0"
 	versitygwVersion    = "v1.8.0"
 
 	kubernetesBuildTime = "10 minutes on two cores"
+	kwokBuildTime       = "3 minutes on two cores"
 
 	// lastMinorWithContainerd1 is the newest minor version whose kubelet is run with containerd 1.x, which Debian has.
 	lastMinorWithContainerd1 = 34
@@ -46,6 +48,7 @@ func (c Cache) catalogue() []bundle {
 		inModule("coredns", "./coredns"),
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),
+		single("kwok", goInstall{parent: "sigs.k8s.io/kwok/cmd", version: kwokVersion, takes: kwokBuildTime}),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
 		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
