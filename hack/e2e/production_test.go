@@ -247,7 +247,7 @@ func (p productionRelease) checkAccess(t *testing.T) {
 	secret := p.secret(t, "shop")
 	paths := &load.Credentials{CA: base + ".ca.crt", Cert: base + ".crt", Key: base + ".key"}
 	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}
-	if _, err := p.order(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
+	if _, err := p.callClientPod(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
 		t.Fatal(err)
 	}
 
