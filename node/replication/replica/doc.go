@@ -28,7 +28,7 @@
 //   - The log drops applied entries only when the store has made their effects durable (Env.CompactLog).
 //   - The store switches to a snapshot before the log restarts there (Replica.write).
 //   - A command takes effect at most once, however often it is sent (Proposal).
-//   - A client is told that a command had no effect only if no copy of it can be applied (proposalTracker.due).
+//   - A client learns that a command had no effect only if no copy of it can be applied (proposalTracker.due).
 //   - A read uses a round that began after it (readRounds), and waits for the store (readRounds.serve).
 //
 // # Batching of proposals

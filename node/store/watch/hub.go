@@ -267,7 +267,7 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 		return 0, false
 	}
 
-	// "Now" is fixed here, under the lock of Publish, and not when the pump starts the watcher. If the client is told
+	// "Now" is fixed here, under the lock of Publish, and not when the pump starts the watcher. If the client gets
 	// "created at 7", it must receive 8, even if 8 is published before the pump runs.
 	w.next = w.Start
 	if w.Start == 0 {
