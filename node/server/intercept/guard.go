@@ -31,6 +31,7 @@ type Guard struct {
 
 	mu         sync.Mutex
 	missed     int             // consecutive checks that found no leader
+	changed    <-chan struct{} // closed if the leader has changed since the last check
 	leaderLost context.Context // ends together with the open streams that require a leader
 	endStreams context.CancelFunc
 }
@@ -62,14 +63,29 @@ func (g *Guard) Finish(err error) error {
 func (g *Guard) CheckLeader() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if known, _ := g.leader(); known {
+
+	known, changed := g.leader()
+	if known {
 		g.missed = 0
 		return
 	}
-	g.missed++
+
+	g.missed = g.missedLocked() + 1
+	g.changed = changed
 	if g.missed >= missedLimit {
 		g.endStreams()
 		g.leaderLost, g.endStreams = context.WithCancel(context.Background())
+	}
+}
+
+// missedLocked returns how many checks have found no leader since a leader was last known. A leader may come and go
+// between two checks, and the election after it must not count as the end of a long outage.
+func (g *Guard) missedLocked() int {
+	select {
+	case <-g.changed:
+		return 0
+	default:
+		return g.missed
 	}
 }
 
@@ -91,11 +107,10 @@ func (g *Guard) awaitLeader(ctx context.Context) bool {
 		return true
 	}
 
-	g.mu.Lock()
-
 	// One check may fall into an election of any length. Only two checks prove that a whole election timeout has
 	// passed.
-	recent := g.missed <= 1
+	g.mu.Lock()
+	recent := g.missedLocked() <= 1
 	g.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, electionGrace)

@@ -35,6 +35,33 @@ func TestRequestWaitsForElection(t *testing.T) {
 	})
 }
 
+// TestShortLeadershipEndsOutage: the checks of one outage do not count for the next, even if no check saw the leader
+// between them.
+func TestShortLeadershipEndsOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		changed := make(chan struct{})
+		g := NewGuard(nil, func() (bool, <-chan struct{}) { return false, changed })
+		streams := g.leaderLost
+		for range missedLimit - 1 {
+			g.CheckLeader()
+		}
+
+		close(changed) // a leader was elected, and its process has ended
+		changed = make(chan struct{})
+
+		began := time.Now()
+		g.awaitLeader(t.Context())
+		if waited := time.Since(began); waited != electionGrace {
+			t.Errorf("a request waited %v for the second election, want %v", waited, electionGrace)
+		}
+
+		g.CheckLeader()
+		if streams.Err() != nil {
+			t.Error("the first check of the second election has ended the streams")
+		}
+	})
+}
+
 // TestStreamReportsLostLeader: also if its handler returns only the error of its context.
 func TestStreamReportsLostLeader(t *testing.T) {
 	hasLeader := true
