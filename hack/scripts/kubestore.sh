@@ -14,7 +14,7 @@ usage: make kubestore [RUN=NAME] [OPTION=VALUE ...]
                SYSTEM=etcd      only raftsman or only etcd (default: both in turn)
                FOR=5m           duration (default 45m, on etcd 10m); growth is checked from 30m on
                NODES=100        number of nodes (default 1000)
-               PODS=200         number of Pods, a multiple of 20 (default 2000)
+               PODS=200         number of Pods, a multiple of 20 (default 1000)
                OUT=DIRECTORY    for tables, plots, samples and logs (default hack/e2e/out/large)
   migration  move an API server from etcd to Raftsman and back (root)
   start      start an API server with 20,000 Pods and 100 CRDs on small members (root)

@@ -63,7 +63,7 @@ var asked = flags{
 
 	system: flag.String("kubestore.system", "", "raftsman or etcd; by default both in turn"),
 	nodes:  flag.Int("kubestore.nodes", 1000, "number of simulated nodes"),
-	pods:   flag.Int("kubestore.pods", 2000, "number of simulated Pods"),
+	pods:   flag.Int("kubestore.pods", 1000, "number of simulated Pods"),
 	out:    flag.String("kubestore.out", "../out/large", "directory for tables, plots, samples and logs"),
 }
 

@@ -37,6 +37,10 @@ const (
 
 // startKubernetes starts the control plane and kwok.
 func (c *largeCluster) startKubernetes() {
+	// Kubernetes takes most of the CPU time, and less with fewer garbage collections. The members keep their setting.
+	defer c.t.Setenv("GOGC", os.Getenv("GOGC"))
+	c.t.Setenv("GOGC", "400")
+
 	// By default Events are kept for an hour, so the data would grow throughout the run.
 	server := runAPIServer(c.t, c.group.URLs(), c.group.RootFiles(), "--event-ttl=5m")
 	c.url = server.url
@@ -102,7 +106,7 @@ func (c *largeCluster) populate() {
 	}
 
 	// A machine that cannot start all Pods within warmUp cannot roll them in that time either.
-	must(c.t, kube.Until(ctx, warmUp, c.out, "all nodes and Pods are ready", c.settled))
+	must(c.t, c.awaitSettled("all nodes and Pods are ready", warmUp))
 	c.say("all nodes and Pods were ready after %v", time.Since(began).Round(time.Second))
 }
 
@@ -219,6 +223,15 @@ func (c *largeCluster) unfinishedRollouts(ctx context.Context) (int, error) {
 		}
 	}
 	return unfinished, nil
+}
+
+// awaitSettled polls settled, with pauses: its lists would otherwise take the CPU time that the rollouts need.
+func (c *largeCluster) awaitSettled(what string, limit time.Duration) error {
+	tick := time.Tick(sampleEvery / 2)
+	return kube.Until(c.t.Context(), limit, c.out, what, func(ctx context.Context) error {
+		<-tick
+		return c.settled(ctx)
+	})
 }
 
 // settled returns an error unless all rollouts have ended and all nodes are ready.

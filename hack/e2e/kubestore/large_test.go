@@ -89,7 +89,7 @@ func (c *largeCluster) run() {
 	if err := c.result.checkGrowth(); err != nil {
 		c.t.Error(err)
 	}
-	if err := kube.Until(c.t.Context(), startTimeout, c.out, "the last rollouts end", c.settled); err != nil {
+	if err := c.awaitSettled("the last rollouts end", startTimeout); err != nil {
 		c.t.Errorf("%v; if the machine was busy all the time, choose fewer PODS", err)
 	}
 
