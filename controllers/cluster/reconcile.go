@@ -72,15 +72,14 @@ func (r *Reconciler) Reconcile(ctx context.Context, request ctrl.Request) (ctrl.
 	// Certificates are not a step of the plan. The plan may wait for a quorum for days, and expired certificates would
 	// then keep that quorum from returning.
 	nextSync := r.syncSecrets(ctx, observed)
-	result, err := r.takeStep(ctx, observed)
+	result, err := r.takeStep(ctx, observed, r.next(ctx, observed))
 	result.RequeueAfter = min(result.RequeueAfter, nextSync)
 	return result, err
 }
 
-// takeStep plans one step, performs it and reports the result. It announces an operation in status before the first
-// step. Otherwise it writes status once, at the end, and only if it has changed.
-func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation) (ctrl.Result, error) {
-	step := r.next(ctx, observed)
+// takeStep performs a step and reports the result. It announces an operation in status before the first step.
+// Otherwise it writes status once, at the end, and only if it has changed.
+func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation, step plan.Step) (ctrl.Result, error) {
 	r.Steps(step)
 	ctx = logr.NewContext(ctx, logr.FromContextOrDiscard(ctx).WithValues("step", step.String()))
 
@@ -98,7 +97,7 @@ func (r *Reconciler) takeStep(ctx context.Context, observed *observe.Observation
 		step, err = r.handleResult(ctx, observed, step, err)
 		err = errors.Join(err, r.report(ctx, observed, step))
 	} else if err == nil {
-		r.recordBackupChanges(observed.Cluster, before, step)
+		r.recordStatusChanges(observed.Cluster, before, step)
 	}
 	if err != nil {
 		return r.retry(ctx, err)

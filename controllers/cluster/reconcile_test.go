@@ -10,11 +10,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/tools/events"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/act"
 	"raftsman.dev/controllers/cluster/observe"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/secrets"
 )
 
 func TestWritesBackOffUntilTheSpecChanges(t *testing.T) {
@@ -74,5 +78,35 @@ func TestOnlyLastingRejectionsReachTheStatus(t *testing.T) {
 				t.Errorf("got %s and the error %v", step, err)
 			}
 		})
+	}
+}
+
+// TestPatchOfStatusRecordsEvents: a step that writes the status itself also writes what else has changed. That change
+// gets its event, once.
+func TestPatchOfStatusRecordsEvents(t *testing.T) {
+	scheme := runtime.NewScheme()
+	if err := api.AddToScheme(scheme); err != nil {
+		t.Fatal(err)
+	}
+
+	c := &api.RaftCluster{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "demo"}}
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(c).WithStatusSubresource(c).Build()
+	recorder := events.NewFakeRecorder(10)
+	r := &Reconciler{
+		Actor:  act.Actor{Objects: objects, Live: objects},
+		Events: recorder,
+		Steps:  func(plan.Step) {},
+	}
+
+	observed := &observe.Observation{Cluster: c, Secrets: &secrets.Set{}}
+	observed.Seen.TLS.Status.Problem = "a certificate has expired"
+	for range 2 {
+		if _, err := r.takeStep(t.Context(), observed, plan.Step{Action: plan.PatchStatus{}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if n := len(recorder.Events); n != 1 || !strings.Contains(<-recorder.Events, api.EventCertificateProblem) {
+		t.Errorf("got %d events, want one with the reason %s", n, api.EventCertificateProblem)
 	}
 }

@@ -72,13 +72,18 @@ func (r *Reconciler) report(ctx context.Context, s *observe.Observation, step pl
 	}
 	s.Cluster.ResourceVersion, s.Cluster.Status = written.ResourceVersion, written.Status
 
-	// Events follow the write. After a conflict the next reconcile finds the same change, and would record it twice.
-	r.recordOperationChange(s.Cluster, before, step)
-	r.recordQuorumChange(s.Cluster, before, step)
-	r.recordArchiveFailure(s.Cluster, before, step)
-	r.recordTLSChanges(s.Cluster, before.TLS)
-	r.recordBackupChanges(s.Cluster, before, step)
+	r.recordStatusChanges(s.Cluster, before, step)
 	return nil
+}
+
+// recordStatusChanges records the events for a change of the status. It must follow every write: the next reconcile no
+// longer sees the change. It must not precede the write: after a conflict the same change would be recorded twice.
+func (r *Reconciler) recordStatusChanges(c *api.RaftCluster, before *api.RaftClusterStatus, step plan.Step) {
+	r.recordOperationChange(c, before, step)
+	r.recordQuorumChange(c, before, step)
+	r.recordArchiveFailure(c, before, step)
+	r.recordTLSChanges(c, before.TLS)
+	r.recordBackupChanges(c, before, step)
 }
 
 // recordBackupChanges records events for a new notice of the archive, and for the loss of the signing key.
