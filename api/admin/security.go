@@ -13,6 +13,8 @@ type TLS struct {
 	Digest string `json:"digest,omitempty"`
 	// Problem says why the newest files cannot be used. The previous ones stay in use.
 	Problem string `json:"problem,omitempty"`
+	// Expiring describes a certificate in use that is in the last sixth of its lifetime, or has expired.
+	Expiring string `json:"expiring,omitempty"`
 	// PlainClients are the addresses that have a plain-text connection to the client port, or had one in the last
 	// minute. At most 32 are listed.
 	PlainClients []PlainClient `json:"plainClients,omitempty"`

@@ -65,7 +65,7 @@ the first directory.`,
 			"members: raftsman node --tls-dir=%s\n"+
 				"clients: etcdctl --cacert=%s --cert=%s --key=%s\n"+
 				"renew the certificates before %s, with --from=%s\n"+
-				"that directory has the keys of the CAs: keep it away from the members, and keep an encrypted copy\n",
+				"%[6]s has the keys of the CAs: keep it away from the members, and keep an encrypted copy\n",
 			filepath.Join(*dir, certs.DirMember), client.CA, client.Cert, client.Key,
 			now.Add(*lifetime).UTC().Format(time.RFC3339), cmp.Or(*from, *dir))
 		return err

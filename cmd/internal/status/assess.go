@@ -279,6 +279,9 @@ func (c *Cluster) checkMembers(leader *admin.Status) {
 		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Problem != "" {
 			c.Add(TopicCertificates, Warning, runbookCertificateProblem, "%s: %s", m.Name, r.TLS.Problem)
 		}
+		if r := m.Report; r != nil && r.TLS != nil && r.TLS.Expiring != "" {
+			c.Add(TopicCertificates, Warning, runbookCertificateProblem, "%s: %s", m.Name, r.TLS.Expiring)
+		}
 	}
 
 	if leader != nil && leader.Suspected > leader.Attested {

@@ -102,6 +102,7 @@ func TestAssess(t *testing.T) {
 			l.Archive = &admin.Archive{PruneProblem: "denied"}
 		}},
 		{"a: bad key", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Problem: "bad key"} }},
+		{"a: renew it", ExitWarning, func(_ *Cluster, l *admin.Status) { l.TLS = &admin.TLS{Expiring: "renew it"} }},
 		{"another failure would stop it", nil, func(_ *Cluster, l *admin.Status) {
 			l.Membership.Members[2].Suffrage = admin.SuffrageOutgoing // the new half has two voters
 		}},

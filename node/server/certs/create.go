@@ -92,8 +92,10 @@ func checkRequest(dir string, hosts []string, lifetime time.Duration) error {
 		return fmt.Errorf("--lifetime is %v: it must be positive", lifetime)
 	}
 
+	// The last label needs a letter, so that a mistyped IP address does not pass for a name.
+	dnsName := regexp.MustCompile(`^(\*\.)?([\w-]+\.)*[\w-]*[[:alpha:]][\w-]*$`)
 	for _, host := range hosts {
-		if net.ParseIP(host) == nil && !regexp.MustCompile(`^(\*\.)?[\w.-]+$`).MatchString(host) {
+		if net.ParseIP(host) == nil && !dnsName.MatchString(host) {
 			return fmt.Errorf("--hosts contains %q: list DNS names and IP addresses, without scheme and port", host)
 		}
 	}
@@ -146,7 +148,7 @@ func issueAll(
 		}
 		all[h.files.Cert] = pair.Cert
 		all[h.files.Key] = pair.Key
-		all[h.files.CA] = h.ca.Cert
+		all[h.files.CA] = pki.EncodeCertificates(h.ca.Certificate) // the CA's file may also contain its key
 	}
 	return all, nil
 }

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -50,5 +51,37 @@ func TestIssueChecksTheCAs(t *testing.T) {
 				t.Error("the failure has left files")
 			}
 		})
+	}
+}
+
+// TestIssueCopiesNoKeyOfCA: other tools keep a certificate and its key in one file.
+func TestIssueCopiesNoKeyOfCA(t *testing.T) {
+	own := newFixture(t)
+	ca := caFiles(own.dir, memberCA)
+	certificate := must(os.ReadFile(ca.Cert))
+	check(os.WriteFile(ca.Cert, append(must(os.ReadFile(ca.Key)), certificate...), 0o600))
+
+	dir := filepath.Join(t.TempDir(), "new")
+	check(Issue(dir, own.dir, []string{"d"}, own.clock, time.Hour))
+
+	trusted := must(os.ReadFile(Options{Dir: filepath.Join(dir, DirMember)}.Files(Peer).CA))
+	if !bytes.Equal(trusted, certificate) {
+		t.Errorf("the member gets more than the CA's certificate:\n%s", trusted)
+	}
+}
+
+func TestHostsAreNamesOrAddresses(t *testing.T) {
+	for host, valid := range map[string]bool{
+		"node-1":        true,
+		"*.example.com": true,
+		"1.example.k8s": true,
+		"::1":           true,
+		"10.0.0.256":    false,
+		"a..b":          false,
+		"-":             false,
+	} {
+		if err := checkRequest(filepath.Join(t.TempDir(), "new"), []string{host}, time.Hour); (err == nil) != valid {
+			t.Errorf("%q: the error is %v, want valid=%v", host, err, valid)
+		}
 	}
 }

@@ -27,6 +27,7 @@ type Keeper struct {
 	mu        struct {
 		sync.Mutex
 		problem     string // why the newest files cannot be used
+		expiring    string // the last warning that was logged
 		conns       map[*conn]struct{}
 		plainClosed map[string]time.Time // by IP address: when a plain-text client last disconnected
 		failures    map[Port]failures
@@ -82,6 +83,22 @@ func (k *Keeper) Reload() {
 	k.mu.Unlock()
 	if changed && err != nil {
 		k.log.Error(err, "cannot reload the certificates: the previous ones stay in use")
+	}
+
+	k.warnOfExpiry()
+}
+
+// warnOfExpiry logs once that a certificate needs a renewal. Without the operator, nothing else renews it.
+func (k *Keeper) warnOfExpiry() {
+	warning := k.expiring()
+
+	k.mu.Lock()
+	changed := warning != k.mu.expiring
+	k.mu.expiring = warning
+	k.mu.Unlock()
+
+	if changed && warning != "" {
+		logging.Warn(k.log, "a certificate needs a renewal", "warning", warning)
 	}
 }
 

@@ -389,3 +389,21 @@ func TestFallbackCertificate(t *testing.T) {
 		t.Errorf("the port presents %q after the fallback was removed", got)
 	}
 }
+
+// TestWarningBeforeExpiry: the warning comes after the time of an automatic renewal, and is logged once.
+func TestWarningBeforeExpiry(t *testing.T) {
+	f := newFixture(t)
+	f.clock = f.clock.Add(40 * time.Minute)
+	f.Reload()
+	if warning := f.Status().Expiring; warning != "" {
+		t.Errorf("after two thirds of the lifetime: %s", warning)
+	}
+
+	f.clock = f.clock.Add(15 * time.Minute)
+	f.Reload()
+	f.Reload()
+	if f.Status().Expiring == "" {
+		t.Error("no warning five minutes before the expiry")
+	}
+	f.wantLogged("needs a renewal", 1)
+}

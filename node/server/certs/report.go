@@ -42,7 +42,11 @@ func (k *Keeper) Status() *admin.TLS {
 		}
 	}
 
-	status := &admin.TLS{Digest: k.current.Load().digest, Problem: k.mu.problem}
+	status := &admin.TLS{
+		Digest:   k.current.Load().digest,
+		Problem:  k.mu.problem,
+		Expiring: k.expiring(),
+	}
 	for _, ip := range slices.Sorted(maps.Keys(lastSeen))[:min(len(lastSeen), maxPlainClients)] {
 		status.PlainClients = append(status.PlainClients, admin.PlainClient{
 			Address:     ip,
@@ -52,6 +56,24 @@ func (k *Keeper) Status() *admin.TLS {
 	}
 
 	return status
+}
+
+// expiring describes a certificate that is in the last sixth of its lifetime, or returns "". The alert
+// RaftsmanCertificateExpiring has the same bound: an automatic renewal is overdue by then.
+func (k *Keeper) expiring() string {
+	for _, port := range Ports() {
+		chain := k.policy(port).chain
+		if chain == nil {
+			continue
+		}
+
+		c := chain[0]
+		if c.NotAfter.Sub(k.now()) < c.NotAfter.Sub(c.NotBefore)/6 {
+			return fmt.Sprintf("the certificate of the %s port is valid only until %s: renew it",
+				port, c.NotAfter.Format(time.RFC3339))
+		}
+	}
+	return ""
 }
 
 // forgetLocked removes a connection that is being closed.
