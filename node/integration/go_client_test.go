@@ -8,10 +8,13 @@ import (
 	"testing"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
+	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -56,10 +59,92 @@ func TestGoClient(t *testing.T) {
 	nodetest.NoError(t, othersLock.Lock(ctx))
 }
 
+// TestWritesAvoidMemberThatDoesNotServe: a client with all endpoints gets no error from a member that has not joined
+// yet, or is a learner.
+func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, nil, "a")
+	b := cluster.Start(cluster.NewConfig("b"))
+	client := dialAll(t, cluster)
+	members := pb.NewClusterClient(cluster.Dial("a"))
+	ctx := nodetest.Context(t)
+
+	put := clientv3.OpPut("key", "value")
+	repeatUntilRefused(ctx, t, cluster, "b", client, put)
+
+	request := &pb.MemberAddRequest{PeerURLs: []string{"http://" + b.Config.AdvertisePeer}, IsLearner: true}
+	_, err := members.MemberAdd(ctx, request)
+	nodetest.NoError(t, err)
+	cluster.AwaitEqual()
+	repeatUntilRefused(ctx, t, cluster, "b", client, put)
+}
+
+// TestRequestsAvoidMemberThatCatchesUp: while a restarted member receives a snapshot, no request of a client with all
+// endpoints takes the five seconds after which etcdctl gives up.
+func TestRequestsAvoidMemberThatCatchesUp(t *testing.T) {
+	inVirtualTime(t, testRequestsAvoidMemberThatCatchesUp)
+}
+
+func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		cfg.KeepEntries = 20
+		cfg.SnapshotBytesPerSecond = 1 << 20
+	}, "a", "b", "c")
+	stopped := cluster.Follower()
+	last := cluster.Status(stopped).Last
+	cluster.Stop(stopped)
+
+	leader := cluster.Leader()
+	kv := cluster.KV(leader)
+	for i := range 8 { // a second of the transfer each
+		nodetest.Put(t, kv, fmt.Sprint("large", i), string(nodetest.Incompressible(1<<20)))
+	}
+	nodetest.Eventually(t, "the leader compacts its log", func() error {
+		nodetest.PutMany(t, kv, 20)
+		if first := cluster.Status(leader).First; first <= last+1 {
+			return fmt.Errorf("it begins at %d", first)
+		}
+		return nil
+	})
+
+	cluster.Restart(stopped)
+	client := dialAll(t, cluster)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+
+	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpPut("key", "value"))
+	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpGet("key"))
+}
+
+// repeatUntilRefused repeats an operation until a member has refused it. The client must get no error.
+func repeatUntilRefused(
+	ctx context.Context,
+	t *testing.T,
+	cluster *nodetest.Cluster,
+	member string,
+	client *clientv3.Client,
+	op clientv3.Op,
+) {
+	t.Helper()
+	const refusals = `raftsman_rejected_requests_total{reason="not_serving"}`
+	before := cluster.Metric(member, refusals)
+
+	nodetest.Eventually(t, "a request reaches "+member, func() error {
+		t.Helper()
+		_, err := client.Do(ctx, op)
+		nodetest.NoError(t, err)
+
+		if cluster.Metric(member, refusals) == before {
+			return errors.New("it has refused none")
+		}
+		return nil
+	})
+}
+
 // dialAll returns a client that has all members as its endpoints.
 func dialAll(t *testing.T, cluster *nodetest.Cluster) *clientv3.Client {
 	t.Helper()
-	config := clientv3.Config{Logger: zap.NewNop()}
+	config := clientv3.Config{Logger: zap.NewNop(), DialOptions: []grpc.DialOption{cluster.Dialer()}}
 	for _, member := range cluster.Members() {
 		config.Endpoints = append(config.Endpoints, member.ClientAddress())
 	}

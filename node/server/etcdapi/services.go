@@ -85,6 +85,7 @@ type Member interface {
 	// Header returns the current identity, term and revision.
 	Header() Header
 	// Serving returns nil if this member may serve client requests, otherwise ErrNotOpen, ErrLearner or ErrDiverged.
+	// Clients repeat a write after these errors, so a handler must not return them once it has proposed.
 	Serving() error
 	// Stopping is closed when clients' streams have to end, and requests must no longer wait for a leader.
 	Stopping() <-chan struct{}

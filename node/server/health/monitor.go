@@ -33,6 +33,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 	interval := r.period / checksPerPeriod
 	lastCheck := time.Now()
 	firstRead := reads.succeeded
+	markOverdue := sync.OnceFunc(func() { close(r.overdue) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -71,6 +72,9 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		r.verdict.Store(&v)
 		if o.caughtUp && !r.hasCaughtUp() {
 			close(r.caughtUp) // last, so that the requests which it releases find a healthy member
+		}
+		if !o.caughtUp && o.read >= a.limit() && a.othersAreBetter(o) {
+			markOverdue()
 		}
 
 		r.UnreadyReason() // updates gRPC's health service

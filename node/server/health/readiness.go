@@ -33,6 +33,9 @@ const (
 // of the log are committed. So the member first requests a read index, as a linearizable read does, and applies
 // everything up to it (Monitor). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does
 // not serve clients, as in etcd.
+//
+// A snapshot can take minutes, and a client with all endpoints would wait for a third of its requests. So requests no
+// longer wait once the member counts as unhealthy while others serve.
 type Readiness struct {
 	runner         *runner.Runner
 	store          *kv.Store
@@ -42,6 +45,7 @@ type Readiness struct {
 	healthFailures atomic.Uint64
 
 	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
+	overdue  chan struct{}   // closed if that takes long, and clients should not wait for it
 	stopping context.Context // ends when clients' streams must end
 	stop     context.CancelFunc
 	draining atomic.Bool
@@ -60,6 +64,7 @@ func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Durati
 		period:   max(electionTimeout, time.Second),
 		grpc:     health.NewServer(),
 		caughtUp: make(chan struct{}),
+		overdue:  make(chan struct{}),
 		stopping: stopping,
 		stop:     stop,
 		disabled: disabled,
@@ -79,8 +84,7 @@ func (r *Readiness) hasCaughtUp() bool {
 }
 
 // CaughtUp returns nil once this member has caught up since its start. It waits for 5 s at most. Errors:
-// outcome.ErrNotOpen if the member cannot catch up, outcome.ErrNoLeader, ErrNotCaughtUp, ErrStopped, or the
-// context's.
+// outcome.ErrNotOpen if the member cannot catch up, outcome.ErrNoLeader, ErrNotCaughtUp, or the context's.
 func (r *Readiness) CaughtUp(ctx context.Context) error {
 	status := r.runner.Status()
 	switch {
@@ -96,7 +100,9 @@ func (r *Readiness) CaughtUp(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-r.stopping.Done():
-		return outcome.ErrStopped
+		return outcome.ErrNotCaughtUp // after ErrStopped, a client could not know that its write had no effect
+	case <-r.overdue:
+		return outcome.ErrNotCaughtUp
 	case <-time.After(requestTimeout):
 	}
 

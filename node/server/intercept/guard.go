@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcderr"
 )
@@ -140,11 +142,29 @@ func (g *Guard) admit(ctx context.Context, method string) error {
 
 // Unary is the interceptor for unary requests.
 func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	if err := g.admit(ctx, info.FullMethod); err != nil {
-		return nil, g.Finish(err)
+	var response any
+	err := g.admit(ctx, info.FullMethod)
+	if err == nil {
+		response, err = handle(ctx, req)
 	}
-	response, err := handle(ctx, req)
+
+	// A client with all endpoints sends a third of its writes to a member that is being replaced. etcd's port is closed
+	// then. Ours is open, so the refusal must be the one after which the client tries its next endpoint.
+	if notServing(err) && isSingleWrite(ctx, info.FullMethod, req) {
+		g.rejections.count(err)
+		return nil, etcderr.ToStatus(outcome.ErrWriteElsewhere)
+	}
 	return response, g.finishCall(ctx, err)
+}
+
+// notServing matches the errors with which a member refuses a request before it proposes anything, although other
+// members may serve it. Clients know a learner's error, which therefore stays as it is.
+var notServing = anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged)
+
+// isSingleWrite reports whether a call is a write over gRPC that has no effect if it is refused. Lock and Campaign take
+// several steps, and may be refused after the first.
+func isSingleWrite(ctx context.Context, method string, request any) bool {
+	return needsOf(method, request) == needsWrite && !waitsInQueue(method) && admission.HTTPCallOf(ctx) == nil
 }
 
 // finishCall is Finish for the error of a handler. It logs an exceeded limit.
