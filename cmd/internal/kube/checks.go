@@ -25,7 +25,6 @@ const (
 	topicOperator  = "operator"
 	topicSpec      = "spec"
 	topicPlacement = "placement"
-	topicBackups   = status.TopicBackups
 	topicAccess    = "access"
 )
 
@@ -204,7 +203,7 @@ func (c Cluster) checkOperator(s *status.Cluster, operators reading[[]corev1.Pod
 }
 
 // describeBackups sets the line about backups.
-func describeBackups(
+func (c Cluster) describeBackups(
 	s *status.Cluster,
 	backups reading[[]api.RaftBackup],
 	schedules reading[[]api.RaftBackupSchedule],
@@ -214,9 +213,10 @@ func describeBackups(
 		return
 	}
 
+	// A backup from before this RaftCluster was created has the data of an earlier cluster with the same name.
 	last := ""
 	offer := func(name string, at *metav1.Time) {
-		if at != nil && at.After(s.LastBackupAt) {
+		if at != nil && !at.Before(&c.CreationTimestamp) && at.After(s.LastBackupAt) {
 			last, s.LastBackupAt = name, at.Time
 		}
 	}
@@ -242,30 +242,43 @@ func describeBackups(
 		parts[0] = fmt.Sprintf("the newest is %s old (%s)", output.Duration(now.Sub(s.LastBackupAt)), last)
 	}
 	if len(next) > 0 {
-		parts[1] = "the next is due in " + output.Duration(slices.MinFunc(next, time.Time.Compare).Sub(now))
+		wait := slices.MinFunc(next, time.Time.Compare).Sub(now)
+		parts[1] = "the next is due in " + output.Duration(wait)
+		if wait < 0 {
+			parts[1] = fmt.Sprintf("the next was due %s ago", output.Duration(-wait))
+		}
 	}
 	s.Backups = strings.Join(parts, "; ")
 }
+
+// scheduleTolerance is how late a schedule may be. It covers a restart of the operator, and an inexact clock.
+const scheduleTolerance = 5 * time.Minute
 
 func (c Cluster) checkBackups(
 	s *status.Cluster,
 	backups reading[[]api.RaftBackup],
 	schedules reading[[]api.RaftBackupSchedule],
+	now time.Time,
 ) {
 	if err := cmp.Or(backups.err, schedules.err); err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the backups are not known: %v", err)
-		s.Undetermined(topicBackups, "they cannot be listed")
+		s.Undetermined(status.TopicBackups, "they cannot be listed")
 		return
 	}
 
 	for _, schedule := range schedules.value {
 		ready := meta.FindStatusCondition(schedule.Status.Conditions, api.ConditionReady)
+		next := schedule.Status.NextScheduleTime
 		switch {
 		case schedule.Spec.Suspend:
-			s.Add(topicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
+			s.Add(status.TopicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
 		case ready != nil && ready.Status == metav1.ConditionFalse:
-			s.Add(topicBackups, status.Warning, api.BackupReasonFailed,
+			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
 				"RaftBackupSchedule %s: %s", schedule.Name, ready.Message)
+		case next != nil && now.Sub(next.Time) > scheduleTolerance:
+			s.Add(status.TopicBackups, status.Warning, api.RunbookOperatorNotRunning,
+				"RaftBackupSchedule %s: the operator has not started the backup that was due %s ago",
+				schedule.Name, output.Duration(now.Sub(next.Time)))
 		}
 	}
 
@@ -274,16 +287,17 @@ func (c Cluster) checkBackups(
 		failed := meta.FindStatusCondition(b.Status.Conditions, api.BackupFailed)
 		matters := b.Labels[api.LabelSchedule] == "" && b.CreationTimestamp.After(s.LastBackupAt)
 		if matters && failed != nil && failed.Status == metav1.ConditionTrue {
-			s.Add(topicBackups, status.Warning, api.BackupReasonFailed, "RaftBackup %s: %s", b.Name, failed.Message)
+			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
+				"RaftBackup %s: %s", b.Name, failed.Message)
 		}
 	}
 
 	switch {
 	case !s.LastBackupAt.IsZero():
-		s.Pass(topicBackups, "%s", s.Backups)
-	case !s.Has(topicBackups) && !c.Archives():
-		s.Add(topicBackups, status.Note, "", "the cluster has no backup: see docs/guides/backup.md")
+		s.Pass(status.TopicBackups, "%s", s.Backups)
+	case !s.Has(status.TopicBackups) && !c.Archives():
+		s.Add(status.TopicBackups, status.Note, "", "the cluster has no backup: see docs/guides/backup.md")
 	default:
-		s.Undetermined(topicBackups, "no RaftBackup is complete, and the archive's own backups are not listed")
+		s.Undetermined(status.TopicBackups, "no RaftBackup is complete, and the archive's own backups are not listed")
 	}
 }

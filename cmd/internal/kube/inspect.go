@@ -64,7 +64,7 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 
 	now := time.Now()
 	s := c.describe(now)
-	describeBackups(s, backups(), schedules(), now)
+	c.describeBackups(s, backups(), schedules(), now)
 	if head != nil {
 		head(s)
 	}
@@ -77,7 +77,7 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	c.checkConditions(s)
 	c.checkArchive(s, schedules())
 	c.checkCertificates(s, now)
-	c.checkBackups(s, backups(), schedules())
+	c.checkBackups(s, backups(), schedules(), now)
 	c.checkOperator(s, operators())
 	if err := members().err; err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the members were not asked: %v", err)

@@ -96,8 +96,8 @@ func (s *pageSource) describeProtection(c Cluster, now time.Time) status.Cluster
 		return *described
 	}
 
-	describeBackups(described, s.backups, s.schedules, now)
-	c.checkBackups(described, s.backups, s.schedules)
+	c.describeBackups(described, s.backups, s.schedules, now)
+	c.checkBackups(described, s.backups, s.schedules, now)
 	if described.LastBackupAt.IsZero() {
 		described.Backups = "" // the target may have backups without a RaftBackup, such as the archive's own
 	}
