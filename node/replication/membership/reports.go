@@ -47,9 +47,9 @@ func (r Reports) Copied(reason error) {
 	self := r.Service.Self
 	err := fmt.Errorf("member %s (%v) cannot join its cluster: %w; "+
 		"if this is the original, stop the other process and restart this one; "+
-		"if this is a copy, stop it and run `%s new-cluster --data-dir %s --initial-advertise-peer-urls %s` "+
-		"to make it a separate cluster: %w",
-		self.Name, self.ID, reason, r.Program, r.DataDir, r.Service.PeerURL(self.PeerAddress), datadir.ErrCopy)
+		"if this is a copy, stop it and run `%s new-cluster --data-dir %s --initial-advertise-peer-urls URL` "+
+		"with an address of its own to make it a separate cluster: %w",
+		self.Name, self.ID, reason, r.Program, r.DataDir, datadir.ErrCopy)
 
 	r.isolated(raft.ReportCopy, err)
 	r.Service.PendingReports.Add(PendingReport{
