@@ -229,7 +229,7 @@ type RestoreSpec struct {
 	// +kubebuilder:validation:Minimum=1
 	Revision int64 `json:"revision,omitempty"`
 	// File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-	// compressed as .zip, .gz or .zst.
+	// compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
 	// +optional
 	File RelativePath `json:"file,omitempty"`
 	// SkipHashCheck accepts a file without a checksum, such as etcd's member/snap/db. It may lack the last writes.

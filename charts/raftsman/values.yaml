@@ -41,7 +41,7 @@ commonMetadata:
   annotations: {}
 
 crds:
-  # Install the CRD of RaftCluster with the release, and upgrade it with every upgrade.
+  # Install the three CRDs with the release, and upgrade them with every upgrade.
   enabled: true
   # Keep the CRD, and with it every RaftCluster, when the release is uninstalled. Argo CD and Flux then keep it as well.
   keep: true
@@ -73,7 +73,7 @@ serviceAccount:
 operator:
   # Number of RaftClusters that are reconciled concurrently.
   concurrency: 4
-  # Log level: debug, info or error.
+  # Log level: debug, info, warn or error.
   logLevel: info
   # Interval at which the status of the members is polled while no operation is in progress, as a Go duration.
   pollInterval: 10s

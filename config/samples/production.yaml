@@ -34,13 +34,13 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
-                matchLabels: {app.kubernetes.io/instance: production}
+                matchLabels: {raftsman.dev/cluster: production}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
                 topologyKey: topology.kubernetes.io/zone
                 labelSelector:
-                  matchLabels: {app.kubernetes.io/instance: production}
+                  matchLabels: {raftsman.dev/cluster: production}
   # Each application gets a certificate for its own keys. The operator writes and renews the Secret.
   access:
     - user: shop

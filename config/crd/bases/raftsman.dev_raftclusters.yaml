@@ -572,7 +572,7 @@ spec:
                       file:
                         description: |-
                           File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst.
+                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
