@@ -30,8 +30,8 @@ const (
 	podsPerNode = 110 // the kubelet's default limit
 
 	// warmUp is the time for which the store's content grows by design. The API server compacts every five minutes, to
-	// the revision of five minutes before. Within this time the first Events also expire, and each Deployment rolls
-	// once, which leaves it with an old ReplicaSet.
+	// the revision of five minutes before. Within this time each Deployment also rolls once, which leaves it with an
+	// old ReplicaSet.
 	warmUp = 10 * time.Minute
 )
 
@@ -41,7 +41,8 @@ func (c *largeCluster) startKubernetes() {
 	defer c.t.Setenv("GOGC", os.Getenv("GOGC"))
 	c.t.Setenv("GOGC", "400")
 
-	// By default Events are kept for an hour, so the data would grow throughout the run.
+	// By default Events are kept for an hour, so the data would grow for that long even with rare faults. In 45
+	// minutes it still grows a little: each new leader restarts the Events' leases before they run out.
 	server := runAPIServer(c.t, c.group.URLs(), c.group.RootFiles(), "--event-ttl=5m")
 	c.url = server.url
 	c.web = server.web

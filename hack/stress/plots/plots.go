@@ -30,7 +30,8 @@ func Write(path, title, unit string, lines []Line) error {
 
 	p := plot.New()
 	p.Title.Text = title
-	p.X.Label.Text = "seconds"
+	p.X.Label.Text = "minutes"
+	p.X.Tick.Marker = plot.TickerFunc(minuteTicks)
 	p.Y.Label.Text = unit
 	p.X.Min = 0
 	p.Y.Min = 0
@@ -56,4 +57,22 @@ func Write(path, title, unit string, lines []Line) error {
 
 	p.Y.Max *= 1.25 // room for the legend
 	return p.Save(22*vg.Centimeter, 9*vg.Centimeter, path)
+}
+
+// minuteTicks marks every minute of an axis in seconds, and labels at most 13 of them.
+func minuteTicks(_, end float64) (ticks []plot.Tick) {
+	minutes := int(end / 60)
+	labelEvery := 1
+	for minutes/labelEvery > 12 {
+		labelEvery *= 5
+	}
+
+	for minute := range minutes + 1 {
+		tick := plot.Tick{Value: float64(60 * minute)}
+		if minute%labelEvery == 0 {
+			tick.Label = fmt.Sprint(minute)
+		}
+		ticks = append(ticks, tick)
+	}
+	return ticks
 }
