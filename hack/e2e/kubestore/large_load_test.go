@@ -41,8 +41,8 @@ func (c *largeCluster) startKubernetes() {
 	defer c.t.Setenv("GOGC", os.Getenv("GOGC"))
 	c.t.Setenv("GOGC", "400")
 
-	// By default Events are kept for an hour, so the data would grow for that long even with rare faults. In 45
-	// minutes it still grows a little: each new leader restarts the Events' leases before they run out.
+	// By default Events are kept for an hour. Even these expire only in a run of several hours: in a shorter run, each
+	// new leader restarts their leases before they run out.
 	server := runAPIServer(c.t, c.group.URLs(), c.group.RootFiles(), "--event-ttl=5m")
 	c.url = server.url
 	c.web = server.web

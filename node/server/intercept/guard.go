@@ -2,6 +2,7 @@ package intercept
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"sync"
 	"time"
@@ -159,7 +160,11 @@ func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 
 // notServing matches the errors with which a member refuses a request before it proposes anything, although other
 // members may serve it. Clients know a learner's error, which therefore stays as it is.
-var notServing = anyOf(outcome.ErrNotOpen, outcome.ErrNotCaughtUp, outcome.ErrDiverged)
+func notServing(err error) bool {
+	return errors.Is(err, outcome.ErrNotOpen) ||
+		errors.Is(err, outcome.ErrNotCaughtUp) ||
+		errors.Is(err, outcome.ErrDiverged)
+}
 
 // isSingleWrite reports whether a call is a write over gRPC that has no effect if it is refused. Lock and Campaign take
 // several steps, and may be refused after the first.
