@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
@@ -80,7 +82,8 @@ func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 }
 
 // TestRequestsAvoidMemberThatCatchesUp: while a restarted member receives a snapshot, no request of a client with all
-// endpoints takes the five seconds after which etcdctl gives up.
+// endpoints takes the five seconds after which etcdctl gives up, and no read fails. After seven seconds the member
+// closes the connection, because it cannot know that this client has others. That fails the write which is on its way.
 func TestRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	inVirtualTime(t, testRequestsAvoidMemberThatCatchesUp)
 }
@@ -96,7 +99,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)
-	for i := range 8 { // a second of the transfer each
+	for i := range 9 { // a second of the transfer each
 		nodetest.Put(t, kv, fmt.Sprint("large", i), string(nodetest.Incompressible(1<<20)))
 	}
 	nodetest.Eventually(t, "the leader compacts its log", func() error {
@@ -107,13 +110,39 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 		return nil
 	})
 
-	cluster.Restart(stopped)
+	restarted := cluster.Restart(stopped)
 	client := dialAll(t, cluster)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
+	began := time.Now()
 
-	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpPut("key", "value"))
-	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpGet("key"))
+	do := func(op clientv3.Op) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+
+		_, err := client.Do(ctx, op)
+		return err
+	}
+
+	const closesAfter = 7 * time.Second
+	interrupted := false
+	nodetest.Eventually(t, stopped+" catches up", func() error {
+		nodetest.NoError(t, do(clientv3.OpGet("key")))
+
+		if err := do(clientv3.OpPut("key", "value")); err != nil {
+			if interrupted || status.Code(err) != codes.Unavailable || time.Since(began) < closesAfter {
+				t.Fatalf("a write has failed %v after the restart: %v", time.Since(began), err)
+			}
+			interrupted = true
+		}
+
+		if reason := restarted.Readiness.UnreadyReason(); reason != "" {
+			return errors.New(reason)
+		}
+		return nil
+	})
+
+	if took := time.Since(began); took < closesAfter {
+		t.Errorf("the member has caught up after %v, before it closes connections", took)
+	}
 }
 
 // repeatUntilRefused repeats an operation until a member has refused it. The client must get no error.
