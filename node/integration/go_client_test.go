@@ -114,6 +114,12 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	client := dialAll(t, cluster)
 	began := time.Now()
 
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+
+	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpPut("key", "value"))
+	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpGet("key"))
+
 	do := func(op clientv3.Op) error {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
