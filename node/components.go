@@ -53,7 +53,7 @@ func (m *Member) Components() Components {
 // PeerAddress returns the address at which the member listens for other members.
 func (m *Member) PeerAddress() string { return m.ports.Peer.Addr().String() }
 
-// MetricsAddress returns the address at which the member serves metrics and probes.
+// MetricsAddress returns the address at which the member serves metrics and probes; "" if it has no such port.
 func (m *Member) MetricsAddress() string { return m.ports.Metrics.Addr().String() }
 
 // Abort stops the member at once, with the effects of SIGKILL on its disk and its peers: it does not transfer

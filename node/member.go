@@ -171,9 +171,19 @@ func (m *Member) openPorts() (err error) {
 		Peer:    m.cfg.ListenAddresses(certs.Peer),
 		Metrics: m.cfg.ListenAddresses(certs.Metrics),
 		Admin:   m.cfg.ListenAddresses(certs.Admin),
+
+		MetricsOptional: m.cfg.MetricsOptional,
 	}
 	m.ports, err = listen.OpenPorts(m.cfg.Bind, addresses, m.servers.handshakes(), m.servers.descriptors, clients)
-	return err
+	if err != nil {
+		return err
+	}
+
+	if m.MetricsAddress() == "" {
+		m.cfg.Log.Info("the default metrics port is taken, or left to other members on this machine: " +
+			"the client port serves /metrics and the probes; for `raftsman status`, set --listen-metrics-urls")
+	}
+	return nil
 }
 
 // open opens the data directory and creates the components of the member. Of these, only the transport runs afterwards.
@@ -482,5 +492,5 @@ func (m *Member) runWithoutDisk(problem error) {
 // ClientAddress returns the address at which the member listens for clients.
 func (m *Member) ClientAddress() string { return m.ports.Client.Addr().String() }
 
-// AdminAddress returns the address of the admin port.
+// AdminAddress returns the address of the admin port; "" if the member has none.
 func (m *Member) AdminAddress() string { return m.ports.Admin.Addr().String() }

@@ -82,54 +82,60 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 		},
 		Limits:         m.cfg.Limits,
 		Admission:      m.servers.admission,
+		Keepalive:      m.cfg.Keepalive,
 		AdvertisedURLs: m.cfg.AdvertiseClient,
 		OnFailure:      m.storageFailed,
 		Log:            m.cfg.Log,
 		Metrics:        m.metrics,
+
+		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
 	}
 }
 
 // adminNode returns what the admin port of a running member serves.
 func (m *Member) adminNode() adminport.Member {
-	node := adminport.Member{
-		Identity:   m.adminIdentity(),
-		Disk:       m.disk,
-		Runner:     m.runner,
-		Membership: m.membership,
-		Readiness:  m.readiness,
-		Archive:    m.archiver.Status,
-		Damage:     m.repair.Problem,
+	return adminport.Member{
+		Identity:       m.adminIdentity(),
+		Disk:           m.disk,
+		Runner:         m.runner,
+		Membership:     m.membership,
+		Readiness:      m.readiness,
+		Archive:        m.archiver.Status,
+		Damage:         m.repair.Problem,
+		BeginMigration: m.beginMigration,
 	}
-	if m.cfg.Managed {
-		node.BeginMigration = m.beginMigration
-	}
-	return node
 }
 
 // serveAdminAndMetrics starts the two ports that a member serves in every state, and the reloading of certificates.
 func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probes health.Member) {
 	m.every(certs.ReloadInterval, m.servers.certs.Reload)
 
-	m.servers.http.Serve(m.ports.Admin, adminport.Protect(admin.NewHandler(node), m.cfg.AdminHosts(), m.cfg.Log))
-
-	// These pages are only on the metrics port, not on the client port.
-	pages = m.withReadOnlyStatus(pages, node)
-	if m.cfg.Pprof {
-		pages = health.WithProfiles(pages)
+	routes := admin.NewHandler(node)
+	if !m.cfg.Managed {
+		// Without an operator, a member either runs fully or exits.
+		routes = adminport.Standalone(m.adminNode(), m.cfg.TLS().Files(certs.Client).Enabled())
 	}
+	m.servers.http.Serve(m.ports.Admin, adminport.Protect(routes, m.cfg.KnownHosts(certs.Admin), m.cfg.Log))
+
+	pages = m.withDiagnostics(pages, node)
 	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
 }
 
-// withReadOnlyStatus adds the endpoints for the live page and the kubectl plugin to other pages.
-func (m *Member) withReadOnlyStatus(pages http.Handler, node admin.Node) http.Handler {
+// withDiagnostics adds the pages that only the metrics port has, and not the client port: the read-only status for the
+// live page and the kubectl plugin, and the profiler.
+func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handler {
 	observable := adminport.ReadOnly{Node: node}
 	if m.runner != nil {
 		observable.Recorder = m.runner.Activity()
 	}
+	hosts := m.cfg.KnownHosts(certs.Metrics)
 
 	mux := http.NewServeMux()
 	mux.Handle("/", pages)
-	mux.Handle("/v1/", admin.NewReadOnlyHandler(observable))
+	mux.Handle("/v1/", adminport.ProtectLoopback(admin.NewReadOnlyHandler(observable), hosts))
+	if m.cfg.Pprof {
+		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(health.Profiles(), hosts))
+	}
 	return mux
 }
 

@@ -16,3 +16,17 @@ type FinalizeRequest struct {
 	ClusterID string `json:"clusterID"`
 	Version   string `json:"version"`
 }
+
+// The gRPC method on the client port with which root finalizes the upgrade of a cluster that has no operator. It takes
+// a google.protobuf.Empty, and returns Finalized as JSON in a google.protobuf.BytesValue.
+const (
+	UpgradeService     = "raftsman.Upgrade"
+	FinalizeMethod     = "Finalize"
+	FinalizeFullMethod = "/" + UpgradeService + "/" + FinalizeMethod
+)
+
+// Finalized holds the cluster versions before and after a finalization. They are equal if there was nothing to do.
+type Finalized struct {
+	From string `json:"from"`
+	To   string `json:"to"`
+}

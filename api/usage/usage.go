@@ -1,4 +1,4 @@
-// Package usage is the contract of the one gRPC method that a member serves in addition to etcd's: it answers which
+// Package usage is the contract of a gRPC method that a member serves in addition to etcd's: it answers which
 // prefixes fill the store. The method reveals the names of keys, so it needs the role root.
 //
 // It takes one Request and streams Messages. Each is JSON in a google.protobuf.BytesValue.

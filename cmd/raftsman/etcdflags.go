@@ -15,10 +15,10 @@ const sharedFlags = `name data-dir enable-pprof log-level
 	listen-client-urls listen-peer-urls listen-metrics-urls advertise-client-urls initial-advertise-peer-urls
 	initial-cluster initial-cluster-state election-timeout heartbeat-interval snapshot-catchup-entries
 	auto-compaction-mode auto-compaction-retention watch-progress-notify-interval max-request-bytes max-txn-ops
-	auth-token auth-token-ttl bcrypt-cost
-	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version
+	auth-token auth-token-ttl bcrypt-cost grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout
+	cert-file key-file trusted-ca-file client-cert-auth client-crl-file tls-min-version cipher-suites
 	peer-cert-file peer-key-file peer-trusted-ca-file peer-client-cert-auth
-	peer-cert-allowed-cn peer-cert-allowed-hostname`
+	peer-cert-allowed-cn peer-cert-allowed-hostname peer-skip-client-san-verification`
 
 // etcdFlags are the flags of etcd up to 3.7 that a member does not have, without the prefix "experimental-".
 //
@@ -53,7 +53,7 @@ var etcdFlags = []struct {
 	{"max-learners", "not needed: a cluster may have several learners", always},
 	{
 		`quota-backend-bytes`,
-		"not needed: the size of the volume is the quota; --low-space-bytes sets how much of it stays free",
+		"there is no quota, and nothing but the volume bounds the store; --low-space-bytes sets how much stays free",
 		always,
 	},
 	{"wal-dir", "the log is always in --data-dir: put that directory on the fast disk", never},
@@ -77,7 +77,7 @@ var etcdFlags = []struct {
 		"not needed: compactions keep pace with the writes by themselves",
 		always,
 	},
-	{"unsafe-no-fsync", "not supported: for tests, put --data-dir on a tmpfs", ifOff},
+	{"unsafe-no-fsync", "the member still syncs every write; for faster tests, put --data-dir on a tmpfs", always},
 	{
 		`initial-corrupt-check corrupt-check-time compact-hash-check-enabled compact-hash-check-time`,
 		"not needed: members always verify their checksums, and compare their states",
@@ -103,11 +103,6 @@ var etcdFlags = []struct {
 	{"listen-client-http-urls", "add these URLs to --listen-client-urls, which serves both gRPC and HTTP", never},
 	{"enable-grpc-gateway", "the JSON gateway is always on, with the same authentication as gRPC", ifOn},
 	{"max-concurrent-streams", "not needed: the limit follows from the member's memory", always},
-	{
-		`grpc-keepalive-interval grpc-keepalive-min-time grpc-keepalive-timeout`,
-		"not needed: the member always uses etcd's defaults",
-		always,
-	},
 	{
 		"socket-reuse-address socket-reuse-port",
 		"not needed: a member that restarts can listen on its ports at once",
@@ -143,17 +138,8 @@ var etcdFlags = []struct {
 		"not supported: replace the peer CA, or list the remaining members in --peer-cert-allowed-cn",
 		never,
 	},
-	{
-		"peer-skip-client-san-verification",
-		"the address of a peer is never compared with its certificate; see --peer-cert-allowed-hostname",
-		ifOn,
-	},
 	{"ca-file peer-ca-file", "use --trusted-ca-file and --peer-trusted-ca-file", never},
-	{
-		`cipher-suites tls-max-version`,
-		"not supported: only ciphers with forward secrecy and AEAD are offered; see --tls-min-version",
-		never,
-	},
+	{"tls-max-version", "TLS 1.3 is always offered", func(value string) bool { return value == "TLS1.3" }},
 	{
 		`logger log-format log-output log-outputs enable-log-rotation log-rotation-config-json`,
 		"not needed: the log is always JSON on standard error; let systemd or the container runtime store it",
@@ -163,8 +149,8 @@ var etcdFlags = []struct {
 	{"metrics", "not needed: all metrics are always served; see --listen-metrics-urls", always},
 	{
 		`warning-apply-duration warning-unary-request-duration`,
-		"not supported: alert on the latency histograms in /metrics",
-		never,
+		"slow requests are logged above a fixed duration; alert on the latency histograms in /metrics",
+		always,
 	},
 	{
 		`enable-distributed-tracing distributed-tracing-address distributed-tracing-instance-id
@@ -180,7 +166,7 @@ const etcdSwitches = `discovery-insecure-skip-tls-verify discovery-insecure-tran
 	strict-reconfig-check initial-election-tick-advance memory-mlock stop-grpc-service-on-defrag unsafe-no-fsync
 	initial-corrupt-check compact-hash-check-enabled enable-lease-checkpoint enable-lease-checkpoint-persist
 	txn-mode-write-with-shared-buffer enable-v2 enable-grpc-gateway socket-reuse-address socket-reuse-port auto-tls
-	peer-auto-tls peer-skip-client-san-verification enable-log-rotation debug enable-distributed-tracing version`
+	peer-auto-tls enable-log-rotation debug enable-distributed-tracing version`
 
 func always(string) bool { return true }
 
@@ -223,6 +209,26 @@ func registerEtcdFlags(cmd *cobra.Command) {
 			addEtcdFlag(flags, name, row.advice, row.harmless)
 		}
 	}
+}
+
+// withTwoDashes rewrites the long flags of a command line that have one dash, as etcd accepts them: -name becomes
+// --name. The value of a flag stays as it is, even if it looks like a flag.
+func withTwoDashes(flags *pflag.FlagSet, args []string) []string {
+	args = slices.Clone(args)
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		rest, isFlag := strings.CutPrefix(args[i], "-")
+		rest = strings.TrimPrefix(rest, "-")
+		name, _, hasValue := strings.Cut(rest, "=")
+		if !isFlag || len(name) < 2 {
+			continue
+		}
+
+		args[i] = "--" + rest
+		if f := flags.Lookup(name); f != nil && f.NoOptDefVal == "" && !hasValue {
+			i++
+		}
+	}
+	return args
 }
 
 // addEtcdFlag adds a flag that rejectEtcdFlags answers with the advice, unless its value is harmless.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -26,6 +27,7 @@ var usersOfEtcd = []struct {
 	settings    string
 	corrections []correction
 	want        string // see summarize
+	unsupported string // what docs/reference/differences.md calls it, if it cannot work
 }{
 	{
 		name: "kubeadm",
@@ -38,7 +40,8 @@ var usersOfEtcd = []struct {
 		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380,b=https://192.0.2.2:2380
 			--initial-cluster-state=existing
 			--experimental-initial-corrupt-check=true --experimental-watch-progress-notify-interval=5s`,
-		want: "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
+		want:        "a in d founds 0, serves 192.0.2.1:2379, mTLS, progress 5s",
+		unsupported: "`kubeadm join`",
 	},
 	{
 		name: "Kubespray",
@@ -108,12 +111,21 @@ var usersOfEtcd = []struct {
 		settings: `--data-dir d -listen-client-urls http://0.0.0.0:2379 -advertise-client-urls=http://127.0.0.1:2379
 			ETCD_AUTO_COMPACTION_MODE=revision ETCD_AUTO_COMPACTION_RETENTION=1000
 			ETCD_QUOTA_BACKEND_BYTES=4294967296 ETCD_SNAPSHOT_COUNT=50000`,
-		corrections: []correction{
-			{says: "two dashes", remove: "-listen", add: "--listen"},
-			{says: "two dashes", remove: "-advertise", add: "--advertise"},
-			allowPlainText,
-		},
-		want: "default in d founds 1, serves 0.0.0.0:2379, compacts",
+		corrections: []correction{allowPlainText},
+		want:        "default in d founds 1, serves 0.0.0.0:2379, compacts",
+	},
+	{
+		name: "envtest",
+		settings: `--data-dir=d --listen-peer-urls=http://localhost:0 --unsafe-no-fsync=true
+			--listen-client-urls=http://127.0.0.1:79 --advertise-client-urls=http://127.0.0.1:79`,
+		want: "default in d founds 1, serves 127.0.0.1:79",
+	},
+	{
+		name: "kubeadm, hardened and tuned",
+		settings: kubeadm + `--initial-cluster=a=https://192.0.2.1:2380 --client-cert-auth=false
+			--cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
+			--warning-apply-duration=200ms --grpc-keepalive-min-time=1s`,
+		want: "a in d founds 1, serves 192.0.2.1:2379, mTLS",
 	},
 	{
 		name:        "RKE2",
@@ -142,19 +154,69 @@ func summarize(cfg node.Config) string {
 	return text
 }
 
-// TestUsersOfEtcd: each configuration gives the member that was meant, or names what to change until it does.
+// TestUsersOfEtcd: each configuration gives the member that was meant, or names what to change until it does. Its
+// cluster then serves a put, unless the documentation lists it as unsupported.
 func TestUsersOfEtcd(t *testing.T) {
-	for _, user := range usersOfEtcd {
-		settings := user.settings
-		for _, c := range user.corrections {
-			if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.says) {
-				t.Errorf("%s: %v; want %s", user.name, err, c.says)
-			}
-			settings = strings.Replace(" "+settings, c.remove, c.add, 1)
-		}
+	differences, err := os.ReadFile("../../docs/reference/differences.md")
+	nodetest.NoError(t, err)
+	introduction, _, _ := strings.Cut(string(differences), "\n## ")
 
-		if got := configure(settings); got.err != nil || summarize(got.cfg) != user.want {
-			t.Errorf("%s: %q, %v; want %q", user.name, summarize(got.cfg), got.err, user.want)
+	for _, user := range usersOfEtcd {
+		t.Run(user.name, func(t *testing.T) {
+			settings := user.settings
+			for _, c := range user.corrections {
+				if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), c.says) {
+					t.Errorf("the start fails with %v, want %s", err, c.says)
+				}
+				settings = strings.Replace(" "+settings, c.remove, c.add, 1)
+			}
+
+			got := configure(settings)
+			if got.err != nil || summarize(got.cfg) != user.want {
+				t.Fatalf("the member is %q, %v; want %q", summarize(got.cfg), got.err, user.want)
+			}
+
+			if user.unsupported == "" {
+				startAndPut(t, settings)
+			} else if !strings.Contains(introduction, user.unsupported) {
+				t.Errorf("differences.md does not begin with %s", user.unsupported)
+			}
+		})
+	}
+}
+
+// TestDataOfEtcdIsNotOverlooked: beside the default directory of etcd, a member starts only with data or on request.
+func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
+	converted := nodetest.StartCluster(t, nil, "a").Config("a").DataDir
+	t.Chdir(t.TempDir())
+	nodetest.NoError(t, os.MkdirAll("a.etcd/member", 0o700))
+
+	for _, settings := range []string{"--name=a", "ETCD_NAME=a"} {
+		if err := configure(settings).err; !strings.Contains(fmt.Sprint(err), "raftsman snapshot import") {
+			t.Errorf("%s: %v; want the command that converts the data", settings, err)
+		}
+	}
+
+	nodetest.NoError(t, configure("--name=b").err)
+	nodetest.NoError(t, configure("--name=a --data-dir=a.raftsman").err)
+
+	nodetest.NoError(t, os.Symlink(converted, "a.raftsman"))
+	nodetest.NoError(t, configure("--name=a").err)
+}
+
+// TestDefaultPortsLeaveRoom: a member takes no port by default that another member on its machine is likely to need.
+func TestDefaultPortsLeaveRoom(t *testing.T) {
+	for settings, want := range map[string]string{
+		"":          "127.0.0.1:2381,",
+		"--managed": "127.0.0.1:2381,127.0.0.1:2382",
+
+		"--listen-client-urls=http://127.0.0.1:12379":                             ",",
+		"--initial-cluster=default=http://127.0.0.1:2380,b=http://127.0.0.1:2382": ",",
+	} {
+		cfg := configure(settings).cfg
+		cfg.Default()
+		if got := cfg.ListenMetrics + "," + cfg.ListenAdmin; got != want {
+			t.Errorf("%s: the metrics and admin ports are %q, want %q", settings, got, want)
 		}
 	}
 }

@@ -2,17 +2,18 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
+	"encoding/json"
 	"fmt"
-	"net/http"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/api/pki"
-	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/backup/etcdclient"
 )
 
 // finalizeTimeout is longer than a member waits for the outcome of a command.
@@ -20,8 +21,7 @@ const finalizeTimeout = 30 * time.Second
 
 // finalizeOptions are the flags of `raftsman finalize-upgrade`.
 type finalizeOptions struct {
-	client   clientFlags
-	endpoint string
+	client clientFlags
 }
 
 // newFinalizeCommand is `raftsman finalize-upgrade`.
@@ -36,89 +36,51 @@ After an upgrade to a new minor version, the members keep the rules and formats 
 back. This command switches to the new ones. It cannot be undone. It changes nothing unless all members are running and
 have the new release.
 
-It calls the admin port of one member. With certificates of raftsman certs, use the files in the directory operator.
-Under the operator, use kubectl raft finalize-upgrade instead.`,
+With authentication it needs the role root. Under the operator, use kubectl raft finalize-upgrade instead.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	cmd.Flags().StringVar(&o.endpoint, "admin-endpoint", "127.0.0.1:2382", "URL of the admin port of any member")
-	o.client.registerTLS(cmd)
+	o.client.register(cmd, defaultEndpoint)
 	return cmd
 }
 
 func (o *finalizeOptions) run(cmd *cobra.Command) error {
-	tlsConfig, err := o.tlsConfig()
-	if err != nil {
-		return err
-	}
-	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
-	base := withScheme(o.endpoint, tlsConfig)
-
 	ctx, cancel := context.WithTimeout(cmd.Context(), finalizeTimeout)
 	defer cancel()
 
-	member, err := client.Status(ctx, base, admin.StatusOptions{})
+	cfg, err := o.client.config()
 	if err != nil {
-		return fmt.Errorf("%w: check --admin-endpoint and, if the member uses TLS, --cacert, --cert and --key", err)
+		return err
 	}
-	if member.State != admin.StateJoined {
-		return fmt.Errorf("member %s is %s: set --admin-endpoint to another member", member.Name, member.State)
-	}
-
-	to := newestRelease(member)
-	if err := client.Finalize(ctx, base, admin.FinalizeRequest{ClusterID: member.ClusterID, Version: to}); err != nil {
-		return fmt.Errorf("member %s: %w", member.Name, err)
+	members, err := cfg.Members(ctx)
+	if err != nil {
+		return err
 	}
 
-	if member.ClusterVersion == to {
-		fmt.Fprintf(cmd.OutOrStdout(), "Nothing to finalize: the members and the cluster have version %s.\n", to)
+	members = slices.DeleteFunc(members, func(m etcdclient.Member) bool { return m.Err != nil })
+	endpoint := members[0].Endpoint
+	client, err := cfg.Dial(endpoint)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	var response wrapperspb.BytesValue
+	if err := client.ActiveConnection().Invoke(ctx, admin.FinalizeFullMethod, &emptypb.Empty{}, &response); err != nil {
+		return fmt.Errorf("finalize the upgrade at %s: %s",
+			endpoint, status.Convert(err).Message())
+	}
+
+	var done admin.Finalized
+	if err := json.Unmarshal(response.GetValue(), &done); err != nil {
+		return fmt.Errorf("read the response of %s: %w", endpoint, err)
+	}
+
+	if done.From == done.To {
+		fmt.Fprintf(cmd.OutOrStdout(), "Nothing to finalize: the members and the cluster have version %s.\n", done.To)
 		return nil
 	}
-	fmt.Fprintf(cmd.OutOrStdout(), "Raised the cluster version from %s to %s.\n", member.ClusterVersion, to)
+	fmt.Fprintf(cmd.OutOrStdout(), "Raised the cluster version from %s to %s.\n", done.From, done.To)
 	return nil
-}
-
-// newestRelease returns the version to which the cluster is being upgraded. If the member itself still has the previous
-// release, that is the version of another one. The request then fails, instead of reporting that all is done.
-func newestRelease(member admin.Status) string {
-	if member.Supports.Highest != member.ClusterVersion || member.Membership == nil {
-		return member.Supports.Highest
-	}
-
-	for _, x := range member.Membership.Members {
-		if v := x.Supports.Highest; v != "" && v != member.ClusterVersion {
-			return v
-		}
-	}
-	return member.ClusterVersion
-}
-
-// tlsConfig returns nil for plain text. With an operator's certificate it verifies the identity of the member, and with
-// any other its host name.
-func (o *finalizeOptions) tlsConfig() (*tls.Config, error) {
-	c := o.client
-	if pair, err := tls.LoadX509KeyPair(c.cert, c.key); err == nil && c.ca != "" {
-		if _, ok := pki.IdentityOf(pair.Leaf); ok {
-			return certs.OperatorConfig(certs.Files{Cert: c.cert, Key: c.key, CA: c.ca})
-		}
-	}
-
-	c.endpoints = []string{o.endpoint}
-	cfg, err := c.config()
-	if err != nil {
-		return nil, err
-	}
-	return cfg.TLS()
-}
-
-// withScheme returns the URL of an endpoint that may lack its scheme.
-func withScheme(endpoint string, tlsConfig *tls.Config) string {
-	switch {
-	case strings.Contains(endpoint, "://"):
-		return endpoint
-	case tlsConfig != nil:
-		return "https://" + endpoint
-	}
-	return "http://" + endpoint
 }

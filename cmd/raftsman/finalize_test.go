@@ -13,10 +13,12 @@ func TestFinalizeUpgrade(t *testing.T) {
 	const next = clusterversion.Highest + 1
 	upgrade := nodetest.Release(next)
 
-	cluster := nodetest.StartCluster(t, nil, "a", "b")
-	await := func(member, want string) {
+	t.Setenv(passwordVariable, nodetest.Password)
+	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
+	await := func(user, member, want string) {
 		t.Helper()
-		line := "raftsman finalize-upgrade --admin-endpoint " + cluster.Member(member).AdminAddress()
+		line := fmt.Sprintf("raftsman finalize-upgrade --endpoints %s --user %s",
+			cluster.Member(member).ClientAddress(), user)
 		nodetest.Eventually(t, want, func() error {
 			if got := fmt.Sprint(execute(t.Context(), line)); !strings.Contains(got, want) {
 				return fmt.Errorf("%s answers: %s", member, got)
@@ -25,13 +27,14 @@ func TestFinalizeUpgrade(t *testing.T) {
 		})
 	}
 
-	await("a", "Nothing to finalize")
+	await("root", "a", "Nothing to finalize")
 
 	cluster.RestartWith("a", upgrade)
-	await("a", "upgrade it first")
-	await("b", "upgrade it first")
+	await("root", "a", "upgrade it first")
+	await("root", "b", "upgrade it first")
 
 	cluster.RestartWith("b", upgrade)
-	await("b", fmt.Sprintf("Raised the cluster version from %v to %v.", clusterversion.Highest, next))
-	await("a", fmt.Sprintf("Nothing to finalize: the members and the cluster have version %v.", next))
+	await("u", "b", "permission denied")
+	await("root", "b", fmt.Sprintf("Raised the cluster version from %v to %v.", clusterversion.Highest, next))
+	await("root", "a", fmt.Sprintf("Nothing to finalize: the members and the cluster have version %v.", next))
 }

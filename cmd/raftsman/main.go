@@ -22,7 +22,12 @@ import (
 
 func main() {
 	root := newRootCommand()
-	err := rejectStartAsEtcd(root, os.Args[1:])
+	args := os.Args[1:]
+	if cmd, _, err := root.Find(args); err == nil && cmd.Name() == "node" {
+		root.SetArgs(withTwoDashes(cmd.Flags(), args))
+	}
+
+	err := rejectStartAsEtcd(root, args)
 	if err == nil {
 		err = root.Execute()
 	}

@@ -80,7 +80,6 @@ func TestAdvice(t *testing.T) {
 		"\n  --wal-dir: the log", "\n  --auto-tls: create", "\n  --enable-distributed-tracing: ")
 	wantError(t, "raftsman node --client-cert-auth --peer-client-cert-auth",
 		"needs --trusted-ca-file", "needs --peer-trusted-ca-file")
-	wantError(t, "raftsman node --client-cert-auth=false --cert-file=c --key-file=k --trusted-ca-file=a", "is false")
 
 	// These pass the checks of the flags, and fail only at the missing file.
 	wantError(t, "raftsman node --name=a --data-dir="+t.TempDir()+" --log-level=warn --peer-client-cert-auth=false "+

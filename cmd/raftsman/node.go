@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -46,7 +45,7 @@ type nodeOptions struct {
 	listen        map[certs.Port]*urlsFlag
 	advertisePeer peerURLFlag
 
-	clientCertAuth, peerCertAuth bool
+	peerCertAuth bool
 }
 
 // newNodeCommand is `raftsman node`: it runs one member.
@@ -98,18 +97,22 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 	f := cmd.Flags()
-	listen := func(port certs.Port, number int, usage string) {
+	listen := func(port certs.Port, usage string) {
 		o.listen[port] = &urlsFlag{}
-		f.Var(o.listen[port], strings.TrimPrefix(port.ListenFlag(), "--"),
-			fmt.Sprintf("%s (default http://127.0.0.1:%d, or https with TLS)", usage, number))
+		f.Var(o.listen[port], strings.TrimPrefix(port.ListenFlag(), "--"), usage)
 	}
 
 	o.listen = map[certs.Port]*urlsFlag{}
-	listen(certs.Client, 2379,
-		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics")
-	listen(certs.Peer, 2380, "URLs for connections from other members")
-	listen(certs.Metrics, 2381, "URLs of /metrics, /livez, /readyz, /health and /version")
-	listen(certs.Admin, 2382, "URLs of the admin endpoint, which reports the status and changes the membership")
+	listen(certs.Client,
+		"comma-separated URLs for clients: the etcd v3 API over gRPC and HTTP, /health, /version and /metrics "+
+			"(default http://127.0.0.1:2379, or https with TLS)")
+	listen(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
+	listen(certs.Metrics,
+		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default for a machine's only member, "+
+			"with clients on port 2379: http://127.0.0.1:2381, or https with TLS)")
+	listen(certs.Admin,
+		"URLs of the admin endpoint for the operator and for raftsman local (default: none; 127.0.0.1:2382 with "+
+			"--managed)")
 
 	o.advertisePeer.address = &o.cfg.AdvertisePeer
 	f.Var(&o.advertisePeer, "initial-advertise-peer-urls",
@@ -175,6 +178,12 @@ func (o *nodeOptions) registerClients(cmd *cobra.Command) {
 		"maximum work of a transaction that writes, in keys that it visits repeatedly (default 1000000)")
 	f.IntVar(&o.cfg.Limits.Leases, "max-leases", 0,
 		"maximum number of leases, up to 2000000; a user without the role root gets about half (default 200000)")
+	f.DurationVar(&o.cfg.Keepalive.MinTime, "grpc-keepalive-min-time", 0,
+		"least time between two pings of a client; one that pings more often is disconnected (default 5s, as in etcd)")
+	f.DurationVar(&o.cfg.Keepalive.Interval, "grpc-keepalive-interval", 0,
+		"time after which the member pings a silent client (default 2h, as in etcd)")
+	f.DurationVar(&o.cfg.Keepalive.Timeout, "grpc-keepalive-timeout", 0,
+		"time after which a client that has not answered a ping is disconnected (default 20s, as in etcd)")
 	f.StringVar(&o.cfg.Login.Token, "auth-token", "simple",
 		"kind of tokens, the same on all members: simple, or "+
 			"jwt,sign-method=METHOD,priv-key=FILE with the options ,pub-key=FILE and ,ttl=5m")
@@ -199,6 +208,8 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 		"comma-separated Common Names, one of which a member's certificate must have")
 	f.StringSliceVar(&o.cfg.PeerNames.Hosts, "peer-cert-allowed-hostname", nil,
 		"comma-separated hosts, for one of which a member's certificate must be valid")
+	f.BoolVar(&o.cfg.AnyPeerAddress, "peer-skip-client-san-verification", false,
+		"accept a member that calls from an address for which its certificate is not valid")
 	f.StringVar(&o.cfg.AdminTLS.Cert, "admin-cert-file", "",
 		"PEM certificate that enables mutual TLS on the admin port (default: --peer-cert-file)")
 	f.StringVar(&o.cfg.AdminTLS.Key, "admin-key-file", "",
@@ -210,13 +221,15 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.ClientTLS.Key, "key-file", "", "PEM private key of --cert-file")
 	f.StringVar(&o.cfg.ClientTLS.CA, "trusted-ca-file", "",
 		"PEM CA certificates of clients: clients must present a certificate signed by one of them")
-	f.BoolVar(&o.clientCertAuth, "client-cert-auth", false,
-		"require certificates from clients; --trusted-ca-file implies it")
+	f.BoolVar(&o.cfg.ClientCertAuth, "client-cert-auth", false,
+		"take the Common Name of a client's certificate for its user; needs --trusted-ca-file; --tls-dir implies it")
 	f.StringVar(&o.cfg.ClientCRL, "client-crl-file", "",
 		"revocation list for the certificates of clients, in DER or PEM; reloaded when the file changes")
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
 		"lowest version of TLS on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
 			"otherwise TLS1.2)")
+	f.StringSliceVar(&o.cfg.CipherSuites, "cipher-suites", nil,
+		"comma-separated cipher suites that TLS 1.2 may use (default: all with ECDHE, and GCM or CHACHA20)")
 	f.BoolVar(&o.cfg.Insecure, "insecure", false,
 		"let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
 }
@@ -281,7 +294,12 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 
 	cfg := o.cfg
-	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
+	if cfg.DataDir == "" {
+		cfg.DataDir = cfg.Name + ".raftsman"
+		if err := rejectDataOfEtcd(cfg); err != nil {
+			return cfg, err
+		}
+	}
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 
 	log, err := process.NewLog(o.level)
@@ -323,6 +341,23 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	return cfg, err
 }
 
+// rejectDataOfEtcd returns an error if etcd with the same settings would find its data, but this member none. It would
+// serve an empty store without users to etcd's clients.
+func rejectDataOfEtcd(cfg node.Config) error {
+	// Only the directory itself is checked: it may belong to another user, or be a link to a volume.
+	ofEtcd := cfg.Name + ".etcd"
+	_, err := os.Lstat(ofEtcd)
+	exists := err == nil
+	if !exists || datadir.HasJoined(vfs.OS(), cfg.DataDir) {
+		return nil
+	}
+
+	return fmt.Errorf("%[1]s is a data directory of etcd, and this member would start without its keys and users: "+
+		"convert them with `etcdctl snapshot save FILE` and `raftsman snapshot import FILE --name %[2]s "+
+		"--data-dir %[3]s --initial-advertise-peer-urls URL`, or with `raftsman migrate` (docs/guides/snapshots.md); "+
+		"to start empty, pass --data-dir %[3]s", ofEtcd, cfg.Name, cfg.DataDir)
+}
+
 // applyInitialState keeps an empty member with --initial-cluster-state=existing out of a bootstrap. Otherwise members
 // that all have the wrong --data-dir would serve an empty cluster in place of the existing cluster.
 func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
@@ -341,8 +376,8 @@ func (o *nodeOptions) applyInitialState(cfg *node.Config) error {
 	return withList.Validate()
 }
 
-// checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. The
-// CA files alone decide whether a port requires certificates.
+// checkCertAuth rejects values of --client-cert-auth and --peer-client-cert-auth that the member would not honor. As
+// in etcd, the CA files alone decide whether a port requires certificates.
 func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 	check := func(flag string, required bool, port certs.Port) error {
 		hasCA := o.cfg.TLS().Files(port).CA != ""
@@ -353,15 +388,12 @@ func (o *nodeOptions) checkCertAuth(cmd *cobra.Command) error {
 			return fmt.Errorf("--%s is given with --tls-dir: remove it, because the file client-mode decides", flag)
 		case required && !hasCA:
 			return fmt.Errorf("--%s needs %s: name the CA that signs the certificates", flag, port.Flag(certs.CAFile))
-		case !required && hasCA:
-			return fmt.Errorf("--%s is false, but a %s port with a CA always requires certificates: remove the flag",
-				flag, port)
 		}
 		return nil
 	}
 
 	return errors.Join(
-		check("client-cert-auth", o.clientCertAuth, certs.Client),
+		check("client-cert-auth", o.cfg.ClientCertAuth, certs.Client),
 		check("peer-client-cert-auth", o.peerCertAuth, certs.Peer),
 	)
 }

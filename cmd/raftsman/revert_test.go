@@ -390,6 +390,7 @@ func TestRevertFromACopy(t *testing.T) {
 	cert, key := ca.SignLoopback("root")
 	cfg := restored.NewConfig("b")
 	cfg.ClientTLS = restored.WriteTLSFiles("b", cert, key, ca)
+	cfg.ClientCertAuth = true
 	restored.ClientTLS = ca.Client(ca)
 	wantOutput(t, fmt.Sprintf("raftsman restore --from %s --name b --data-dir %s --initial-advertise-peer-urls %s",
 		backups, cfg.DataDir, "http://"+cfg.ListenPeer), "")

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -73,4 +75,15 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 	return status.Exit(cluster)
+}
+
+// withScheme returns the URL of an endpoint that may lack its scheme.
+func withScheme(endpoint string, tlsConfig *tls.Config) string {
+	switch {
+	case strings.Contains(endpoint, "://"):
+		return endpoint
+	case tlsConfig != nil:
+		return "https://" + endpoint
+	}
+	return "http://" + endpoint
 }

@@ -35,7 +35,7 @@ func configure(settings string) (s startup) {
 
 	var o nodeOptions
 	cmd := o.command()
-	if err := cmd.ParseFlags(args); err != nil {
+	if err := cmd.ParseFlags(withTwoDashes(cmd.Flags(), args)); err != nil {
 		return startup{err: newRootCommand().FlagErrorFunc()(cmd, err)}
 	}
 	if err := cmd.ValidateArgs(cmd.Flags().Args()); err != nil {
@@ -101,11 +101,11 @@ func TestRefusedSettings(t *testing.T) {
 		"ETCD_AUTO_TLS=true",
 		"ETCD_PEER_AUTO_TLS=1",
 		"ETCD_CA_FILE=secret",
-		"ETCD_CIPHER_SUITES=secret",
+		"ETCD_CIPHER_SUITES=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA",
+		"ETCD_TLS_MAX_VERSION=TLS1.2",
 		"ETCD_PEER_CRL_FILE=secret",
 		"ETCD_CLIENT_CERT_AUTH=true",
 		"ETCD_CLIENT_CERT_ALLOWED_HOSTNAME=secret",
-		"ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION=false",
 		"ETCD_HOST_WHITELIST=secret",
 		"ETCD_ENABLE_GRPC_GATEWAY=false",
 		"ETCD_LISTEN_CLIENT_HTTP_URLS=secret",
@@ -142,6 +142,10 @@ func TestRefusedSettings(t *testing.T) {
 func TestIgnoredSettings(t *testing.T) {
 	for _, test := range []struct{ base, added, warning string }{
 		{"", "--snapshot-count 5 --pre-vote", "--snapshot-count"},
+		{"", "--unsafe-no-fsync", "still syncs"},
+		{"", "-experimental-warning-apply-duration 1s", "--warning-apply-duration"},
+		{"", "--quota-backend-bytes=1", "nothing but the volume bounds the store"},
+		{"--name=-pre-vote", "-name -pre-vote", ""},
 		{"", "ETCD_INITIAL_CLUSTER_TOKEN=secret", "ETCD_INITIAL_CLUSTER_TOKEN"},
 		{"", "ETCD_AUTO_TLS=False ETCD_FORCE_NEW_CLUSTER=0 ETCD_START_FROM_SNAPSHOT=no", "ETCD_AUTO_TLS"},
 		{"", "ETCD_VERSION=3.7.3 ETCD_PASSWORD=secret", "ETCD_VERSION"},

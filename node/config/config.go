@@ -14,6 +14,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/server/certs"
+	"raftsman.dev/node/server/clientport"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/compactor"
@@ -29,7 +30,10 @@ type Config struct {
 	DataDir string
 
 	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
+	// If the last two are still empty after Default, these ports stay closed.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
+	// MetricsOptional says that ListenMetrics is only a default: if it is taken, the member runs without that port.
+	MetricsOptional bool
 	// AlsoListen holds further addresses of these ports. They are not advertised.
 	AlsoListen map[certs.Port][]string
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
@@ -43,6 +47,12 @@ type Config struct {
 	PeerTLS, AdminTLS, ClientTLS certs.Files
 	// PeerNames is certs.Options.PeerNames.
 	PeerNames certs.Names
+	// AnyPeerAddress is certs.Options.AnyPeerAddress.
+	AnyPeerAddress bool
+	// ClientCertAuth lets the certificate of a client name its user. TLSDir implies it.
+	ClientCertAuth bool
+	// CipherSuites is certs.Options.CipherSuites.
+	CipherSuites []string
 	// TLSMinVersion is certs.Options.MinVersion.
 	TLSMinVersion certs.TLSVersion
 	// ClientCRL is certs.Options.ClientCRL.
@@ -103,6 +113,8 @@ type Config struct {
 	AbandonedClusters []raft.ClusterID
 	// Login configures tokens and password hashes. All members need the same kind of tokens and the same keys.
 	Login login.Config
+	// Keepalive configures the pings on the gRPC connections of clients.
+	Keepalive clientport.Keepalive
 	// Limits bound client requests.
 	Limits etcdapi.Limits
 	// Sizes bound the memory of this member's components. Default: the sizes for 1 GiB of memory.
@@ -128,8 +140,7 @@ type Config struct {
 func (c *Config) Default() {
 	c.ListenClient = cmp.Or(c.ListenClient, "127.0.0.1:2379")
 	c.ListenPeer = cmp.Or(c.ListenPeer, "127.0.0.1:2380")
-	c.ListenMetrics = cmp.Or(c.ListenMetrics, "127.0.0.1:2381")
-	c.ListenAdmin = cmp.Or(c.ListenAdmin, "127.0.0.1:2382")
+	c.defaultExtraPorts()
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, 100*time.Millisecond)
 	c.KeepEntries = cmp.Or(c.KeepEntries, 10_000)
@@ -144,6 +155,7 @@ func (c *Config) Default() {
 
 	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
 	c.Limits.Default()
+	c.Keepalive.Default()
 }
 
 // Validate returns an error for invalid settings. It names the flag and says how to correct it.
@@ -210,6 +222,9 @@ func (c *Config) validateClientLimits() error {
 	case c.Limits.Leases < 0 || c.Limits.Leases > limit.MaxLeases:
 		return fmt.Errorf("--max-leases is %d: it must be between 1 and %d, or 0 for the default",
 			c.Limits.Leases, limit.MaxLeases)
+	case min(c.Keepalive.MinTime, c.Keepalive.Interval, c.Keepalive.Timeout) < 0:
+		return errors.New("--grpc-keepalive-min-time, --grpc-keepalive-interval and --grpc-keepalive-timeout " +
+			"must be positive, or 0 for their defaults")
 	case c.WatchProgressInterval < time.Second:
 		return fmt.Errorf("--watch-progress-notify-interval is %v: it must be at least 1s", c.WatchProgressInterval)
 	}

@@ -16,6 +16,8 @@ import (
 type Machine struct {
 	// LookupHost resolves the host names of peers, of Discover and of client URLs.
 	LookupHost func(ctx context.Context, host string) ([]string, error)
+	// LookupAddr returns the names of a peer's IP address.
+	LookupAddr func(ctx context.Context, address string) ([]string, error)
 	// Bind opens a port, and Dial connects to a peer.
 	Bind listen.Bind
 	Dial certs.Dial
@@ -28,6 +30,9 @@ type Machine struct {
 func (m *Machine) setDefaults() {
 	if m.LookupHost == nil {
 		m.LookupHost = net.DefaultResolver.LookupHost
+	}
+	if m.LookupAddr == nil {
+		m.LookupAddr = net.DefaultResolver.LookupAddr
 	}
 	if m.Bind == nil {
 		m.Bind = listen.TCP

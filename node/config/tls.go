@@ -10,15 +10,18 @@ import (
 // TLS returns where the certificates of the ports are.
 func (c *Config) TLS() certs.Options {
 	return certs.Options{
-		Dir:           c.TLSDir,
-		Peer:          c.PeerTLS,
-		Admin:         c.AdminTLS,
-		Client:        c.ClientTLS,
-		OrdinaryPeers: !c.Managed,
-		PeerNames:     c.PeerNames,
-		MinVersion:    c.TLSMinVersion,
-		ClientCRL:     c.ClientCRL,
-		PlainMetrics:  !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
+		Dir:            c.TLSDir,
+		Peer:           c.PeerTLS,
+		Admin:          c.AdminTLS,
+		Client:         c.ClientTLS,
+		OrdinaryPeers:  !c.Managed,
+		PeerNames:      c.PeerNames,
+		AnyPeerAddress: c.AnyPeerAddress,
+		Resolver:       certs.Resolver{LookupHost: c.LookupHost, LookupAddr: c.LookupAddr},
+		CipherSuites:   c.CipherSuites,
+		MinVersion:     c.TLSMinVersion,
+		ClientCRL:      c.ClientCRL,
+		PlainMetrics:   !c.MetricsOnlyTLS && (c.Insecure || !c.listensBeyondLoopback(certs.Metrics)),
 	}
 }
 
@@ -41,10 +44,13 @@ func (c *Config) validatePlainText() error {
 	return nil
 }
 
-// AdminHosts returns the host names under which the admin port accepts plain-text requests.
-func (c *Config) AdminHosts() []string {
-	hosts := []string{"localhost", c.peerHost()}
-	for _, address := range c.ListenAddresses(certs.Admin) {
+// CertificatesNameUsers reports whether a client's certificate names its user. Otherwise it only admits the connection.
+func (c *Config) CertificatesNameUsers() bool { return c.ClientCertAuth || c.TLSDir != "" }
+
+// KnownHosts returns the host names under which the admin or the metrics port serves its status in plain text.
+func (c *Config) KnownHosts(port certs.Port) []string {
+	hosts := []string{"localhost", c.peerHost(), c.Name} // the kubectl plugin uses the name, through a forwarded port
+	for _, address := range c.ListenAddresses(port) {
 		hosts = append(hosts, hostOf(address))
 	}
 	return hosts

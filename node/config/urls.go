@@ -125,8 +125,11 @@ func (c *Config) CheckScheme(flag string, port certs.Port, u URL) error {
 		flag, u, port, other)
 }
 
-// ListenAddresses returns all addresses of a port, as host:port.
+// ListenAddresses returns all addresses of a port, as host:port; none if the port stays closed.
 func (c *Config) ListenAddresses(port certs.Port) []string {
+	if *c.listenAddress(port) == "" {
+		return nil
+	}
 	return append([]string{*c.listenAddress(port)}, c.AlsoListen[port]...)
 }
 

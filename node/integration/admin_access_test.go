@@ -30,7 +30,9 @@ func serviceAccount(name string, prefixes ...string) admin.User {
 func TestSetAccess(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewCluster(t)
-	cluster.Start(cluster.NewConfig("a"))
+	cfg := cluster.NewConfig("a")
+	cfg.Managed = true
+	cluster.Start(cfg)
 	ctx := nodetest.Context(t)
 	ok := nodetest.Expect(t, nil)
 	url := "http://" + cluster.Member("a").AdminAddress()
@@ -96,6 +98,7 @@ func TestSetAccess(t *testing.T) {
 func TestPasswordsOfManagedUsers(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Manage("a")
 	ctx := nodetest.Context(t)
 
 	setPassword := func(password string) {
@@ -137,6 +140,8 @@ func TestPasswordsOfManagedUsers(t *testing.T) {
 func TestEnablingDrawsATokenKey(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	cluster.Manage("a")
+	cluster.Auth = pb.NewAuthClient(cluster.Dial("a"))
 	ok := nodetest.Expect(t, nil)
 	seen := map[string]bool{"": true}
 
@@ -163,6 +168,7 @@ func TestAccessChangesFailNoRequest(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
 	as := cluster.RequireCertificates()
+	cluster.Manage("a")
 	ctx := nodetest.Context(t)
 	nodetest.Eventually(t, "connections to all members", func() error {
 		return cluster.SetAccess("a", false, serviceAccount("shop", "k"))

@@ -143,6 +143,7 @@ func testFrozenClusterChangesNothing(t *testing.T) {
 func TestOperatorSetsAccessDuringFreeze(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartCluster(t, nil, "a")
+	cluster.Manage("a")
 	setFreeze(t, cluster, pb.AlarmRequest_ACTIVATE)
 	nodetest.NoError(t, cluster.SetAccess("a", true))
 }

@@ -131,6 +131,7 @@ const (
 func TestOddHTTPRequests(t *testing.T) {
 	t.Parallel()
 	cluster, clients := startWithHTTP2(t)
+	cluster.Manage("a") // for all routes of the admin port
 	member := cluster.Member("a")
 	clusterID := cluster.Status("a").ClusterID
 

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
@@ -128,7 +130,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	cluster := nodetest.NewTLSCluster(t)
 	ca := cluster.MemberCA
 	leaf := func(name, host string) pki.Leaf {
-		return pki.Leaf{CommonName: name, Hosts: []string{host}, Server: true, Client: true}
+		return pki.Leaf{CommonName: name, Hosts: []string{host, "127.0.0.1"}, Server: true, Client: true}
 	}
 	cluster.Bootstrap(func(cfg *node.Config) {
 		cert, key := ca.Sign(leaf(cfg.Name, "peer.example"))
@@ -149,7 +151,7 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	onlyServer.Client = false
 
 	wantPorts(t, cluster, "peer", ca.Presenting(peer), "peer", "admin")
-	wantPorts(t, cluster, "operator", cluster.OperatorTLS, "admin")
+	wantPorts(t, cluster, "operator with another name", cluster.OperatorTLS)
 	wantPorts(t, cluster, "expired peer", ca.Expired().Presenting(peer))
 	wantPorts(t, cluster, "peer of another CA", nodetest.NewAuthority(t, "other").Presenting(peer))
 	wantPorts(t, cluster, "client of the peer CA", ca.Presenting(onlyClient))
@@ -163,6 +165,83 @@ func TestOrdinaryPeerCertificates(t *testing.T) {
 	if _, err := node.Start(cfg); err == nil || !strings.Contains(err.Error(), "does not name a member") {
 		t.Errorf("a start under the operator: %v", err)
 	}
+}
+
+// TestPeerMustBeTheHostOfItsCertificate: both the member that dials and the member that accepts compare the other
+// side's certificate with its address, by etcd's rules.
+func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewCluster(t)
+	ca := nodetest.NewAuthority(t, "company")
+	cluster.Bootstrap(func(cfg *node.Config) {
+		cert, key := ca.SignLoopback(cfg.Name)
+		cfg.PeerTLS = cluster.WriteTLSFiles(cfg.Name, cert, key, ca)
+
+		cfg.LookupAddr = func(context.Context, string) ([]string, error) { return []string{"b.pods.example."}, nil }
+		cfg.LookupHost = func(ctx context.Context, host string) ([]string, error) {
+			if host == "hangs.example" {
+				<-ctx.Done()
+			}
+			return map[string][]string{"here.example": {"127.0.0.1"}, "there.example": {"127.0.0.2"}}[host], nil
+		}
+	}, "a")
+
+	for _, skip := range []bool{false, true} {
+		cluster.RestartWith("a", func(cfg *node.Config) { cfg.AnyPeerAddress = skip })
+		m := cluster.Member("a")
+
+		for hosts, isHere := range map[string]bool{
+			"127.0.0.1":                  true,
+			"127.0.0.2 here.example":     true,
+			"hangs.example here.example": true,
+			"*.pods.example":             true,
+			"127.0.0.2":                  false,
+			"there.example":              false,
+			"*.ods.example":              false,
+			"":                           false,
+		} {
+			leaf := pki.Leaf{CommonName: "b", Hosts: strings.Fields(hosts), Server: true, Client: true}
+
+			accepts := sendToPeerPort(t, m, ca.Presenting(leaf), helloOf(m, m, 3))
+			if accepts != (isHere || skip || hosts == "") {
+				t.Errorf("a caller with a certificate for %q, check skipped: %v, is accepted: %v", hosts, skip, accepts)
+			}
+			if err := dialHolder(t, m, ca, leaf); (err == nil) != isHere {
+				t.Errorf("dial a peer with a certificate for %q: %v", hosts, err)
+			}
+		}
+	}
+}
+
+// dialHolder lets a member dial a server at 127.0.0.1 that presents a certificate.
+func dialHolder(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf pki.Leaf) error {
+	t.Helper()
+	pair, err := tls.X509KeyPair(ca.Sign(leaf))
+	nodetest.NoError(t, err)
+
+	server := httptest.NewUnstartedServer(nil)
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.StartTLS()
+	defer server.Close()
+
+	conn, err := m.Certs.DialPeer(nodetest.Context(t), m.Config.Dial, server.Listener.Addr().String())
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// TestCertificateNamesNoUserByDefault: without --client-cert-auth, a certificate only admits the connection.
+func TestCertificateNamesNoUserByDefault(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	cluster.ClientTLS = cluster.RequireCertificates()("root")
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+
+	cluster.RestartWith("a", func(cfg *node.Config) { cfg.ClientCertAuth = false })
+	put := &pb.PutRequest{Key: []byte("k")}
+	nodetest.Expect(t, rpctypes.ErrGRPCUserEmpty)(cluster.KV("a").Put(nodetest.Context(t), put))
+	nodetest.Expect(t, nil)(cluster.KV("a").Put(cluster.Root, put))
 }
 
 // TestOperatorRequiresIdentities: a member with an identity accepts an ordinary peer only without the operator.

@@ -61,6 +61,12 @@ func (c *AuthCluster) Login(user string) context.Context {
 	return metadata.AppendToOutgoingContext(Context(c.t), "token", r.Token)
 }
 
+// Manage restarts a member as the member of an operator, so that it accepts the operator's requests.
+func (c *Cluster) Manage(name string) {
+	c.t.Helper()
+	c.RestartWith(name, func(cfg *node.Config) { cfg.Managed = true })
+}
+
 // SetAccess sends a member the operator's request that sets the users and enables or disables authentication. It
 // returns the errors of admin.Client.SetAccess. After a success the member's status must report the same access.
 func (c *Cluster) SetAccess(name string, enabled bool, users ...admin.User) error {

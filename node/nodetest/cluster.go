@@ -3,6 +3,7 @@ package nodetest
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -298,10 +299,23 @@ func (c *Cluster) Status(name string) admin.Status {
 	url := BaseURL(c.OperatorTLS, c.Member(name).AdminAddress())
 
 	status, err := client.Status(context.Background(), url, admin.StatusOptions{Hash: true})
+	if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Reason == admin.ReasonInvalid {
+		status, err = c.statusWithOwnHash(name, client, url)
+	}
 	if err != nil {
 		c.t.Fatalf("status of %s: %v", name, err)
 	}
 	return status
+}
+
+// statusWithOwnHash is for an admin port in plain text, which refuses the hash once clients need credentials.
+func (c *Cluster) statusWithOwnHash(name string, client admin.Client, url string) (admin.Status, error) {
+	status, statusErr := client.Status(context.Background(), url, admin.StatusOptions{})
+	hash, index, hashErr := c.Member(name).Disk.Store.Hash(context.Background())
+
+	status.StateHash = fmt.Sprintf("%016x", hash)
+	status.HashIndex = index
+	return status, errors.Join(statusErr, hashErr)
 }
 
 // Dial returns a new connection to the client port of a member.

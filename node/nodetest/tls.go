@@ -128,6 +128,7 @@ func (c *Cluster) RequireCertificates() func(user string) *tls.Config {
 		cert, key := ca.SignLoopback(name)
 		cfg := c.Config(name)
 		cfg.ClientTLS = c.WriteTLSFiles(name, cert, key, ca)
+		cfg.ClientCertAuth = true
 
 		c.Stop(name)
 		c.Start(cfg)

@@ -183,7 +183,8 @@ func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (
 		return *outsider, nil
 	}
 	slices.Sort(reasons)
-	return answer{}, fmt.Errorf("no member answers: check that the endpoints are the URLs of metrics ports, "+
+	return answer{}, fmt.Errorf("no member answers: check that the endpoints are the URLs of metrics ports "+
+		"(--listen-metrics-urls), "+
 		"and with TLS set --cacert, --cert and --key to a client's files%s",
 		strings.Join(reasons, ""))
 }

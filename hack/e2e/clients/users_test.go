@@ -28,6 +28,14 @@ func (g *group) followRecipe(heading string) (user string) {
 		g.requireCertificates()
 	}
 
+	// Only the members of an operator accept its requests.
+	g.kill(g.members...)
+	for _, m := range g.members {
+		m.command = append(m.command, "--managed", "--initial-cluster=")
+	}
+	g.start(g.members...)
+	g.identify()
+
 	err = recipes.Grant(g.t.Context(), admin.Client{}, "http://"+g.members[0].Admin, c, recipePassword)
 	if err != nil {
 		g.t.Fatal(err)
@@ -57,7 +65,7 @@ func (g *group) requireCertificates() {
 
 	g.kill(g.members...)
 	for _, m := range g.members {
-		m.command = append(m.command, "--tls-min-version=TLS1.3",
+		m.command = append(m.command, "--tls-min-version=TLS1.3", "--client-cert-auth",
 			"--listen-client-urls=https://"+m.Client, "--advertise-client-urls=https://"+m.Client,
 			"--cert-file="+server.Cert, "--key-file="+server.Key, "--trusted-ca-file="+server.CA)
 	}

@@ -110,9 +110,14 @@ func newKamaji(t *testing.T, binary string) *kamaji {
 		"--auto-compaction-retention="+string(c.Spec.AutoCompaction.Retention),
 		"--watch-progress-notify-interval="+string(c.Spec.WatchProgressNotifyInterval))
 	system.TLS = true
-	group, err := members.Start(t.Context(), system, t.TempDir(), 0, nil)
+	group, err := members.StartLimited(t.Context(), system, t.TempDir(), members.Limits{})
 	must(t, err)
 	t.Cleanup(func() { must(t, group.Close()) })
+
+	// Only the members of an operator accept its requests.
+	must(t, group.Kill())
+	group.Flags = append(group.Flags, "--managed", "--initial-cluster=")
+	must(t, group.Start(t.Context()))
 
 	tlsDir := filepath.Join(group.Dir, "tls")
 	for _, file := range []string{pki.FileServerCert, pki.FileServerKey, pki.FileClientCA} {
@@ -124,7 +129,7 @@ func newKamaji(t *testing.T, binary string) *kamaji {
 	adminClient := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: operator}}}
 	must(t, recipes.Grant(t.Context(), adminClient, "https://"+group.Members[0].Admin, c, ""))
 
-	k := &kamaji{t: t, group: group, secret: state.ClientSecret(name)}
+	k := &kamaji{t: t, group: group.Group, secret: state.ClientSecret(name)}
 	k.root = k.dial(k.store(pki.KeyPair{Cert: k.secret["tls.crt"], Key: k.secret["tls.key"]}))
 	k.await("the members have loaded the certificates", func(ctx context.Context) error {
 		_, err := k.root.AuthStatus(ctx)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -39,7 +40,7 @@ func deal(t *testing.T, seed uint64, only string, decks int) (all []*volley) {
 
 // TestEveryMethodIsAttacked compares one deck with the descriptors from which a member registers its services.
 func TestEveryMethodIsAttacked(t *testing.T) {
-	want := []string{usage.FullMethod}
+	want := []string{usage.FullMethod, admin.FinalizeFullMethod}
 	for _, service := range []grpc.ServiceDesc{
 		pb.KV_ServiceDesc,
 		pb.Watch_ServiceDesc,

@@ -10,8 +10,10 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -27,7 +29,10 @@ type method struct {
 
 // methods returns the methods of etcd's API, of gRPC's health checks, and Raftsman's own.
 var methods = sync.OnceValue(func() []method {
-	all := []method{{path: usage.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()}}
+	all := []method{
+		{path: usage.FullMethod, input: (&wrapperspb.BytesValue{}).ProtoReflect().Descriptor()},
+		{path: admin.FinalizeFullMethod, input: (&emptypb.Empty{}).ProtoReflect().Descriptor()},
+	}
 
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_rpc_proto,

@@ -102,6 +102,7 @@ func raftsmanTLSArgs(dir string) []string {
 	_, client := memberFiles(dir)
 	return []string{
 		"--cert-file=" + client.Cert, "--key-file=" + client.Key, "--trusted-ca-file=" + client.CA,
+		"--client-cert-auth",
 	}
 }
 

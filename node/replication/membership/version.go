@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/version"
@@ -51,6 +52,22 @@ func (s *Service) Finalize(ctx context.Context, to version.Version) error {
 
 	s.Logger.Info("raised the cluster version", "version", to.String())
 	return nil
+}
+
+// FinalizeUpgrade is Finalize for a client, to the newest release of any member. If this member still has the previous
+// release it therefore fails, instead of reporting that all is done. Under an operator it returns
+// *outcome.ManagedError.
+func (s *Service) FinalizeUpgrade(ctx context.Context) (from, to version.Version, _ error) {
+	if s.Managed {
+		return 0, 0, &outcome.ManagedError{Instead: "run `kubectl raft finalize-upgrade`"}
+	}
+
+	from = s.Store.Version()
+	to = from
+	for _, m := range s.versionsOf(s.Members(), s.connectedVersions()) {
+		to = max(to, m.Supported.Highest)
+	}
+	return from, to, s.Finalize(ctx, to)
 }
 
 // answers reports whether a member answers now. Its connection outlasts a frozen or lost machine by some seconds.

@@ -23,11 +23,6 @@ func (m Member) Migrate(_ context.Context, request admin.MigrateRequest) error {
 		return nil
 	case m.state() != admin.StateUnjoined:
 		return m.otherCluster(request.ClusterID)
-	case m.BeginMigration == nil:
-		return &admin.Error{
-			Reason:  admin.ReasonInvalid,
-			Message: "only a member under the operator accepts this request: use raftsman migrate",
-		}
 	}
 
 	m.BeginMigration(cluster, request)

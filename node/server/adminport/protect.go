@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -27,10 +28,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 		var request excerpt
 		response := &auditedResponse{ResponseWriter: w}
 		if err := checkBrowser(r, hosts); err != nil {
-			response.Header().Set("Content-Type", "application/json")
-			response.WriteHeader(http.StatusForbidden)
-			// Fails if the client has disconnected.
-			_ = json.NewEncoder(response).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: err.Error()})
+			refuse(response, http.StatusForbidden, err.Error())
 		} else {
 			recorded := *r
 			recorded.Body = io.NopCloser(io.TeeReader(r.Body, &request))
@@ -51,11 +49,35 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 	})
 }
 
+// ProtectLoopback rejects the requests for pages of the metrics port that a web page may have sent to loopback. There a
+// browser reaches what the page's own server cannot. At other addresses, programs use names that the member does not
+// know, such as the name of a Service.
+func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr)
+		isLoopback := !ok || local.IP.IsLoopback()
+
+		if err := checkBrowser(r, hosts); err != nil && isLoopback {
+			refuse(w, http.StatusForbidden, err.Error())
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// refuse answers with an admin.Error.
+func refuse(w http.ResponseWriter, status int, message string) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	// Fails if the client has disconnected.
+	_ = json.NewEncoder(w).Encode(admin.Error{Reason: admin.ReasonInvalid, Message: message})
+}
+
 // checkBrowser rejects cross-origin requests. In plain text it also rejects unknown host names: a page can make its own
 // name resolve to this member (DNS rebinding), and its GET requests then look like any other client's.
 func checkBrowser(r *http.Request, hosts []string) error {
 	if err := new(http.CrossOriginProtection).Check(r); err != nil {
-		return fmt.Errorf("web pages must not call the admin port: %w", err)
+		return fmt.Errorf("web pages must not call this port: %w", err)
 	}
 
 	host := (&url.URL{Host: r.Host}).Hostname()
@@ -70,12 +92,15 @@ func checkBrowser(r *http.Request, hosts []string) error {
 }
 
 func callerOf(r *http.Request) string {
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
-		if id, ok := pki.IdentityOf(r.TLS.PeerCertificates[0]); ok {
-			return id.String()
-		}
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return "anonymous"
 	}
-	return "anonymous"
+
+	leaf := r.TLS.PeerCertificates[0]
+	if id, ok := pki.IdentityOf(leaf); ok {
+		return id.String()
+	}
+	return leaf.Subject.String()
 }
 
 // excerpt keeps the first maxAuditBytes that are written to it.

@@ -55,7 +55,7 @@ type Member struct {
 	Archive func() *admin.Archive
 	// Damage returns admin.Status.Damage.
 	Damage func() string
-	// BeginMigration stops the member for a migration. It is nil if no operator manages the member.
+	// BeginMigration stops the member for a migration.
 	BeginMigration func(raft.ClusterID, admin.MigrateRequest)
 }
 

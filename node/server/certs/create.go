@@ -117,7 +117,7 @@ func issueAll(
 	member := pki.Leaf{
 		CommonName: "member",
 		URI:        pki.Identity{Cluster: cluster, Role: pki.RoleMember}.URI(),
-		Hosts:      hosts, // members check no host names, but curl does on the admin port
+		Hosts:      hosts, // for curl on the admin port, and for --peer-cert-file
 		Server:     true,
 		Client:     true,
 	}

@@ -12,7 +12,7 @@
 //
 // Without an operator (Options.OrdinaryPeers), a certificate of a member CA that names no identity is a member's, if
 // it allows both server and client authentication. A member that has such a certificate itself accepts them on its
-// admin port too.
+// admin port too. Such a certificate must be for the host that presents it (see verifyHost).
 //
 // The peer and admin ports have no mode: they require TLS if they have a certificate.
 //

@@ -81,10 +81,16 @@ type Options struct {
 	OrdinaryPeers bool
 	// PeerNames limits the certificates that stand for a member.
 	PeerNames Names
+	// AnyPeerAddress admits a caller of the peer and admin ports whose certificate is for other hosts.
+	AnyPeerAddress bool
+	// Resolver resolves the names in the certificates of these callers.
+	Resolver Resolver
 	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
 	PlainMetrics bool
 	// MinVersion is the lowest version on the client and metrics ports. Default: TLS13 with Dir, otherwise TLS12.
 	MinVersion TLSVersion
+	// CipherSuites are the names of the suites that TLS 1.2 may use. Default: all that a member supports.
+	CipherSuites []string
 	// ClientCRL is a file with revocation lists for the certificates of clients. It replaces the file in Dir.
 	ClientCRL string
 }
@@ -110,6 +116,9 @@ func (o Options) path(name string) string { return filepath.Join(o.Dir, name) }
 func (o Options) Validate() error {
 	if o.MinVersion != "" && o.MinVersion != TLS12 && o.MinVersion != TLS13 {
 		return fmt.Errorf("--tls-min-version is %q: it must be %s or %s", o.MinVersion, TLS12, TLS13)
+	}
+	if _, err := o.cipherSuites(); err != nil {
+		return err
 	}
 	if o.ClientCRL != "" && o.Files(Client).CA == "" {
 		return errors.New("--client-crl-file is given without --trusted-ca-file or --tls-dir: " +

@@ -92,11 +92,12 @@ func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.C
 
 	p := k.policy(Peer)
 	c := &conn{
-		Conn:   raw,
-		keeper: k,
-		port:   Peer,
-		dialed: true,
-		secure: p.mode == pki.ModeRequire,
+		Conn:          raw,
+		keeper:        k,
+		port:          Peer,
+		dialed:        true,
+		dialedAddress: address,
+		secure:        p.mode == pki.ModeRequire,
 	}
 
 	dialed := net.Conn(c)
@@ -124,6 +125,12 @@ func (k *Keeper) completeTLS(ctx context.Context, c *conn, secure *tls.Conn, p *
 	if err != nil {
 		return nil, err
 	}
+
+	// This follows the handshake, so that only the holder of a valid key can cause DNS lookups.
+	if err := k.options.verifyHost(ctx, c, p); err != nil {
+		return nil, err
+	}
+
 	if c.port == Peer {
 		return peerConn{secure}, k.track(c, p)
 	}
@@ -146,10 +153,11 @@ func (k *Keeper) track(c *conn, admittedBy *policy) error {
 // conn is a connection below TLS, with the result of its handshake.
 type conn struct {
 	net.Conn
-	keeper *Keeper
-	port   Port
-	dialed bool   // by this member
-	unread []byte // the first bytes, which Read returns again
+	keeper        *Keeper
+	port          Port
+	dialed        bool   // by this member
+	dialedAddress string // host:port, before its name was resolved
+	unread        []byte // the first bytes, which Read returns again
 
 	secure    bool
 	chain     []*x509.Certificate   // of the other side

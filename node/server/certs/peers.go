@@ -47,8 +47,18 @@ func (p *policy) verifyRole(chain []*x509.Certificate, at time.Time) error {
 	if p.ordinary {
 		want.Cluster = cmp.Or(p.cluster, id.Cluster)
 	}
-	if err := pki.Verify(chain, p.cas, at, want); err != nil || p.port != Peer {
+	if err := pki.Verify(chain, p.cas, at, want); err != nil {
 		return err
+	}
+	if p.asInEtcd {
+		// Otherwise the certificate of a web server with such a URI could call this member.
+		if err := pki.VerifyChain(chain, p.cas, at, x509.ExtKeyUsageClientAuth); err != nil {
+			return err
+		}
+	}
+
+	if p.port == Admin && !p.asInEtcd {
+		return nil // the names are the members', not the operator's
 	}
 	return p.names.check(chain[0])
 }

@@ -28,6 +28,7 @@ type policy struct {
 	fallback []tls.Certificate // at most one; only on the client and metrics ports
 
 	ordinary bool // certificates without an identity may stand for a member
+	asInEtcd bool // only etcd's flags configure the port, so an identity exempts a certificate from none of its checks
 	names    Names
 }
 
@@ -81,12 +82,15 @@ func (o Options) parse(port Port, c contents, now func() time.Time) (p *policy, 
 
 		// A CA that issues identities can also name an operator, so the admin port then needs no exception.
 		p.ordinary = o.OrdinaryPeers && (port == Peer || !named)
+		p.asInEtcd = o.OrdinaryPeers && o.Dir == "" && (port == Peer || o.Admin.CA == "")
 	}
 
 	p.server = p.serverConfig(now)
 	if o.allowsTLS12(port) {
 		p.server.MinVersion = tls.VersionTLS12
-		p.server.CipherSuites = cipherSuites
+		if p.server.CipherSuites, err = o.cipherSuites(); err != nil {
+			return nil, err
+		}
 	}
 	return p, nil
 }

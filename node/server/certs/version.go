@@ -1,6 +1,10 @@
 package certs
 
-import "crypto/tls"
+import (
+	"crypto/tls"
+	"fmt"
+	"slices"
+)
 
 // TLSVersion is a version of TLS, as etcd's flags name it.
 type TLSVersion string
@@ -11,8 +15,13 @@ const (
 	TLS13 TLSVersion = "TLS1.3"
 )
 
-// cipherSuites are the suites of TLS 1.2 with forward secrecy and authenticated encryption. Go's default also has CBC.
-var cipherSuites = []uint16{
+// strongSuites are the cipher suites with forward secrecy and authenticated encryption. Go's default also has CBC.
+var strongSuites = []uint16{
+	// Lists often name the suites of TLS 1.3, although Go always enables them.
+	tls.TLS_AES_128_GCM_SHA256,
+	tls.TLS_AES_256_GCM_SHA384,
+	tls.TLS_CHACHA20_POLY1305_SHA256,
+
 	tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256,
 	tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
 	tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,
@@ -25,4 +34,26 @@ var cipherSuites = []uint16{
 func (o Options) allowsTLS12(port Port) bool {
 	byDefault := o.MinVersion == "" && o.Dir == ""
 	return port.role() == "" && (byDefault || o.MinVersion == TLS12)
+}
+
+// cipherSuites returns the IDs of Options.CipherSuites. It fails for a suite that is weak or unknown: leaving it out
+// would silently lock out the clients that need it.
+func (o Options) cipherSuites() ([]uint16, error) {
+	if len(o.CipherSuites) == 0 {
+		return strongSuites, nil
+	}
+
+	var ids []uint16
+	for _, name := range o.CipherSuites {
+		i := slices.IndexFunc(strongSuites, func(id uint16) bool {
+			// The suites with ChaCha20 also have an older name, without the hash.
+			return tls.CipherSuiteName(id) == name || tls.CipherSuiteName(id) == name+"_SHA256"
+		})
+		if i < 0 {
+			return nil, fmt.Errorf("--cipher-suites has %q, which is weak or unknown: "+
+				"keep only the suites of TLS 1.3, and the suites TLS_ECDHE_* with GCM or CHACHA20", name)
+		}
+		ids = append(ids, strongSuites[i])
+	}
+	return ids, nil
 }

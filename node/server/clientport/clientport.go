@@ -4,6 +4,7 @@
 package clientport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +24,6 @@ import (
 
 	"raftsman.dev/node/metrics"
 	"raftsman.dev/node/server/admission"
-	"raftsman.dev/node/server/admission/fair"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi"
 	"raftsman.dev/node/server/gateway"
@@ -40,6 +40,8 @@ const (
 	connWindow    = 4 << 20
 	// maxHeaderBytes bounds the headers of a gRPC request; gRPC's default is 16 MiB.
 	maxHeaderBytes = 64 << 10
+	// minPingInterval is how often other members may ping, and by default clients too.
+	minPingInterval = 5 * time.Second
 	// handshakeTimeout is how long a client may take for the handshake of HTTP/2 before it is disconnected,
 	// as in etcd.
 	handshakeTimeout = 10 * time.Second
@@ -62,6 +64,22 @@ const (
 	httpWindow     = 64 << 10
 )
 
+// Keepalive configures the pings of gRPC connections, as etcd's flags --grpc-keepalive-* do.
+type Keepalive struct {
+	// MinTime is the least time between two pings of a client. A client that pings more often is disconnected.
+	MinTime time.Duration
+	// Interval is how long a connection may be silent before the member pings it, and Timeout how long the member then
+	// waits for the answer.
+	Interval, Timeout time.Duration
+}
+
+// Default sets the fields that are zero to etcd's defaults.
+func (k *Keepalive) Default() {
+	k.MinTime = cmp.Or(k.MinTime, minPingInterval)
+	k.Interval = cmp.Or(k.Interval, 2*time.Hour)
+	k.Timeout = cmp.Or(k.Timeout, 20*time.Second)
+}
+
 // Config configures a Port.
 type Config struct {
 	Listener   net.Listener
@@ -72,6 +90,9 @@ type Config struct {
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
 	Admission   *admission.Controller
+	Keepalive   Keepalive
+	// CertificatesNameUsers is intercept.Authorizer.CertificatesNameUsers.
+	CertificatesNameUsers bool
 	// AdvertisedURLs are the URLs at which clients reach the port.
 	AdvertisedURLs []string
 	// Log receives the audit log, and the lines about slow requests.
@@ -90,6 +111,7 @@ type Port struct {
 	grpc        *grpclimit.Server
 	members     *grpclimit.Server // serves forwarded requests
 	http        *http.Server
+	authorizer  *intercept.Authorizer
 	observer    *intercept.Observer
 	closeLeader func()             // closes the connection for requests that are forwarded to the leader
 	cancel      context.CancelFunc // ends drainWhenDisabled
@@ -105,8 +127,7 @@ func Serve(cfg Config) (*Port, error) {
 		return nil, err
 	}
 
-	identify := func(c net.Conn) fair.User { return intercept.IdentityOf(cfg.Backend.AuthState(), c) }
-	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, identify), handshakeTimeout)
+	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, p.authorizer.IdentityOf), handshakeTimeout)
 	p.serving.Go(port.Serve)
 	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(cfg.Redirector.Listener(port.GRPC()))) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
@@ -128,18 +149,21 @@ func (p *Port) createGRPCServers() {
 	services.Audit = intercept.NewAudit(cfg.Log)
 	p.observer = intercept.NewObserver(cfg.Log, cfg.Backend.work)
 	traffic := &grpclimit.Traffic{}
-	authorizer := &intercept.Authorizer{Users: cfg.Backend, Logins: services.Logins, Audit: services.Audit}
+	p.authorizer = &intercept.Authorizer{
+		Users:                 cfg.Backend,
+		Logins:                services.Logins,
+		Audit:                 services.Audit,
+		CertificatesNameUsers: cfg.CertificatesNameUsers,
+	}
 
 	options := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(cfg.Guard.Unary, authorizer.Unary),
-		grpc.ChainStreamInterceptor(cfg.Guard.Stream, authorizer.Stream),
+		grpc.ChainUnaryInterceptor(cfg.Guard.Unary, p.authorizer.Unary),
+		grpc.ChainStreamInterceptor(cfg.Guard.Stream, p.authorizer.Stream),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.InitialWindowSize(streamWindow),
 		grpc.InitialConnWindowSize(connWindow),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 2 * time.Hour, Timeout: 20 * time.Second}),
 	}
 
 	limits := grpclimit.Config{
@@ -153,12 +177,17 @@ func (p *Port) createGRPCServers() {
 	forClients := []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(p.observer.Unary, cfg.Redirector.Unary),
 		grpc.ChainStreamInterceptor(p.observer.Stream, cfg.Redirector.Stream),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.Keepalive.MinTime}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.Keepalive.Interval, Timeout: cfg.Keepalive.Timeout}),
 	}
 	p.grpc = grpclimit.NewServer(limits, slices.Concat(forClients, options)...)
 
 	limits.Credentials = intercept.MemberCredentials()
-	// Idle workers take memory, and renewals arrive on streams that stay open.
-	p.members = grpclimit.NewServer(limits, append(options, grpc.NumStreamWorkers(0))...)
+	forMembers := []grpc.ServerOption{
+		grpc.NumStreamWorkers(0), // idle workers take memory, and renewals arrive on streams that stay open
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval}),
+	}
+	p.members = grpclimit.NewServer(limits, slices.Concat(options, forMembers)...)
 
 	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
 	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits)

@@ -70,6 +70,7 @@ func Register(s grpc.ServiceRegistrar, services Services, limits Limits) func() 
 	pb.RegisterAuthServer(s, &authServer{services: services})
 	concurrency.Register(s, queueStore{kvServer: keys, Users: services.Auth})
 	registerUsage(s, &usageServer{services: services})
+	registerUpgrade(s, services)
 	return leader.close
 }
 

@@ -16,6 +16,7 @@ import (
 	"raftsman.dev/node/store/command"
 	"raftsman.dev/node/store/kv"
 	"raftsman.dev/node/store/watch"
+	"raftsman.dev/node/version"
 )
 
 // Header is the part of a response that describes the member that sent it.
@@ -158,6 +159,8 @@ type Cluster interface {
 	Remove(ctx context.Context, id raft.MemberID) (raft.Membership, error)
 	// MoveLeader transfers leadership to a voter. Only the leader can serve it (ErrNotLeader).
 	MoveLeader(ctx context.Context, to raft.MemberID) error
+	// FinalizeUpgrade raises the cluster version to the newest release of the members.
+	FinalizeUpgrade(ctx context.Context) (from, to version.Version, _ error)
 }
 
 // Maintenance reports the member's state.

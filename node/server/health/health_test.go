@@ -120,15 +120,12 @@ func TestRestrictHidesReasons(t *testing.T) {
 	)
 }
 
-func TestProfilesBesideOtherPages(t *testing.T) {
+func TestProfilesOnlyOnRequest(t *testing.T) {
 	pages := pagesOf(unreadyMember())
 	checkExchanges(t, pages, exchange{"GET /debug/pprof/goroutine", 404, "404 page not found"})
 
-	pages = WithProfiles(pages)
-	checkExchanges(t, pages, exchange{"GET /livez", 200, "ok"})
-
 	response := httptest.NewRecorder()
-	pages.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/debug/pprof/goroutine?debug=1", nil))
+	Profiles().ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/debug/pprof/goroutine?debug=1", nil))
 	if !strings.Contains(response.Body.String(), t.Name()) {
 		t.Errorf("the profile of goroutines lacks this test: %d %s", response.Code, response.Body)
 	}

@@ -5,10 +5,9 @@ import (
 	"net/http/pprof"
 )
 
-// WithProfiles adds the pages of Go's profiler to others.
-func WithProfiles(pages http.Handler) http.Handler {
+// Profiles returns the pages of Go's profiler, below /debug/pprof/.
+func Profiles() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/", pages)
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)

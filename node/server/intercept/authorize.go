@@ -14,6 +14,9 @@ type Authorizer struct {
 	Users  Users
 	Logins *login.Service
 	Audit  *Audit
+	// CertificatesNameUsers makes a caller without a token the user that its certificate names. Otherwise such a caller
+	// is no user, as in etcd without --client-cert-auth.
+	CertificatesNameUsers bool
 }
 
 // Users provides the users and roles of a member.

@@ -39,7 +39,7 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 
 	token, ok := TokenOf(ctx)
 	if !ok {
-		return auth.Caller{Name: certificateUser(ctx)}, nil
+		return a.holderOf(certificateUser(ctx)), nil
 	}
 
 	caller, err := a.Logins.Verify(a.Users.AuthState(), token)
@@ -51,6 +51,14 @@ func (a *Authorizer) identify(ctx context.Context) (auth.Caller, error) {
 	}
 
 	return caller, nil
+}
+
+// holderOf returns the caller who has shown nothing but a certificate with a name.
+func (a *Authorizer) holderOf(name string) auth.Caller {
+	if !a.CertificatesNameUsers {
+		return auth.Caller{}
+	}
+	return auth.Caller{Name: name}
 }
 
 // TokenOf returns the token of a request, if it has one.

@@ -15,15 +15,15 @@ import (
 
 // IdentityOf returns whose share a new connection uses: the share of its certificate's user. While
 // authentication is disabled there are no users, so the name in the certificate counts, or else the client's address.
-func IdentityOf(state *auth.State, c net.Conn) fair.User {
+func (a *Authorizer) IdentityOf(c net.Conn) fair.User {
 	var name string
 	if secure, ok := c.(*tls.Conn); ok {
 		if chains := secure.ConnectionState().VerifiedChains; len(chains) > 0 {
 			name = pki.UserOf(chains[0][0])
 		}
 	}
-	if state.Enabled() {
-		return userIdentity(state, auth.Caller{Name: name})
+	if state := a.Users.AuthState(); state.Enabled() {
+		return userIdentity(state, a.holderOf(name))
 	}
 
 	if name == "" {

@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/api/usage"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
@@ -69,7 +70,8 @@ var rules = map[string]rule{
 	pb.Maintenance_MoveLeader_FullMethodName: {rootOnly, audited},
 	pb.Maintenance_Downgrade_FullMethodName:  {rootOnly, audited},
 
-	usage.FullMethod: {rootOnly, audited},
+	usage.FullMethod:         {rootOnly, audited},
+	admin.FinalizeFullMethod: {rootOnly, audited},
 
 	pb.Auth_Authenticate_FullMethodName:         {anyCaller, audited},
 	pb.Auth_AuthStatus_FullMethodName:           {anyCaller, audited},

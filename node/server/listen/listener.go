@@ -62,8 +62,8 @@ func TCP(address string) (net.Listener, error) {
 	return config.Listen(context.Background(), "tcp", address)
 }
 
-// Listen listens on one or more TCP addresses, host:port, or on none of them. They share the limits. The error is that
-// of package net.
+// Listen listens on all TCP addresses, host:port, or on none of them. They share the limits. Without addresses, Accept
+// waits until Close. The error comes from package net.
 func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	l := &Listener{
 		options: o,
@@ -83,8 +83,13 @@ func Listen(bind Bind, addresses []string, o Options) (*Listener, error) {
 	return l, nil
 }
 
-// Addr returns the first address.
-func (l *Listener) Addr() net.Addr { return l.sockets[0].Addr() }
+// Addr returns the first address. Without addresses, its text is empty.
+func (l *Listener) Addr() net.Addr {
+	if len(l.sockets) == 0 {
+		return &net.IPAddr{}
+	}
+	return l.sockets[0].Addr()
+}
 
 // Accept returns the next connection that has a slot and has completed its handshake. The error is
 // net.ErrClosed after Close, or comes from the TCP listener.

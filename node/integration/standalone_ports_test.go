@@ -1,0 +1,158 @@
+package integration
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/nodetest"
+)
+
+// TestAdminPortWithoutOperator: the port lacks the operator's routes, and is no way around the client port's checks.
+func TestAdminPortWithoutOperator(t *testing.T) {
+	t.Parallel()
+	withCertificates := nodetest.StartCluster(t, nil, "a")
+	withCertificates.RequireCertificates()
+
+	for name, cluster := range map[string]*nodetest.Cluster{
+		"nothing":      nodetest.StartCluster(t, nil, "a"),
+		"passwords":    nodetest.StartAuthCluster(t, nil, "a").Cluster,
+		"certificates": withCertificates,
+	} {
+		isOpen := name == "nothing"
+		body := fmt.Sprintf(`{"clusterID":%q}`, cluster.Status("a").ClusterID)
+		call := func(route, body string) int {
+			url := "http://" + cluster.Member("a").AdminAddress() + "/v1/" + route
+			return nodetest.Fetch(t, nodetest.HTTPClient(nil), url, body).Code
+		}
+
+		for _, route := range []string{"access", "form", "open", "finalize", "migrate"} {
+			if code := call(route, body); code != http.StatusNotFound {
+				t.Errorf("clients need %s, and the route %s answers with %d", name, route, code)
+			}
+		}
+		for _, route := range []string{"change", "transfer"} {
+			if code := call(route, body); (code == http.StatusForbidden) == isOpen {
+				t.Errorf("clients need %s, and the route %s answers with %d", name, route, code)
+			}
+		}
+		if code := call("status?hash=1", ""); (code == http.StatusOK) != isOpen {
+			t.Errorf("clients need %s, and the request for a hash gets %d", name, code)
+		}
+	}
+}
+
+// TestMetricsPortRejectsForeignHosts: a web page that has made its own name resolve to loopback gets neither the status
+// nor a profile. Metrics and probes are served under any name, as proxies need it.
+func TestMetricsPortRejectsForeignHosts(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Pprof = true }, "a")
+
+	for path, isPublic := range map[string]bool{
+		"/v1/status":        false,
+		"/v1/activity":      false,
+		"/debug/pprof/heap": false,
+		"/metrics":          true,
+		"/readyz":           true,
+	} {
+		url := "http://" + cluster.Member("a").MetricsAddress() + path
+		for host, isOwn := range map[string]bool{"localhost:1": true, "[::1]": true, "a": true, "page.example": false} {
+			code := nodetest.Fetch(t, nodetest.HTTPClient(nil), url, "", "Host", host).Code
+			if (code == http.StatusOK) != (isPublic || isOwn) {
+				t.Errorf("%s for the host %s: status %d", path, host, code)
+			}
+		}
+	}
+}
+
+// TestTakenDefaultPortsStopNoMember: another member on this machine has the ports 2381 and 2382.
+func TestTakenDefaultPortsStopNoMember(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
+		actual := map[string]string{"127.0.0.1:2379": cfg.ListenClient, cfg.ListenPeer: cfg.ListenPeer}
+		cfg.Bind = func(address string) (net.Listener, error) {
+			if actual[address] == "" {
+				return nil, syscall.EADDRINUSE
+			}
+			return net.Listen("tcp", actual[address])
+		}
+
+		cfg.ListenClient = ""
+		cfg.ListenMetrics = ""
+		cfg.ListenAdmin = ""
+	}, "a")
+
+	nodetest.Put(t, cluster.KV("a"), "k", "v")
+}
+
+// TestKeepaliveMinTime: a client that watches, and pings every two seconds, stays connected only if that is allowed.
+func TestKeepaliveMinTime(t *testing.T) {
+	t.Parallel()
+	for minTime, stays := range map[time.Duration]bool{0: false, time.Second: true} {
+		nodetest.InVirtualTime(t, func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Keepalive.MinTime = minTime }, "a")
+			conn, err := cluster.Network.Host("client").Dial(t.Context(), "tcp", cluster.Member("a").ClientAddress())
+			nodetest.NoError(t, err)
+			defer conn.Close()
+
+			// gRPC for Go pings every ten seconds at most, so the test writes the frames of other libraries itself.
+			frames := beginRawWatch(t, conn)
+			for i := 0; i < 8 && err == nil; i++ {
+				<-time.After(2 * time.Second)
+				err = pingAndAwaitAnswer(frames)
+			}
+
+			if (err == nil) != stays {
+				t.Errorf("with a minimum of %v, the pings end with: %v", minTime, err)
+			}
+		})
+	}
+}
+
+func beginRawWatch(t *testing.T, conn net.Conn) *http2.Framer {
+	t.Helper()
+	var block strings.Builder
+	encoder := hpack.NewEncoder(&block)
+	for _, field := range []hpack.HeaderField{
+		{Name: ":method", Value: "POST"},
+		{Name: ":scheme", Value: "http"},
+		{Name: ":authority", Value: "localhost"},
+		{Name: ":path", Value: pb.Watch_Watch_FullMethodName},
+		{Name: "content-type", Value: "application/grpc"},
+	} {
+		nodetest.NoError(t, encoder.WriteField(field))
+	}
+
+	nodetest.Expect(t, nil)(io.WriteString(conn, http2.ClientPreface))
+	frames := http2.NewFramer(conn, conn)
+	nodetest.NoError(t, frames.WriteSettings())
+	nodetest.NoError(t, frames.WriteHeaders(http2.HeadersFrameParam{
+		StreamID:      1,
+		BlockFragment: []byte(block.String()),
+		EndHeaders:    true,
+	}))
+	return frames
+}
+
+func pingAndAwaitAnswer(frames *http2.Framer) error {
+	if err := frames.WritePing(false, [8]byte{}); err != nil {
+		return err
+	}
+
+	for {
+		frame, err := frames.ReadFrame()
+		if _, isAnswer := frame.(*http2.PingFrame); isAnswer || err != nil {
+			return err
+		}
+	}
+}
