@@ -216,7 +216,7 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 	$(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 0 \
 		-plan.worlds $$(($(or $(N),1000000) / 100 + 1)) $(if $(SEED),-plan.seed $(SEED))
 
-## OPS=100000  FLAGS=--help
+## OPS=100000  FLAGS=--help;  OPS=0: only who gets access, with random TLS settings
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
 	cd hack/stress && go build -o $(BIN)/diff ./diff

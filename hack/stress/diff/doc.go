@@ -8,7 +8,7 @@
 // streamed range.
 //
 // Sequences also change users and roles, and enable and disable authentication. Each request is sent as root, as a user
-// with some permissions, with an invalid token, or with none. JWTs and certificates are not compared.
+// with some permissions, with an invalid token, or with none.
 //
 // Lock and Campaign wait for the keys before their own. Diff deletes these once the new key exists, so that the request
 // returns. Observe reads the leader, changes its value, and reads again.
@@ -40,6 +40,11 @@
 //
 // A sequence waits for each response before its next request, so two sequences run in parallel. At the end, diff prints
 // a matrix of requests and outcomes. It fails if a reachable outcome occurred too rarely.
+//
+// Before the sequences, diff compares access. It starts etcd and one member with the same random settings for TLS and
+// authentication. Callers with every kind of credential then try every protocol at every port that each process has
+// open. None may get a power on Raftsman that it lacks on etcd, and a legitimate caller may lose none. OPS=0 runs only
+// this part.
 //
 // Run it with `make diff`. OPS=100000 sets the number of requests, SEED=N repeats a run, and FLAGS passes other flags,
 // which FLAGS=--help lists.

@@ -24,6 +24,7 @@ type config struct {
 	out            string
 	survey, heavy  bool
 	abreast        int
+	access         int
 }
 
 func main() {
@@ -31,7 +32,7 @@ func main() {
 	flag.StringVar(&c.etcd, "etcd", "etcd", "the etcd program")
 	flag.StringVar(&c.raftsman, "raftsman", "bin/raftsman", "the raftsman program")
 	flag.Uint64Var(&c.seed, "seed", 0, "seed of the sequences (0: random)")
-	flag.IntVar(&c.ops, "ops", fullRun, "number of operations to compare")
+	flag.IntVar(&c.ops, "ops", fullRun, "number of operations to compare; 0 compares only access")
 	flag.IntVar(&c.each, "each", 2000, "operations per sequence; every sequence has fresh stores")
 	flag.StringVar(&c.dir, "dir", "", "directory for the stores' data (default: the system's temporary directory)")
 	flag.StringVar(&c.script, "script", "", "replay this script instead of random sequences")
@@ -40,6 +41,7 @@ func main() {
 		"print the first difference of each sequence without shrinking it, and continue with the next sequence")
 	flag.IntVar(&c.abreast, "abreast", 2, "number of sequences that run in parallel")
 	flag.BoolVar(&c.heavy, "heavy", true, "play heavy.script before the random sequences")
+	flag.IntVar(&c.access, "access", 20, "number of combinations of settings for which access is compared")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -59,13 +61,17 @@ func run(ctx context.Context, out io.Writer, c config) (err error) {
 		p.want = 1
 		return runScript(out, p, c.script)
 	}
+
+	if c.seed == 0 {
+		c.seed = rand.Uint64() >> 32
+	}
+	if err := runAccess(ctx, out, c); err != nil || c.ops == 0 {
+		return err
+	}
 	if c.heavy {
 		if err := runHeavy(ctx, out, c); err != nil {
 			return fmt.Errorf("heavy.script: %w", err)
 		}
-	}
-	if c.seed == 0 {
-		c.seed = rand.Uint64() >> 32
 	}
 
 	fmt.Fprintf(out, "seed %d, %d operations in sequences of %d\n", c.seed, c.ops, c.each)
