@@ -48,7 +48,15 @@ func (s *electionServer) campaign(
 	}
 
 	if own.existed && !bytes.Equal(own.value, r.GetValue()) {
-		if _, err := s.proclaim(ctx, own.ticket, lease, r.GetValue()); err != nil {
+		_, err := s.proclaim(ctx, own.ticket, lease, r.GetValue())
+		if errors.Is(err, kv.ErrLeaseNotFound) {
+			// The key has outlived its lease, because a Proclaim or a Put has detached it. The candidate learns that
+			// its session has ended, so the key would block the election. As in etcd, the candidate resigns.
+			if _, err := leave(ctx, q.store, own.ticket); err != nil {
+				return nil, err
+			}
+		}
+		if err != nil {
 			return nil, err
 		}
 	}
