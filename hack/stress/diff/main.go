@@ -103,7 +103,7 @@ func run(ctx context.Context, out io.Writer, c config) (err error) {
 // report shrinks the script of a difference and prints it.
 func report(out io.Writer, p *pairs, c config, f finding) error {
 	fmt.Fprintf(out, "difference in %v", f)
-	best, diff, again := shrink(p, out, f.script)
+	best, diff, again := shrink(p.ctx, p.play, out, f.script)
 	if !again {
 		return fmt.Errorf("the difference in sequence %d is not reproducible: it probably depends on timing", f.seed)
 	}

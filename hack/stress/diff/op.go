@@ -28,6 +28,9 @@ type op struct {
 	// Pad is the length in bytes to which the first value is padded when the request is sent.
 	Pad int
 	Req proto.Message
+
+	// revisionBefore is etcd's revision before the operation was last played. It is not part of a script's text.
+	revisionBefore int64
 }
 
 // String returns the line of the op in a script.

@@ -102,7 +102,12 @@ func (p *pairs) run(met *matrix, ops func(etcd *side) iter.Seq[op]) (done []op, 
 	return s.done, diff, errors.Join(err, stores.stop())
 }
 
+// play is run for operations whose outcomes are not counted.
+func (p *pairs) play(ops func(etcd *side) iter.Seq[op]) (done []op, diff string, err error) {
+	return p.run(newMatrix(), ops)
+}
+
 // replay plays a script on fresh stores.
 func (p *pairs) replay(script []op) (done []op, diff string, err error) {
-	return p.run(newMatrix(), func(*side) iter.Seq[op] { return slices.Values(script) })
+	return p.play(func(*side) iter.Seq[op] { return slices.Values(script) })
 }

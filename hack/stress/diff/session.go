@@ -52,6 +52,7 @@ func both[T any](s *session, f func(*side) T) (etcd, raftsman T) {
 // step runs one request on both sides. Before a compaction it waits until all events have arrived, because etcd reads
 // previous values and past events only when it sends them.
 func (s *session) step(o op) (diff string, err error) {
+	o.revisionBefore = s.etcd.head
 	s.done = append(s.done, o)
 	if o.Kind == "Compact" {
 		if diff, err := s.compareStreams(); diff != "" || err != nil {

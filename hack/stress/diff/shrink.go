@@ -1,8 +1,11 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
+	"iter"
+	"maps"
 	"slices"
 	"time"
 
@@ -17,25 +20,37 @@ const (
 	maxShrinking = 15 * time.Minute
 )
 
+// player plays operations on fresh stores, as pairs.play does.
+type player func(ops func(etcd *side) iter.Seq[op]) (done []op, diff string, err error)
+
 // shrinker searches for the shortest script that still shows a difference.
 type shrinker struct {
-	pairs  *pairs
+	ctx    context.Context
+	play   player
 	out    io.Writer
 	trials int
 	kind   string // kind of the operation after which the difference first occurred
 	until  time.Time
 	best   []op
 	diff   string
+	// obstacle is the kind of operation after which the last trial has shown another difference, or "".
+	obstacle string
+}
+
+// exhausted reports whether the search must end.
+func (s *shrinker) exhausted() bool {
+	return s.trials >= maxTrials || time.Now().After(s.until) || s.ctx.Err() != nil
 }
 
 // try runs a candidate and keeps it if it shows a difference.
 func (s *shrinker) try(candidate []op) bool {
-	if s.trials >= maxTrials || time.Now().After(s.until) || s.pairs.ctx.Err() != nil {
+	s.obstacle = ""
+	if s.exhausted() {
 		return false
 	}
 
 	s.trials++
-	done, diff, err := s.pairs.replay(candidate)
+	done, diff, err := s.play(func(etcd *side) iter.Seq[op] { return renumbered(candidate, etcd) })
 	if err != nil {
 		fmt.Fprintf(s.out, "trial %d has no result: %v\n", s.trials, err)
 		return false
@@ -47,6 +62,7 @@ func (s *shrinker) try(candidate []op) bool {
 	// A permitted difference, which sequences are generated to avoid.
 	if kind := done[len(done)-1].Kind; kind != s.kind {
 		fmt.Fprintf(s.out, "trial %d shows another difference, after %s\n", s.trials, kind)
+		s.obstacle = kind
 		return false
 	}
 
@@ -57,9 +73,10 @@ func (s *shrinker) try(candidate []op) bool {
 
 // shrink returns a short script that reproduces the difference after the last operation of a script, and the
 // difference. ok is false if the difference is not reproducible.
-func shrink(p *pairs, out io.Writer, script []op) (best []op, diff string, ok bool) {
+func shrink(ctx context.Context, play player, out io.Writer, script []op) (best []op, diff string, ok bool) {
 	s := &shrinker{
-		pairs: p,
+		ctx:   ctx,
+		play:  play,
 		out:   out,
 		until: time.Now().Add(maxShrinking),
 		best:  script,
@@ -75,9 +92,41 @@ func shrink(p *pairs, out io.Writer, script []op) (best []op, diff string, ok bo
 		return script, "", false
 	}
 
+	s.dropKinds()
 	s.dropOps()
 	s.simplify()
+	if s.exhausted() {
+		fmt.Fprintf(out, "shrinking stopped after %d trials: a shorter script may exist\n", s.trials)
+	}
 	return s.best, s.diff, true
+}
+
+// dropKinds removes all operations of one kind at a time, the most frequent kind first, but not the last operation.
+//
+// A difference needs few kinds, but its users, logins and leases come from all over the script. So dropOps can remove
+// no large part, and would use up the time with long trials.
+func (s *shrinker) dropKinds() {
+	counts := map[string]int{}
+	for _, o := range s.best {
+		counts[o.Kind]++
+	}
+	names := slices.Sorted(maps.Keys(counts))
+	slices.SortStableFunc(names, func(a, b string) int { return counts[b] - counts[a] })
+
+	for _, name := range names {
+		s.dropKind(s.best, name)
+	}
+}
+
+// dropKind tries a script without a kind. If another kind then shows a permitted difference, it removes that kind too.
+func (s *shrinker) dropKind(script []op, name string) {
+	last := len(script) - 1
+	candidate := slices.DeleteFunc(slices.Clone(script[:last]), func(o op) bool { return o.Kind == name })
+	candidate = append(candidate, script[last])
+
+	if len(candidate) < len(script) && !s.try(candidate) {
+		s.dropKind(candidate, s.obstacle)
+	}
 }
 
 // dropOps removes halves, quarters and so on, down to single operations.
