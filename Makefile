@@ -32,6 +32,14 @@ MAKEOVERRIDES :=
 # RUN inside single quotes of the shell. Names of tests may have apostrophes.
 quoted_run = $(subst ','\'',$(value RUN))
 
+# $(search) COMMAND runs a search for bugs. After a failure it keeps the output, and says how to replay it.
+search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make $@ $(given_options))
+quote = '$(subst ','\'',$(1))'
+search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL CYCLES SOAK SYSTEM TRIALS PARALLEL
+given_options = $(strip $(foreach o,$(search_options),$(if $(value $(o)),$(o)=$(call quote,$(value $(o))))))
+# One seed determines each of these searches. It is drawn here, so that it is known however the search ends.
+fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(shell echo $$((RANDOM * 32768 + RANDOM + 1))))
+
 # The packages of the member and the operator that start goroutines.
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
 	'^[[:space:]]*go [a-z]|\.Go\b' ./node ./controllers)))
@@ -186,17 +194,17 @@ suite: ## run one further suite of tests
 kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (root)
 	@hack/scripts/kubestore.sh '$(quoted_run)'
 
-##@ Search for bugs (SEED=N repeats a run)
+##@ Search for bugs (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
 ## FOR=10m  HOURS=1
 ## RUN=members FOR=20m: whole members and their clients, with mild faults
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
 ifeq ($(RUN),)
-	$(GO_TEST) ./node/sim -count=1 -run TestSim -v -timeout 0 \
+	$(search) $(GO_TEST) ./node/sim -count=1 -run TestSim -v -timeout 0 \
 		$(if $(SEED),-sim.seed $(SEED),$(if $(HOURS),-sim.hours $(HOURS),-sim.for $(or $(FOR),2m)))
 else ifeq ($(RUN),members)
-	RAFTSMAN_SEED=$(SEED) $(GO_TEST) ./node/integration -count=1 -run '^TestMildFaults$$' -v -timeout 0 \
+	RAFTSMAN_SEED=$(SEED) $(search) $(GO_TEST) ./node/integration -count=1 -run '^TestMildFaults$$' -v -timeout 0 \
 		$(if $(SEED),,-mild.for $(or $(FOR),2m))
 else
 	@echo 'unknown RUN=$(quoted_run): use RUN=members, or no RUN for the simulator of the core' >&2; exit 2
@@ -205,37 +213,37 @@ endif
 ## SEEDS=1000
 .PHONY: backup-model
 backup-model: ## compare backups, the archive and restores with a model, for 10,000 seeds
-	$(GO_TEST) ./node/backup -count=1 -run '^TestModel$$' -timeout 0 \
+	$(search) $(GO_TEST) ./node/backup -count=1 -run '^TestModel$$' -timeout 0 \
 		$(if $(SEED),-v -model.seed $(SEED),-model.seeds $(or $(SEEDS),10000))
 
 ## N=10000
 .PHONY: fuzz-planner
 fuzz-planner: ## test the operator's planner with a million random clusters and faults
-	$(GO_TEST) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 0 \
-		-plan.worlds $(or $(N),1000000) $(if $(SEED),-plan.seed $(SEED))
-	$(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 0 \
-		-plan.worlds $$(($(or $(N),1000000) / 100 + 1)) $(if $(SEED),-plan.seed $(SEED))
+	$(search) $(GO_TEST) ./controllers/cluster/plan -count=1 -run TestRandomWorlds -v -timeout 0 \
+		-plan.worlds $(or $(N),1000000) -plan.seed $(SEED)
+	$(search) $(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 0 \
+		-plan.worlds $$(($(or $(N),1000000) / 100 + 1)) -plan.seed $(SEED)
 
 ## OPS=100000  FLAGS=--help;  OPS=0: only who gets access, with random TLS settings
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
 	cd hack/stress && go build -o $(BIN)/diff ./diff
 	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
-		$(if $(SEED),--seed $(SEED)) $(if $(OPS),--ops $(OPS)) $(FLAGS)
+		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
+		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
 ## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
 torture: build ## kill real members, damage their files, hang and fill their disks (root)
-	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 60m \
+	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 60m \
 		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
-		$(if $(SEED),-torture.seed $(SEED)) $(if $(SOAK),-torture.soak $(SOAK))
+		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
 .PHONY: hostile
 hostile: build ## attack small members with generated requests for 20 minutes (root)
 	cd hack/stress && go build -o $(BIN)/hostile ./hostile
-	$(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) $(if $(SEED),--seed $(SEED)) \
+	$(search) $(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) --seed $(SEED) \
 		$(if $(RUN),--verbose --only '$(quoted_run)')
 
 ##@ Measure
@@ -250,8 +258,8 @@ bench: ## compare throughput, latency and CPU time with etcd
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
 	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
 	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
-		RAFTSMAN_TORTURE=$(BIN)/raftsman $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures -partial \
-		-partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
+		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures \
+		-partial -partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \
 		$(if $(TRIALS),-partial.trials $(TRIALS))
 

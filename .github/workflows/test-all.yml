@@ -32,3 +32,11 @@ jobs:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
       - run: make test-all
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v4
+        with:
+          name: reports
+          path: |
+            dist/searches
+            hack/stress/out
+          if-no-files-found: ignore

@@ -5,6 +5,7 @@ package lint
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -92,6 +93,36 @@ func TestMakeKeepsRunFromSubMakes(t *testing.T) {
 	env := runMake(t, "--eval=print-env: ; @env", "print-env", "RUN=release:", "SEED=7")
 	if strings.Contains(env, "RUN=") || !strings.Contains(env, "SEED=7") {
 		t.Errorf("want SEED but not RUN in the environment of a recipe:\n%s", env)
+	}
+}
+
+// TestFailedSearchesEndWithReplay runs each search with a program that fails or is missing.
+func TestFailedSearchesEndWithReplay(t *testing.T) {
+	bin := t.TempDir()
+	for _, program := range []string{"go", "devcluster", "ip"} { // nothing is built or installed
+		if err := os.Symlink("/bin/true", filepath.Join(bin, program)); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	for args, replay := range map[string]string{
+		"sim FOR=1m":              `sim FOR='1m'`,
+		"sim RUN=members":         `sim RUN='members'`,
+		"backup-model SEEDS=5":    `backup-model SEEDS='5'`,
+		"fuzz-planner":            `fuzz-planner SEED='\d+'`,
+		"diff SEED=7 OPS=9":       `diff SEED='7' OPS='9'`,
+		"hostile":                 `hostile SEED='\d+'`,
+		"torture RUN=it's,a|b$":   `torture SEED='\d+' ` + regexp.QuoteMeta(`RUN='it'\''s,a|b$'`),
+		"partial-failures SEED=7": `partial-failures SEED='7'`,
+	} {
+		cmd := makeCommand(t, append(strings.Fields(args), "GO_TEST=false", "BIN="+bin, "DIST="+t.TempDir())...)
+		cmd.Env = []string{"PATH=" + bin + ":" + os.Getenv("PATH")}
+		out, err := cmd.Output()
+
+		end := regexp.MustCompile(`\nreport: \S+\nreplay: make ` + replay + `\n$`)
+		if err == nil || !end.Match(out) {
+			t.Errorf("make %s: error %v, want an error and an output that matches %s:\n%s", args, err, end, out)
+		}
 	}
 }
 

@@ -1,5 +1,6 @@
 // Package seeds decides how many cases a randomized test runs. By default it runs a tenth of them, which finds most
 // mistakes in seconds. With the environment variable RAFTSMAN_ALL_SEEDS, which `make test-all` sets, it runs all.
+// It also records which cases of a search have not passed: see Try.
 package seeds
 
 import (

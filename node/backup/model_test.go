@@ -54,7 +54,10 @@ func TestModel(t *testing.T) {
 	for _, seed := range seedsToRun() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, &totals).run() })
+			seeds.Try(t, fmt.Sprint("make backup-model SEED=", seed), func() bool {
+				synctest.Test(t, func(t *testing.T) { newWorld(t, seed, keys, &totals).run() })
+				return !t.Failed()
+			})
 		})
 	}
 }

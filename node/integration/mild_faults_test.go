@@ -44,10 +44,14 @@ var (
 // runs. `make partial-failures RUN=mild` has the faults that need real time: pauses and a shortage of CPU time.
 func TestMildFaults(t *testing.T) {
 	try := func(seed uint64) {
+		replay := fmt.Sprint("make sim RUN=members SEED=", seed)
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newScenario(seed)
-			t.Logf("%v\nreplay: make sim RUN=members SEED=%d", s, seed)
-			nodetest.InVirtualTime(t, func(t *testing.T) { newTrial(t, s).run() })
+			t.Logf("%v\nreplay: %s", s, replay)
+			seeds.Try(t, replay, func() bool {
+				nodetest.InVirtualTime(t, func(t *testing.T) { newTrial(t, s).run() })
+				return !t.Failed()
+			})
 		})
 	}
 

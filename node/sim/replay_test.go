@@ -79,15 +79,6 @@ func firstDifference(a, b []string) string {
 func TestSimOnPebble(t *testing.T) {
 	t.Parallel()
 	for seed := uint64(1); seed <= 6; seed++ {
-		plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
-		plan.Pebble = true
-		r, err := Run(seed, plan, nil)
-		if err == nil {
-			err = linearizable(r)
-		}
-		if err != nil {
-			t.Errorf("%v\nfault plan %+v\nreplay: go test ./node/sim -run TestSim -sim.pebble -sim.seed %d",
-				err, plan, seed)
-		}
+		run(t, seed, true, nil)
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/anishathalye/porcupine"
+
+	"raftsman.dev/hack/seeds"
 )
 
 // flags of the simulator: which seeds to run, or a single seed with its trace.
@@ -40,7 +42,7 @@ var options = flags{
 func TestSim(t *testing.T) {
 	t.Parallel()
 	if *options.seed != 0 {
-		run(t, *options.seed, func(line string) { fmt.Println(line) })
+		run(t, *options.seed, *pebble, func(line string) { fmt.Println(line) })
 		return
 	}
 
@@ -55,7 +57,7 @@ func TestSim(t *testing.T) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for seed, ok := s.next(); ok && !t.Failed(); seed, ok = s.next() {
-				s.add(run(t, seed, nil))
+				s.add(run(t, seed, *pebble, nil))
 			}
 		})
 	}
@@ -83,7 +85,7 @@ func TestPastBugs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		run(t, seed, nil)
+		run(t, seed, *pebble, nil)
 	}
 }
 
@@ -133,22 +135,32 @@ func (s *summary) print() {
 	}
 }
 
-func run(t *testing.T, seed uint64, report func(string)) Result {
+func run(t *testing.T, seed uint64, onPebble bool, report func(string)) Result {
 	t.Helper()
 	plan := RandomFaultPlan(rand.New(rand.NewPCG(seed, 0xfade)))
-	plan.Pebble = *pebble
+	plan.Pebble = onPebble
+
+	replay := fmt.Sprint("make sim SEED=", seed)
+	if onPebble {
+		replay = fmt.Sprint("go test ./node/sim -run 'TestSim$' -sim.pebble -sim.seed ", seed)
+	}
 	defer func() { // report the seed of a panic
 		if p := recover(); p != nil {
-			t.Errorf("panic: %v\n%s\nfault plan %+v\nreplay: make sim SEED=%d", p, debug.Stack(), plan, seed)
+			t.Errorf("panic: %v\n%s\nfault plan %+v\nreplay: %s", p, debug.Stack(), plan, replay)
 		}
 	}()
 
-	r, err := Run(seed, plan, report)
-	if err == nil {
-		err = linearizable(r)
-	}
+	var r Result
+	var err error
+	seeds.Try(t, replay, func() bool {
+		r, err = Run(seed, plan, report)
+		if err == nil {
+			err = linearizable(r)
+		}
+		return err == nil
+	})
 	if err != nil {
-		t.Errorf("%v\nfault plan %+v\nreplay: make sim SEED=%d", err, plan, seed)
+		t.Errorf("%v\nfault plan %+v\nreplay: %s", err, plan, replay)
 	}
 
 	return r

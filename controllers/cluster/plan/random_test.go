@@ -213,7 +213,12 @@ func runWorlds(t *testing.T, first uint64, n int) (sum *tally, failed []uint64) 
 					t.Logf("seed=%d: %d of %d worlds", first, i, n)
 				}
 
-				if _, err := runWorld(first+i, all, own, false); err != nil {
+				var err error
+				seeds.Try(t, fmt.Sprint("make fuzz-planner N=1 SEED=", first+i), func() bool {
+					_, err = runWorld(first+i, all, own, false)
+					return err == nil
+				})
+				if err != nil {
 					t.Logf("seed=%d fails: %v", first+i, err)
 					mu.Lock()
 					failed = append(failed, first+i)

@@ -93,7 +93,7 @@ func execute(ctx context.Context, c config, dir string) (err error) {
 		err = checkEffect(r.attackers)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\nrepeat: make hostile SEED=%d FOR=%v", err, c.seed, c.lasts)
+		return err
 	}
 
 	r.say("passed: %d attacks with seed %d", attacks.dealt, c.seed)

@@ -11,12 +11,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"raftsman.dev/hack/seeds"
 	"raftsman.dev/hack/stress/members"
 )
 
@@ -178,10 +180,24 @@ func (x *trial) repetition(number uint8) *trial {
 	return again
 }
 
+// replayCommand returns the command that runs this trial alone.
+func (x *trial) replayCommand() string {
+	command := "make partial-failures SYSTEM=" + x.system.Name
+	if x.row.mild != nil {
+		return fmt.Sprintf("%s SEED=%d", command, x.row.mild.seed)
+	}
+
+	pattern := strings.ReplaceAll(regexp.QuoteMeta(x.row.name), "'", ".") // an apostrophe would end the shell's quotes
+	return fmt.Sprintf("%s RUN='^%s$'", command, pattern)
+}
+
 // report runs the trial and prints its figures.
 func (x *trial) report(t *testing.T) {
 	began := time.Now()
-	x.run(t.Context())
+	seeds.Try(t, x.replayCommand(), func() bool {
+		x.run(t.Context())
+		return !x.failed()
+	})
 	say("%s (%.0f s)", x.tableLine(x.row.name, nil), time.Since(began).Seconds())
 	if x.err != nil {
 		t.Logf("%s: %v", x.row.name, x.err)
