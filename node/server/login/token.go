@@ -14,10 +14,15 @@ import (
 // caught up.
 var ErrNewer = errors.New("the token is newer than this member's state")
 
-// payload is the content of a token.
-type payload struct {
+// holder says whose token it is.
+type holder struct {
 	User     string `json:"username"`
 	Revision uint64 `json:"revision"`
+}
+
+// payload is the content of a token.
+type payload struct {
+	holder
 	jwt.RegisteredClaims
 }
 
@@ -40,7 +45,7 @@ func (s *Service) issue(state *auth.State, u *auth.User) (string, error) {
 		return "", ErrVerifyOnly
 	}
 
-	p := payload{User: u.Name, Revision: u.Number}
+	p := payload{holder: holder{User: u.Name, Revision: u.Number}}
 	p.ExpiresAt = jwt.NewNumericDate(s.now().Add(s.signer.ttl + time.Second - 1)) // rounded up to whole seconds
 	return jwt.NewWithClaims(s.signer.method, p).SignedString(key)
 }
@@ -79,8 +84,12 @@ func (s *Service) Extend(token string) {
 }
 
 func (s *Service) parse(state *auth.State, token string) (claims, error) {
+	if err := s.checkSignature(state, token); err != nil {
+		return claims{}, err
+	}
+
 	var p payload
-	key := func(*jwt.Token) (any, error) { return s.keyFor(state, &p) }
+	key := func(*jwt.Token) (any, error) { return s.keyFor(state, p.holder) }
 	_, err := jwt.ParseWithClaims(token, &p, key,
 		jwt.WithValidMethods([]string{s.signer.method.Alg()}),
 		jwt.WithExpirationRequired(),
@@ -96,13 +105,13 @@ func (s *Service) parse(state *auth.State, token string) (claims, error) {
 	return claims{caller: auth.Caller{Name: u.Name, Number: u.Number}, expires: p.ExpiresAt.Time}, nil
 }
 
-// keyFor returns the key that verifies a token. The payload is not verified yet.
-func (s *Service) keyFor(state *auth.State, p *payload) (any, error) {
-	u := state.User(p.User)
+// keyFor returns the key that verifies a token. The holder is not verified yet.
+func (s *Service) keyFor(state *auth.State, h holder) (any, error) {
+	u := state.User(h.User)
 	switch {
-	case p.Revision > state.Revision():
+	case h.Revision > state.Revision():
 		return nil, ErrNewer
-	case u == nil || p.Revision < u.Number:
+	case u == nil || h.Revision < u.Number:
 		return nil, auth.ErrInvalidToken
 	case !s.signer.simple:
 		return s.signer.public, nil

@@ -1,0 +1,92 @@
+package login
+
+import (
+	"encoding/base64"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"raftsman.dev/node/store/auth"
+	"raftsman.dev/node/store/limit"
+)
+
+// allocatedBy returns how many bytes of the heap f allocates.
+func allocatedBy(f func()) int {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+// TestForgedTokenCostsLittleMemory: without a valid signature, a token costs a few copies of itself, whatever its JSON
+// would become.
+func TestForgedTokenCostsLittleMemory(t *testing.T) {
+	const copies, fixedBytes = 4, 48 << 10
+	part := func(fields string) string { return base64.RawURLEncoding.EncodeToString([]byte("{"+fields+"}")) + "." }
+
+	var values []string
+	for _, n := range []int{100, 500, 1000, 3000, 9990} {
+		values = append(values,
+			strings.Repeat("[", n),
+			strings.Repeat("[", n)+strings.Repeat("]", n),
+			strings.Repeat(`{"":`, n)+"0"+strings.Repeat("}", n),
+			"["+strings.Repeat(`{"":0},`, n)+"0]",
+			"["+strings.Repeat(`"",`, n)+`""]`)
+	}
+
+	private, _ := keyOptions(t, ecKey())
+	for _, kind := range []string{"simple", "jwt,sign-method=ES256" + private} {
+		f := newFixture(kind)
+		valid := strings.SplitAfter(f.login(), ".")
+
+		for _, value := range values {
+			for place, token := range map[string]string{
+				"header":   part(`"alg":`+value) + valid[1] + valid[2],
+				"audience": valid[0] + part(`"aud":`+value) + valid[2],
+				"user":     valid[0] + part(`"username":`+value) + valid[2],
+			} {
+				var accepted bool
+				allocated := allocatedBy(func() { accepted = f.accepts(token) })
+				if accepted || allocated > copies*len(token)+fixedBytes {
+					t.Errorf("%.6s, %.12s as the %s: accepted %t; %d bytes take %d",
+						kind, value, place, accepted, len(token), allocated)
+				}
+			}
+		}
+	}
+}
+
+func TestSimpleTokenOfLongestName(t *testing.T) {
+	for _, letter := range []string{"<", "[", "{"} { // JSON has six bytes for the first
+		f := newFixture("simple")
+		name := strings.Repeat(letter, limit.NameBytes)
+		f.change(auth.Change{Op: auth.AddUser, User: name, Hash: f.state.User("u").Hash})
+
+		if !f.accepts(must(f.Login(f.state, name, "p"))) {
+			t.Errorf("the token of the user %.8s... is refused", name)
+		}
+	}
+}
+
+// TestLargeTokenOfAnotherIssuer: an issuer may add any headers and claims, as with etcd.
+func TestLargeTokenOfAnotherIssuer(t *testing.T) {
+	key := ecKey()
+	_, public := keyOptions(t, key)
+	f := newFixture("jwt,sign-method=ES256" + public)
+
+	token := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{
+		"username": "u",
+		"revision": f.state.Revision(),
+		"exp":      f.clock.Unix() + 9,
+		"groups":   slices.Repeat([]any{map[string]string{"name": "team"}}, 2000),
+	})
+	token.Header["kid"] = "first"
+
+	if !f.accepts(must(token.SignedString(key))) {
+		t.Error("the token is refused")
+	}
+}
