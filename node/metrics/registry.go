@@ -50,8 +50,20 @@ func NewRegistry() *Registry {
 func (r *Registry) Handler() http.Handler {
 	// A compressor takes about 1 MiB for each request, far more than the page.
 	options := promhttp.HandlerOpts{DisableCompression: true}
-	return promhttp.HandlerForTransactional(&sharingGatherer{from: r.prometheus}, options)
+	page := promhttp.HandlerForTransactional(&sharingGatherer{from: r.prometheus}, options)
+
+	return http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
+		if len(request.Header.Get("Accept")) > maxAcceptBytes {
+			request = request.Clone(request.Context())
+			request.Header.Del("Accept") // the response is in the text format
+		}
+		page.ServeHTTP(w, request)
+	})
 }
+
+// maxAcceptBytes bounds the list of formats that is parsed. Each entry becomes a map, so a list can take a hundred
+// times its size. Prometheus sends less than 500 bytes.
+const maxAcceptBytes = 1 << 10
 
 // Declared returns the registered metrics, including those that have no series at present.
 func (r *Registry) Declared() []Metric { return slices.Clone(r.declared) }

@@ -1,0 +1,24 @@
+package metrics
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestLongAcceptHeaderIsNotParsed(t *testing.T) {
+	const protobuf = "application/vnd.google.protobuf"
+	const wish = protobuf + ";proto=io.prometheus.client.MetricFamily;encoding=delimited"
+
+	for others, want := range map[int]string{10: protobuf, 1000: "text/plain"} {
+		request := httptest.NewRequest(http.MethodGet, "/metrics", nil)
+		request.Header.Set("Accept", wish+strings.Repeat(",a/b;c=d", others))
+		response := httptest.NewRecorder()
+		NewRegistry().Handler().ServeHTTP(response, request)
+
+		if got := response.Header().Get("Content-Type"); !strings.HasPrefix(got, want) {
+			t.Errorf("with %d other formats: %s, want %s", others, got, want)
+		}
+	}
+}
