@@ -154,12 +154,13 @@ func TestMoveToTLSUnderLoad(t *testing.T) {
 	wantScheme(t, cluster, encrypted, "http")
 }
 
-// TestNewCAsNeedNoRestart: both CAs are replaced without a failed request (etcd-io/etcd#11555).
+// TestNewCAsNeedNoRestart: the operator replaces both CAs without a failed request (etcd-io/etcd#11555).
 func TestNewCAsNeedNoRestart(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.NewTLSCluster(t)
 	members := nodetest.NewAuthority(t, "members")
 	clients := nodetest.NewAuthority(t, "clients")
+	cluster.Files[pki.FileClientGrants] = pki.Grants{Series: "operator"}.Encode()
 	cluster.Bootstrap(cluster.WithTLS, "a", "b", "c")
 	progress := startTLSLoad(t, cluster)
 
@@ -179,6 +180,39 @@ func TestNewCAsNeedNoRestart(t *testing.T) {
 		members.Certificate.NotAfter.Unix())
 	wantMetric(t, cluster, "a", `raftsman_tls_certificate_expiry_timestamp_seconds{port="client"}`,
 		clients.IssueTime.Add(time.Hour).Unix())
+}
+
+// TestReplacingCAsDisconnectsThief follows "Replace the CAs" in docs/guides/standalone.md. A connection with an old
+// certificate works until the last step, and clients with a new certificate notice nothing of that step.
+func TestReplacingCAsDisconnectsThief(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.NewTLSCluster(t)
+	clients := nodetest.NewAuthority(t, "clients")
+	cluster.Bootstrap(cluster.WithTLS, "a")
+
+	thief := cluster.Dial("a")
+	renewals, err := pb.NewLeaseClient(thief).LeaseKeepAlive(nodetest.Context(t))
+	nodetest.NoError(t, err)
+	useStream := func() error {
+		_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: 1}) // Recv returns the reason
+		_, err := renewals.Recv()
+		return err
+	}
+	requireStream := func() { nodetest.NoError(t, useStream()) }
+
+	both := slices.Concat(cluster.ClientCA.Cert, clients.Cert)
+	cluster.RollOut(map[string][]byte{pki.FileClientCA: both}, requireStream)
+	cluster.Renew(cluster.MemberCA, clients)
+	cluster.RollOut(nil, requireStream)
+	cluster.RollOut(map[string][]byte{pki.FileClientCA: clients.Cert}, startTLSLoad(t, cluster))
+
+	if useStream() == nil {
+		t.Error("the thief's stream continues")
+	}
+	put := &pb.PutRequest{Key: []byte("k")}
+	if _, err := pb.NewKVClient(thief).Put(nodetest.Context(t), put, grpc.WaitForReady(false)); err == nil {
+		t.Error("the thief can write")
+	}
 }
 
 // TestStartWithExpiredCertificates: the members stay alive, and recover by themselves once their files are renewed.

@@ -33,8 +33,7 @@
 // reads agree. Unusable files are reported, and the previous ones stay in use. An expired certificate is usable: the
 // member must keep running to load its replacement.
 //
-// A reload closes the connections that the new mode forbids, and peer and admin connections whose CA is no longer
-// trusted. Clients with a certificate stay connected unless it is revoked, by a revocation list or by pki.Grants, so
-// that a new CA interrupts no request; their permissions are checked for every request. The expiry of a certificate
-// closes no connection.
+// A reload closes the connections that the new mode forbids, whose CA is no longer trusted, or whose certificate is
+// revoked, by a revocation list or by pki.Grants. There are two exceptions, so that routine work interrupts no request:
+// clients stay connected when the operator rotates their CA, and the expiry of a certificate closes no connection.
 package certs

@@ -174,6 +174,8 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		"member":           must(f.connect(Peer, f.as(DirMember))),
 		"operator":         must(f.connect(Admin, f.as(DirOperator))),
 		"client":           must(f.connect(Client, f.as(DirClient))),
+		"scraper":          must(f.connect(Metrics, f.as(DirClient))),
+		"probe":            must(f.connect(Metrics, anonymous())),
 	}
 
 	f.clock = f.clock.Add(CALifetime + time.Hour) // expiry closes nothing
@@ -184,7 +186,8 @@ func TestReloadClosesForbiddenConnections(t *testing.T) {
 		{pki.FileClientMode, "Require", []string{"plain client", "anonymous client"}},
 		{pki.FileMemberCA, other.read(pki.FileMemberCA) + f.read(pki.FileMemberCA), nil},
 		{pki.FileMemberCA, other.read(pki.FileMemberCA), []string{"member", "operator"}},
-		{pki.FileClientCA, other.read(pki.FileClientCA), nil},
+		{pki.FileClientCA, other.read(pki.FileClientCA) + f.read(pki.FileClientCA), nil},
+		{pki.FileClientCA, other.read(pki.FileClientCA), []string{"client", "scraper"}},
 	} {
 		f.update(step.file, step.text)
 		for name, c := range open {

@@ -224,7 +224,7 @@ func (p *policy) recheck(c *conn) error {
 	case p.port == Client && p.needsCertificate() && len(c.chain) == 0:
 		return errors.New("the port requires a client certificate")
 	}
-	return errors.Join(p.revoked.Check(c.chain), p.checkGrants(c.verified))
+	return errors.Join(p.revoked.Check(c.chain), p.checkGrants(c.verified), p.recheckClientCA(c))
 }
 
 // checkGrants returns an error if the operator has revoked the certificate of some verified chains, or their CAs.

@@ -1,0 +1,38 @@
+package certs
+
+import (
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"testing"
+	"time"
+
+	"raftsman.dev/api/pki"
+)
+
+// TestRenewedCAKeepsConnections: the key identifies a CA. Its dates do not, and its name alone does not.
+func TestRenewedCAKeepsConnections(t *testing.T) {
+	f := newFixture(t)
+	ca := must(pki.NewCA("company", f.clock, time.Hour))
+	f.update(pki.FileClientCA, string(ca.Cert))
+
+	leaf := must(ca.Issue(pki.Leaf{CommonName: "root", Client: true}, f.clock, time.Hour))
+	client := anonymous()
+	client.Certificates = []tls.Certificate{must(tls.X509KeyPair(leaf.Cert, leaf.Key))}
+	c := must(f.connect(Client, client))
+
+	f.clock = f.clock.Add(time.Minute)
+	pair := must(tls.X509KeyPair(ca.Cert, ca.Key))
+	pair.Leaf.NotBefore = f.clock
+	renewed := must(x509.CreateCertificate(rand.Reader, pair.Leaf, pair.Leaf, pair.Leaf.PublicKey, pair.PrivateKey))
+	f.update(pki.FileClientCA, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: renewed})))
+	if !isOpen(c) {
+		t.Error("the renewal of the CA has closed the connection")
+	}
+
+	f.update(pki.FileClientCA, string(must(pki.NewCA("company", f.clock, time.Hour)).Cert))
+	if isOpen(c) {
+		t.Error("another CA with the same name keeps the connection open")
+	}
+}
