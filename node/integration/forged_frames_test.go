@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
@@ -265,6 +267,31 @@ func TestForgedFrames(t *testing.T) {
 	}
 
 	cluster.CheckWrites("afterwards")
+}
+
+// TestInvalidFramesAreLoggedAtBoundedRate: without TLS, any caller can send them.
+func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
+	t.Parallel()
+	var lines atomic.Int64
+	log := funcr.New(func(_, line string) {
+		if strings.Contains(line, "invalid input") {
+			lines.Add(1)
+		}
+	}, funcr.Options{})
+	cluster := nodetest.StartCluster(t, func(cfg *node.Config) { cfg.Log = log }, "a", "b")
+
+	began := time.Now()
+	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Member("b")}
+	damaged := f.frame(forgedFrame{kind: 4})
+	damaged[len(damaged)-1]++
+	for range 5 * logging.BurstLines {
+		f.send("a wrong checksum", damaged, true)
+	}
+
+	allowed := logging.BurstLines + int64(time.Since(began).Seconds())
+	if n := lines.Load(); n == 0 || n > allowed {
+		t.Errorf("%d lines, want 1 to %d", n, allowed)
+	}
 }
 
 // TestJoinAndRemovalNeedAQuorum: a new member that knows the address of one member does not join on the word of a

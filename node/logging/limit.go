@@ -3,6 +3,7 @@ package logging
 import (
 	"sync/atomic"
 
+	"github.com/go-logr/logr"
 	"golang.org/x/time/rate"
 )
 
@@ -28,4 +29,17 @@ func (l *Limit) Allow() (omitted uint64, allowed bool) {
 		return 0, false
 	}
 	return l.omitted.Swap(0), true
+}
+
+// Next returns the logger for one line. It discards the line if Allow refuses it, and otherwise adds the key "omitted"
+// if lines were left out.
+func (l *Limit) Next(log logr.Logger) logr.Logger {
+	omitted, allowed := l.Allow()
+	switch {
+	case !allowed:
+		return logr.Discard()
+	case omitted > 0:
+		return log.WithValues("omitted", omitted)
+	}
+	return log
 }

@@ -22,8 +22,11 @@ const maxAuditBytes = 1024
 
 // Protect writes an audit line for every call of the admin port, and rejects calls that a web page may have caused.
 // hosts are the names, besides IP addresses, under which the port accepts plain-text requests. The handshake has
-// checked the caller's certificate.
+// checked the caller's certificate. Callers without one have anonymousLimits.
 func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
+	limits := newAnonymousLimits()
+	h = limits.limitBodies(h)
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var request excerpt
 		response := &auditedResponse{ResponseWriter: w}
@@ -35,9 +38,9 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 			h.ServeHTTP(response, &recorded)
 		}
 
-		audit := log
-		if r.Method == http.MethodGet && response.failure == 0 {
-			audit = log.V(1) // the operator polls the status
+		audit := log.V(1) // the operator polls the status
+		if r.Method != http.MethodGet || response.failure != 0 {
+			audit = limits.logFor(log, r, response)
 		}
 		if strings.Contains(r.URL.Path, "migrate") {
 			request = excerpt("(omitted: it contains credentials)")

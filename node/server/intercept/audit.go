@@ -21,15 +21,26 @@ type Audit struct {
 	// of their own: a misconfigured application must not hide them.
 	deniedAdminLogs *logging.Limit
 	deniedDataLogs  *logging.Limit
+	// unauthenticatedLogs bound the other lines that need no credentials. Each audited method has its own limit, so
+	// that a flood of AuthStatus does not hide AuthEnable.
+	unauthenticatedLogs map[string]*logging.Limit
 }
 
 // NewAudit returns an Audit that writes to log.
 func NewAudit(log logr.Logger) *Audit {
+	byMethod := map[string]*logging.Limit{}
+	for method, r := range rules {
+		if r.audited {
+			byMethod[method] = logging.NewLimit()
+		}
+	}
+
 	return &Audit{
-		log:             log,
-		denials:         newReasonCounter(denialReasons()),
-		deniedAdminLogs: logging.NewLimit(),
-		deniedDataLogs:  logging.NewLimit(),
+		log:                 log,
+		denials:             newReasonCounter(denialReasons()),
+		deniedAdminLogs:     logging.NewLimit(),
+		deniedDataLogs:      logging.NewLimit(),
+		unauthenticatedLogs: byMethod,
 	}
 }
 
@@ -40,18 +51,49 @@ func (a *Audit) RegisterMetrics(r *metrics.Registry) {
 
 // RecordWatcher handles a new watcher that was rejected. Its stream continues, so no interceptor sees the error.
 func (a *Audit) RecordWatcher(ctx context.Context, err error) {
-	a.record(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
+	a.recordRejected(ctx, pb.Watch_Watch_FullMethodName, rules[pb.Watch_Watch_FullMethodName], nil, err)
 }
 
-// record handles a call that has ended. It logs the call if its rule says so, or if it was denied.
+// record handles a call whose handler has returned. It logs the call if its rule says so, or if it was denied. The
+// line of an authenticated call that was not denied is never left out.
 func (a *Audit) record(ctx context.Context, method string, r rule, request any, err error) {
-	if !a.denials.count(err) {
-		if r.audited {
-			a.log.Info("audit", auditLine(ctx, method, request, err)...)
-		}
-		return
+	switch {
+	case a.denials.count(err):
+		a.logDenied(ctx, method, r, request, err)
+	case r.audited && isAuthenticated(ctx, method, r, err):
+		a.log.Info("audit", auditLine(ctx, method, request, err)...)
+	case r.audited:
+		a.logUnauthenticated(ctx, method, request, err)
 	}
+}
 
+// recordRejected handles a call that has not reached its handler. The error need not be a denial: any caller can cancel
+// its call while the member confirms the refusal.
+func (a *Audit) recordRejected(ctx context.Context, method string, r rule, request any, err error) {
+	switch {
+	case a.denials.count(err):
+		a.logDenied(ctx, method, r, request, err)
+	case r.audited:
+		a.logUnauthenticated(ctx, method, request, err)
+	}
+}
+
+// isAuthenticated reports whether a call that has reached its handler has proved who its caller is. In a method that is
+// open to any caller, a name proves nothing: it may come from a certificate that names no user.
+func isAuthenticated(ctx context.Context, method string, r rule, err error) bool {
+	if r.callers == anyCaller {
+		return method == pb.Auth_Authenticate_FullMethodName && err == nil
+	}
+	return CallerOf(ctx).Name != ""
+}
+
+func (a *Audit) logUnauthenticated(ctx context.Context, method string, request any, err error) {
+	if log := a.unauthenticatedLogs[method].Next(a.log); log.Enabled() {
+		log.Info("audit", auditLine(ctx, method, request, err)...)
+	}
+}
+
+func (a *Audit) logDenied(ctx context.Context, method string, r rule, request any, err error) {
 	limit := a.deniedDataLogs
 	if r.audited {
 		limit = a.deniedAdminLogs

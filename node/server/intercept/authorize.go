@@ -38,9 +38,12 @@ func (a *Authorizer) Unary(
 	rule := ruleFor(info.FullMethod, request)
 	ctx, err = a.admit(ctx, rule.callers)
 	EndStage(ctx, StageAdmission)
-	if err == nil {
-		response, err = handle(ctx, request)
+	if err != nil {
+		a.Audit.recordRejected(ctx, info.FullMethod, rule, request, err)
+		return nil, err
 	}
+
+	response, err = handle(ctx, request)
 	a.Audit.record(ctx, info.FullMethod, rule, request, err)
 	return response, err
 }
@@ -54,9 +57,12 @@ func (a *Authorizer) Stream(
 ) error {
 	rule := ruleFor(info.FullMethod, nil)
 	ctx, err := a.admit(s.Context(), rule.callers)
-	if err == nil {
-		err = handle(server, contextStream{s, ctx})
+	if err != nil {
+		a.Audit.recordRejected(ctx, info.FullMethod, rule, nil, err)
+		return err
 	}
+
+	err = handle(server, contextStream{s, ctx})
 	a.Audit.record(ctx, info.FullMethod, rule, nil, err)
 	return err
 }

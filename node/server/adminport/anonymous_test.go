@@ -1,0 +1,60 @@
+package adminport
+
+import (
+	"crypto/x509"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/go-logr/logr"
+	"github.com/go-logr/logr/funcr"
+
+	"raftsman.dev/node/logging"
+)
+
+// postTo sends a request, with a certificate if the URL begins with https.
+func postTo(h http.Handler, url, body string) {
+	r := httptest.NewRequest(http.MethodPost, url, strings.NewReader(body))
+	if r.TLS != nil {
+		r.TLS.PeerCertificates = []*x509.Certificate{{}}
+	}
+	h.ServeHTTP(httptest.NewRecorder(), r)
+}
+
+func TestAnonymousCallsAreAuditedAtBoundedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls = 100
+		var lines int
+		log := funcr.New(func(_, _ string) { lines++ }, funcr.Options{})
+		h := Protect(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), nil, log)
+
+		for url, want := range map[string]int{
+			"http://rebound.example/": logging.BurstLines,
+			"http://10.0.0.1/":        logging.BurstLines,
+			"https://10.0.0.1/":       calls,
+		} {
+			lines = 0
+			for range calls {
+				postTo(h, url, "")
+			}
+			if lines != want {
+				t.Errorf("%s: %d lines, want %d", url, lines, want)
+			}
+		}
+	})
+}
+
+func TestLargeRequestNeedsCertificate(t *testing.T) {
+	var err error
+	read := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { _, err = io.ReadAll(r.Body) })
+
+	for url, accepted := range map[string]bool{"http://10.0.0.1/": false, "https://10.0.0.1/": true} {
+		postTo(Protect(read, nil, logr.Discard()), url, strings.Repeat("{},", 100_000))
+		if (err == nil) != accepted {
+			t.Errorf("%s: %v", url, err)
+		}
+	}
+}
