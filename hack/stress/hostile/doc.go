@@ -5,8 +5,9 @@
 //
 // A seed determines the sequence of attacks, but not their timing. Three run at the same time. They are dealt from a
 // shuffled deck that has random requests for every method of the API (requests.go), over gRPC and the JSON gateway, and
-// scenarios that need several steps or a particular shape (scenarios.go, raw.go). Sizes, counts, nesting and
-// parallelism are extreme. Clients may leave responses unread, cancel at once, or send incomplete or damaged requests.
+// scenarios that need several steps or a particular shape (scenarios.go, raw.go, unauthenticated.go). Sizes, counts,
+// nesting and parallelism are extreme. Clients may leave responses unread, cancel at once, or send incomplete or
+// damaged requests.
 //
 // Each attacker has its own address. Two may write one prefix each, one may read all keys, and one has a certificate
 // that names no user. Root does not attack.

@@ -38,6 +38,9 @@ func scenarios() []card {
 		{"raw connections", draw.rawConnections},
 		{"raw frames", draw.rawFrames},
 		{"growing HTTP requests", draw.growingRequests},
+		{"forged tokens", draw.forgedTokens},
+		{"nested requests", draw.nestedRequests},
+		{"lists in headers", draw.listsInHeaders},
 	}
 }
 
