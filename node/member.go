@@ -394,7 +394,7 @@ func (m *Member) newBootstrapper() *membership.Bootstrapper {
 }
 
 func (m *Member) newTransport(local *membership.Local, diskState transport.DiskState) *transport.Transport {
-	warnings := logging.NewLimit() // without TLS, any caller can cause them
+	lines := logging.NewLimit() // without TLS, any caller can cause warnings
 	return transport.New(transport.Config{
 		Self:         m.peerIdentity,
 		Versions:     m.peerVersions,
@@ -406,7 +406,7 @@ func (m *Member) newTransport(local *membership.Local, diskState transport.DiskS
 		DiskState:    diskState,
 		Committed:    m.runner.Committed,
 		Log:          m.cfg.Log.V(1).Info,
-		Warn:         func(message string, values ...any) { logging.Warn(warnings.Next(m.cfg.Log), message, values...) },
+		Warn:         func(message string, values ...any) { logging.Warn(lines.Next(m.cfg.Log), message, values...) },
 		ReceiveBytes: int64(m.cfg.Sizes.InflightBytes),
 		PingInterval: max(m.cfg.ElectionTimeout/2, transport.MinPingInterval),
 	})
