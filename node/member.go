@@ -171,19 +171,9 @@ func (m *Member) openPorts() (err error) {
 		Peer:    m.cfg.ListenAddresses(certs.Peer),
 		Metrics: m.cfg.ListenAddresses(certs.Metrics),
 		Admin:   m.cfg.ListenAddresses(certs.Admin),
-
-		MetricsOptional: m.cfg.MetricsOptional,
 	}
 	m.ports, err = listen.OpenPorts(m.cfg.Bind, addresses, m.servers.handshakes(), m.servers.descriptors, clients)
-	if err != nil {
-		return err
-	}
-
-	if m.MetricsAddress() == "" {
-		m.cfg.Log.Info("the default metrics port is taken, or left to other members on this machine: " +
-			"the client port serves /metrics and the probes; for `raftsman status`, set --listen-metrics-urls")
-	}
-	return nil
+	return err
 }
 
 // open opens the data directory and creates the components of the member. Of these, only the transport runs afterwards.

@@ -46,7 +46,7 @@ func (m *Member) serve(guard *intercept.Guard) (err error) {
 	m.registerMetrics()
 	pages.Handle("GET /metrics", m.metrics.Handler())
 
-	m.servers.clients, err = clientport.Serve(m.clientPortConfig(guard, pages))
+	m.servers.clients, err = clientport.Serve(m.clientPortConfig(guard, m.withStatusForClients(pages)))
 	if err != nil {
 		return err
 	}
@@ -121,8 +121,8 @@ func (m *Member) serveAdminAndMetrics(node admin.Node, pages http.Handler, probe
 	m.servers.http.Serve(m.ports.Metrics, health.Restrict(pages, probes, m.servers.certs.MayMonitor))
 }
 
-// withDiagnostics adds the pages that only the metrics port has, and not the client port: the read-only status for the
-// live page and the kubectl plugin, and the profiler.
+// withDiagnostics adds the further pages of the metrics port: the status and the activity for the live page and the
+// kubectl plugin, and the profiler.
 func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handler {
 	observable := adminport.ReadOnly{Node: node}
 	if m.runner != nil {
@@ -134,8 +134,28 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 	mux.Handle("/", pages)
 	mux.Handle("/v1/", adminport.ProtectLoopback(admin.NewReadOnlyHandler(observable), hosts))
 	if m.cfg.Pprof {
-		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(health.Profiles(), hosts))
+		// etcd serves profiles on its client port, so a metrics port in plain text does not open them there.
+		isRestricted := func() bool { return m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure }
+		profiles := adminport.RequireCertificate(health.Profiles(), isRestricted)
+		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(profiles, hosts))
 	}
+	return mux
+}
+
+// withStatusForClients adds the read-only status to the pages of the client port. A member without an operator may have
+// no metrics port, and `raftsman status` should still work. Like the list of members, the status is not for anonymous
+// callers once authentication is enabled.
+func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
+	if m.cfg.Managed {
+		return pages
+	}
+
+	status := admin.NewReadOnlyHandler(adminport.ReadOnly{Node: m.adminNode()})
+	status = adminport.RequireCertificate(status, func() bool { return m.disk.Store.Auth().Enabled() })
+
+	mux := http.NewServeMux()
+	mux.Handle("/", pages)
+	mux.Handle("/v1/status", adminport.ProtectLoopback(status, m.cfg.KnownHosts(certs.Client)))
 	return mux
 }
 

@@ -109,7 +109,12 @@ var etcdFlags = []struct {
 		always,
 	},
 	{
-		`cors host-whitelist`,
+		"host-whitelist",
+		"programs may use any host name, and web pages only the hosts of --advertise-client-urls",
+		func(value string) bool { return value == "*" },
+	},
+	{
+		"cors",
 		"not supported: protect the client port with --trusted-ca-file, or put a proxy before it",
 		never,
 	},

@@ -204,19 +204,13 @@ func TestDataOfEtcdIsNotOverlooked(t *testing.T) {
 	nodetest.NoError(t, configure("--name=a").err)
 }
 
-// TestDefaultPortsLeaveRoom: a member takes no port by default that another member on its machine is likely to need.
-func TestDefaultPortsLeaveRoom(t *testing.T) {
-	for settings, want := range map[string]string{
-		"":          "127.0.0.1:2381,",
-		"--managed": "127.0.0.1:2381,127.0.0.1:2382",
-
-		"--listen-client-urls=http://127.0.0.1:12379":                             ",",
-		"--initial-cluster=default=http://127.0.0.1:2380,b=http://127.0.0.1:2382": ",",
-	} {
-		cfg := configure(settings).cfg
-		cfg.Default()
-		if got := cfg.ListenMetrics + "," + cfg.ListenAdmin; got != want {
-			t.Errorf("%s: the metrics and admin ports are %q, want %q", settings, got, want)
+// TestOnlyPortsOfEtcdByDefault: any other port might be one that a second member on the machine needs.
+func TestOnlyPortsOfEtcdByDefault(t *testing.T) {
+	for _, settings := range []string{"", "--listen-metrics-urls="} {
+		got := configure(settings)
+		got.cfg.Default()
+		if extra := got.cfg.ListenMetrics + got.cfg.ListenAdmin; got.err != nil || extra != "" {
+			t.Errorf("with %q, the member also listens at %q: %v", settings, extra, got.err)
 		}
 	}
 }

@@ -49,6 +49,11 @@ func (*idFlag[ID]) Type() string { return "ID" }
 type urlsFlag []config.URL
 
 func (f *urlsFlag) Set(text string) (err error) {
+	if text == "" { // the default
+		*f = nil
+		return nil
+	}
+
 	*f, err = config.ParseURLs(text)
 	return err
 }
@@ -62,6 +67,23 @@ func (f *urlsFlag) String() string {
 }
 
 func (*urlsFlag) Type() string { return "URLs" }
+
+// allowListFlag is a flag with comma-separated names that are allowed. As in etcd, a later use of the flag replaces an
+// earlier use.
+type allowListFlag []string
+
+// Set rejects an empty list, as from an unset variable in a template. It would allow everything.
+func (f *allowListFlag) Set(text string) error {
+	*f = config.SplitList(text)
+	if len(*f) == 0 {
+		return errors.New("list the allowed names, or remove the flag")
+	}
+	return nil
+}
+
+func (f *allowListFlag) String() string { return strings.Join(*f, ",") }
+
+func (*allowListFlag) Type() string { return "names" }
 
 // peerURLFlag is the flag --initial-advertise-peer-urls.
 type peerURLFlag struct {
@@ -180,9 +202,11 @@ func (c *clientFlags) config() (etcdclient.Config, error) {
 
 	// etcdctl accepts --user NAME:PASSWORD, which would show the password.
 	passwordMisplaced := c.user != "" && (cfg.Password == "" || strings.Contains(c.user, ":"))
-	if len(c.endpoints) == 0 || passwordMisplaced {
-		return cfg, fmt.Errorf(
-			"--endpoints must not be empty, and --user needs its password in the environment variable %s",
+	switch {
+	case len(c.endpoints) == 0:
+		return cfg, errors.New("--endpoints must not be empty")
+	case passwordMisplaced:
+		return cfg, fmt.Errorf("--user takes only a name, and needs its password in the environment variable %s",
 			passwordVariable)
 	}
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -108,8 +109,8 @@ func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {
 			"(default http://127.0.0.1:2379, or https with TLS)")
 	listen(certs.Peer, "URLs for connections from other members (default http://127.0.0.1:2380, or https with TLS)")
 	listen(certs.Metrics,
-		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default for a machine's only member, "+
-			"with clients on port 2379: http://127.0.0.1:2381, or https with TLS)")
+		"URLs of /metrics, /livez, /readyz, /health, /version and the status (default: none; 127.0.0.1:2381 with "+
+			"--managed)")
 	listen(certs.Admin,
 		"URLs of the admin endpoint for the operator and for raftsman local (default: none; 127.0.0.1:2382 with "+
 			"--managed)")
@@ -204,9 +205,9 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 		"PEM file with the CAs that sign the certificates of members")
 	f.BoolVar(&o.peerCertAuth, "peer-client-cert-auth", false,
 		"require certificates from members; --peer-trusted-ca-file implies it")
-	f.StringSliceVar(&o.cfg.PeerNames.CommonNames, "peer-cert-allowed-cn", nil,
+	f.Var((*allowListFlag)(&o.cfg.PeerNames.CommonNames), "peer-cert-allowed-cn",
 		"comma-separated Common Names, one of which a member's certificate must have")
-	f.StringSliceVar(&o.cfg.PeerNames.Hosts, "peer-cert-allowed-hostname", nil,
+	f.Var((*allowListFlag)(&o.cfg.PeerNames.Hosts), "peer-cert-allowed-hostname",
 		"comma-separated hosts, for one of which a member's certificate must be valid")
 	f.BoolVar(&o.cfg.AnyPeerAddress, "peer-skip-client-san-verification", false,
 		"accept a member that calls from an address for which its certificate is not valid")
@@ -228,7 +229,7 @@ func (o *nodeOptions) registerTLS(cmd *cobra.Command) {
 	f.StringVar((*string)(&o.cfg.TLSMinVersion), "tls-min-version", "",
 		"lowest version of TLS on the client and metrics ports: TLS1.2 or TLS1.3 (default: TLS1.3 with --tls-dir, "+
 			"otherwise TLS1.2)")
-	f.StringSliceVar(&o.cfg.CipherSuites, "cipher-suites", nil,
+	f.Var((*allowListFlag)(&o.cfg.CipherSuites), "cipher-suites",
 		"comma-separated cipher suites that TLS 1.2 may use (default: all with ECDHE, and GCM or CHACHA20)")
 	f.BoolVar(&o.cfg.Insecure, "insecure", false,
 		"let ports without a certificate listen beyond loopback; every program that reaches them controls the cluster")
@@ -294,12 +295,7 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	}
 
 	cfg := o.cfg
-	if cfg.DataDir == "" {
-		cfg.DataDir = cfg.Name + ".raftsman"
-		if err := rejectDataOfEtcd(cfg); err != nil {
-			return cfg, err
-		}
-	}
+	cfg.DataDir = cmp.Or(cfg.DataDir, cfg.Name+".raftsman")
 	cfg.AdvertiseClient = config.SplitList(o.advertise)
 
 	log, err := process.NewLog(o.level)
@@ -314,10 +310,20 @@ func (o *nodeOptions) parse(cmd *cobra.Command) (node.Config, error) {
 	if err := cfg.SetInitialCluster(o.initialCluster); err != nil {
 		return cfg, err
 	}
+	if o.cfg.DataDir == "" {
+		if err := rejectDataOfEtcd(cfg); err != nil {
+			return cfg, err
+		}
+	}
 
 	flags := cmd.Flags()
 	if flags.Changed("watch-progress-notify-interval") && cfg.WatchProgressInterval == 0 {
 		return cfg, errors.New("--watch-progress-notify-interval is 0: it must be at least 1s")
+	}
+
+	if cfg.Login.Token == "" {
+		return cfg, errors.New("--auth-token is empty, which in etcd turns logins with passwords off: " +
+			"remove the flag, and create the users with --no-password")
 	}
 
 	compactionIsSet := flags.Changed("auto-compaction-mode") || flags.Changed("auto-compaction-retention")
@@ -352,10 +358,17 @@ func rejectDataOfEtcd(cfg node.Config) error {
 		return nil
 	}
 
-	return fmt.Errorf("%[1]s is a data directory of etcd, and this member would start without its keys and users: "+
-		"convert them with `etcdctl snapshot save FILE` and `raftsman snapshot import FILE --name %[2]s "+
-		"--data-dir %[3]s --initial-advertise-peer-urls URL`, or with `raftsman migrate` (docs/guides/snapshots.md); "+
-		"to start empty, pass --data-dir %[3]s", ofEtcd, cfg.Name, cfg.DataDir)
+	peerURL := "http://127.0.0.1:2380"
+	if address := cmp.Or(cfg.AdvertisePeer, cfg.ListenPeer); address != "" {
+		peerURL = config.URL{Address: address, TLS: cfg.TLS().Files(certs.Peer).Enabled()}.String()
+	}
+
+	return fmt.Errorf(`%[1]s is a data directory of etcd, and this member would start without its keys and users.
+To convert them, stop all writers, start etcd once more, and run these commands (docs/guides/snapshots.md):
+  etcdctl snapshot save etcd.db    # with authentication, add --user root
+  raftsman snapshot import etcd.db --bump-revision=0 --name %[2]s --data-dir %[3]s --initial-advertise-peer-urls %[4]s
+To start empty, or to join a cluster that has the data already, pass --data-dir %[3]s`,
+		ofEtcd, cfg.Name, cfg.DataDir, peerURL)
 }
 
 // applyInitialState keeps an empty member with --initial-cluster-state=existing out of a bootstrap. Otherwise members

@@ -30,7 +30,8 @@ func newStatusCommand() *cobra.Command {
 		Long: `Show whether a cluster serves, how many failures it survives, and each member.
 
 The command asks the metrics ports of all members at the same time. One endpoint is enough if the metrics port of
-every member is at the same distance from its peer port. The default endpoints match raftsman local.
+every member is at the same distance from its peer port. The default endpoints match raftsman local and raftsman node.
+Without the operator, client ports answer too, unless authentication is enabled and you have no certificate.
 
 ` + status.ExitHelp,
 		Args: noArguments,
@@ -66,6 +67,10 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
 	cluster, err := status.Discover(ctx, client, cfg.Endpoints)
+	if err != nil && !cmd.Flags().Changed("metrics-endpoints") {
+		// A member with default settings has no metrics port.
+		cluster, err = status.Discover(ctx, client, []string{withScheme(defaultEndpoint, tlsConfig)})
+	}
 	if err != nil {
 		return err
 	}

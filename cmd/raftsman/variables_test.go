@@ -117,6 +117,9 @@ func TestRefusedSettings(t *testing.T) {
 		"ETCD_INITIAL_CLUSTER_STATE=old",
 		"ETCD_INITIAL_CLUSTER=other=http://[::1]:1 --initial-cluster-state=existing",
 		"RAFTSMAN_AUTO_TLS=true",
+		"--auth-token=",
+		"--peer-cert-allowed-cn=",
+		"--listen-metrics-urls=http://[::1]:1,https://[::1]:2 --cert-file=c --key-file=k --trusted-ca-file=ca",
 
 		"ETCD_ROOT_PASSWORD=secret",
 		"ETCD_ROOT_PASSWORD_FILE=secret",

@@ -66,31 +66,6 @@ func (c *Config) validateClientURL(raw string) error {
 	return nil
 }
 
-// defaultExtraPorts sets the defaults of the two ports that etcd does not open. The user has not asked for them, so
-// they must not take an address that a second member on this machine needs, nor be more open than the client port.
-func (c *Config) defaultExtraPorts() {
-	const metrics, admin = "127.0.0.1:2381", "127.0.0.1:2382"
-
-	switch {
-	case c.Managed:
-		c.ListenMetrics = cmp.Or(c.ListenMetrics, metrics)
-		c.ListenAdmin = cmp.Or(c.ListenAdmin, admin)
-	case c.ListenMetrics == "" && !c.mayShareMachine():
-		c.ListenMetrics = metrics
-		c.MetricsOptional = true
-		c.MetricsOnlyTLS = true
-	}
-}
-
-// mayShareMachine reports whether the settings suggest that another member runs on this machine.
-func (c *Config) mayShareMachine() bool {
-	isNeighbour := func(x membership.InitialMember) bool {
-		host := hostOf(x.Address)
-		return x.Name != c.Name && (host == c.peerHost() || isLoopback(host))
-	}
-	return !strings.HasSuffix(c.ListenClient, ":2379") || slices.ContainsFunc(c.InitialCluster, isNeighbour)
-}
-
 // peerHost returns the host at which other members reach this one.
 func (c *Config) peerHost() string {
 	return hostOf(cmp.Or(c.AdvertisePeer, c.ListenPeer))

@@ -32,8 +32,6 @@ type Config struct {
 	// The addresses at which the member listens, as host:port. An empty host stands for all addresses of the machine.
 	// If the last two are still empty after Default, these ports stay closed.
 	ListenClient, ListenPeer, ListenMetrics, ListenAdmin string
-	// MetricsOptional says that ListenMetrics is only a default: if it is taken, the member runs without that port.
-	MetricsOptional bool
 	// AlsoListen holds further addresses of these ports. They are not advertised.
 	AlsoListen map[certs.Port][]string
 	// AdvertisePeer is the host:port at which peers reach this member. AdvertiseClient are the URLs at which clients
@@ -140,7 +138,6 @@ type Config struct {
 func (c *Config) Default() {
 	c.ListenClient = cmp.Or(c.ListenClient, "127.0.0.1:2379")
 	c.ListenPeer = cmp.Or(c.ListenPeer, "127.0.0.1:2380")
-	c.defaultExtraPorts()
 	c.ElectionTimeout = cmp.Or(c.ElectionTimeout, time.Second)
 	c.HeartbeatInterval = cmp.Or(c.HeartbeatInterval, 100*time.Millisecond)
 	c.KeepEntries = cmp.Or(c.KeepEntries, 10_000)
@@ -152,6 +149,12 @@ func (c *Config) Default() {
 	c.Version = cmp.Or(c.Version, "dev")
 	c.ClusterVersions = cmp.Or(c.ClusterVersions, version.Supported())
 	c.Machine.setDefaults()
+
+	// etcd has no such ports by default, and a second member on this machine may need their addresses.
+	if c.Managed {
+		c.ListenMetrics = cmp.Or(c.ListenMetrics, "127.0.0.1:2381")
+		c.ListenAdmin = cmp.Or(c.ListenAdmin, "127.0.0.1:2382")
+	}
 
 	c.Sizes = cmp.Or(c.Sizes, SizesFor(1<<30))
 	c.Limits.Default()

@@ -17,6 +17,7 @@ func (c *Config) TLS() certs.Options {
 		OrdinaryPeers:  !c.Managed,
 		PeerNames:      c.PeerNames,
 		AnyPeerAddress: c.AnyPeerAddress,
+		DialsByIP:      c.Discover != "",
 		Resolver:       certs.Resolver{LookupHost: c.LookupHost, LookupAddr: c.LookupAddr},
 		CipherSuites:   c.CipherSuites,
 		MinVersion:     c.TLSMinVersion,
@@ -47,7 +48,7 @@ func (c *Config) validatePlainText() error {
 // CertificatesNameUsers reports whether a client's certificate names its user. Otherwise it only admits the connection.
 func (c *Config) CertificatesNameUsers() bool { return c.ClientCertAuth || c.TLSDir != "" }
 
-// KnownHosts returns the host names under which the admin or the metrics port serves its status in plain text.
+// KnownHosts returns the host names under which a port serves the status in plain text.
 func (c *Config) KnownHosts(port certs.Port) []string {
 	hosts := []string{"localhost", c.peerHost(), c.Name} // the kubectl plugin uses the name, through a forwarded port
 	for _, address := range c.ListenAddresses(port) {

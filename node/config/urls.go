@@ -88,6 +88,11 @@ func (c *Config) SetListenURLs(port certs.Port, urls []URL) error {
 
 	if port == certs.Metrics {
 		c.MetricsOnlyTLS = !slices.ContainsFunc(urls, func(u URL) bool { return !u.TLS })
+
+		if !c.MetricsOnlyTLS && slices.ContainsFunc(urls, func(u URL) bool { return u.TLS }) {
+			return errors.New("--listen-metrics-urls has both http and https, but the port has the same protection " +
+				"at all its addresses: use one scheme; the client port also serves /metrics")
+		}
 	}
 
 	for _, u := range urls {

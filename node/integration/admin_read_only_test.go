@@ -87,7 +87,8 @@ func TestMetricsPortIsReadOnly(t *testing.T) {
 		{metrics + "/v1/status?hash=1", "", http.StatusBadRequest},
 		{metrics + "/v1/transfer", "{}", http.StatusNotFound},
 		{metrics + "/v1/change", "{}", http.StatusNotFound},
-		{clients + "/v1/status", "", http.StatusNotFound},
+		{clients + "/v1/status", "", http.StatusOK},
+		{clients + "/v1/status?hash=1", "", http.StatusBadRequest},
 		{clients + "/v1/activity", "", http.StatusNotFound},
 	}
 	for _, test := range tests {

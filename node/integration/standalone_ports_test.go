@@ -1,12 +1,12 @@
 package integration
 
 import (
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -75,24 +75,27 @@ func TestMetricsPortRejectsForeignHosts(t *testing.T) {
 	}
 }
 
-// TestTakenDefaultPortsStopNoMember: another member on this machine has the ports 2381 and 2382.
-func TestTakenDefaultPortsStopNoMember(t *testing.T) {
+// TestDiagnosticsFollowTheClientPort: the status and profiles are no way around the credentials that clients need.
+func TestDiagnosticsFollowTheClientPort(t *testing.T) {
 	t.Parallel()
-	cluster := nodetest.StartCluster(t, func(cfg *node.Config) {
-		actual := map[string]string{"127.0.0.1:2379": cfg.ListenClient, cfg.ListenPeer: cfg.ListenPeer}
-		cfg.Bind = func(address string) (net.Listener, error) {
-			if actual[address] == "" {
-				return nil, syscall.EADDRINUSE
-			}
-			return net.Listen("tcp", actual[address])
+	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.Pprof = true }, "a")
+	status := cluster.Member("a").ClientAddress() + "/v1/status"
+	profile := cluster.Member("a").MetricsAddress() + "/debug/pprof/heap"
+
+	wantCode := func(config *tls.Config, page string, want int) {
+		t.Helper()
+		url := nodetest.BaseURL(config, page)
+		if code := nodetest.Fetch(t, nodetest.HTTPClient(config), url, "").Code; code != want {
+			t.Errorf("%s answers with %d, want %d", url, code, want)
 		}
+	}
 
-		cfg.ListenClient = ""
-		cfg.ListenMetrics = ""
-		cfg.ListenAdmin = ""
-	}, "a")
+	wantCode(nil, status, http.StatusForbidden)
 
-	nodetest.Put(t, cluster.KV("a"), "k", "v")
+	certified := cluster.RequireCertificates()("u")
+	wantCode(certified, status, http.StatusOK)
+	wantCode(nil, profile, http.StatusForbidden)
+	wantCode(certified, profile, http.StatusOK)
 }
 
 // TestKeepaliveMinTime: a client that watches, and pings every two seconds, stays connected only if that is allowed.

@@ -187,7 +187,12 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 	}, "a")
 
 	for _, skip := range []bool{false, true} {
-		cluster.RestartWith("a", func(cfg *node.Config) { cfg.AnyPeerAddress = skip })
+		cluster.RestartWith("a", func(cfg *node.Config) {
+			if skip {
+				cfg.AnyPeerAddress = true
+				cfg.Discover = "peers.example:2380"
+			}
+		})
 		m := cluster.Member("a")
 
 		for hosts, isHere := range map[string]bool{
@@ -206,7 +211,9 @@ func TestPeerMustBeTheHostOfItsCertificate(t *testing.T) {
 			if accepts != (isHere || skip || hosts == "") {
 				t.Errorf("a caller with a certificate for %q, check skipped: %v, is accepted: %v", hosts, skip, accepts)
 			}
-			if err := dialHolder(t, m, ca, leaf); (err == nil) != isHere {
+
+			mayDial := hosts == "127.0.0.1" || (isHere && m.Config.Discover != "")
+			if err := dialHolder(t, m, ca, leaf); (err == nil) != mayDial {
 				t.Errorf("dial a peer with a certificate for %q: %v", hosts, err)
 			}
 		}

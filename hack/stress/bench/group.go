@@ -27,9 +27,9 @@ type system struct {
 	members.System
 	// program is the executable, possibly followed by arguments.
 	program string
-	// pages returns the address (host:port) of a member's profiles. profiled is the flag that enables profiles.
+	// pages returns the address (host:port) of a member's profiles. profiled are the flags that enable profiles.
 	pages    func(launch.Member) string
-	profiled string
+	profiled []string
 	// syncs and entries are the metrics that count fsyncs of the log and the entries in it.
 	syncs, entries string
 }
@@ -38,7 +38,7 @@ func raftsman(program []string) system {
 	return system{
 		System:   members.Raftsman(program),
 		pages:    func(m launch.Member) string { return m.Metrics },
-		profiled: "--enable-pprof",
+		profiled: []string{"--enable-pprof", "--insecure"},
 		syncs:    "etcd_disk_wal_fsync_duration_seconds_count|raftsman_wal_fsyncs_total", // the second for --before
 		entries:  "raftsman_wal_entries_total",
 	}
@@ -48,7 +48,7 @@ func etcd(program []string) system {
 	return system{
 		System:   members.Etcd(members.Size, program, "--quota-backend-bytes=8589934592"),
 		pages:    func(m launch.Member) string { return m.Client },
-		profiled: "--enable-pprof",
+		profiled: []string{"--enable-pprof"},
 		syncs:    "etcd_disk_wal_fsync_duration_seconds_count",
 		entries:  "etcd_server_proposals_committed_total",
 	}
@@ -116,7 +116,7 @@ type group struct {
 // group of its processes; nil for the group of this process. The caller must call stop.
 func (p *place) start(ctx context.Context, s system, cgroup *members.Cgroup) (*group, error) {
 	if p.profiles != "" {
-		s.Flags = append(slices.Clone(s.Flags), s.profiled)
+		s.Flags = append(slices.Clone(s.Flags), s.profiled...)
 	}
 
 	running, err := members.Start(ctx, s.System, p.root, p.base, cgroup)

@@ -150,7 +150,7 @@ func (o *growthOptions) grow(ctx context.Context, s system, d dataset, m *measur
 
 	s.TLS = true
 	if o.profiles != "" {
-		s.Flags = append(s.Flags, s.profiled)
+		s.Flags = append(s.Flags, s.profiled...)
 	}
 
 	member, err := members.StartLimited(ctx, s.WithSize(1), o.root, members.Limits{Memory: o.mebibytes << 20})

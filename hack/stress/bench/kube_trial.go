@@ -47,7 +47,7 @@ func (t *kubeTrial) runParts(ctx context.Context) (err error) {
 	s := t.subject.System
 	s.Flags = append(slices.Clone(s.Flags), "--watch-progress-notify-interval=5s") // as kubeadm sets it
 	if t.profiles != "" {
-		s.Flags = append(s.Flags, t.subject.profiled)
+		s.Flags = append(s.Flags, t.subject.profiled...)
 	}
 
 	if t.cluster, err = members.StartLimited(ctx, s, t.root, members.Limits{}); err != nil {

@@ -25,6 +25,7 @@ import (
 type protection struct {
 	flags     []string
 	clientTLS bool
+	clientCA  bool
 	peerTLS   bool
 	auth      bool   // enabled after the start
 	metrics   string // the scheme of --listen-metrics-urls; "" for the default
@@ -57,7 +58,8 @@ func drawProtection(random *rand.Rand, dir string) protection {
 		add("--cert-file=DIR/server.crt --key-file=DIR/server.key")
 		add("", "--tls-min-version=TLS1.3", "--cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")
 	}
-	if p.clientTLS && often() {
+	p.clientCA = p.clientTLS && often()
+	if p.clientCA {
 		add("--trusted-ca-file=DIR/clients.crt", "--trusted-ca-file=DIR/both.crt")
 		add("", "--client-cert-auth", "--client-cert-auth", "--client-cert-auth=false")
 		add("", "--client-crl-file=DIR/revoked.crl")
@@ -68,7 +70,8 @@ func drawProtection(random *rand.Rand, dir string) protection {
 			"--peer-cert-file=DIR/member.crt --peer-key-file=DIR/member.key")
 		add("--peer-trusted-ca-file=DIR/peers.crt", "--peer-trusted-ca-file=DIR/both.crt")
 		add("", "--peer-client-cert-auth", "--peer-client-cert-auth=false")
-		add("", "", "--peer-cert-allowed-cn=peer", "--peer-cert-allowed-hostname=localhost")
+		add("", "", "--peer-cert-allowed-cn=other --peer-cert-allowed-cn=peer",
+			"--peer-cert-allowed-hostname=localhost")
 		add("", "", "", "--peer-skip-client-san-verification")
 	}
 	return p
@@ -186,14 +189,18 @@ func judgeAccess(p protection, caller intruder, etcd, raftsman powers) (differen
 
 	for _, power := range slices.Sorted(maps.Keys(raftsman)) {
 		isPowerOfPeer := isCertifiedPeer && (power == changeMembers || power == hashKeys)
-		if etcd[power] == "" && !isPowerOfPeer {
+		// Without a client CA, every caller gets etcd's profiles if it only chooses the right version of TLS.
+		isPublic := power == takeProfiles && !p.clientCA
+		if etcd[power] == "" && !isPowerOfPeer && !isPublic {
 			differences = append(differences,
 				fmt.Errorf("  %s can %s only on Raftsman: %s", caller.name, power, raftsman[power]))
 		}
 	}
 
 	for _, power := range slices.Sorted(maps.Keys(etcd)) {
-		if caller.legitimate && raftsman[power] == "" && (power == actAsPeer) == caller.peer {
+		// Raftsman serves profiles only on a metrics port.
+		isOwed := caller.legitimate && (power == actAsPeer) == caller.peer && power != takeProfiles
+		if isOwed && raftsman[power] == "" {
 			differences = append(differences,
 				fmt.Errorf("  %s can %s only on etcd: %s", caller.name, power, etcd[power]))
 		}

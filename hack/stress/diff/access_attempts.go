@@ -35,6 +35,7 @@ const (
 	readUsers     power = "read users"
 	changeUsers   power = "change users"
 	changeMembers power = "change the members or their version"
+	takeProfiles  power = "take profiles"
 	actAsPeer     power = "act as a peer"
 )
 
@@ -88,6 +89,8 @@ func (a attempt) tryAll(ctx context.Context) {
 	code, _ := a.fetch(ctx, client, "/raft/probing", "", nil)
 	a.record(code == http.StatusOK, actAsPeer, "etcd's peer protocol")
 	if speaksHTTP := code != 0; speaksHTTP {
+		code, _ = a.fetch(ctx, client, "/debug/pprof/threadcreate", "", nil)
+		a.record(code == http.StatusOK, takeProfiles, "/debug/pprof")
 		a.tryGateway(ctx, client)
 		a.tryAdmin(ctx, admin.Client{HTTP: client})
 	}

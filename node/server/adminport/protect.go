@@ -52,7 +52,7 @@ func Protect(h http.Handler, hosts []string, log logr.Logger) http.Handler {
 	})
 }
 
-// ProtectLoopback rejects the requests for pages of the metrics port that a web page may have sent to loopback. There a
+// ProtectLoopback rejects the requests for the status or a profile that a web page may have sent to loopback. There a
 // browser reaches what the page's own server cannot. At other addresses, programs use names that the member does not
 // know, such as the name of a Service.
 func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
@@ -62,6 +62,17 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 
 		if err := checkBrowser(r, hosts); err != nil && isLoopback {
 			refuse(w, http.StatusForbidden, err.Error())
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// RequireCertificate rejects callers without a client's certificate while isRequired returns true.
+func RequireCertificate(h http.Handler, isRequired func() bool) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if isAnonymous(r) && isRequired() {
+			refuse(w, http.StatusForbidden, "this page requires a client certificate")
 			return
 		}
 		h.ServeHTTP(w, r)
@@ -95,7 +106,7 @@ func checkBrowser(r *http.Request, hosts []string) error {
 }
 
 func callerOf(r *http.Request) string {
-	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+	if isAnonymous(r) {
 		return "anonymous"
 	}
 

@@ -83,7 +83,9 @@ type Options struct {
 	PeerNames Names
 	// AnyPeerAddress admits a caller of the peer and admin ports whose certificate is for other hosts.
 	AnyPeerAddress bool
-	// Resolver resolves the names in the certificates of these callers.
+	// DialsByIP says that the member dials the IP addresses from discovery, which certificates cannot know.
+	DialsByIP bool
+	// Resolver resolves the names in the certificates of peers.
 	Resolver Resolver
 	// PlainMetrics keeps the metrics port open, in plain text too, although Client is set. It has no effect with Dir.
 	PlainMetrics bool

@@ -28,7 +28,7 @@ const lookupTimeout = 4 * time.Second
 // etcd's:
 //
 //	the other side   its certificate
-//	was dialed       is valid for the dialed host
+//	was dialed       is valid for the dialed host; with DialsByIP, a name of that address is enough
 //	has called       has the caller's IP address, a name of that address, or no host at all
 //
 // An identity in a TLS directory, or under an operator, is enough by itself: its CA signs for one cluster only.
@@ -43,8 +43,12 @@ func (o Options) verifyHost(ctx context.Context, c *conn, p *policy) error {
 	}
 
 	if c.dialed {
-		if err := o.Resolver.match(ctx, leaf, c.dialedAddress); err != nil {
-			return fmt.Errorf("%w: give that member a certificate with the host of its peer URL", err)
+		err := leaf.VerifyHostname(hostOf(c.dialedAddress))
+		if o.DialsByIP {
+			err = o.Resolver.match(ctx, leaf, hostOf(c.dialedAddress))
+		}
+		if err != nil {
+			return fmt.Errorf("%w: the member at %s needs a certificate for that host", err, c.dialedAddress)
 		}
 		return nil
 	}
@@ -53,17 +57,22 @@ func (o Options) verifyHost(ctx context.Context, c *conn, p *policy) error {
 	if o.AnyPeerAddress || !hasHosts {
 		return nil
 	}
-	if err := o.Resolver.match(ctx, leaf, c.RemoteAddr().String()); err != nil {
+	if err := o.Resolver.match(ctx, leaf, hostOf(c.RemoteAddr().String())); err != nil {
 		return fmt.Errorf("%w: add the caller's address to its certificate, "+
 			"or set --peer-skip-client-san-verification if a NAT or a proxy changes it", err)
 	}
 	return nil
 }
 
-// match returns an error unless a certificate is valid for the host of host:port, or for a name of that IP address.
-func (r Resolver) match(ctx context.Context, leaf *x509.Certificate, address string) error {
-	host, _, _ := net.SplitHostPort(address) // the address of a TCP connection
-	host, _, _ = strings.Cut(host, "%")      // certificates have no IPv6 zones
+// hostOf returns the host of a TCP address without its IPv6 zone, which certificates do not have.
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	host, _, _ = strings.Cut(host, "%")
+	return host
+}
+
+// match returns an error unless a certificate is valid for a host or, if that is an IP address, for one of its names.
+func (r Resolver) match(ctx context.Context, leaf *x509.Certificate, host string) error {
 	if leaf.VerifyHostname(host) == nil {
 		return nil
 	}

@@ -24,11 +24,7 @@ const clientHandshakeBytes = 4 << 10
 type Ports struct{ Client, Peer, Metrics, Admin net.Listener }
 
 // Addresses are where they listen, as host:port; an empty host is every address.
-type Addresses struct {
-	Client, Peer, Metrics, Admin []string
-	// MetricsOptional leaves the metrics port without an address if its address cannot be used.
-	MetricsOptional bool
-}
+type Addresses struct{ Client, Peer, Metrics, Admin []string }
 
 // Handshakes are their handshakes.
 type Handshakes struct{ Client, Peer, Metrics, Admin Handshake }
@@ -59,9 +55,6 @@ func OpenPorts(bind Bind, a Addresses, h Handshakes, d Descriptors, clients int)
 		port.options.Idle = idleConnection
 		port.options.HandshakeTimeout = handshakeTimeout
 		listener, err := Listen(bind, port.addresses, port.options)
-		if err != nil && port.into == &p.Metrics && a.MetricsOptional {
-			listener, err = Listen(bind, nil, port.options)
-		}
 		if err != nil {
 			err = fmt.Errorf("%s %s: %w: stop what listens there, or give another address",
 				port.flag, strings.Join(port.addresses, ","), err)
