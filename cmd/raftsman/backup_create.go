@@ -115,6 +115,7 @@ func (o *createOptions) run(ctx context.Context, cmd *cobra.Command) (admin.JobR
 	if err != nil {
 		return admin.JobResult{}, err
 	}
+	r.Verdicts = &catalog.Verdicts{} // pruning need not download the new backup again
 
 	o.request.Program = release.Version
 	if o.request.Name == "" {

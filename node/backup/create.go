@@ -43,7 +43,7 @@ const cleanupTimeout = 10 * time.Second
 // If an earlier attempt with the same RequestID has succeeded, it returns that manifest.
 //
 // It returns an error if the name or a recipient is invalid, if another backup has the name, if the source sends no
-// complete snapshot, if the verification fails, or if the store fails or refuses to return the snapshot. It returns
+// complete snapshot, if the verification fails, or if the store fails or does not return the same snapshot. It returns
 // a version.UnsupportedError if the cluster has the version of a later release.
 func Create(ctx context.Context, in catalog.Repository, req Request) (Created, error) {
 	r := creator{in}

@@ -39,6 +39,7 @@ const archiveInterval = 2 * time.Second
 //   - After the faults have ended, new writes become restorable without a person.
 //   - Half of the seeds have small volumes. What ran on one is restored onto an equal one.
 //   - In a third of the seeds the leaders take frequent backups, and prune them. The promised period stays restorable.
+//   - Pruning beside damaged objects takes away no state within the retention.
 //
 // A seed fixes the steps and their times. It does not fix the random parts of names, or the order of goroutines that
 // wake at the same instant.
@@ -64,6 +65,7 @@ func TestModel(t *testing.T) {
 
 // earlierFailures are the seeds that have once found a fault.
 var earlierFailures = []uint64{
+	37,   // pruning by age beside a manifest with a wrong bit in its signature
 	3435, // slow listings, and so long pauses between them, when a copy of the cluster stops
 	3786, // a copy of the cluster reaches the same version of the users with another role
 	5651, // the same after a rollback
@@ -222,6 +224,7 @@ func (w *world) run() {
 		w.checkRandomRestore()
 	}
 	w.checkPolicy()
+	w.checkPruningBesideDamage()
 }
 
 // finish stops all clusters, and prints the steps after a failure.

@@ -7,7 +7,8 @@
 //
 // A new leader lists the repository, and continues after the last segment that is part of its own history. It begins a
 // new branch if the repository has another history of the cluster. It repeats the listing every few minutes, to notice
-// lost objects. Whenever its segments do not lead back to a backup, it takes one.
+// lost objects, and verifies each object that the newest state needs once. Whenever its segments do not lead back to
+// an intact backup, it takes one.
 //
 // The leader also takes a backup when the archive has outgrown the newest backup, which bounds the time of a restore.
 // Unless the cluster has scheduled backups, it deletes the old part of the archive. Policy has the numbers.
@@ -88,6 +89,7 @@ type Archiver struct {
 	marks     markLog
 	retention retention
 	boundary  boundary
+	verdicts  catalog.Verdicts
 
 	mu struct {
 		sync.Mutex
@@ -166,6 +168,7 @@ func (a *Archiver) lead(ctx context.Context, term uint64) {
 	if err := u.finish(ctx); err != nil {
 		a.member.Log.Error(err, "cannot archive the last changes, the next leader will", "archived", int64(u.revision))
 	}
+	u.verification.stop()
 }
 
 // openRepository opens the repository. It reads the CA and the signing key again, so that new ones take effect.

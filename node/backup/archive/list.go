@@ -28,11 +28,13 @@ func (u *uploader) list(ctx context.Context) (err error) {
 		return err
 	}
 	u.repository = repository
+	u.repository.Verdicts = &u.verdicts
 
 	c, err := u.repository.RecentCatalog(ctx, u.member.Cluster())
 	if err != nil {
 		return err
 	}
+	u.verdicts.Apply(c, u.repository.Now())
 	if err := u.repository.ProbeNewest(ctx, c); err != nil {
 		return err
 	}
@@ -86,6 +88,7 @@ func (u *uploader) resume(ctx context.Context, c *catalog.Catalog) error {
 
 	u.status.Schedule = c.Schedule()
 	u.enter(placement, next)
+	u.verification.start(ctx, u.repository, placement.Branch)
 	return nil
 }
 

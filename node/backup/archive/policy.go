@@ -2,9 +2,12 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/logging"
 	"raftsman.dev/node/replication/wait"
 )
 
@@ -51,12 +54,32 @@ func (p Policy) needsBackupToPrune(b *catalog.Branch, now time.Time) bool {
 	return now.Sub(last.Finished) > p.KeepFor
 }
 
+// pruneVerdicts are the verdicts of pruning. The uploader's verdict on a backup is a week old when a deletion relies on
+// it, so pruning verifies the backup again. It keeps its verdicts only so that a damaged backup, or credentials that
+// may not delete, do not cost a download in every attempt.
+type pruneVerdicts struct {
+	verdicts *catalog.Verdicts
+	expiry   time.Time
+}
+
+// pruneVerdictLifetime is the age of the oldest verdict on which a deletion may rely.
+const pruneVerdictLifetime = 24 * time.Hour
+
+func (v *pruneVerdicts) current() *catalog.Verdicts {
+	if time.Now().After(v.expiry) {
+		v.verdicts = &catalog.Verdicts{}
+		v.expiry = time.Now().Add(pruneVerdictLifetime)
+	}
+	return v.verdicts
+}
+
 // pruneRegularly prunes whenever the member leads, until ctx ends. It runs beside the uploads and the backups, so that
 // neither waits for thousands of deletions, or fails with them.
 func (a *Archiver) pruneRegularly(ctx context.Context) {
+	var verdicts pruneVerdicts
 	for wait.Sleep(ctx, a.cfg.Policy.PruneInterval) == nil {
 		problem := ""
-		if err := a.pruneIfLeader(ctx); err != nil && ctx.Err() == nil {
+		if err := a.pruneIfLeader(ctx, &verdicts); err != nil && ctx.Err() == nil {
 			a.member.Log.Error(err, "cannot delete the old part of the archive, retrying later")
 			problem = err.Error()
 		}
@@ -67,7 +90,7 @@ func (a *Archiver) pruneRegularly(ctx context.Context) {
 	}
 }
 
-func (a *Archiver) pruneIfLeader(ctx context.Context) error {
+func (a *Archiver) pruneIfLeader(ctx context.Context, verdicts *pruneVerdicts) error {
 	if status := a.Status(); status == nil || status.Schedule != "" {
 		return nil
 	}
@@ -76,7 +99,17 @@ func (a *Archiver) pruneIfLeader(ctx context.Context) error {
 		return err
 	}
 
+	repository.Verdicts = verdicts.current()
 	pruned, err := repository.PruneArchive(ctx, a.member.Cluster(), a.cfg.Policy.KeepFor)
+	interrupted := err != nil && !errors.Is(err, objectstore.ErrInaccessible)
+	if interrupted { // the failure of the location may have harmed its objects
+		*verdicts = pruneVerdicts{}
+	}
+
+	if len(pruned.Damaged) > 0 {
+		logging.Warn(a.member.Log, "backups are damaged, keeping older ones: check the storage of the location",
+			"backup", pruned.Damaged[0], "backups", len(pruned.Damaged))
+	}
 	if len(pruned.Backups)+pruned.Segments > 0 {
 		a.member.Log.Info("deleted the old part of the archive",
 			"backups", len(pruned.Backups), "segments", pruned.Segments)

@@ -33,8 +33,9 @@ type uploader struct {
 	// distrusted are segments that this uploader has found damaged.
 	distrusted []format.Segment
 	// readsBack says that the last check of a segment has failed, so that the next one is checked at once.
-	readsBack bool
-	rivals    rivals
+	readsBack    bool
+	rivals       rivals
+	verification verification
 
 	// branch is the number of the branch that it writes; 0 before the first listing.
 	branch int
@@ -86,7 +87,7 @@ func (u *uploader) reportStatus(uploadErr error) {
 	}
 
 	u.status.Problem = ""
-	if err := cmp.Or(uploadErr, u.rivals.problem, u.base.problem); err != nil {
+	if err := cmp.Or(uploadErr, u.rivals.problem, u.base.problem, u.verification.problem); err != nil {
 		u.status.Problem = err.Error()
 	}
 	u.publish(u.term, u.status)
@@ -123,6 +124,7 @@ func (u *uploader) step(ctx context.Context) (more bool, err error) {
 	defer time.AfterFunc(stallTime, func() { u.publish(u.term, stalled) }).Stop()
 
 	u.pollBackup()
+	u.pollVerification()
 	if time.Now().After(u.nextListing) {
 		if err := u.list(ctx); err != nil {
 			return false, err

@@ -26,6 +26,8 @@ type Catalog struct {
 	keys format.Keys
 	// partial says that segments before the newest backups are left out.
 	partial bool
+	// firstSegments has the first trusted segment of each branch number, even if it is left out.
+	firstSegments map[int]format.Segment
 	// ancestors are the clusters that this one came from, the nearest first.
 	ancestors []string
 	// unverified is set for a writer whose key has signed nothing here yet. It has what other keys have written.
@@ -35,6 +37,8 @@ type Catalog struct {
 	unlisted error
 	// unreadable are the backups whose manifests cannot be read or decoded.
 	unreadable []unreadableBackup
+	// damaged are the names of the backups in which verifyBackup has found a wrong checksum.
+	damaged []string
 	// unknownSegment is the newest object that is named like a segment, but whose name cannot be decoded.
 	unknownSegment objectstore.Object
 	// laterSegments is the error for the segments of a later release, if the archive has any. It names that release.
@@ -169,14 +173,15 @@ func (r Repository) listData(ctx context.Context, c *Catalog, backups []format.M
 		return err
 	}
 
-	sizes := map[string]int64{}
+	byName := map[string]objectstore.Object{}
 	for _, o := range objects {
-		sizes[o.Name] = o.Bytes
+		byName[o.Name] = o
 	}
 	named := map[string]bool{}
 	for i, m := range backups {
-		size, listed := sizes[m.Data]
-		backups[i].Suspect = !listed || size != m.Bytes
+		data, listed := byName[m.Data]
+		backups[i].Suspect = !listed || data.Bytes != m.Bytes
+		backups[i].DataStored = data.Modified
 		named[m.Data] = true
 	}
 	for _, m := range c.untrusted {
@@ -221,7 +226,14 @@ func (r Repository) listSegments(
 	}
 
 	earlier := map[int][]format.Segment{}
+	c.firstSegments = map[int]format.Segment{}
 	err := r.eachSegment(ctx, c, func(s format.Segment) {
+		first, found := c.firstSegments[s.Branch]
+		isFirst := !found || format.CompareSegments(s, first) < 0
+		if isFirst && r.Keys.TrustsSegment(s) {
+			c.firstSegments[s.Branch] = s
+		}
+
 		if !s.Precedes(newest[s.Branch]) {
 			addIfTrusted(s)
 			return

@@ -171,7 +171,8 @@ func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 	read := func(ctx context.Context, meter *progress.Meter) error {
 		return r.Read(ctx, m.DataPath(), func(in io.Reader) error {
 			hash := sha256.New()
-			if _, err := io.Copy(io.MultiWriter(hash, meter), io.LimitReader(in, m.Bytes+1)); err != nil {
+			out := io.MultiWriter(hash, meter, interrupter{ctx})
+			if _, err := io.Copy(out, io.LimitReader(in, m.Bytes+1)); err != nil {
 				return err
 			}
 			if hex.EncodeToString(hash.Sum(nil)) != m.SHA256 {
@@ -185,11 +186,16 @@ func (r Repository) snapshotObject(m format.Manifest) checkedObject {
 		path:        m.DataPath(),
 		description: "backup " + m.Name,
 		bytes:       m.Bytes,
-		stored:      m.Stored,
+		stored:      m.DataStored,
 		suspect:     m.Suspect,
 		read:        read,
 	}
 }
+
+// interrupter is a writer that fails once ctx has ended. The download from a directory does not end by itself then.
+type interrupter struct{ ctx context.Context }
+
+func (i interrupter) Write(p []byte) (int, error) { return len(p), i.ctx.Err() }
 
 func (r Repository) segmentObject(s format.Segment) checkedObject {
 	read := func(ctx context.Context, meter *progress.Meter) error {

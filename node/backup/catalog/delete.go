@@ -33,11 +33,14 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	c := owners[0]
 
 	// The first check protects the only backup even if it is in cold storage. The second one protects the only
-	// readable one.
+	// one that can be restored.
 	if err := checkNotLast(all, c.Cluster, name); err != nil {
 		return "", err
 	}
 	if err := r.probeSnapshots(ctx, c); err != nil {
+		return "", err
+	}
+	if err := r.verifyAnother(ctx, c, name); err != nil {
 		return "", err
 	}
 	if err := checkNotLast(all, c.Cluster, name); err != nil {
@@ -45,6 +48,28 @@ func (r Repository) Delete(ctx context.Context, cluster, name string) (string, e
 	}
 
 	return c.Cluster, r.deleteNamed(ctx, c.Cluster, name)
+}
+
+// verifyAnother verifies the other backups in the branch of a backup, until one is usable. Errors come from the store.
+func (r Repository) verifyAnother(ctx context.Context, c *Catalog, name string) error {
+	isNamed := func(m format.Manifest) bool { return m.Name == name }
+	for _, b := range unreplaced(c.Branches) {
+		intact := b.intactBackups()
+		if !slices.ContainsFunc(intact, isNamed) {
+			continue
+		}
+
+		for _, m := range slices.Backward(slices.DeleteFunc(intact, isNamed)) {
+			usable, err := r.verifyBackup(ctx, c, m)
+			if err != nil {
+				return err
+			}
+			if usable {
+				break
+			}
+		}
+	}
+	return nil
 }
 
 // checkNotLast returns an error if a backup is the last intact one of a branch that is not replaced.

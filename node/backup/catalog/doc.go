@@ -1,6 +1,6 @@
 // Package catalog lists a backup location and sorts its objects into histories. It makes every decision that follows
 // from such a listing: where a writer continues (place.go), which backup and segments lead to a state (route.go), which
-// objects are damaged (check.go), and which may be deleted (prune.go, prune_archive.go).
+// objects are damaged (check.go, verify.go), and which may be deleted (prune.go, prune_archive.go, prune_verify.go).
 //
 // # Histories, branches and lineages
 //

@@ -57,6 +57,9 @@ func (r Repository) CheckSegment(ctx context.Context, s format.Segment) (lost, e
 	if IsLost(err) {
 		return err, nil
 	}
+	if err == nil {
+		r.Verdicts.record(s.Path, verdict{stored: r.Now()})
+	}
 	return nil, err
 }
 

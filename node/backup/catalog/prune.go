@@ -42,6 +42,8 @@ type Pruned struct {
 	// Unreadable are the names of the backups that are kept because their manifests cannot be read now. The archives of
 	// their clusters are kept too.
 	Unreadable []string
+	// Damaged are the names of the backups whose snapshots have failed their verification.
+	Damaged []string
 }
 
 // Describe says what was deleted and what was not. err comes from Prune.
@@ -53,6 +55,10 @@ func (p Pruned) Describe(err error) string {
 	if n := len(p.Unreadable); n > 0 {
 		text += fmt.Sprintf("; kept %d backups whose manifests cannot be read, such as %.128s, and the archive that "+
 			"they may need: see raftsman backup list, and make them readable or delete them", n, p.Unreadable[0])
+	}
+	if n := len(p.Damaged); n > 0 {
+		text += fmt.Sprintf("; %d backups are damaged, such as %.128s: check the storage of the location",
+			n, p.Damaged[0])
 	}
 	if err != nil {
 		text += fmt.Sprintf("; the rest could not be deleted: %.500v", err)
@@ -67,6 +73,8 @@ func (p Pruned) Describe(err error) string {
 // The branches that newest's branch has replaced count as its older part. That includes earlier clusters of the
 // lineage, once this one has two backups of the schedule and they have missed one. A cluster that still runs has shown
 // that by then, and is not replaced.
+//
+// It first verifies newest, and the backups on which a deletion relies: see verifyAnchors.
 //
 // A backup whose snapshot cannot be read does not take the place of one that can. Nothing is deleted of a backup whose
 // manifest cannot be read, because it may be of another schedule, or of none. Nothing at all is deleted of a cluster
@@ -88,15 +96,52 @@ func (r Repository) Prune(ctx context.Context, newest format.Manifest, keep Keep
 			return Pruned{}, err
 		}
 	}
-	isNewest := func(m format.Manifest) bool { return m.Name == newest.Name }
-	if !slices.ContainsFunc(series[0].intactBackups(), isNewest) {
-		return Pruned{}, fmt.Errorf("the snapshot of backup %s cannot be read: see raftsman backup list", newest.Name)
+
+	plan, err := r.planVerified(ctx, catalogs, series, newest, keep)
+	p := pruner{Repository: r, plan: plan}
+	for _, c := range catalogs {
+		p.pruned.Damaged = append(p.pruned.Damaged, c.damaged...)
+	}
+	if err != nil {
+		return p.pruned, err
 	}
 
-	p := pruner{Repository: r, plan: planPrune(series, newest, keep, r.Store.LockPeriod())}
-	p.pruned.Locked = p.plan.locked
+	p.pruned.Locked = plan.locked
 	err = p.run(ctx, catalogs)
 	return p.pruned, cmp.Or(err, p.refused)
+}
+
+// planVerified returns a plan that relies only on verified backups. It returns an error if newest is not usable, or if
+// the store fails.
+func (r Repository) planVerified(
+	ctx context.Context, catalogs []*Catalog, series []*Branch, newest format.Manifest, keep Keep,
+) (*prunePlan, error) {
+	r.Verdicts = cmp.Or(r.Verdicts, &Verdicts{})
+
+	own := series[0].OwnBackups()
+	listed := own[slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })]
+	usable, err := r.verifyBackup(ctx, catalogs[0], listed)
+	if err != nil {
+		return nil, err
+	}
+	if !usable || listed.Suspect {
+		return nil, fmt.Errorf("the snapshot of backup %s cannot be read: see raftsman backup list", newest.Name)
+	}
+
+planning:
+	for { // each repetition has one intact backup less
+		plan := planPrune(series, newest, keep, r.Store.LockPeriod())
+		for _, c := range catalogs {
+			outdated, err := r.verifyAnchors(ctx, plan, c)
+			if err != nil {
+				return nil, err
+			}
+			if outdated {
+				continue planning
+			}
+		}
+		return plan, nil
+	}
 }
 
 // pruner carries out a plan.
@@ -219,6 +264,7 @@ func replacedClusters(m format.Manifest) []string {
 
 // prunePlan says what Prune deletes.
 type prunePlan struct {
+	series     []*Branch
 	schedule   string
 	keep       Keep
 	lockPeriod time.Duration
@@ -227,6 +273,8 @@ type prunePlan struct {
 
 	// expired are the backups to delete, the newest first.
 	expired []format.Manifest
+	// substitutes are the snapshots of the backups that stay in the place of unusable ones.
+	substitutes map[string]bool
 	// counted is the number of kept intact backups that count for the limit, and suspect the number of the other ones.
 	counted, suspect int
 	// locked is the number of backups that are kept only because of Object Lock.
@@ -246,14 +294,16 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 	i := slices.IndexFunc(own, func(m format.Manifest) bool { return m.Name == newest.Name })
 
 	plan := &prunePlan{
-		schedule:   newest.Schedule,
-		keep:       keep,
-		lockPeriod: lockPeriod,
-		now:        own[i].Stored,
-		counted:    1, // newest
-		oldest:     map[*Branch]format.Manifest{},
-		ended:      map[*Branch]bool{},
-		continued:  map[*Branch]format.Segment{},
+		series:      series,
+		schedule:    newest.Schedule,
+		keep:        keep,
+		lockPeriod:  lockPeriod,
+		now:         own[i].Stored,
+		substitutes: map[string]bool{},
+		counted:     1, // newest
+		oldest:      map[*Branch]format.Manifest{},
+		ended:       map[*Branch]bool{},
+		continued:   map[*Branch]format.Segment{},
 	}
 	plan.decide(own[:i])
 
@@ -270,12 +320,19 @@ func planPrune(series []*Branch, newest format.Manifest, keep Keep, lockPeriod t
 
 	for _, b := range series {
 		plan.continued[b] = b.continuedSegment()
-		if kept := plan.kept(b); len(kept) > 0 {
-			plan.oldest[b] = kept[0]
-			plan.ended[b] = false
+	}
+	plan.findOldest()
+	return plan
+}
+
+// findOldest keeps the archive of each branch from its oldest kept backup on.
+func (p *prunePlan) findOldest() {
+	for _, b := range p.series {
+		if kept := p.kept(b); len(kept) > 0 {
+			p.oldest[b] = kept[0]
+			p.ended[b] = false
 		}
 	}
-	return plan
 }
 
 func (p *prunePlan) age(stored time.Time) time.Duration { return max(p.now.Sub(stored), 0) }
@@ -334,11 +391,16 @@ func (p *prunePlan) decide(backups []format.Manifest) {
 	}
 }
 
-// kept returns a branch's remaining backups of any schedule, the oldest first.
+// kept returns a branch's remaining backups of any schedule and its substitutes, the oldest first.
 func (p *prunePlan) kept(b *Branch) []format.Manifest {
 	return slices.DeleteFunc(slices.Clone(b.Backups), func(m format.Manifest) bool {
-		isSame := func(expired format.Manifest) bool { return expired.DataPath() == m.DataPath() }
-		return m.Schedule == "" || slices.ContainsFunc(p.expired, isSame)
+		return (m.Schedule == "" && !p.isSubstitute(m)) || p.isExpired(m)
+	})
+}
+
+func (p *prunePlan) isExpired(m format.Manifest) bool {
+	return slices.ContainsFunc(p.expired, func(expired format.Manifest) bool {
+		return expired.Data == m.Data && expired.ClusterID == m.ClusterID
 	})
 }
 

@@ -58,18 +58,21 @@ func (r Repository) PruneArchive(ctx context.Context, cluster string, period tim
 			"make it readable or delete it", names[0])
 	}
 
-	plan, err := r.planArchivePrune(ctx, newest[0], period)
+	plan, err := r.planArchivePrune(ctx, c, newest[0], period)
 	if plan == nil {
-		return Pruned{}, err
+		return Pruned{Damaged: c.damaged}, err
 	}
 
-	p := pruner{Repository: r, plan: plan}
+	p := pruner{Repository: r, plan: plan, pruned: Pruned{Damaged: c.damaged}}
 	err = p.runWithoutSchedule(ctx, c)
 	return p.pruned, cmp.Or(err, p.refused)
 }
 
-// planArchivePrune returns the plan of PruneArchive; nil if no readable backup precedes the period.
-func (r Repository) planArchivePrune(ctx context.Context, b *Branch, period time.Duration) (*prunePlan, error) {
+// planArchivePrune returns the plan of PruneArchive; nil if no usable backup precedes the period. It verifies the
+// backup at which the archive will begin, unless the archive begins there already.
+func (r Repository) planArchivePrune(
+	ctx context.Context, c *Catalog, b *Branch, period time.Duration,
+) (*prunePlan, error) {
 	backups := b.ArchiveBackups()
 	if len(backups) == 0 {
 		return nil, nil
@@ -83,23 +86,31 @@ func (r Repository) planArchivePrune(ctx context.Context, b *Branch, period time
 	})
 
 	for i, base := range slices.Backward(backups[:firstRecent]) {
-		err := r.probeSnapshot(ctx, base)
-		if base.Suspect || IsLost(err) {
+		if base.Suspect {
 			continue
 		}
-		if err != nil {
-			return nil, err
-		}
 
-		expired := backups[:i]
+		expired := slices.Clone(backups[:i])
 		slices.Reverse(expired)
-		return &prunePlan{
+		plan := &prunePlan{
 			lockPeriod: r.Store.LockPeriod(),
 			now:        newest.Stored,
 			expired:    expired,
 			oldest:     map[*Branch]format.Manifest{b: base},
 			continued:  map[*Branch]format.Segment{b: b.continuedSegment()},
-		}, nil
+		}
+		if len(expired) == 0 && !plan.cutsArchive(c) {
+			delete(plan.oldest, b) // only orphans are deleted
+			return plan, nil
+		}
+
+		usable, err := r.verifyBackup(ctx, c, base)
+		if err != nil {
+			return nil, err
+		}
+		if usable {
+			return plan, nil
+		}
 	}
 	return nil, nil
 }

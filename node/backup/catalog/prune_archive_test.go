@@ -66,6 +66,11 @@ func TestPruneArchive(t *testing.T) {
 			want:   "b c d e",
 			from:   30,
 		},
+		"a damaged snapshot": {
+			change: func(f *fixture) { f.damageSnapshot("d") },
+			want:   "b c d e",
+			from:   30,
+		},
 		"Object Lock": {
 			change: func(f *fixture) { f.Store = lockedStore{f.Store} },
 			want:   all,

@@ -35,6 +35,8 @@ type Repository struct {
 	Keys  format.Keys
 	// Progress receives a line about each step, and the progress of long ones. It may be nil.
 	Progress *progress.Reporter
+	// Verdicts are the objects that need not be verified again. It may be nil.
+	Verdicts *Verdicts
 	// Clock returns the time of day; nil is time.Now.
 	Clock func() time.Time
 }

@@ -87,7 +87,8 @@ func withLaterRelease(err error, all []*Catalog) error {
 	return err
 }
 
-// probeSnapshot reads the first byte of a backup's snapshot. Errors come from Read.
+// probeSnapshot reads the first byte of a backup's snapshot. That finds cold storage and lost permissions, but no
+// damage: see Verdicts. Errors come from Read.
 func (r Repository) probeSnapshot(ctx context.Context, m format.Manifest) error {
 	return r.Read(ctx, m.DataPath(), func(in io.Reader) error {
 		_, err := io.Copy(io.Discard, io.LimitReader(in, 1))
@@ -146,14 +147,6 @@ func (r Repository) ProbeNewest(ctx context.Context, c *Catalog) error {
 // intactBackups returns the backups of the branch itself with which nothing is known to be wrong.
 func (b *Branch) intactBackups() []format.Manifest {
 	return slices.DeleteFunc(b.OwnBackups(), func(m format.Manifest) bool { return m.Suspect })
-}
-
-// CheckReadBack returns an error if the store refuses to return a new snapshot. Such a backup must not count as taken.
-func (r Repository) CheckReadBack(ctx context.Context, m format.Manifest) error {
-	if err := r.probeSnapshot(ctx, m); isInaccessible(err) {
-		return fmt.Errorf("the new snapshot cannot be read back: %w", err)
-	}
-	return nil // the upload has succeeded, and other errors can pass
 }
 
 func (c *Catalog) describeUnknownSegment() string {

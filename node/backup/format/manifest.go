@@ -73,6 +73,8 @@ type Manifest struct {
 	Signer ed25519.PublicKey `json:"-"`
 	// Stored is when the manifest was written, by the clock of the store.
 	Stored time.Time `json:"-"`
+	// DataStored is the same for the snapshot; zero if it is not listed.
+	DataStored time.Time `json:"-"`
 	// Suspect says that the listing lacks the data or shows it with another size, or that it has failed a check.
 	Suspect bool `json:"-"`
 }

@@ -1,0 +1,147 @@
+package archive_test
+
+import (
+	"context"
+	"io"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/backup/objectstore"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/replication/wait"
+)
+
+// untilVerified is enough for a listing, the verification after it, and a new backup.
+const untilVerified = time.Minute + 5*uploadInterval
+
+// TestDamagedObjects: a wrong bit in the only backup or in an old segment makes the archive unhealthy until the leader
+// has taken another backup.
+func TestDamagedObjects(t *testing.T) {
+	t.Parallel()
+	for dir, index := range map[string]int{"data": 0, "archive": 2} {
+		synctest.Test(t, func(t *testing.T) {
+			m, _ := startWithColdStore(t)
+			advance(untilVerified)
+			m.noMemory.Store(true)
+
+			file := m.repository.Files(dir)[index]
+			content, err := os.ReadFile(file)
+			nodetest.NoError(t, err)
+			content[len(content)/2] ^= 1
+			nodetest.WriteFile(t, file, content)
+			touch(t, file)
+
+			advance(untilVerified)
+			if status := m.archiver.Status(); !status.NeedsBackup || !m.hasLogged("is damaged") {
+				t.Errorf("with a wrong bit in %s the leader reports %+v", dir, status)
+			}
+
+			m.noMemory.Store(false)
+			advance(2 * untilVerified)
+			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
+				restore.Request{Scratch: t.TempDir()})
+			if err != nil || done.Revision != int64(m.store.Revision()) || m.archiver.Status().NeedsBackup {
+				t.Errorf("after a wrong bit in %s: %+v, %v", dir, done, err)
+			}
+		})
+	}
+}
+
+// touch advances the time of a file, which does not follow the simulated clock.
+func touch(t *testing.T, file string) {
+	info, err := os.Stat(file)
+	nodetest.NoError(t, err)
+	nodetest.NoError(t, os.Chtimes(file, time.Time{}, info.ModTime().Add(time.Second)))
+}
+
+// downloadStore counts the downloads of snapshots that go beyond the first byte, and disturbs them there.
+type downloadStore struct {
+	objectstore.Store
+	downloads             atomic.Int64
+	slow, breaks, damages atomic.Bool
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func (s *downloadStore) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	object, err := s.Store.Get(ctx, name)
+	if err != nil || !strings.Contains(name, "/data/") {
+		return object, err
+	}
+
+	count := readerFunc(func([]byte) (int, error) {
+		s.downloads.Add(1)
+		if s.slow.Load() {
+			_ = wait.Sleep(ctx, time.Hour) // the end of the test interrupts it
+		}
+		return 0, io.EOF
+	})
+	rest := io.Reader(object)
+	switch {
+	case s.breaks.Load():
+		rest = iotest.ErrReader(errUnreachable)
+	case s.damages.Load():
+		rest = strings.NewReader("junk")
+	}
+
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(io.LimitReader(object, 1), count, rest), object}, nil
+}
+
+// TestVerification: a backup counts only if it is read back. It is not read at every listing. A failed download is no
+// verdict, and a slow download holds up no upload.
+func TestVerification(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		repository := nodetest.NewRepository(t)
+		store := &downloadStore{Store: repository.Store}
+		repository.Store = store
+		m := startSolo(t, repository)
+		requireState := func(problem string, backups int) {
+			t.Helper()
+			advance(2 * untilVerified)
+			got := m.archiver.Status().Problem
+			files := repository.Files("data")
+			if !strings.Contains(got, problem) || (got == "") != (problem == "") || len(files) != backups {
+				t.Fatalf("the problem is %q with %d backups, want %q with %d", got, len(files), problem, backups)
+			}
+		}
+
+		store.damages.Store(true)
+		m.term.Store(1)
+		requireState("cannot be read back", 0)
+		store.damages.Store(false)
+		requireState("", 1)
+
+		store.downloads.Store(0)
+		m.term.Store(2)
+		requireState("", 1)
+		if n := store.downloads.Load(); n != 0 {
+			t.Errorf("a verified backup was downloaded %d more times", n)
+		}
+
+		store.breaks.Store(true)
+		touch(t, repository.Files("data")[0])
+		requireState("unreachable", 1)
+		store.breaks.Store(false)
+		requireState("", 1)
+
+		store.slow.Store(true)
+		touch(t, repository.Files("data")[0])
+		requireState("", 1)
+		m.writeSlowlyFor(2 * uploadInterval)
+		if status := m.archiver.Status(); status.Revision != int64(m.store.Revision()) {
+			t.Errorf("during a slow download: %+v", status)
+		}
+	})
+}

@@ -1,0 +1,136 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"io"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/iotest"
+	"time"
+
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/objectstore"
+)
+
+// damageSnapshot changes one bit in the last byte of a backup's snapshot.
+func (f fixture) damageSnapshot(name string) {
+	f.put(path.Join(f.cluster, format.DataDir, name+"-x.db.zst"), []byte("snapshou"), 0)
+}
+
+// newScheduled returns an archive with daily backups a to e at the revisions 10 to 50. a has the given schedule.
+func newScheduled(t *testing.T, schedule string) (f fixture, newest format.Manifest) {
+	f = newFixture(t)
+	for i, name := range strings.Split("abcde", "") {
+		revision := int64(10 * (i + 1))
+		newest = f.add(name, schedule, revision, time.Duration(4-i)*day)
+		f.segment(revision+1, revision+10)
+		schedule = "own"
+	}
+	return f, newest
+}
+
+func TestPruneBesideDamagedSnapshots(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		scheduleOfA string
+		keep        Keep
+		damaged     string
+		want        string
+		// from is the revision after which the archive remains.
+		from int64
+	}{
+		{"own", Keep{Count: 2}, "d", "c d e", 30},
+		{"own", Keep{Count: 2}, "e", "a b c d e", 10},
+		{"own", Keep{MaxAge: day}, "cd", "b d e", 20},
+		{"own", Keep{MaxAge: day}, "abcd", "d e", 40},
+		{"", Keep{MaxAge: day}, "bcd", "a d e", 10},
+		{"other", Keep{Count: 1}, "a", "a b e", 10},
+	} {
+		f, newest := newScheduled(t, test.scheduleOfA)
+		for _, name := range test.damaged {
+			f.damageSnapshot(string(name))
+		}
+
+		pruned, err := f.Prune(t.Context(), newest, test.keep)
+		wantText(t, pruned.Describe(err), "damaged")
+		f.wantBackups(test.want)
+		if from := f.catalog().Branches[0].Segments[0].Start.Revision; from != test.from {
+			t.Errorf("%+v: the archive begins after revision %d", test, from)
+		}
+	}
+}
+
+// watchedStore notes the snapshots that are read to their end, and then returns the error end.
+type watchedStore struct {
+	objectstore.Store
+	end  error
+	read []string
+}
+
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+func (s *watchedStore) Get(ctx context.Context, name string) (io.ReadCloser, error) {
+	object, err := s.Store.Get(ctx, name)
+	if err != nil || path.Base(path.Dir(name)) != format.DataDir {
+		return object, err
+	}
+
+	note := readerFunc(func([]byte) (int, error) {
+		s.read = append(s.read, format.BackupOfData(path.Base(name)))
+		return 0, io.EOF
+	})
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.MultiReader(object, note, iotest.ErrReader(s.end)), object}, nil
+}
+
+// TestPruneDownloads: pruning deletes nothing after a broken download, and downloads only what a deletion relies on.
+func TestPruneDownloads(t *testing.T) {
+	scheduled, newest := newScheduled(t, "own")
+	scheduled.Verdicts = &Verdicts{}
+	must(t, scheduled.CheckReadBack(t.Context(), newest))
+	unscheduled := newUnscheduled(t)
+	const period = 15 * time.Second
+
+	for f, prune := range map[*fixture]func() (Pruned, error){
+		&scheduled:   func() (Pruned, error) { return scheduled.Prune(t.Context(), newest, Keep{Count: 3}) },
+		&unscheduled: func() (Pruned, error) { return unscheduled.PruneArchive(t.Context(), testCluster, period) },
+	} {
+		store := &watchedStore{Store: f.Store, end: syscall.ECONNRESET}
+		f.Store = store
+		if _, err := prune(); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("after a broken download: %v", err)
+		}
+		f.wantBackups("a b c d e")
+
+		store.end = io.EOF
+		store.read = nil
+		for range 3 {
+			_, err := prune()
+			must(t, err)
+		}
+		if !slices.Equal(store.read, []string{"c"}) {
+			t.Errorf("pruning has downloaded %q", store.read)
+		}
+	}
+}
+
+// TestDeleteBesideADamagedSnapshot: the last intact backup stays, and damaged ones can be deleted.
+func TestDeleteBesideADamagedSnapshot(t *testing.T) {
+	f := newFixture(t)
+	f.add("a", "", 10, 2*day)
+	f.add("b", "", 20, day)
+	f.damageSnapshot("b")
+
+	_, err := f.Delete(t.Context(), "", "a")
+	wantText(t, err, "the last intact one")
+	_, err = f.Delete(t.Context(), "", "b")
+	must(t, err)
+}

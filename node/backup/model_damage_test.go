@@ -1,0 +1,135 @@
+package backup_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"raftsman.dev/node/backup"
+	"raftsman.dev/node/backup/catalog"
+	"raftsman.dev/node/backup/format"
+	"raftsman.dev/node/backup/restore"
+	"raftsman.dev/node/nodetest"
+)
+
+// checkPruningBesideDamage damages objects so that no listing shows it, and lets a schedule or the leader prune.
+// Whatever else has happened to the bucket, that must take away no state within the retention.
+func (w *world) checkPruningBesideDamage() {
+	w.logf("objects are damaged before pruning")
+	if len(w.schedules) > 1 {
+		w.checkScheduleBesideDamage()
+	} else {
+		w.checkLeaderBesideDamage()
+	}
+}
+
+func (w *world) checkScheduleBesideDamage() {
+	var backups []format.Manifest
+	for _, schedule := range []string{pick(w, w.schedules), "often", pick(w, w.schedules), "often", "often"} {
+		w.write(w.cluster)
+		pause(archiveInterval)
+		created, err := backup.Create(w.t.Context(), w.repository(w.writerKeys), backup.Request{
+			Source:   w.cluster.leading().source(),
+			Name:     fmt.Sprint("backup", w.unique()),
+			Schedule: schedule,
+		})
+		nodetest.NoError(w.t, err)
+		w.logf("backup %s of schedule %q, revision %d", created.Name, schedule, created.Revision)
+		backups = append(backups, created.Manifest)
+	}
+
+	// Both limits keep the last two backups.
+	oldest, newest := backups[len(backups)-2], backups[len(backups)-1]
+	keep := pick(w, []catalog.Keep{{Count: 2}, {MaxAge: newest.Finished.Sub(oldest.Started) + time.Second}})
+	retained := []format.Manifest{oldest, newest}
+
+	for _, m := range backups {
+		if w.chance(2) && m.Name != newest.Name { // without the newest backup nothing is pruned
+			w.flipBit(m.DataPath())
+		}
+	}
+	switch {
+	case w.chance(4):
+		w.flipBit(format.ManifestPath(oldest.ClusterID, oldest.Name))
+	case w.chance(4):
+		w.damageObject()
+	case !w.faults.happened: // the other schedule's states rely on an archive without gaps
+		if i := slices.IndexFunc(backups, func(m format.Manifest) bool { return m.Schedule == "seldom" }); i >= 0 {
+			retained = backups[i:]
+		}
+	}
+
+	deletedBefore := w.bucket.deletions()
+	pruned, err := w.repository(w.writerKeys).Prune(w.t.Context(), newest, keep)
+	w.logf("kept %+v, pruned %+v: %v", keep, pruned, err)
+	for _, m := range retained {
+		w.requireNotPruned(catalog.Point{Branch: m.BranchID(), Revision: m.Revision}, deletedBefore)
+	}
+}
+
+// checkLeaderBesideDamage damages the leader's newest backup, which then becomes the last backup before the period.
+func (w *world) checkLeaderBesideDamage() {
+	c, err := w.repository(w.readerKeys).Catalog(w.t.Context(), w.cluster.cluster)
+	nodetest.NoError(w.t, err)
+	b := c.Branches[len(c.Branches)-1]
+	if backups := b.ArchiveBackups(); len(backups) > 0 {
+		w.flipBit(backups[len(backups)-1].DataPath())
+	}
+	pause(w.policy.KeepFor)
+
+	deletedBefore := w.bucket.deletions()
+	promised := catalog.Point{Branch: b.ID, Revision: w.cluster.last().revision}
+	const writesForABackup = 10
+	for range writesForABackup {
+		w.write(w.cluster)
+	}
+	pause(promisedPeriod)
+	w.requireNotPruned(promised, deletedBefore)
+}
+
+// flipBit damages an object, and leaves its size and its time.
+func (w *world) flipBit(name string) {
+	w.logf("a bit flips in %s", name)
+	where := w.rand.Float64()
+	w.bucket.change(func() {
+		if o := w.bucket.objects[name]; o != nil && len(o.content) > 0 {
+			o.content = bytes.Clone(o.content)
+			o.content[int(where*float64(len(o.content)))] ^= 1
+		}
+	})
+}
+
+// requireNotPruned fails the test if a point can be restored only with the objects that were deleted after a number of
+// deletions.
+func (w *world) requireNotPruned(p catalog.Point, deletedBefore int) {
+	restoreFrom := func(b *bucket) error {
+		from := catalog.Repository{Store: connection{bucket: b, killed: new(atomic.Bool)}, Keys: w.readerKeys}
+		_, err := restore.Into(w.t.Context(), from, w.newLoader(), restore.Request{Point: p, Scratch: noRoom})
+		return err
+	}
+
+	pruned := &bucket{objects: map[string]*storedObject{}}
+	unpruned := &bucket{objects: map[string]*storedObject{}}
+	w.bucket.change(func() {
+		for _, o := range w.bucket.deleted[deletedBefore:] {
+			unpruned.objects[o.name] = o
+		}
+		for name, o := range w.bucket.objects {
+			pruned.objects[name] = o
+			unpruned.objects[name] = o
+		}
+	})
+
+	if err := restoreFrom(pruned); err != nil && restoreFrom(unpruned) == nil {
+		w.t.Fatalf("pruning has taken away revision %d: %v", p.Revision, err)
+	}
+}
+
+// deletions returns the number of deleted objects.
+func (b *bucket) deletions() int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.deleted)
+}
