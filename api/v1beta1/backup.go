@@ -50,6 +50,9 @@ const (
 	AnnotationPublicKey = "raftsman.dev/public-key"
 	// AnnotationTrustedKeys on the Pod of a restore has the public keys that it trusts, in PEM.
 	AnnotationTrustedKeys = "raftsman.dev/trusted-keys"
+	// AnnotationUnusedKey on the Secret with a signing key is its public key, until a cluster is initialized with it.
+	// Such a key has signed nothing, so a restore does not require its signature.
+	AnnotationUnusedKey = "raftsman.dev/unused-key"
 )
 
 // RaftBackup takes one backup of a RaftCluster. Deleting it does not delete the stored backup.

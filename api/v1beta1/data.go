@@ -213,8 +213,8 @@ type RestoreSpec struct {
 	// +kubebuilder:validation:Pattern=`^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$`
 	Branch string `json:"branch,omitempty"`
 	// PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-	// this cluster's own key verifies. Without from, the key of the RaftBackup or the keys of spec.backup.signing are
-	// added. Without any key, signatures are not verified.
+	// this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
+	// key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
 	// +optional
 	// +kubebuilder:validation:MaxItems=16
 	// +listType=atomic

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
@@ -47,6 +48,31 @@ func TestSigningKeyOutlivesCluster(t *testing.T) {
 
 	c.kubectl(t, "delete", "secret", signingSecret)
 	c.waitEventMessage(t, api.EventSigningKeyChanged, string(key))
+}
+
+// TestAutomaticRestoreUsesSurvivingKey checks that a restore from the cluster's own target trusts only the key of the
+// earlier cluster. A key that was created for an unfinished restore has signed nothing, and would reject all backups.
+func TestAutomaticRestoreUsesSurvivingKey(t *testing.T) {
+	const plain = "replicas: 1, storage: {retention: {whenDeleted: Delete}}"
+	restoring := "{" + plain + ", backup: {target: " + bucketOne + "}}"
+	c := newCluster(t, restoring)
+	c.runOperator(t)
+	replace := func(spec string) {
+		c.delete(t)
+		c.waitGone(t, "demo-member", &corev1.Secret{})
+		c.waitGone(t, "demo-restore", &batchv1.Job{})
+		c.waitGone(t, "data-demo-0", &corev1.PersistentVolumeClaim{})
+		c.setSpec(t, spec)
+	}
+
+	checkTrustedKeys(t, c.waitJob(t, "demo-restore"))
+	replace(restoring)
+	checkTrustedKeys(t, c.waitJob(t, "demo-restore"))
+
+	replace("{" + plain + "}")
+	key := c.waitReady(t).Status.Signing.PublicKey
+	replace(restoring)
+	checkTrustedKeys(t, c.waitJob(t, "demo-restore"), key)
 }
 
 // TestOwnSigningKey checks that an invalid key of the user is reported and holds up backups, and that a valid one is

@@ -26,6 +26,7 @@ const (
 	topicSpec      = "spec"
 	topicPlacement = "placement"
 	topicAccess    = "access"
+	topicRestore   = "restore"
 )
 
 // accessResult returns the result for something that could not be read. A missing right is no fault of the cluster.
@@ -136,6 +137,20 @@ func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
 		target.S3.Bucket == archive.S3.Bucket
 	sameTarget := reflect.DeepEqual(target, archive) || (sameBucket && target.S3.Prefix == archive.S3.Prefix)
 	return sameTarget && !schedule.Spec.Suspend && schedule.Spec.Keep != api.KeepSpec{}
+}
+
+// checkRestore says if the cluster has begun with data that may be forged. That is a note, because nothing could ever
+// clear a warning.
+func (c Cluster) checkRestore(s *status.Cluster) {
+	r := c.Status.Restore
+	switch {
+	case r == nil || r.Phase != api.PhaseComplete || r.StartedEmpty:
+	case r.SignaturesVerified == nil:
+		s.Add(topicRestore, status.Note, "", "the restore has not reported whether it has verified signatures")
+	case !*r.SignaturesVerified:
+		s.Add(topicRestore, status.Note, "", "the data was restored without verifying signatures, "+
+			"so anyone who may write to its location could have forged it: see docs/guides/disaster-recovery.md")
+	}
 }
 
 func (c Cluster) checkCertificates(s *status.Cluster, now time.Time) {

@@ -78,6 +78,7 @@ func (c Cluster) Inspect(ctx context.Context, head func(*status.Cluster)) *statu
 	c.checkArchive(s, schedules())
 	c.checkCertificates(s, now)
 	c.checkBackups(s, backups(), schedules(), now)
+	c.checkRestore(s)
 	c.checkOperator(s, operators())
 	if err := members().err; err != nil {
 		s.Add(topicAccess, accessResult(err), "", "the members were not asked: %v", err)

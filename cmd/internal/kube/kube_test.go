@@ -268,6 +268,9 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.addPrunedArchive().Backup.Target = &api.Location{S3: &api.S3Location{Bucket: "other"}}
 		}},
 		{`Available`, nil, func(w *world) { w.addPrunedArchive() }},
+		{`note +.*restored without verifying signatures`, nil, func(w *world) {
+			w.cluster.Status.Restore = &api.RestoreStatus{Phase: api.PhaseComplete, SignaturesVerified: new(false)}
+		}},
 		{`demo-0: it has no Pod`, status.ExitWarning, func(w *world) { w.pods = w.pods[1:] }},
 		{`no Pod of the operator is ready`, status.ExitWarning, func(w *world) { w.loseNode(3) }},
 		{`no operator in namespace mistyped`, status.ExitWarning, func(w *world) {

@@ -703,8 +703,8 @@ spec:
                       publicKeys:
                         description: |-
                           PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup or the keys of spec.backup.signing are
-                          added. Without any key, signatures are not verified.
+                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
+                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
                         items:
                           description: |-
                             PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
+	"raftsman.dev/controllers/cluster/secrets"
 	"raftsman.dev/controllers/resource"
 )
 
@@ -25,7 +27,9 @@ import (
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
 	if c.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
-		s.Want.Restore = o.restore(ctx, c)
+		if s.Want.Restore, err = o.restore(ctx, c); err != nil {
+			return err
+		}
 	}
 	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
 	if c.Spec.Bootstrap.Migration != nil && !s.Seen.Persisted.Initialized && !skipped {
@@ -42,10 +46,13 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 }
 
 // restore returns the restore of the spec, with its location, its private keys and all public keys that it trusts.
-func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore {
+// Errors come from the API server.
+func (o Observer) restore(ctx context.Context, c *api.RaftCluster) (_ *plan.Restore, err error) {
 	r := &plan.Restore{Spec: *c.InitialRestore()}
 	if r.Spec.From == nil && r.Spec.BackupName == "" {
-		r.Problem = addOwnTarget(c, &r.Spec)
+		if r.Problem, err = o.addOwnTarget(ctx, c, &r.Spec); err != nil {
+			return nil, err
+		}
 	}
 
 	// An earlier RaftCluster of this name may have continued the old cluster, and has signed with the same Secret.
@@ -66,7 +73,7 @@ func (o Observer) restore(ctx context.Context, c *api.RaftCluster) *plan.Restore
 		r.Problem = o.addBackup(ctx, c.Namespace, &r.Spec)
 	}
 	r.Spec.IdentitySecretName = cmp.Or(r.Spec.IdentitySecretName, ownIdentity(c))
-	return r
+	return r, nil
 }
 
 // ownIdentity returns the name of the Secret that decrypts the cluster's own backups; empty if there is none.
@@ -78,18 +85,34 @@ func ownIdentity(c *api.RaftCluster) api.ObjectName {
 }
 
 // addOwnTarget completes a restore from spec.backup, or returns why it must wait.
-func addOwnTarget(c *api.RaftCluster, r *api.RestoreSpec) (problem string) {
+func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec) (problem string, _ error) {
 	b, key := c.Spec.Backup, c.Status.Signing
 	r.From = b.Target.DirectoryOf(c.Namespace, c.Name)
 	if b.Signing == nil {
-		return ""
+		return o.addSurvivingKey(ctx, c, r)
 	}
 
 	if key.PublicKey == "" { // without it, the restore would accept forged backups
-		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key is not read yet")
+		return "the signatures cannot be verified: " + cmp.Or(key.Problem, "the signing key is not read yet"), nil
 	}
 	r.PublicKeys = slices.Concat(r.PublicKeys, b.Signing.PreviousPublicKeys, []api.PublicKey{key.PublicKey})
-	return ""
+	return "", nil
+}
+
+// addSurvivingKey makes a restore verify signatures with the operator's key of the earlier cluster, if that still
+// exists. A failed request is an error and not a problem, because a digest without the key would stop a running Job.
+func (o Observer) addSurvivingKey(
+	ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec,
+) (problem string, _ error) {
+	key, err := secrets.SurvivingKey(ctx, o.Live, c)
+	if errors.Is(err, secrets.ErrInvalidKey) {
+		return "the signatures cannot be verified: " + err.Error(), nil
+	}
+
+	if key != "" && !slices.Contains(r.PublicKeys, key) {
+		r.PublicKeys = append(r.PublicKeys, key)
+	}
+	return "", err
 }
 
 // addBackup completes a restore from the RaftBackup that it names, or returns why it cannot.

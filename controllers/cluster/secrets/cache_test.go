@@ -33,6 +33,9 @@ func (c stalledCache) Get(ctx context.Context, key client.ObjectKey, into client
 func TestOutdatedCAsAreNotPublished(t *testing.T) {
 	for _, received := range []string{"demo-client", "demo-member", caSecretName} {
 		s, store, reconcile := start(t)
+		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
+		store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now()) // uses the signing key
+
 		cache, old := stall(s), s.clientKey()
 		reconcile(80)
 		reconcile(80)
@@ -40,7 +43,6 @@ func TestOutdatedCAsAreNotPublished(t *testing.T) {
 		store.Objects = cache
 
 		s.writes = 0
-		seen := plan.Observation{Persisted: plan.PersistedState{Initialized: true}}
 		got := store.Load(t.Context(), s.cluster).Sync(t.Context(), plan.Spec{}, seen, time.Now().AddDate(0, 0, 80))
 		if s.writes != 0 || bytes.Equal(s.clientKey(), old) || len(got.Repaired) > 0 {
 			t.Errorf("with a current %s: %d writes, result %+v", received, s.writes, got)
