@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -228,6 +229,7 @@ func dialHolder(t *testing.T, m *nodetest.Member, ca *nodetest.Authority, leaf p
 
 	server := httptest.NewUnstartedServer(nil)
 	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // the member ends the handshakes early
 	server.StartTLS()
 	defer server.Close()
 

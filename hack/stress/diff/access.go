@@ -289,6 +289,8 @@ func prepareUsers(ctx context.Context, process *launch.Process, owner intruder, 
 func errorOf(_ any, err error) error { return err }
 
 // listeningAddresses asks the kernel for the TCP ports of a process, and so also finds ports that no flag names.
+//
+//nolint:staticcheck // the replacement of NetTCP is faster, but needs another library
 func listeningAddresses(pid int) (addresses []string, _ error) {
 	const listening = 0x0a // TCP_LISTEN
 
