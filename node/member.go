@@ -420,11 +420,10 @@ func (m *Member) applied(c kv.Changes) {
 
 // run starts the goroutines and servers.
 func (m *Member) run() error {
-	guard := intercept.NewGuard(m.readiness.CaughtUp, func() (bool, <-chan struct{}) {
+	guard := intercept.NewGuard(func() (bool, <-chan struct{}) {
 		status := m.runner.Status()
 		return status.Leader != 0, status.LeaderContext.Done()
 	})
-	m.servers.redirector = intercept.NewRedirector(m.cfg.Name, guard)
 	m.runner.Start()
 	m.startBackgroundWork(guard)
 	if err := m.bootstrap.Start(m.running); err != nil {
@@ -434,7 +433,9 @@ func (m *Member) run() error {
 	if err := m.serve(guard); err != nil {
 		return err
 	}
-	m.background.Go(func() { m.readiness.Monitor(m.running, m.transport, m.cfg.Log, m.servers.redirector.Update) })
+	m.background.Go(func() {
+		m.readiness.Monitor(m.running, m.transport, m.cfg.Log, m.servers.clients.HealthChecked)
+	})
 	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.cfg.Log.Info("member is up",
 		"member", m.identity.Member.String(),

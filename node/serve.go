@@ -25,7 +25,6 @@ type servers struct {
 	admission   *admission.Controller
 	certs       *certs.Keeper
 	logins      *login.Service
-	redirector  *intercept.Redirector
 	clients     *clientport.Port
 	http        listen.HTTPServers // of the admin and metrics ports
 }
@@ -66,7 +65,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 	return clientport.Config{
 		Listener:     m.ports.Client,
 		Guard:        guard,
-		Redirector:   m.servers.redirector,
+		Name:         m.cfg.Name,
 		HTTPHandler:  pages,
 		DrainTimeout: m.cfg.DrainTimeout,
 		Backend: clientport.Backend{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,8 +14,6 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
@@ -64,7 +63,10 @@ func TestGoClient(t *testing.T) {
 // TestWritesAvoidMemberThatDoesNotServe: a client with all endpoints gets no error from a member that has not joined
 // yet, or is a learner.
 func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
-	t.Parallel()
+	inVirtualTime(t, testWritesAvoidMemberThatDoesNotServe)
+}
+
+func testWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	cluster := nodetest.StartCluster(t, nil, "a")
 	b := cluster.Start(cluster.NewConfig("b"))
 	client := dialAll(t, cluster)
@@ -72,7 +74,9 @@ func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	ctx := nodetest.Context(t)
 
 	put := clientv3.OpPut("key", "value")
-	repeatUntilRefused(ctx, t, cluster, "b", client, put)
+	for range 10 {
+		nodetest.Expect(t, nil)(client.Do(ctx, put))
+	}
 
 	request := &pb.MemberAddRequest{PeerURLs: []string{"http://" + b.Config.AdvertisePeer}, IsLearner: true}
 	_, err := members.MemberAdd(ctx, request)
@@ -81,9 +85,8 @@ func TestWritesAvoidMemberThatDoesNotServe(t *testing.T) {
 	repeatUntilRefused(ctx, t, cluster, "b", client, put)
 }
 
-// TestRequestsAvoidMemberThatCatchesUp: while a restarted member receives a snapshot, no request of a client with all
-// endpoints takes the five seconds after which etcdctl gives up, and no read fails. After seven seconds the member
-// closes the connection, because it cannot know that this client has others. That fails the write which is on its way.
+// TestRequestsAvoidMemberThatCatchesUp: while a restarted member receives a snapshot for a minute, no request of a
+// client with all endpoints fails or waits, also without retries. The member's probe says why it is not ready.
 func TestRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	inVirtualTime(t, testRequestsAvoidMemberThatCatchesUp)
 }
@@ -99,7 +102,7 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)
-	for i := range 9 { // a second of the transfer each
+	for i := range 62 { // a second of the transfer each
 		nodetest.Put(t, kv, fmt.Sprint("large", i), string(nodetest.Incompressible(1<<20)))
 	}
 	nodetest.Eventually(t, "the leader compacts its log", func() error {
@@ -111,43 +114,35 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 	})
 
 	restarted := cluster.Restart(stopped)
+	plain := pb.NewKVClient(dialRoundRobin(t, cluster))
 	client := dialAll(t, cluster)
 	began := time.Now()
 
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-
-	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpPut("key", "value"))
-	repeatUntilRefused(ctx, t, cluster, stopped, client, clientv3.OpGet("key"))
-
-	do := func(op clientv3.Op) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		defer cancel()
-
-		_, err := client.Do(ctx, op)
-		return err
+	if page := cluster.MetricsPage(stopped, "/readyz"); !strings.Contains(page.Text, "not caught up") {
+		t.Errorf("/readyz answers %d: %s", page.Code, page.Text)
 	}
 
-	const closesAfter = 7 * time.Second
-	interrupted := false
-	nodetest.Eventually(t, stopped+" catches up", func() error {
-		nodetest.NoError(t, do(clientv3.OpGet("key")))
+	ok := nodetest.Expect(t, nil)
+	for i, served := 0, false; !served; i++ {
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		ok(client.Put(ctx, "key", "value"))
+		ok(client.Get(ctx, "key"))
+		ok(client.RoleAdd(ctx, fmt.Sprint("role", i)))
+		ok(client.Grant(ctx, 10))
 
-		if err := do(clientv3.OpPut("key", "value")); err != nil {
-			if interrupted || status.Code(err) != codes.Unavailable || time.Since(began) < closesAfter {
-				t.Fatalf("a write has failed %v after the restart: %v", time.Since(began), err)
-			}
-			interrupted = true
+		response, err := plain.Put(ctx, &pb.PutRequest{Key: []byte("key")})
+		nodetest.NoError(t, err)
+		served = response.Header.MemberId == uint64(restarted.Identity.Member)
+
+		<-ctx.Done()
+		cancel()
+		if time.Since(began) > 3*time.Minute {
+			t.Fatalf("%s still serves no client: %s", stopped, restarted.Readiness.UnreadyReason())
 		}
+	}
 
-		if reason := restarted.Readiness.UnreadyReason(); reason != "" {
-			return errors.New(reason)
-		}
-		return nil
-	})
-
-	if took := time.Since(began); took < closesAfter {
-		t.Errorf("the member has caught up after %v, before it closes connections", took)
+	if took := time.Since(began); took < time.Minute {
+		t.Errorf("the member has caught up after only %v", took)
 	}
 }
 

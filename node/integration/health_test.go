@@ -8,11 +8,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
@@ -29,7 +26,7 @@ func awaitUnready(t *testing.T, cluster *nodetest.Cluster, name string) {
 }
 
 // TestUnhealthyMemberSendsClientsAway: a client with all endpoints has a watch on a follower that stops serving. The
-// watch continues elsewhere without a gap, and the member still serves its own state.
+// watch continues elsewhere without a gap.
 func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 	t.Parallel()
 	for name, fail := range map[string]func(*nodetest.Member){
@@ -73,46 +70,7 @@ func TestUnhealthyMemberSendsClientsAway(t *testing.T) {
 				}
 				return nil
 			})
-
-			if name == "no contact" { // it closes no further connection
-				checkRefusals(t, cluster, sick, client)
-			}
 		})
-	}
-}
-
-// checkRefusals checks which calls a member refuses, and that a client with all endpoints does not notice.
-func checkRefusals(t *testing.T, cluster *nodetest.Cluster, sick string, client *clientv3.Client) {
-	t.Helper()
-	ctx := nodetest.Context(t)
-	const refusals = `raftsman_rejected_requests_total{reason="unhealthy"}`
-	before := cluster.Metric(sick, refusals)
-	nodetest.Eventually(t, "refused writes", func() error {
-		_, err := client.Put(clientv3.WithRequireLeader(ctx), "other", "v")
-		nodetest.NoError(t, err)
-		if n := cluster.Metric(sick, refusals) - before; n < 3 {
-			return fmt.Errorf("%g refusals", n)
-		}
-		return nil
-	})
-
-	for range 3 { // once at each member; only a healthy one gives this answer
-		nodetest.Expect(t, rpctypes.ErrAuthNotEnabled)(client.Authenticate(ctx, "user", "password"))
-	}
-
-	conn, err := grpc.NewClient(cluster.Member(sick).ClientAddress(),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	nodetest.NoError(t, err)
-	defer conn.Close()
-
-	_, err = pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
-	if err == nil || !strings.Contains(err.Error(), sick+" is unhealthy: no leader is known: use another member") {
-		t.Errorf("a linearizable read: %v", err)
-	}
-	for _, what := range []string{"serializable range", "Status", "HashKV"} {
-		if _, err := localReads(conn)[what](ctx); err != nil {
-			t.Errorf("%s: %v", what, err)
-		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -135,10 +136,11 @@ func testAloneAfterRestart(t *testing.T) {
 		}
 	}
 
-	health, err := healthpb.NewHealthClient(conn).Check(context.Background(), &healthpb.HealthCheckRequest{})
-	if err != nil || health.Status != healthpb.HealthCheckResponse_NOT_SERVING || m.Readiness.UnreadyReason() == "" {
-		t.Errorf("without a quorum the health service returns %v (%v), and the reason for not being ready is %q",
-			health, err, m.Readiness.UnreadyReason())
+	for _, path := range []string{"/readyz", "/v1/status"} {
+		page := nodetest.Fetch(t, cluster.HTTPClient(nil), "http://"+m.ClientAddress()+path, "")
+		if !strings.Contains(page.Text, "has not applied all entries") {
+			t.Errorf("without a quorum, %s does not say why the member is not ready: %s", path, page.Text)
+		}
 	}
 
 	cluster.Restart("b")

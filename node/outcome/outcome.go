@@ -27,9 +27,9 @@ var (
 	ErrNotCaughtUp = errors.New("not caught up since the start")
 	// ErrDiverged: this member's state differs from the majority's, so it does not serve clients.
 	ErrDiverged = errors.New("state differs from the majority's")
-	// ErrUseOtherMember: this member is unhealthy, and sends its clients away; nothing was done.
+	// ErrUseOtherMember: this member is unhealthy, and sends its clients away; the outcome of a write is unknown.
 	ErrUseOtherMember = errors.New("use another member")
-	// ErrWriteElsewhere is ErrUseOtherMember for a request that clients repeat only if it certainly had no effect.
+	// ErrWriteElsewhere: this member is cut off, and has refused a write; nothing was done.
 	ErrWriteElsewhere = errors.New("write through another member")
 	// ErrNotLeader: only the leader can execute the request.
 	ErrNotLeader = errors.New("not the leader")

@@ -8,6 +8,7 @@
 //	snapshot    the transfer of a member's state to another member, with resume and a rate limit
 //	membership  bootstraps a cluster, changes its members, and has a quorum confirm what a peer reports
 //	activity    records elections, membership changes and traces of entries, for the live page
+//	handover    a listener for connections that another part has accepted
 //	wait        sleeps for a duration, or waits for a notification
 //
 // They import the layers store, disk and raft, and nothing of backup or server. Start reading at package replica.

@@ -49,6 +49,7 @@
 //	replication/runner          none: events call the replica, the log writer and the applier (env.go)
 //	replication/membership      none: the simulated operator requests changes from the replica
 //	replication/activity        none: it only observes the runner
+//	replication/handover        none: it passes on connections
 //	replication/wait            none: nothing blocks in virtual time
 //
 //	backup                      none: it works on stopped members and on files. Its tests use real members
@@ -67,6 +68,7 @@
 //	server/adminport            none: the simulated operator calls the replica
 //	server/login                none: authentication stays disabled
 //	server/clientport           none: it serves ports
+//	server/gate                 none: it serves ports
 //	server/gateway              none: it serves ports
 //	server/certs                none: it serves ports
 //	server/listen               none: it serves ports

@@ -52,10 +52,8 @@ func (t *Transport) serveRequests(c net.Conn, in hello) error {
 	open, release := context.WithCancel(t.ctx)
 	defer release()
 
-	select {
-	case t.requests.accepted <- &requestConn{Conn: c, release: release}:
+	if t.requests.Deliver(&requestConn{Conn: c, release: release}) {
 		<-open.Done()
-	case <-t.requests.open.Done():
 	}
 
 	return nil
@@ -79,36 +77,3 @@ func (c *requestConn) Close() error {
 	defer c.release()
 	return c.Conn.Close()
 }
-
-// requestListener returns request connections after their handshake.
-type requestListener struct {
-	address  net.Addr
-	accepted chan net.Conn
-	open     context.Context
-	close    context.CancelFunc
-}
-
-func newRequestListener(ctx context.Context, address net.Addr) *requestListener {
-	l := &requestListener{address: address, accepted: make(chan net.Conn)}
-	l.open, l.close = context.WithCancel(ctx)
-	return l
-}
-
-// Accept implements net.Listener.
-func (l *requestListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.accepted:
-		return c, nil
-	case <-l.open.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-// Close implements net.Listener.
-func (l *requestListener) Close() error {
-	l.close()
-	return nil
-}
-
-// Addr returns the address of the peer port.
-func (l *requestListener) Addr() net.Addr { return l.address }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"raftsman.dev/node/raft"
+	"raftsman.dev/node/replication/handover"
 	"raftsman.dev/node/version"
 )
 
@@ -136,7 +137,7 @@ type Transport struct {
 	streams    streams
 	budget     *semaphore.Weighted // of Config.ReceiveBytes
 	polling    sync.Mutex          // see pollForDialer
-	requests   *requestListener
+	requests   *handover.Listener
 
 	messages, writes atomic.Uint64
 	mu               struct {
@@ -160,7 +161,7 @@ func New(cfg Config) *Transport {
 		poll:    t.pollForDialer,
 		records: records{isPeer: t.isPeer, byMember: map[raft.MemberID]PeerRecord{}},
 	}
-	t.requests = newRequestListener(t.ctx, cfg.Listener.Addr())
+	t.requests = handover.NewListener(t.ctx, cfg.Listener.Addr())
 	t.streams.byMember = map[raft.MemberID]*stream{}
 	t.mu.peers = map[raft.MemberID]*peer{}
 	t.mu.lastAddresses = map[raft.MemberID]string{}

@@ -68,9 +68,6 @@ func (a *Account) Controller() *Controller { return a.controller }
 // User returns the owner of the account.
 func (a *Account) User() fair.User { return a.user.Load().User }
 
-// Opened returns when the connection was accepted.
-func (a *Account) Opened() time.Time { return a.opened }
-
 // Identify moves the account, with all that it holds, to a user.
 func (a *Account) Identify(owner fair.User) {
 	if a.User() == owner {

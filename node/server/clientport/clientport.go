@@ -23,9 +23,11 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/replication/handover"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcdapi"
+	"raftsman.dev/node/server/gate"
 	"raftsman.dev/node/server/gateway"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/server/listen"
@@ -82,10 +84,11 @@ func (k *Keepalive) Default() {
 
 // Config configures a Port.
 type Config struct {
-	Listener   net.Listener
-	Backend    Backend
-	Guard      *intercept.Guard
-	Redirector *intercept.Redirector
+	Listener net.Listener
+	Backend  Backend
+	Guard    *intercept.Guard
+	// Name is the member's name.
+	Name string
 	// HTTPHandler serves HTTP requests that are not for the JSON gateway.
 	HTTPHandler http.Handler
 	Limits      etcdapi.Limits
@@ -108,20 +111,41 @@ type Config struct {
 // Port is the running client port.
 type Port struct {
 	cfg         Config
-	grpc        *grpclimit.Server
+	gate        *gate.Gate
+	template    serverTemplate    // of the gRPC servers for clients
+	gateway     *grpclimit.Server // serves the calls that arrive through the HTTP server
 	members     *grpclimit.Server // serves forwarded requests
 	http        *http.Server
 	authorizer  *intercept.Authorizer
 	observer    *intercept.Observer
-	closeLeader func()             // closes the connection for requests that are forwarded to the leader
-	cancel      context.CancelFunc // ends drainWhenDisabled
-	serving     sync.WaitGroup
+	closeLeader func() // closes the connection for requests that are forwarded to the leader
+
+	accepting     context.Context // ends when the port begins to drain
+	stopAccepting context.CancelFunc
+	running       context.Context // ends when running calls are interrupted
+	interrupt     context.CancelFunc
+	serving       sync.WaitGroup
+	connected     sync.WaitGroup // the servers that may have gRPC connections of clients
+
+	mu struct {
+		sync.Mutex
+		listener *handover.Listener // takes new gRPC connections; nil in Starting and Away
+	}
 }
 
 // Serve starts the servers of the client port. It fails only if the JSON gateway cannot register etcd's services. Later
 // errors go to Config.OnFailure.
 func Serve(cfg Config) (*Port, error) {
 	p := &Port{cfg: cfg}
+	p.running, p.interrupt = context.WithCancel(context.Background())
+	p.accepting, p.stopAccepting = context.WithCancel(p.running)
+	p.gate = gate.New(gate.Config{
+		Name:   cfg.Name,
+		Member: cfg.Backend.Readiness,
+		Enter:  p.enter,
+		Finish: cfg.Guard.Finish,
+	})
+
 	p.createGRPCServers()
 	if err := p.createHTTPServer(); err != nil {
 		return nil, err
@@ -129,23 +153,36 @@ func Serve(cfg Config) (*Port, error) {
 
 	port := gateway.Split(cfg.Admission.Listener(cfg.Listener, p.authorizer.IdentityOf), handshakeTimeout)
 	p.serving.Go(port.Serve)
-	p.serving.Go(func() { p.reportFailure(p.grpc.Serve(cfg.Redirector.Listener(port.GRPC()))) })
+	p.serving.Go(func() { p.gate.Start(p.accepting) })
+	p.serving.Go(func() { p.reportFailure(p.acceptClients(port.GRPC())) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
-
-	forwarded := cfg.Admission.Listener(cfg.Backend.Membership.Transport.Requests(), intercept.MemberIdentity)
-	p.serving.Go(func() { p.reportFailure(p.members.Serve(forwarded)) })
-
-	var open context.Context
-	open, p.cancel = context.WithCancel(context.Background())
-	p.serving.Go(func() { p.drainWhenDisabled(open) })
+	p.serving.Go(p.serveMembers)
+	p.serving.Go(p.drainWhenDisabled)
 	return p, nil
 }
 
+// HealthChecked makes the port follow the member's latest verdict. It does not block.
+func (p *Port) HealthChecked() { p.gate.Update() }
+
+// serveMembers serves forwarded requests. It begins once the store has the users that their callers are checked
+// against.
+func (p *Port) serveMembers() {
+	select {
+	case <-p.cfg.Backend.Readiness.CaughtUp():
+	case <-p.accepting.Done():
+		return
+	}
+
+	forwarded := p.cfg.Admission.Listener(p.cfg.Backend.Membership.Transport.Requests(), intercept.MemberIdentity)
+	p.reportFailure(p.members.Serve(forwarded))
+}
+
 // createGRPCServers creates the servers for clients and for forwarded requests, and registers the services. A request
-// is decoded, and then passes the observer, the redirector, the guard and the authorizer, in this order.
+// is decoded, and then passes the observer, the gate, the guard and the authorizer, in this order.
 func (p *Port) createGRPCServers() {
 	cfg := p.cfg
 	services := cfg.Backend.services()
+	services.LeaderLost = p.gate.LeaderLost
 	services.Audit = intercept.NewAudit(cfg.Log)
 	p.observer = intercept.NewObserver(cfg.Log, cfg.Backend.work)
 	traffic := &grpclimit.Traffic{}
@@ -161,7 +198,6 @@ func (p *Port) createGRPCServers() {
 		grpc.ChainStreamInterceptor(cfg.Guard.Stream, p.authorizer.Stream),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.ConnectionTimeout(handshakeTimeout),
-		grpc.NumStreamWorkers(streamWorkers),
 		grpc.InitialWindowSize(streamWindow),
 		grpc.InitialConnWindowSize(connWindow),
 	}
@@ -173,27 +209,27 @@ func (p *Port) createGRPCServers() {
 		Traffic:         traffic,
 		Status:          cfg.Guard.Finish,
 	}
-	// Forwarded requests are neither observed nor redirected: the member that forwards them does that.
+	// Forwarded requests have passed the observer and the gate of the member that forwards them.
 	forClients := []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(p.observer.Unary, cfg.Redirector.Unary),
-		grpc.ChainStreamInterceptor(p.observer.Stream, cfg.Redirector.Stream),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.Keepalive.MinTime}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: cfg.Keepalive.Interval, Timeout: cfg.Keepalive.Timeout}),
+		grpc.ChainUnaryInterceptor(p.observer.Unary, p.gate.Unary),
+		grpc.ChainStreamInterceptor(p.observer.Stream, p.gate.Stream),
 	}
-	p.grpc = grpclimit.NewServer(limits, slices.Concat(forClients, options)...)
+	p.template = serverTemplate{
+		limits:   limits,
+		options:  slices.Concat(forClients, options),
+		services: map[*grpc.ServiceDesc]any{},
+	}
 
 	limits.Credentials = intercept.MemberCredentials()
-	forMembers := []grpc.ServerOption{
-		grpc.NumStreamWorkers(0), // idle workers take memory, and renewals arrive on streams that stay open
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval}),
-	}
-	p.members = grpclimit.NewServer(limits, slices.Concat(options, forMembers)...)
+	pings := grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval})
+	p.members = grpclimit.NewServer(limits, append(options, pings)...)
 
-	servers := etcdapi.Servers{Clients: p.grpc, Members: p.members}
+	servers := etcdapi.Servers{Clients: p.template, Members: p.members}
 	p.closeLeader = etcdapi.Register(servers, services, cfg.Limits)
-	healthpb.RegisterHealthServer(p.grpc, cfg.Backend.Readiness.GRPC())
+	healthpb.RegisterHealthServer(p.template, cfg.Backend.Readiness.GRPC())
+	p.gateway = p.template.newServer()
 
-	p.observer.AddMethods(p.grpc.GetServiceInfo())
+	p.observer.AddMethods(p.gateway.GetServiceInfo())
 	p.observer.RegisterMetrics(cfg.Metrics)
 	cfg.Guard.RegisterMetrics(cfg.Metrics)
 	traffic.RegisterMetrics(cfg.Metrics)
@@ -204,7 +240,7 @@ func (p *Port) createGRPCServers() {
 // createHTTPServer creates the server for the JSON gateway and for Config.HTTPHandler.
 func (p *Port) createHTTPServer() error {
 	handler, err := gateway.Handler(gateway.Options{
-		GRPC:            p.grpc,
+		GRPC:            p.gateway,
 		HTTPHandler:     p.cfg.HTTPHandler,
 		MaxRequestBytes: int64(jsonGrowth * p.cfg.Limits.MaxMessageBytes()),
 		WriteTimeout:    unreadTimeout,
@@ -234,11 +270,11 @@ func (p *Port) createHTTPServer() error {
 
 // drainWhenDisabled drains the port once the member rejects clients permanently. Errors alone do not move a client to
 // another member: it retries on the same connection as long as that is open.
-func (p *Port) drainWhenDisabled(ctx context.Context) {
+func (p *Port) drainWhenDisabled() {
 	select {
-	case <-ctx.Done():
+	case <-p.running.Done():
 	case <-p.cfg.Backend.Readiness.Disabled():
-		ctx, cancel := context.WithTimeout(ctx, p.cfg.DrainTimeout)
+		ctx, cancel := context.WithTimeout(p.running, p.cfg.DrainTimeout)
 		defer cancel()
 		p.Drain(ctx)
 	}
@@ -256,24 +292,37 @@ func (p *Port) reportFailure(err error) {
 
 // Drain rejects new requests and waits for the running ones. It interrupts them when ctx ends. Calls may overlap.
 func (p *Port) Drain(ctx context.Context) {
-	defer context.AfterFunc(ctx, p.grpc.Stop)() // ends GracefulStop, too
+	defer context.AfterFunc(ctx, p.interrupt)()
+	p.sendGoAway()
 
-	// The gRPC server also serves requests of the JSON gateway, but cannot end these gracefully.
+	// gRPC cannot end the requests of the JSON gateway gracefully.
 	httpCtx, cancel := context.WithTimeout(ctx, httpDrainTimeout)
 	defer cancel()
-	_ = p.http.Shutdown(httpCtx) // the rest ends with the gRPC server
-	p.grpc.GracefulStop()
+	_ = p.http.Shutdown(httpCtx) // the rest ends with the gateway's server
+	p.gateway.GracefulStop()
+	p.connected.Wait()
 
 	defer context.AfterFunc(ctx, p.members.Stop)()
 	p.members.GracefulStop()
 }
 
+// sendGoAway closes the listener of the present gRPC server for good. The lock ensures that enter starts no server
+// while the caller waits for Port.connected.
+func (p *Port) sendGoAway() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopAccepting()
+}
+
 // Close interrupts the requests that still run, and waits until the servers have ended.
 func (p *Port) Close() {
-	p.cancel()
+	p.sendGoAway()
+	p.interrupt()
 	_ = p.http.Close()
-	p.grpc.Stop()
+	p.gateway.Stop()
 	p.members.Stop()
 	p.closeLeader()
+
+	p.connected.Wait()
 	p.serving.Wait()
 }

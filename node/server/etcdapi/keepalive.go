@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/intercept"
 	"raftsman.dev/node/store/auth"
 )
@@ -117,7 +119,7 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 	s.services.extendToken(stream.Context())
 
 	before := header(s.services, s.services.Header().Revision)
-	ttls, failure := s.renewOrForward(stream.Context(), toLeader, ids)
+	ttls, failure := s.renewInTime(stream.Context(), toLeader, ids)
 
 	// A follower needs only the TTL. The rest would multiply the bytes, and with them the round trips of a batch.
 	forwarded := intercept.FromMember(stream.Context())
@@ -132,6 +134,31 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 		}
 	}
 	return failure
+}
+
+// renewInTime is renewOrForward, but fails early if this member has lost its leader and waiting would lose a lease.
+//
+// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease of
+// 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
+func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
+	// These callers have one connection, and would only come back.
+	if intercept.FromMember(ctx) || admission.HTTPCallOf(ctx) != nil {
+		return s.renewOrForward(ctx, toLeader, ids)
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(s.services.LeaderLost(), func() {
+		if s.services.HasShorterTTL(ids, 2*s.services.RequestTimeout()) {
+			cancel(fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember))
+		}
+	})()
+
+	ttls, err := s.renewOrForward(ctx, toLeader, ids)
+	if err != nil {
+		err = cmp.Or(context.Cause(ctx), err)
+	}
+	return ttls, err
 }
 
 // renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next

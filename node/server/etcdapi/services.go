@@ -56,6 +56,8 @@ type Services struct {
 	Watch  *watch.Hub
 	Logins *login.Service
 	Audit  *intercept.Audit
+	// LeaderLost is gate.Gate.LeaderLost.
+	LeaderLost func() context.Context
 	// Scratch is the disk space in which snapshots sort their keys. It may be nil.
 	Scratch *extsort.Scratch
 	// ClientScheme returns the scheme of the members' client URLs for a caller with or without TLS. If it is nil or
@@ -86,7 +88,7 @@ type Member interface {
 	// Header returns the current identity, term and revision.
 	Header() Header
 	// Serving returns nil if this member may serve client requests, otherwise ErrNotOpen, ErrLearner or ErrDiverged.
-	// Clients repeat a write after these errors, so a handler must not return them once it has proposed.
+	// Clients repeat a write after ErrLearner, so a handler must not return it once it has proposed.
 	Serving() error
 	// Stopping is closed when clients' streams have to end, and requests must no longer wait for a leader.
 	Stopping() <-chan struct{}
@@ -138,6 +140,8 @@ type Leases interface {
 	// SortByExpiry sorts leases by their expiry, to the second. Only the leader knows the expiry; on other members the
 	// order stays as it is.
 	SortByExpiry(ids []int64)
+	// HasShorterTTL reports whether one of the leases was granted for less than a time, as far as this member knows.
+	HasShorterTTL(ids []int64, than time.Duration) bool
 	// MinTTL is the shortest TTL of a lease.
 	MinTTL() int64
 }

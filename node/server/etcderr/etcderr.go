@@ -78,9 +78,10 @@ var translations = []translation{
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
 	{outcome.ErrNotOpen, unavailable("not serving clients: the cluster is still forming, or this member is no voter")},
 	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
-	{outcome.ErrNotCaughtUp, unavailable("this member is still catching up after its start: " +
+	{outcome.ErrNotCaughtUp, unavailable("this member is still joining or catching up after its start: " +
 		"retry later or use another member")},
 	// etcd's Go client repeats a write at its next endpoint only after this very text (isSafeRetryMutableRPC).
+	// TestCutOffMemberFailsNoWrite shows why it is needed.
 	{outcome.ErrWriteElsewhere, status.Error(codes.Unavailable, "there is no connection available")},
 	{outcome.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
 	{outcome.ErrLearner, rpctypes.ErrGRPCNotSupportedForLearner},

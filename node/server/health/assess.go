@@ -37,6 +37,8 @@ type Verdict struct {
 	OthersServe bool
 	// ReachesLeader says that a leader answers in time, also across a transfer. Renewals of leases need no more.
 	ReachesLeader bool
+	// RenewElsewhere says that no leader answers in time, and that other members do better or may do so.
+	RenewElsewhere bool
 
 	unready  string        // why the member should get no new clients, or ""
 	expected time.Duration // how long a new request would probably wait; peers receive this
@@ -125,6 +127,7 @@ func (a *assessor) assess(o observation) Verdict {
 		expected:      max(wait, o.lastRead),
 	}
 
+	v.RenewElsewhere = !v.ReachesLeader && (a.othersAreBetter(o) || a.silentPeersAreQuorum(o))
 	if !o.caughtUp {
 		v.expected = transport.MaxWait // its wait may be short only because it has just begun
 	}

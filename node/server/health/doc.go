@@ -18,7 +18,7 @@
 //	own wait  other voters      conclusion                 ready                       clients
 //	3 s       0 s, 0 s          others serve               no                          are sent away 4 s later
 //	3 s       silent, 0 s       others serve               no                          are sent away 4 s later
-//	3 s       silent, silent    they may be a quorum       no                          are sent away 4 s later, once
+//	3 s       silent, silent    they may be a quorum       no                          are sent away 4 s later
 //	3 s       2.5 s, 2.8 s      all are slow               until its read waits 7 s    stay
 //	3 s       stopped, stopped  there is no quorum         until its read waits 7 s    stay
 //
@@ -26,5 +26,5 @@
 // nothing, so it happens early. Sending them away fails their running writes and Lock calls, so it waits until their
 // requests would time out anyway. A disk that stalls for 5 s only makes them wait.
 //
-// Package intercept sends the clients away (Redirector). Package raft alone moves leadership (placement.go).
+// Package gate sends the clients away. Package raft alone moves leadership (placement.go).
 package health

@@ -19,9 +19,9 @@ import (
 // Verdict returns the result of the last check of the member's health.
 func (r *Readiness) Verdict() *Verdict { return r.verdict.Load() }
 
-// Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. It passes each
-// verdict to checked, which must not block.
-func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func(*Verdict)) {
+// Monitor checks the member's health until ctx ends, and logs its own and its peers' faults. After each verdict it
+// calls checked, which must not block.
+func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log logr.Logger, checked func()) {
 	confirmations := probe{period: r.period, request: runner.Commands{Runner: r.runner}.ConfirmLeader}
 	reads := probe{period: r.period, request: r.read, succeeded: make(chan struct{}, 1)}
 	var probes sync.WaitGroup
@@ -33,7 +33,6 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 	interval := r.period / checksPerPeriod
 	lastCheck := time.Now()
 	firstRead := reads.succeeded
-	markOverdue := sync.OnceFunc(func() { close(r.overdue) })
 	for {
 		select {
 		case <-ctx.Done():
@@ -68,14 +67,11 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 		peers.Report(v.expected, a.quorumRoundTrip(o))
 		r.runner.ReportDelay(a.delay(o))
 
-		checked(&v)
 		r.verdict.Store(&v)
 		if o.caughtUp && !r.hasCaughtUp() {
-			close(r.caughtUp) // last, so that the requests which it releases find a healthy member
+			close(r.caughtUp) // after the verdict, so that the clients which it lets in find a healthy member
 		}
-		if !o.caughtUp && o.read >= a.limit() && a.othersAreBetter(o) {
-			markOverdue()
-		}
+		checked()
 
 		r.UnreadyReason() // updates gRPC's health service
 		faults.update(o, &v)

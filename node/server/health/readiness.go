@@ -23,19 +23,14 @@ const (
 	// applierStuckAfter is how long the applier may work without a write to the store before it counts as stuck. What
 	// an entry reads without writing is bounded, and takes seconds.
 	applierStuckAfter = time.Minute
-	// requestTimeout is how long a request waits for this member to catch up, as in etcd.
-	requestTimeout = 5 * time.Second
 )
 
 // Readiness decides whether a member serves clients. It is safe for concurrent use.
 //
 // After a start the store may lack acknowledged writes: some are only in the log, and only a leader knows which entries
 // of the log are committed. So the member first requests a read index, as a linearizable read does, and applies
-// everything up to it (Monitor). Until then requests wait, and fail after 5 s. Without a quorum a restarted member does
-// not serve clients, as in etcd.
-//
-// A snapshot can take minutes, and a client with all endpoints would wait for a third of its requests. So requests no
-// longer wait once the member counts as unhealthy while others serve.
+// everything up to it (Monitor). Until then it takes no clients (package gate). So without a quorum a restarted member
+// does not serve clients, as in etcd.
 type Readiness struct {
 	runner         *runner.Runner
 	store          *kv.Store
@@ -45,7 +40,6 @@ type Readiness struct {
 	healthFailures atomic.Uint64
 
 	caughtUp chan struct{}   // closed once the member has applied what was committed before it started
-	overdue  chan struct{}   // closed if that takes long, and clients should not wait for it
 	stopping context.Context // ends when clients' streams must end
 	stop     context.CancelFunc
 	draining atomic.Bool
@@ -64,7 +58,6 @@ func NewReadiness(r *runner.Runner, store *kv.Store, electionTimeout time.Durati
 		period:   max(electionTimeout, time.Second),
 		grpc:     health.NewServer(),
 		caughtUp: make(chan struct{}),
-		overdue:  make(chan struct{}),
 		stopping: stopping,
 		stop:     stop,
 		disabled: disabled,
@@ -83,34 +76,8 @@ func (r *Readiness) hasCaughtUp() bool {
 	}
 }
 
-// CaughtUp returns nil once this member has caught up since its start. It waits for 5 s at most. Errors:
-// outcome.ErrNotOpen if the member cannot catch up, outcome.ErrNoLeader, ErrNotCaughtUp, or the context's.
-func (r *Readiness) CaughtUp(ctx context.Context) error {
-	status := r.runner.Status()
-	switch {
-	case r.hasCaughtUp():
-		return nil
-	case len(status.Membership.Members) == 0 || status.Removed || r.disabled.Err() != nil:
-		return outcome.ErrNotOpen
-	}
-
-	select {
-	case <-r.caughtUp:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-r.stopping.Done():
-		return outcome.ErrNotCaughtUp // after ErrStopped, a client could not know that its write had no effect
-	case <-r.overdue:
-		return outcome.ErrNotCaughtUp
-	case <-time.After(requestTimeout):
-	}
-
-	if r.runner.Status().Leader == 0 {
-		return outcome.ErrNoLeader
-	}
-	return outcome.ErrNotCaughtUp
-}
+// CaughtUp returns a channel that is closed once this member has applied what was committed before it started.
+func (r *Readiness) CaughtUp() <-chan struct{} { return r.caughtUp }
 
 // Disable makes the member reject all requests permanently.
 func (r *Readiness) Disable() { r.disable() }

@@ -1,8 +1,8 @@
 // Package intercept holds what every gRPC call passes before it reaches its handler in package etcdapi, in this order:
 //
 //	Observer    counts and times the call, and logs it if it is slow            observer.go, slow.go
-//	Redirector  sends the client elsewhere while this member is unhealthy       redirect.go, needs.go
-//	Guard       waits for the start and for a leader; converts all errors       guard.go, rejections.go
+//	gate.Gate   ends the call if this member sends its clients elsewhere        package gate
+//	Guard       checks for a leader if the client asks; converts all errors     guard.go, rejections.go
 //	Authorizer  identifies the caller, applies the method's rule, and audits    authorize.go, rules.go, audit.go
 //
 // A call that another member has forwarded passes only the last two (forwarded.go).

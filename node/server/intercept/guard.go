@@ -2,19 +2,14 @@ package intercept
 
 import (
 	"context"
-	"errors"
-	"strings"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/metrics"
-	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/grpclimit"
 	"raftsman.dev/node/server/etcderr"
 )
@@ -22,13 +17,9 @@ import (
 // Guard decides which requests reach the services, and converts all errors to gRPC statuses. It must precede every
 // interceptor that returns errors.
 //
-// Requests wait until this member has rejoined its cluster: before that, its state may lack writes that this or another
-// member has acknowledged. Only health checks are served earlier.
-//
 // Clients can require a leader (metadata "hasleader: true", as etcd's clients send it). Without a leader their requests
 // are rejected, and their open streams end when the leader has been missing for a while.
 type Guard struct {
-	caughtUp   func(context.Context) error
 	leader     func() (known bool, changed <-chan struct{})
 	rejections *reasonCounter
 
@@ -42,10 +33,9 @@ type Guard struct {
 // missedLimit is how many consecutive checks must find no leader before streams end, as in etcd.
 const missedLimit = 3
 
-// NewGuard creates a guard. caughtUp returns once this member has applied everything that was committed before it
-// started, or the reason why it has not. leader reports whether this member knows a leader, and when that changes.
-func NewGuard(caughtUp func(context.Context) error, leader func() (known bool, changed <-chan struct{})) *Guard {
-	g := &Guard{caughtUp: caughtUp, leader: leader, rejections: newReasonCounter(rejectionReasons())}
+// NewGuard creates a guard. leader reports whether this member knows a leader, and when that changes.
+func NewGuard(leader func() (known bool, changed <-chan struct{})) *Guard {
+	g := &Guard{leader: leader, rejections: newReasonCounter(rejectionReasons())}
 	g.leaderLost, g.endStreams = context.WithCancel(context.Background())
 	return g
 }
@@ -92,8 +82,8 @@ func (g *Guard) missedLocked() int {
 	}
 }
 
-// requiresLeader reports whether the client requires a leader.
-func requiresLeader(ctx context.Context) bool {
+// RequiresLeader reports whether the client requires a leader.
+func RequiresLeader(ctx context.Context) bool {
 	values := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
 	return len(values) > 0 && values[0] == rpctypes.MetadataHasLeader
 }
@@ -129,47 +119,21 @@ func (g *Guard) awaitLeader(ctx context.Context) bool {
 }
 
 // admit returns an error if a request must not reach its service.
-func (g *Guard) admit(ctx context.Context, method string) error {
-	if !strings.HasPrefix(method, "/"+healthpb.Health_ServiceDesc.ServiceName+"/") {
-		if err := g.caughtUp(ctx); err != nil {
-			return err
-		}
-	}
-	if requiresLeader(ctx) && !g.awaitLeader(ctx) {
+func (g *Guard) admit(ctx context.Context) error {
+	if RequiresLeader(ctx) && !g.awaitLeader(ctx) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	return nil
 }
 
 // Unary is the interceptor for unary requests.
-func (g *Guard) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+func (g *Guard) Unary(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	var response any
-	err := g.admit(ctx, info.FullMethod)
+	err := g.admit(ctx)
 	if err == nil {
 		response, err = handle(ctx, req)
 	}
-
-	// A client with all endpoints sends a third of its writes to a member that is being replaced. etcd's port is closed
-	// then. Ours is open, so the refusal must be the one after which the client tries its next endpoint.
-	if notServing(err) && isSingleWrite(ctx, info.FullMethod, req) {
-		g.rejections.count(err)
-		return nil, etcderr.ToStatus(outcome.ErrWriteElsewhere)
-	}
 	return response, g.finishCall(ctx, err)
-}
-
-// notServing matches the errors with which a member refuses a request before it proposes anything, although other
-// members may serve it. Clients know a learner's error, which therefore stays as it is.
-func notServing(err error) bool {
-	return errors.Is(err, outcome.ErrNotOpen) ||
-		errors.Is(err, outcome.ErrNotCaughtUp) ||
-		errors.Is(err, outcome.ErrDiverged)
-}
-
-// isSingleWrite reports whether a call is a write over gRPC that has no effect if it is refused. Lock and Campaign take
-// several steps, and may be refused after the first.
-func isSingleWrite(ctx context.Context, method string, request any) bool {
-	return needsOf(method, request) == needsWrite && !waitsInQueue(method) && admission.HTTPCallOf(ctx) == nil
 }
 
 // finishCall is Finish for the error of a handler. It logs an exceeded limit.
@@ -189,13 +153,13 @@ func (g *Guard) finishCall(ctx context.Context, err error) error {
 func (g *Guard) Stream(
 	srv any,
 	stream grpc.ServerStream,
-	info *grpc.StreamServerInfo,
+	_ *grpc.StreamServerInfo,
 	handle grpc.StreamHandler,
 ) error {
-	if err := g.admit(stream.Context(), info.FullMethod); err != nil {
+	if err := g.admit(stream.Context()); err != nil {
 		return g.Finish(err)
 	}
-	if !requiresLeader(stream.Context()) {
+	if !RequiresLeader(stream.Context()) {
 		return g.finishCall(stream.Context(), handle(srv, stream))
 	}
 
@@ -212,6 +176,11 @@ func (g *Guard) Stream(
 		err = context.Cause(ctx) // the handler may have returned "canceled", which clients take for their own doing
 	}
 	return g.finishCall(stream.Context(), err)
+}
+
+// WithContext returns a stream with another context.
+func WithContext(ctx context.Context, stream grpc.ServerStream) grpc.ServerStream {
+	return contextStream{stream, ctx}
 }
 
 // contextStream is a stream whose context an interceptor has replaced.

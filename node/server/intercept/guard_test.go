@@ -7,14 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
-
-	"raftsman.dev/node/outcome"
-	"raftsman.dev/node/server/etcdapi/v3lockpb"
-	"raftsman.dev/node/server/etcderr"
 )
 
 // TestRequestWaitsForElection: a request that requires a leader survives a short election. It fails after the grace
@@ -24,7 +19,7 @@ func TestRequestWaitsForElection(t *testing.T) {
 		election, cancel := context.WithTimeout(t.Context(), electionGrace/5)
 		defer cancel()
 
-		g := NewGuard(nil, func() (bool, <-chan struct{}) { return election.Err() != nil, election.Done() })
+		g := NewGuard(func() (bool, <-chan struct{}) { return election.Err() != nil, election.Done() })
 		if !g.awaitLeader(t.Context()) {
 			t.Error("a request failed during a short election")
 		}
@@ -45,7 +40,7 @@ func TestRequestWaitsForElection(t *testing.T) {
 func TestShortLeadershipEndsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		changed := make(chan struct{})
-		g := NewGuard(nil, func() (bool, <-chan struct{}) { return false, changed })
+		g := NewGuard(func() (bool, <-chan struct{}) { return false, changed })
 		streams := g.leaderLost
 		for range missedLimit - 1 {
 			g.CheckLeader()
@@ -70,7 +65,7 @@ func TestShortLeadershipEndsOutage(t *testing.T) {
 // TestStreamReportsLostLeader: also if its handler returns only the error of its context.
 func TestStreamReportsLostLeader(t *testing.T) {
 	hasLeader := true
-	g := NewGuard(func(context.Context) error { return nil }, func() (bool, <-chan struct{}) { return hasLeader, nil })
+	g := NewGuard(func() (bool, <-chan struct{}) { return hasLeader, nil })
 	required := metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader)
 	stream := contextStream{ctx: metadata.NewIncomingContext(t.Context(), required)}
 
@@ -85,30 +80,5 @@ func TestStreamReportsLostLeader(t *testing.T) {
 	})
 	if !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 		t.Errorf("the stream ends with %v", err)
-	}
-}
-
-// TestOnlyRefusedWritesAreRepeated: a client is sent to its next endpoint only if its write had no effect. Other calls
-// keep the error that names the cause.
-func TestOnlyRefusedWritesAreRepeated(t *testing.T) {
-	g := NewGuard(func(context.Context) error { return nil }, nil)
-	for _, c := range []struct {
-		method string
-		err    error
-		want   error
-	}{
-		{pb.KV_Put_FullMethodName, outcome.ErrNotOpen, outcome.ErrWriteElsewhere},
-		{pb.KV_Txn_FullMethodName, outcome.ErrNotCaughtUp, outcome.ErrWriteElsewhere},
-		{pb.Lease_LeaseGrant_FullMethodName, outcome.ErrDiverged, outcome.ErrWriteElsewhere},
-		{pb.KV_Put_FullMethodName, outcome.ErrUnknown, outcome.ErrUnknown},
-		{pb.KV_Put_FullMethodName, outcome.ErrStopped, outcome.ErrStopped},
-		{pb.KV_Range_FullMethodName, outcome.ErrNotOpen, outcome.ErrNotOpen},
-		{v3lockpb.Lock_Lock_FullMethodName, outcome.ErrNotOpen, outcome.ErrNotOpen},
-	} {
-		fail := func(context.Context, any) (any, error) { return nil, c.err }
-		_, err := g.Unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: c.method}, fail)
-		if !errors.Is(err, etcderr.ToStatus(c.want)) {
-			t.Errorf("%s with %q returns %q, want %q", c.method, c.err, err, c.want)
-		}
 	}
 }

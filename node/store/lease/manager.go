@@ -373,6 +373,19 @@ func (m *Manager) TimeLeft(ctx context.Context, id int64) (granted, left int64, 
 	return granted, left, err
 }
 
+// HasShorterTTL reports whether one of the leases exists, and was granted for less than a time. Any member can answer.
+func (m *Manager) HasShorterTTL(ids []int64, than time.Duration) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	for _, id := range ids {
+		if l := m.mu.lessor.leases[id]; l != nil && float64(l.TTL) < than.Seconds() {
+			return true
+		}
+	}
+	return false
+}
+
 // SortByExpiry sorts leases by the second in which they expire. Only the leader knows that: elsewhere the order stays
 // as it is.
 func (m *Manager) SortByExpiry(ids []int64) {

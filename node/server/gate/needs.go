@@ -1,7 +1,8 @@
-package intercept
+package gate
 
 import (
 	"slices"
+	"strings"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -60,12 +61,16 @@ func needsOf(method string, request any) needs {
 		pb.KV_Compact_FullMethodName,
 		pb.Lease_LeaseGrant_FullMethodName,
 		pb.Lease_LeaseRevoke_FullMethodName,
-		pb.Auth_Authenticate_FullMethodName, // only reads, but etcd's client retries it like a write
 		v3lockpb.Lock_Lock_FullMethodName,
 		v3lockpb.Lock_Unlock_FullMethodName,
 		v3electionpb.Election_Campaign_FullMethodName,
 		v3electionpb.Election_Proclaim_FullMethodName,
 		v3electionpb.Election_Resign_FullMethodName:
+		return needsWrite
+	}
+
+	// Some of these only read, but etcd's client retries even a login like a write.
+	if strings.HasPrefix(method, "/"+pb.Auth_ServiceDesc.ServiceName+"/") {
 		return needsWrite
 	}
 	return needsNothing
@@ -75,9 +80,4 @@ func onlySerializableReads(r *pb.TxnRequest) bool {
 	other := func(op *pb.RequestOp) bool { return !op.GetRequestRange().GetSerializable() }
 	hasOperations := len(r.Success)+len(r.Failure) > 0
 	return hasOperations && !slices.ContainsFunc(r.Success, other) && !slices.ContainsFunc(r.Failure, other)
-}
-
-// waitsInQueue reports whether a unary call waits for other clients, and so has no timeout.
-func waitsInQueue(method string) bool {
-	return method == v3lockpb.Lock_Lock_FullMethodName || method == v3electionpb.Election_Campaign_FullMethodName
 }

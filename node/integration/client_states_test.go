@@ -1,0 +1,184 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/hack/memnet"
+	"raftsman.dev/node/nodetest"
+)
+
+// dialRoundRobin returns a plain gRPC connection to all members, which repeats no call.
+func dialRoundRobin(t *testing.T, cluster *nodetest.Cluster) *grpc.ClientConn {
+	t.Helper()
+	var state resolver.State
+	for _, m := range cluster.Members() {
+		state.Addresses = append(state.Addresses, resolver.Address{Addr: m.ClientAddress()})
+	}
+	members := manual.NewBuilderWithScheme("members")
+	members.InitialState(state)
+
+	conn, err := grpc.NewClient("members:///", cluster.Dialer(), grpc.WithResolvers(members),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"round_robin":{}}]}`))
+	nodetest.NoError(t, err)
+
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+// setLinksOf changes the links between a member and all other members.
+func setLinksOf(cluster *nodetest.Cluster, member string, link memnet.Link) {
+	for other := range cluster.Members() {
+		cluster.Network.SetLink(member, other, link)
+		cluster.Network.SetLink(other, member, link)
+	}
+}
+
+// sendsClientsAwayWithin is the time after the beginning of a fault by which a member has sent its clients away.
+const sendsClientsAwayWithin = 10 * time.Second
+
+// TestPlainClientsLeaveUnhealthyMember: while others serve, the member gets no gRPC call, and closes HTTP connections.
+func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		plain := pb.NewKVClient(dialRoundRobin(t, cluster))
+		nodetest.Put(t, plain, "k", "v")
+
+		sick := cluster.Member(cluster.Follower())
+		sick.Runner.RejectRequests()
+		<-time.After(sendsClientsAwayWithin)
+
+		for range 100 {
+			nodetest.Expect(t, nil)(plain.Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
+			<-time.After(200 * time.Millisecond)
+		}
+
+		client := cluster.HTTPClient(nil)
+		client.Transport.(*http.Transport).DisableKeepAlives = false
+		response, err := client.Post("http://"+sick.ClientAddress()+"/v3/kv/put", "", strings.NewReader(`{"key":"aw=="}`))
+		nodetest.NoError(t, err)
+		defer response.Body.Close()
+
+		if response.StatusCode != http.StatusServiceUnavailable || !response.Close {
+			t.Errorf("the gateway answers %s, and closes the connection: %v", response.Status, response.Close)
+		}
+	})
+}
+
+// TestCutOffMemberFailsNoWrite: such a member accepts connections, so etcd's Go client sends it a third of its calls.
+// The client repeats a write elsewhere only after one particular text. Calls that need no other member are served.
+func TestCutOffMemberFailsNoWrite(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+		client := dialAll(t, cluster)
+		ok := nodetest.Expect(t, nil)
+
+		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		<-time.After(sendsClientsAwayWithin)
+
+		conn := cluster.Dial(sick)
+		for i := range 100 {
+			ctx := nodetest.Context(t)
+			ok(client.Put(clientv3.WithRequireLeader(ctx), "k", "v"))
+			ok(client.RoleAdd(ctx, fmt.Sprint("role", i)))
+			for _, what := range []string{"serializable range", "Status", "HashKV"} {
+				ok(localReads(conn)[what](ctx))
+			}
+			<-time.After(200 * time.Millisecond)
+		}
+
+		if cluster.Metric(sick, `raftsman_rejected_requests_total{reason="unhealthy"}`) == 0 {
+			t.Error("no write has reached the member")
+		}
+		_, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
+		if !strings.Contains(fmt.Sprint(err), sick+" is unhealthy: no leader is known: use another member") {
+			t.Errorf("a linearizable read: %v", err)
+		}
+	})
+}
+
+// TestClientLeavesCutOffMemberAgain: a slow load balancer sends a client back. Once it knows better, the client moves.
+func TestClientLeavesCutOffMemberAgain(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+		sick := cluster.Follower()
+
+		var backend atomic.Pointer[nodetest.Member]
+		backend.Store(cluster.Member(sick))
+		conn, err := grpc.NewClient("passthrough:///balancer", grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+				return cluster.Network.Host("client").Dial(ctx, "tcp", backend.Load().ClientAddress())
+			}))
+		nodetest.NoError(t, err)
+		defer conn.Close()
+
+		setLinksOf(cluster, sick, memnet.Link{Cut: true})
+		<-time.After(2 * sendsClientsAwayWithin)
+		nodetest.Expect(t, nil)(localReads(conn)["Status"](t.Context()))
+
+		backend.Store(cluster.Member(cluster.Leader()))
+		<-time.After(5 * time.Second)
+		nodetest.Expect(t, nil)(pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k")}))
+	})
+}
+
+// TestRenewalEndsEarlyOnlyToSaveItsLease: during a fault of 4 s, a stream of renewals ends only if its lease is short,
+// and another member may do better.
+func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
+	t.Parallel()
+	cutOff := func(cluster *nodetest.Cluster, member string) {
+		setLinksOf(cluster, member, memnet.Link{Cut: true})
+	}
+	stopOthers := func(cluster *nodetest.Cluster, member string) {
+		for name := range cluster.Members() {
+			if name != member {
+				cluster.Crash(name)
+			}
+		}
+	}
+
+	for name, c := range map[string]struct {
+		fault func(*nodetest.Cluster, string)
+		ttl   int64
+		want  codes.Code
+	}{
+		"a short lease":   {cutOff, 10, codes.Unavailable},
+		"a long lease":    {cutOff, 30, codes.DeadlineExceeded},
+		"no other member": {stopOthers, 10, codes.DeadlineExceeded},
+	} {
+		nodetest.InVirtualTime(t, func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+			sick := cluster.Follower()
+			leases := pb.NewLeaseClient(cluster.Dial(sick))
+			nodetest.Expect(t, nil)(leases.LeaseGrant(t.Context(), &pb.LeaseGrantRequest{ID: 1, TTL: c.ttl}))
+
+			c.fault(cluster, sick)
+			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+			defer cancel()
+
+			stream, err := leases.LeaseKeepAlive(ctx)
+			nodetest.NoError(t, err)
+			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
+			if _, err := stream.Recv(); status.Code(err) != c.want {
+				t.Errorf("%s: the renewal ends with %v, want %v", name, err, c.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,64 @@
+package gate
+
+import (
+	"errors"
+	"time"
+
+	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/server/health"
+)
+
+// State says what a member does with its clients. The package documentation has the table.
+type State int32
+
+// The states of a member.
+const (
+	Starting State = iota
+	Serving
+	Away
+	CutOff
+)
+
+const (
+	// promotionTime is for how long a learner that has caught up stays in Starting. A learner refuses most calls, and
+	// usually becomes a voter at once. A learner that stays must answer for its status, as in etcd.
+	promotionTime = 3 * time.Second
+	// drainTime lets GOAWAY arrive before the calls of a connection end. In the other order, a client would reopen its
+	// streams on the same connection.
+	drainTime = 100 * time.Millisecond
+	// minAwayTime keeps clients out while they reopen their streams. Otherwise a client with several addresses would
+	// return at once to a member that is cut off. It is shorter than gRPC's first pause between two attempts.
+	minAwayTime = 700 * time.Millisecond
+)
+
+// facts are what a transition depends on.
+type facts struct {
+	verdict  *health.Verdict
+	serving  error         // the result of Member.Serving
+	caughtUp bool          // since the start
+	lasted   time.Duration // the time in this state; in Starting, since the member has caught up
+}
+
+// next returns the state that follows, which may be the same state.
+func (s State) next(f facts) State {
+	isLearner := errors.Is(f.serving, outcome.ErrLearner)
+	refusesAll := f.serving != nil && !isLearner // its cluster is not open yet, it was removed, or it has diverged
+
+	switch {
+	case s == Starting && (!f.caughtUp || refusesAll):
+		return Starting
+	case s == Starting && isLearner && f.lasted < promotionTime:
+		return Starting
+	case refusesAll:
+		return Away
+	case !f.verdict.SendsClientsAway():
+		return Serving
+	case f.verdict.OthersServe:
+		return Away
+	case s == CutOff, s == Away && f.lasted >= minAwayTime:
+		return CutOff
+	}
+	return Away
+}
+
+func (s State) refusesCalls() bool { return s == Away || s == CutOff }
