@@ -71,7 +71,8 @@ func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 
 		client := cluster.HTTPClient(nil)
 		client.Transport.(*http.Transport).DisableKeepAlives = false
-		response, err := client.Post("http://"+sick.ClientAddress()+"/v3/kv/put", "", strings.NewReader(`{"key":"aw=="}`))
+		url := "http://" + sick.ClientAddress() + "/v3/kv/put"
+		response, err := client.Post(url, "application/json", strings.NewReader(`{"key":"aw=="}`))
 		nodetest.NoError(t, err)
 		defer response.Body.Close()
 
