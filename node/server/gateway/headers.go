@@ -32,7 +32,7 @@ type meteredConn struct {
 }
 
 func meter(c net.Conn) *meteredConn {
-	return &meteredConn{Conn: c, account: admission.AccountOf(c.RemoteAddr())}
+	return &meteredConn{Conn: &progressConn{Conn: c}, account: admission.AccountOf(c.RemoteAddr())}
 }
 
 // headerCost estimates the memory of bytes that are parsed as headers.

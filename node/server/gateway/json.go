@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/netip"
@@ -170,30 +171,41 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// chunkBytes is how much of a response a client must read within Options.WriteTimeout.
-const chunkBytes = 256 << 10
-
-// deadlineWriter sets a deadline for each chunk that is written.
+// deadlineWriter fails if the client does not read progressBytes within the timeout.
 type deadlineWriter struct {
 	http.ResponseWriter
 	timeout  time.Duration
 	httpCall *admission.HTTPCall
+	isHTTP2  bool
 	written  bool // since the last Flush, which ends a message of a stream
 }
 
 func newDeadlineWriter(w http.ResponseWriter, r *http.Request, timeout time.Duration) *deadlineWriter {
-	return &deadlineWriter{ResponseWriter: w, timeout: timeout, httpCall: admission.HTTPCallOf(r.Context())}
+	return &deadlineWriter{
+		ResponseWriter: w,
+		timeout:        timeout,
+		httpCall:       admission.HTTPCallOf(r.Context()),
+		isHTTP2:        r.ProtoMajor == 2,
+	}
 }
 
 func (w *deadlineWriter) Write(b []byte) (written int, err error) {
 	w.httpCall.EndEncoding()
 	w.written = true
-	for chunk := range slices.Chunk(b, chunkBytes) {
+
+	// In HTTP/1.1 each write becomes a chunk, and clients such as etcd3gw parse each chunk as a message. So the message
+	// stays whole, and progressConn renews the deadline. HTTP/2 has no chunks, and a deadline for each stream.
+	partBytes := math.MaxInt
+	if w.isHTTP2 {
+		partBytes = progressBytes
+	}
+
+	for part := range slices.Chunk(b, partBytes) {
 		if err := http.NewResponseController(w.ResponseWriter).SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
 			return written, err
 		}
 
-		n, err := w.ResponseWriter.Write(chunk)
+		n, err := w.ResponseWriter.Write(part)
 		written += n
 		if err != nil {
 			return written, err

@@ -155,7 +155,7 @@ func (s *socket) forwardResponses(stream *call) error {
 	}
 }
 
-// write sends an object with one field. It is one frame, as in etcd, so the time limit grows with its size.
+// write sends an object with one field. It is one frame, as in etcd; progressConn renews the deadline.
 func (s *socket) write(field string, value any) error {
 	text, err := s.json.Marshal(map[string]any{field: value})
 	s.httpCall.EndEncoding()
@@ -163,8 +163,7 @@ func (s *socket) write(field string, value any) error {
 		return err
 	}
 
-	chunks := time.Duration(1 + len(text)/chunkBytes)
-	if err := s.conn.SetWriteDeadline(time.Now().Add(chunks * s.WriteTimeout)); err != nil {
+	if err := s.conn.SetWriteDeadline(time.Now().Add(s.WriteTimeout)); err != nil {
 		return err
 	}
 	return s.conn.WriteMessage(websocket.TextMessage, text)

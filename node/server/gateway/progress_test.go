@@ -1,0 +1,67 @@
+package gateway
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// TestMessageIsOneChunk: clients such as etcd3gw parse each HTTP chunk as one message.
+func TestMessageIsOneChunk(t *testing.T) {
+	message := bytes.Repeat([]byte("a"), 3*progressBytes)
+	respond := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(message) })
+	s := httptest.NewServer(withLimits(Options{WriteTimeout: testTimeout, ReadTimeout: testTimeout}, respond))
+	defer s.Close()
+
+	c, err := net.Dial("tcp", s.Listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	fmt.Fprint(c, "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
+	wire := bufio.NewReader(c)
+	if _, err := http.ReadResponse(wire, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	var size int
+	if _, err := fmt.Fscanf(wire, "%x", &size); err != nil || size != len(message) {
+		t.Errorf("the first chunk has %d of %d bytes: %v", size, len(message), err)
+	}
+}
+
+// TestSlowReader: a large write lasts as long as the client reads, and fails one timeout after it has stopped.
+func TestSlowReader(t *testing.T) {
+	const partsRead, pause = 10, testTimeout / 2
+
+	synctest.Test(t, func(t *testing.T) {
+		client, server := net.Pipe()
+		defer client.Close()
+		go func() {
+			for range partsRead {
+				<-time.After(pause)
+				_, _ = io.CopyN(io.Discard, client, progressBytes)
+			}
+		}()
+
+		began := time.Now()
+		c := meter(server)
+		_ = c.SetWriteDeadline(began.Add(testTimeout))
+		_, err := c.Write(make([]byte, 2*partsRead*progressBytes))
+
+		want := partsRead*pause + testTimeout
+		if took := time.Since(began); took != want || !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the write has ended after %v with %v, want a timeout after %v", took, err, want)
+		}
+	})
+}
