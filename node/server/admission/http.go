@@ -45,6 +45,8 @@ type HTTPCall struct {
 	refused  atomic.Bool
 	slot     *Slot // only the handler's goroutine uses it
 
+	messageBytes int64 // the cost of the body since AwaitReceived; only the goroutine that reads the body uses it
+
 	mu          sync.Mutex
 	unsent      []int64 // the charges of the responses that are not written yet
 	bodyBytes   int64   // bytes charged for the request's body
@@ -183,11 +185,12 @@ func (r *HTTPCall) release() {
 	r.ended = true
 }
 
-// body is a request's body whose bytes are charged until the request ends.
+// body is a request's body that is charged until the request ends: all of it, or the largest message of a stream.
 type body struct {
 	io.ReadCloser
 	ctx      context.Context
 	httpCall *HTTPCall
+	charged  int64
 	hasList  bool // in the bytes read so far
 }
 
@@ -206,11 +209,13 @@ func (b *body) decodedGrowth(p []byte) int64 {
 // Read implements io.Reader. The error is ErrFull if there is no room.
 func (b *body) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if n > 0 {
-		cost := bodyCopies*int64(n) + b.decodedGrowth(p[:n])
+	b.httpCall.messageBytes += bodyCopies*int64(n) + b.decodedGrowth(p[:n])
+
+	if cost := b.httpCall.messageBytes - b.charged; cost > 0 {
 		if full := b.httpCall.charge(b.ctx, &b.httpCall.bodyBytes, cost); full != nil {
 			return 0, full
 		}
+		b.charged += cost
 	}
 	return n, err
 }

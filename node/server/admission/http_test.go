@@ -120,3 +120,27 @@ func TestDisplacementCancelsRequests(t *testing.T) {
 		}
 	})
 }
+
+// TestStreamIsChargedForOneMessage: the messages of a body may add up to more than the request memory.
+func TestStreamIsChargedForOneMessage(t *testing.T) {
+	const messageBytes, messages = 100_000, 100
+
+	q := newController(4<<20, 1)
+	ctx := context.WithValue(t.Context(), accountKey{}, open(t, q, alice))
+	body := strings.NewReader(strings.Repeat(" ", messages*messageBytes))
+
+	server := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		before := q.Used()
+		httpCall := HTTPCallOf(r.Context())
+		for i := range messages {
+			_, err := io.CopyN(io.Discard, r.Body, messageBytes)
+			httpCall.NoteReceived()
+			err = errors.Join(err, httpCall.AwaitReceived(ctx))
+
+			if charged := q.Used() - before; err != nil || charged != bodyCopies*messageBytes {
+				t.Fatalf("after message %d, %d bytes are charged: %v", i, charged, err)
+			}
+		}
+	})
+	Handler(server).ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/", body))
+}

@@ -69,9 +69,20 @@ func (r *HTTPCall) ForwardMessage(ctx context.Context, message io.Reader, send f
 	if err := send(content); err != nil {
 		return err
 	}
+	return r.AwaitReceived(ctx)
+}
+
+// AwaitReceived waits until the stream's handler has received the message that was read last. The next message of the
+// body then reuses its charge, which is not released because a decoder keeps its buffer. The error is the context's.
+// It does nothing for a nil call.
+func (r *HTTPCall) AwaitReceived(ctx context.Context) error {
+	if r == nil {
+		return nil
+	}
 
 	select {
 	case <-r.received:
+		r.messageBytes = 0
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -87,7 +98,7 @@ func (r *HTTPCall) NoteReceived() {
 	r.releasePart(&r.bufferBytes, readBufferBytes)
 	select {
 	case r.received <- struct{}{}:
-	default: // the request is no WebSocket
+	default: // the request is gRPC, and does not use AwaitReceived
 	}
 }
 

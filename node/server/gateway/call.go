@@ -92,6 +92,7 @@ func (c inProcessConn) start(ctx context.Context, method string) *call {
 		request.Host = caller.Host
 		request.RemoteAddr = caller.RemoteAddr
 		request.TLS = caller.TLS
+		s.body, _ = caller.Body.(*streamBody)
 	}
 
 	release := context.AfterFunc(ctx, func() { _ = response.CloseWithError(status.FromContextError(ctx.Err()).Err()) })
@@ -133,6 +134,7 @@ type call struct {
 	writer    *responseWriter
 
 	manyRequests bool
+	body         *streamBody // the source of the requests, if it is one
 }
 
 // prefixBytes is the length of a message's prefix: a flag for compression, which is not used here, and the message's
@@ -151,6 +153,9 @@ func (c *call) SendMsg(m any) error {
 
 	binary.BigEndian.PutUint32(frame[1:], uint32(len(frame)-prefixBytes))
 	if _, err := c.requests.Write(frame); err != nil && c.manyRequests {
+		return io.EOF
+	}
+	if c.body != nil && c.body.endRequest(c.ctx) != nil {
 		return io.EOF
 	}
 	return nil

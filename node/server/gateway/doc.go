@@ -16,6 +16,11 @@
 // connection. A service therefore sees the same caller for both kinds of requests, and nothing in the request can
 // change that.
 //
+// # Streams
+//
+// Each response of a stream is one HTTP chunk, including its newline. The body of a watch or of lease renewals may
+// stay open, and each request in it is answered when it arrives.
+//
 // # WebSocket
 //
 // /v3/watch also serves a watch stream over WebSocket, with one request or response in each message. It needs

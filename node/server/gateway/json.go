@@ -18,7 +18,10 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/etcdserverpb/gw"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/etcdapi/v3electionpb"
@@ -31,7 +34,7 @@ type Options struct {
 	GRPC http.Handler
 	// HTTPHandler serves all paths outside /v3/.
 	HTTPHandler http.Handler
-	// MaxRequestBytes bounds the body of a request to the JSON gateway.
+	// MaxRequestBytes bounds a request to the JSON gateway. The body of a stream may have any number of them.
 	MaxRequestBytes int64
 	// WriteTimeout is how long a client may leave a response unread before it is disconnected.
 	WriteTimeout time.Duration
@@ -92,10 +95,26 @@ func newMarshaler() runtime.Marshaler {
 	}
 }
 
+// lineMarshaler makes the newline after a response of a stream a part of that response. Written separately, it would
+// be a chunk of its own after more than 2 KiB, and etcd3gw 2.0 would fail to parse it.
+type lineMarshaler struct{ runtime.Marshaler }
+
+// Marshal implements runtime.Marshaler.
+func (m lineMarshaler) Marshal(v any) ([]byte, error) {
+	text, err := m.Marshaler.Marshal(v)
+	if _, isUnary := v.(proto.Message); isUnary || err != nil { // a stream wraps its messages in maps
+		return text, err
+	}
+	return append(text, '\n'), nil
+}
+
+// Delimiter implements runtime.Delimited.
+func (lineMarshaler) Delimiter() []byte { return nil }
+
 // newJSONHandler returns a handler that translates JSON requests to calls over c.
 func newJSONHandler(c inProcessConn) (http.Handler, error) {
 	mux := runtime.NewServeMux(
-		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, lineMarshaler{newMarshaler()}),
 		runtime.WithErrorHandler(writeError),
 	)
 
@@ -120,7 +139,8 @@ func newJSONHandler(c inProcessConn) (http.Handler, error) {
 }
 
 // writeError is a runtime.ErrorHandlerFunc. The generated handlers report every body that they cannot read as invalid,
-// but a client should retry one for which the member had no memory.
+// but a client should retry one for which the member had no memory. A body that is too large gets the code that gRPC
+// has for a message that is too large, as in etcd.
 func writeError(
 	ctx context.Context,
 	mux *runtime.ServeMux,
@@ -129,6 +149,9 @@ func writeError(
 	r *http.Request,
 	err error,
 ) {
+	if status.Convert(err).Message() == new(http.MaxBytesError).Error() { // the handlers keep only the text
+		err = status.Error(codes.ResourceExhausted, "raftsman: the request exceeds --max-request-bytes: send less")
+	}
 	if admission.HTTPCallOf(ctx).Refused() {
 		err = rpctypes.ErrGRPCRequestTooManyRequests
 	}
@@ -143,15 +166,21 @@ var streamingPaths = []string{watchPath, "/v3/lease/keepalive"}
 // withLimits limits the size of a request, the time to send it, and how long the client may leave the response unread.
 func withLimits(o Options, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !slices.Contains(streamingPaths, r.URL.Path) {
+		if slices.Contains(streamingPaths, r.URL.Path) {
+			body := &streamBody{ReadCloser: r.Body, limit: o.MaxRequestBytes}
+			r.Body = body
+			if r.ProtoMajor == 1 {
+				w = newDuplexWriter(w, body)
+			}
+		} else {
 			controller := http.NewResponseController(w)
 			if err := controller.SetReadDeadline(time.Now().Add(o.ReadTimeout)); err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 				return
 			}
-			r.Body = &deadlineBody{r.Body, controller}
+			r.Body = http.MaxBytesReader(w, &deadlineBody{r.Body, controller}, o.MaxRequestBytes)
 		}
-		r.Body = http.MaxBytesReader(w, r.Body, o.MaxRequestBytes)
+
 		h.ServeHTTP(newDeadlineWriter(w, r, o.WriteTimeout), r)
 	})
 }
