@@ -289,6 +289,36 @@ func TestWatchesAfterAccessChanges(t *testing.T) {
 	putAndReceive("a", rpctypes.ErrAuthFailed)
 }
 
+// TestWatchesWhenAuthIsEnabled: a watch of etcd's Go client continues if its password permits it, and otherwise
+// ends with the reason.
+func TestWatchesWhenAuthIsEnabled(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a")
+	ok := nodetest.Expect(t, nil)
+	ctx := nodetest.Context(t)
+	ok(cluster.Auth.AuthDisable(cluster.Root, &pb.AuthDisableRequest{}))
+
+	endpoint := clientEndpoint(cluster.Cluster, "a")
+	user := dialEtcdClient(t, etcdclient.Config{User: "u", Password: nodetest.Password}, endpoint)
+	anonymous := dialEtcdClient(t, etcdclient.Config{}, endpoint)
+	watches := map[error]clientv3.WatchChan{
+		nil:                          user.Watch(ctx, "a"),
+		rpctypes.ErrPermissionDenied: user.Watch(ctx, "a", clientv3.WithFromKey()),
+		rpctypes.ErrUserEmpty:        anonymous.Watch(ctx, "a"),
+	}
+
+	ok(cluster.Auth.AuthEnable(ctx, &pb.AuthEnableRequest{}))
+	ok(cluster.KV("a").Put(cluster.Login("root"), &pb.PutRequest{Key: []byte("a")}))
+
+	for want, events := range watches {
+		r := <-events
+		delivered := len(r.Events) > 0
+		if delivered != (want == nil) || !strings.Contains(fmt.Sprint(r.Err()), fmt.Sprint(want)) {
+			t.Errorf("events %v and error %v, want error %v", r.Events, r.Err(), want)
+		}
+	}
+}
+
 func TestAuthAfterRestartAndSnapshot(t *testing.T) {
 	t.Parallel()
 	cluster := nodetest.StartAuthCluster(t, func(cfg *node.Config) { cfg.KeepEntries = 20 }, "a", "b", "c")

@@ -53,6 +53,7 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 	w := s.services.Watch.Stream()
 	defer w.Close()
 
+	openedWithAuth := s.services.AuthState().Enabled()
 	all := watchers{
 		Stream:    w,
 		services:  &s.services,
@@ -67,6 +68,10 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 
 	for {
 		r, err := w.Next(ctx)
+		if err == nil && needsLogin(&r, openedWithAuth) {
+			// etcd's Go client would drop the reason of a cancellation. After Unavailable it logs in and resumes.
+			err = status.Error(codes.Unavailable, "raftsman: the stream has no valid token: log in and watch again")
+		}
 		if err == nil {
 			err = s.send(stream, w, &r)
 		}
@@ -84,6 +89,16 @@ func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
 			return err
 		}
 	}
+}
+
+// needsLogin reports whether a response cancels a watcher that a new token may let continue.
+//
+// A user that has lost a permission gains nothing by a login, and its other watchers must not be interrupted. But a
+// client cannot get a token while authentication is disabled. Its stream then has no user, or the user of its
+// certificate, so a denial says nothing about the user whose password it has.
+func needsLogin(r *watch.Response, openedWithAuth bool) bool {
+	lostPermission := openedWithAuth && errors.Is(r.Err, auth.ErrDenied)
+	return !r.Created && auth.IsRefusal(r.Err) && !lostPermission
 }
 
 // watchAuthorizer returns the watch.Request.Authorize of a caller. Setting a password invalidates the user's tokens.
@@ -195,10 +210,6 @@ func rejectsOnlyWatcher(err error) bool {
 // send sends one response. A large response is sent in fragments if the watcher accepts them. All fragments but the
 // last say that more follow.
 func (s *watchServer) send(stream pb.Watch_WatchServer, w *watch.Stream, r *watch.Response) error {
-	if errors.Is(r.Err, auth.ErrInvalidToken) && !r.Created {
-		// etcd's Go client would drop the reason of a cancellation. After Unavailable it logs in again.
-		return status.Error(codes.Unavailable, "raftsman: the token is no longer valid: log in and watch again")
-	}
 	if errors.Is(r.Err, watch.ErrTooLarge) {
 		r.Err = grpclimit.Account(stream.Context()).Refuse(r.Err)
 	}
