@@ -61,6 +61,7 @@
 //	list   1,000 keys with values of 100 bytes: fresh, and after 100 updates of each
 //	10kb   15,000 keys: updates and random gets by 64 clients, lists of 30 adjacent keys by 8, of all keys by one
 //	500kb  puts to 100 keys by 8 clients
+//	busy   a list of 20 values of 10 KB, while 100 clients list 5 MB of large or small values; with the peak memory
 //	past   the first page of 100,000 keys, at a revision from before their deletion
 //	txn    a transaction with one put and 19 ranges of limit 1 over 30,000 keys
 //

@@ -22,6 +22,7 @@ func (p *plan) allParts() []part {
 		{name: "list", rows: listRows(p.sizes)},
 		{name: "10kb", rows: largeRows(p.sizes.largeKeys)},
 		{name: "500kb", rows: []workload{incompressiblePuts("500 KB, puts", 100, 500_000, 8)}},
+		{name: "busy", rows: []workload{busyListRow(10_000), busyListRow(500)}},
 		{name: "past", rows: []workload{pastRow(p.sizes.pastKeys)}},
 		{name: "txn", rows: []workload{txnRangesRow(p.sizes.countedKeys)}},
 		{name: "idle", rows: []workload{idleRow(p.sizes.quiet)}},

@@ -443,7 +443,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 			err := r.Scan(t.Context(), func(_ func(int) error, step func() error) (err error) {
 				attempts++
 				defer reading.Add(-1)
-				if n := reading.Add(1); n > 2*processors {
+				if n := reading.Add(1); n > 3*processors { // for each length
 					t.Errorf("%d reads are open", n)
 				}
 
@@ -461,7 +461,7 @@ func TestShortScanPassesLongScans(t *testing.T) {
 
 		var all sync.WaitGroup
 		for range 50 * processors {
-			all.Go(func() { scan(30, 2) })
+			all.Go(func() { scan(30, 3) })
 		}
 		<-time.After(300 * time.Millisecond) // a fifth of their work
 
@@ -472,6 +472,57 @@ func TestShortScanPassesLongScans(t *testing.T) {
 		}
 		all.Wait()
 	})
+}
+
+// TestOrderOfScans: a read passes a backlog of longer reads, whether their steps or their bytes make them longer.
+func TestOrderOfScans(t *testing.T) {
+	type list struct{ steps, bytes int }
+	small := list{0, 100}
+	medium := list{2, 200_000}
+
+	for _, x := range []struct{ backlog, last list }{
+		{list{60, 0}, medium},
+		{list{2, 5_000_000}, medium},
+		{medium, small},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newController(1<<40, 1)
+			a := open(t, c, alice)
+			processors := int(c.processors.Capacity())
+			backlog := 100 * processors
+
+			ended := make(chan list, backlog+1)
+			scan := func(l list) {
+				r := Reservation{Account: a, Copies: 1}
+				err := r.Scan(t.Context(), func(reserve func(int) error, step func() error) error {
+					err := reserve(l.bytes)
+					for i := 0; i < l.steps && err == nil; i++ {
+						<-time.After(time.Millisecond)
+						err = step()
+					}
+					return err
+				})
+				if err != nil {
+					t.Error(err)
+				}
+				ended <- l
+			}
+
+			for range backlog {
+				go scan(x.backlog)
+			}
+			for range backlog / 2 {
+				<-ended
+			}
+
+			go scan(x.last)
+			for earlier := range backlog/2 + 1 {
+				if <-ended == x.last && earlier > 4*processors {
+					t.Errorf("%+v: %d longer reads have ended first", x, earlier)
+				}
+			}
+		})
+	}
 }
 
 // TestSocketsAreNotPaced: a connection transfers its bytes without any pause, also while the applier lags so far that

@@ -90,27 +90,58 @@ func (r *Reservation) Build(ctx context.Context, build func(reserve func(bytes i
 // Scan is Build with a processor, for a read whose length is not known. The read calls step after each part of its
 // work, and returns the error of step like the error of reserve.
 //
-// Every read begins in its user's line for short work, and moves to the line for long work at its first step:
+// Every read begins in its user's line for short work, and moves on when it turns out to be longer:
 //
 //	a list of 3 keys                    ends before its first step
-//	a list of 5 MB                      continues as long work
-//	the same, while long work waits     stops, and begins again behind that work
+//	a list of 200 KB                    continues as medium work
+//	a list of 5 MB                      continues as medium work, and then as long work
+//	either, while such work waits       stops, and begins again behind that work
 //
-// The last list repeats less than a millisecond of work, once. If it paused instead, thousands of lists could each keep
-// an iterator open, and with it memtables for which no account is charged.
+// A list thus begins again at most twice, and repeats a few milliseconds of work. If lists paused or took turns
+// instead, thousands could each keep an iterator open, and with it memtables for which no account is charged.
 func (r *Reservation) Scan(ctx context.Context, read func(reserve func(int) error, step func() error) error) error {
 	slot := r.Account.Slot(ctx)
 	build := func(reserve func(bytes int) error) error {
-		return slot.Run(func() error { return read(reserve, slot.stepOfScan) })
+		attempt := scanAttempt{slot: slot, grow: reserve}
+		return slot.Run(func() error { return read(attempt.reserve, attempt.step) })
 	}
 
-	if err := r.Build(ctx, build); !errors.Is(err, errLongRead) {
-		return err
+	for {
+		if err := r.Build(ctx, build); !errors.Is(err, errLongRead) {
+			return err
+		}
+		if r.waited == 0 { // otherwise it would wait twice for the same memory
+			r.Release()
+		}
 	}
-	if r.waited == 0 { // otherwise it would wait twice for the same memory
-		r.Release()
+}
+
+// A read is long beyond either limit. Higher limits would add to the work that each long read repeats under overload.
+// The bytes reveal a list of large values before it has fetched them.
+const (
+	mediumSteps = 2
+	mediumBytes = 1 << 20
+)
+
+// scanAttempt measures the length of one attempt of Scan.
+type scanAttempt struct {
+	slot  *Slot
+	grow  func(bytes int) error
+	steps int
+	bytes int
+}
+
+func (a *scanAttempt) reserve(bytes int) error {
+	a.bytes += bytes
+	return a.grow(bytes)
+}
+
+func (a *scanAttempt) step() error {
+	a.steps++
+	if a.steps > mediumSteps || a.bytes > mediumBytes {
+		return a.slot.stepOfScan(fair.Long)
 	}
-	return r.Build(ctx, build)
+	return a.slot.stepOfScan(fair.Medium)
 }
 
 // MaxSize returns the size of the largest response, in bytes.

@@ -22,7 +22,7 @@ type Slot struct {
 	owner      fair.User
 	ticket     *fair.Ticket
 	since      time.Time // the beginning of the time slice
-	long       bool      // see fair.Request.Long
+	length     fair.Length
 }
 
 func (c *Controller) slot(ctx context.Context, owner fair.User) *Slot {
@@ -35,7 +35,7 @@ func (a *Account) Slot(ctx context.Context) *Slot { return a.controller.slot(ctx
 // LongSlot is Slot for work that is known to be long. The other work of its user does not wait behind it.
 func (a *Account) LongSlot(ctx context.Context) *Slot {
 	s := a.Slot(ctx)
-	s.long = true
+	s.length = fair.Long
 	return s
 }
 
@@ -97,17 +97,17 @@ func (s *Slot) Step() (err error) {
 }
 
 func (s *Slot) request() fair.Request {
-	return fair.Request{Cost: 1, Timeout: ResponseTimeout, Long: s.long}
+	return fair.Request{Cost: 1, Timeout: ResponseTimeout, Length: s.length}
 }
 
-// errLongRead stops the first attempt of Reservation.Scan.
+// errLongRead stops an attempt of Reservation.Scan.
 var errLongRead = errors.New("the read must wait behind other long work")
 
-// stepOfScan is Step within a read. Only a long read has such steps.
-func (s *Slot) stepOfScan() error {
-	wasShort := !s.long
-	s.long = true
-	if wasShort && s.controller.processors.HasLine(s.owner, s.request()) {
+// stepOfScan is Step within a read. The read has turned out to have at least the given length.
+func (s *Slot) stepOfScan(length fair.Length) error {
+	hasGrown := length > s.length
+	s.length = max(s.length, length)
+	if hasGrown && s.controller.processors.HasLine(s.owner, s.request()) {
 		return errLongRead
 	}
 	return s.Step()

@@ -52,7 +52,7 @@ func randomResources(random *rand.Rand) []resource {
 		name:     "processors",
 		capacity: 1 + random.Int64N(4),
 		short:    job{Request{Cost: 1}, 1},
-		long:     job{Request{Cost: 1, Long: true}, 2 + random.IntN(20)},
+		long:     job{Request{Cost: 1, Length: Long}, 2 + random.IntN(20)},
 	}, {
 		name:     "memory",
 		capacity: bytes,

@@ -64,9 +64,19 @@ type Request struct {
 	Headroom int64
 	// Timeout bounds the wait.
 	Timeout time.Duration
-	// Long marks a part of work that has many parts, so that its cost does not show its size.
-	Long bool
+	// Length is the size of the whole work, if the request is one of its parts, so that the cost does not show it.
+	Length Length
 }
+
+// Length classifies work by the number of its parts. Work does not wait behind work of another length.
+type Length uint8
+
+// The lengths.
+const (
+	Short Length = iota
+	Medium
+	Long
+)
 
 // Queue is a resource with the requests that wait for it. Queues and tickets are safe for concurrent use.
 type Queue struct {
@@ -102,7 +112,7 @@ type line struct {
 type kind struct {
 	headroom int64
 	size     int
-	long     bool
+	length   Length
 }
 
 // kindOf returns the kind of a request. Small sizes are divided coarsely: where the capacity is strict, smaller kinds
@@ -116,7 +126,7 @@ func (q *Queue) kindOf(r Request) kind {
 		halvings := bits.Len64(uint64(q.capacity/max(r.Cost, 1))) - 1
 		size = -halvings / 4
 	}
-	return kind{headroom: r.Headroom, size: size, long: r.Long}
+	return kind{headroom: r.Headroom, size: size, length: r.Length}
 }
 
 type waiter struct {
