@@ -46,7 +46,7 @@ concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.g
 
 # Tests that `make test-integration` leaves to `make test-all`: those for Kubernetes 1.37, and those that need npm or root.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
-EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython
+EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython|TestPythonWatch|TestRestarts
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help

@@ -4,6 +4,8 @@
 // Go. `make suite RUN=clients-extra` runs the session for Node, whose client comes from npm as locked in testdata/node,
 // and Patroni and RabbitMQ, which it installs as root on Debian. `make suite RUN=help` lists the options.
 //
+// That suite also takes the clients for Node and Python through a rolling restart and a catch-up (ONLY=Restarts).
+//
 // Requests of programs that use HTTP instead of gRPC are in testdata/gateway.txt, which describes its own format.
 //
 // APISIX, whose calls are replayed, Patroni and RabbitMQ have the users and permissions of docs/guides/recipes.md.

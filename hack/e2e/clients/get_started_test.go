@@ -107,14 +107,8 @@ func TestConnectFromNode(t *testing.T) {
 }
 
 func TestConnectFromPython(t *testing.T) {
-	const python = "/usr/bin/python3" // the one that has Debian's packages
 	p := need(t)
-
-	install := python + " -c 'import etcd3gw' || " +
-		"{ apt-get update -qq && apt-get install -y -qq --no-install-recommends python3-etcd3gw; }"
-	if out, err := exec.CommandContext(t.Context(), "sh", "-c", install).CombinedOutput(); err != nil {
-		t.Fatalf("install the package python3-etcd3gw: %v\n%s", err, out)
-	}
+	needPython(t)
 
 	runProgram(t, p, "python", python)
 }
