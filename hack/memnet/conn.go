@@ -13,15 +13,20 @@ import (
 // bufferBytes is how much may be unread before a write waits, as with Linux's largest default buffer.
 const bufferBytes = 4 << 20
 
+// narrowSegmentBytes is the largest segment on a link with a limited rate, so that a large write arrives gradually.
+const narrowSegmentBytes = 32 << 10
+
 // pipe is one direction of a connection. It has no goroutine: its reader waits for the time of the first segment.
 type pipe struct {
 	network *Network
 	route   route
+	dialed  route // from the host that has opened the connection
 
 	mu            sync.Mutex
 	changed       *sync.Cond
 	segments      []segment
-	bytes         int // in all segments
+	bytes         int       // in all segments
+	busyUntil     time.Time // when a link with a limited rate has sent all segments
 	readerClosed  bool
 	writerClosed  bool
 	readDeadline  time.Time
@@ -38,15 +43,15 @@ type segment struct {
 	timeout time.Duration
 }
 
-func newPipe(n *Network, r route) *pipe {
-	p := &pipe{network: n, route: r}
+func newPipe(n *Network, r, dialed route) *pipe {
+	p := &pipe{network: n, route: r, dialed: dialed}
 	p.changed = sync.NewCond(&p.mu)
 	return p
 }
 
 // transmit sends a segment once.
 func (p *pipe) transmit(s *segment) {
-	delay, lost := p.network.transmit(p.route, s.timeout)
+	delay, lost := p.network.transmit(p, s.timeout)
 	if lost {
 		delay = 2*delay + s.timeout
 		s.timeout *= 2
@@ -57,8 +62,24 @@ func (p *pipe) transmit(s *segment) {
 }
 
 func (p *pipe) sendLocked(data []byte) {
+	rate := p.network.linkOf(p).BytesPerSecond
+	if rate == 0 || data == nil {
+		p.queueLocked(data, 0)
+		return
+	}
+
+	for chunk := range slices.Chunk(data, narrowSegmentBytes) {
+		wait := max(time.Until(p.busyUntil), 0) + time.Duration(len(chunk))*time.Second/time.Duration(rate)
+		p.busyUntil = time.Now().Add(wait)
+		p.queueLocked(chunk, wait)
+	}
+}
+
+// queueLocked adds a segment that leaves its host after a wait.
+func (p *pipe) queueLocked(data []byte, wait time.Duration) {
 	s := segment{data: data, timeout: retransmitTimeout}
 	p.transmit(&s)
+	s.at = s.at.Add(wait)
 
 	p.segments = append(p.segments, s)
 	p.bytes += len(data)
@@ -179,7 +200,7 @@ func (p *pipe) isResetLocked() bool {
 	if !p.readerClosed {
 		return false
 	}
-	_, lost := p.network.transmit(p.route, retransmitTimeout)
+	_, lost := p.network.transmit(p, retransmitTimeout)
 	return !lost
 }
 

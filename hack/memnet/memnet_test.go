@@ -38,12 +38,30 @@ func TestContractOfConn(t *testing.T) {
 	})
 }
 
+func TestCutDialedSparesAcceptedConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		n.SetLink("b", "a", Link{CutDialed: true})
+		a, b := connect(t, n)
+
+		io.WriteString(b, "answer")
+		b.Close()
+
+		a.SetReadDeadline(time.Now().Add(time.Millisecond))
+		if got, err := io.ReadAll(a); err != nil || string(got) != "answer" {
+			t.Errorf("got %q: %v", got, err)
+		}
+	})
+}
+
 // TestFaultsDelayBytes: each fault lasts for a second. Lost bytes are sent again after 0.2, 0.6 and 1.4 s.
 func TestFaultsDelayBytes(t *testing.T) {
 	for link, want := range map[Link]time.Duration{
 		{}:                       0,
 		{Delay: 3 * time.Second}: 3 * time.Second,
 		{Cut: true}:              1400 * time.Millisecond,
+		{CutDialed: true}:        1400 * time.Millisecond,
+		{BytesPerSecond: 10}:     700 * time.Millisecond,
 		{Loss: 1}:                1400 * time.Millisecond,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -1,5 +1,5 @@
-// Package memnet is TCP in memory, with links that can be cut, slow or lossy. It lets whole members run in the virtual
-// time of testing/synctest, which stands still while any goroutine waits for a real socket.
+// Package memnet is TCP in memory, with links that can be cut, slow, narrow or lossy. It lets whole members run in the
+// virtual time of testing/synctest, which stands still while any goroutine waits for a real socket.
 //
 // All hosts share the address 127.0.0.1, as the members of other tests do. The name of a host only selects its links:
 //
@@ -29,6 +29,11 @@ type Link struct {
 	Delay time.Duration
 	// Loss is the probability that one transmission is lost, within the bound of maxLossTimeout.
 	Loss float64
+	// CutDialed cuts only the connections that were dialed in this direction, as a firewall for outgoing connections
+	// does. They carry nothing in either direction.
+	CutDialed bool
+	// BytesPerSecond limits each connection by itself. 0 is no limit.
+	BytesPerSecond int
 }
 
 // The first timeouts after which Linux sends data, and the request for a connection, again.
@@ -74,11 +79,19 @@ func (n *Network) SetLink(from, to string, link Link) {
 	n.mu.links[route{from, to}] = link
 }
 
-// transmit sends one packet that has a timeout. It returns how long the packet takes, unless it is lost.
-func (n *Network) transmit(r route, timeout time.Duration) (delay time.Duration, lost bool) {
+// linkOf returns the link as it affects one direction of a connection.
+func (n *Network) linkOf(p *pipe) Link {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	link := n.mu.links[r]
+
+	link := n.mu.links[p.route]
+	link.Cut = link.Cut || n.mu.links[p.dialed].CutDialed
+	return link
+}
+
+// transmit sends one packet that has a timeout. It returns how long the packet takes, unless it is lost.
+func (n *Network) transmit(p *pipe, timeout time.Duration) (delay time.Duration, lost bool) {
+	link := n.linkOf(p)
 	return link.Delay, link.Cut || (timeout <= maxLossTimeout && rand.Float64() < link.Loss)
 }
 
@@ -145,9 +158,10 @@ func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 		return nil, refused
 	}
 
-	out := newPipe(n, route{h.name, l.host.name})
-	in := newPipe(n, route{l.host.name, h.name})
-	if err := n.shakeHands(ctx, out.route, in.route); err != nil {
+	dialed := route{h.name, l.host.name}
+	out := newPipe(n, dialed, dialed)
+	in := newPipe(n, route{l.host.name, h.name}, dialed)
+	if err := n.shakeHands(ctx, out, in); err != nil {
 		return nil, err
 	}
 
@@ -159,7 +173,7 @@ func (h Host) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 }
 
 // shakeHands returns once a packet has made the round trip.
-func (n *Network) shakeHands(ctx context.Context, out, in route) error {
+func (n *Network) shakeHands(ctx context.Context, out, in *pipe) error {
 	for timeout := connectTimeout; ; timeout *= 2 {
 		there, requestLost := n.transmit(out, timeout)
 		back, answerLost := n.transmit(in, timeout)
