@@ -197,7 +197,7 @@ kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (
 ##@ Search for bugs (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
 ## FOR=10m  HOURS=1
-## RUN=members FOR=20m: whole members and their clients, with mild faults
+## RUN=members FOR=20m: whole members and their clients, with mild faults and restarts
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
 ifeq ($(RUN),)

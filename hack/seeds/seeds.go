@@ -4,13 +4,18 @@
 package seeds
 
 import (
+	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"testing"
 )
 
 // EnvAll is the environment variable that, if it is not empty, makes randomized tests run in full length.
 const EnvAll = "RAFTSMAN_ALL_SEEDS"
+
+// envSeed is the environment variable that selects a single seed.
+const envSeed = "RAFTSMAN_SEED"
 
 // fraction is the ratio between a run in full length and the default.
 const fraction = 10
@@ -35,10 +40,27 @@ func Step(n int) int {
 	return n * (fraction + 1)
 }
 
+// Chosen is Of for a test whose cases are too expensive to cover everything by chance. It returns the chosen seeds, and
+// in full length also n random seeds, which differ from run to run.
+func Chosen(t testing.TB, chosen []uint64, n int) []uint64 {
+	t.Helper()
+	if os.Getenv(envSeed) != "" {
+		return Of(t, n)
+	}
+
+	list := slices.Clone(chosen)
+	if All() {
+		for range n {
+			list = append(list, uint64(rand.Uint32()))
+		}
+	}
+	return list
+}
+
 // Of returns the seeds 1 to Count(n), or only the one in the environment variable RAFTSMAN_SEED.
 func Of(t testing.TB, n int) []uint64 {
 	t.Helper()
-	if s := os.Getenv("RAFTSMAN_SEED"); s != "" {
+	if s := os.Getenv(envSeed); s != "" {
 		seed, err := strconv.ParseUint(s, 0, 64)
 		if err != nil {
 			t.Fatalf("RAFTSMAN_SEED=%s: %v", s, err)

@@ -2,21 +2,17 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
 
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/wait"
@@ -30,51 +26,37 @@ const (
 	txnOps = 128
 	// largeValue is close to the limit of a request.
 	largeValue = 1_400_000
+	// shortLeases is how many leases with the shortTTL all clients hold together.
+	shortLeases = 36
 )
 
-// witness is etcd's Go client with a watch and a renewed lease. It judges every attempt of a call, also those that the
-// client repeats by itself, because other clients would not.
+// witness is etcd's Go client with a watch and a renewed lease.
 type witness struct {
 	*clientv3.Client
-	trial   *trial
-	name    string
+	judge
 	lease   clientv3.LeaseID
-	writes  atomic.Int64
 	watched atomic.Int64 // the revision of the last event
 	version int64        // of the key in that event
 }
 
-func (x *trial) newWitness(name string, members ...string) *witness {
-	w := &witness{trial: x, name: "the client of " + name}
-	host := x.cluster.Network.Host(w.name)
-	dial := func(ctx context.Context, address string) (net.Conn, error) {
-		if host.Dials() >= len(members) && x.isMild() {
-			x.violate("%s has lost a connection", w.name)
-		}
-		return host.Dial(ctx, "tcp", address)
-	}
-
-	config := clientv3.Config{
-		Logger: zap.NewNop(),
+func (x *trial) newGoClient(j judge, ttl time.Duration, endpoints ...string) *clientv3.Client {
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: endpoints,
+		Logger:    zap.NewNop(),
 		// The client gives up a lease whose first renewal takes longer than this.
-		DialTimeout: x.renewedTTL(),
-		DialOptions: []grpc.DialOption{
-			grpc.WithContextDialer(dial),
-			grpc.WithChainUnaryInterceptor(w.judgeRequest),
-			grpc.WithChainStreamInterceptor(w.judgeStream),
-		},
-	}
-	for _, member := range members {
-		config.Endpoints = append(config.Endpoints, x.cluster.Member(member).ClientAddress())
-	}
-
-	var err error
-	w.Client, err = clientv3.New(config)
+		DialTimeout: ttl,
+		DialOptions: j.dialOptions(),
+	})
 	nodetest.NoError(x.t, err)
-	x.t.Cleanup(func() { w.Close() })
 
+	x.t.Cleanup(func() { client.Close() })
+	return client
+}
+
+func (x *trial) newWitness(j judge, endpoints ...string) *witness {
+	w := &witness{Client: x.newGoClient(j, x.renewedTTL(), endpoints...), judge: j}
 	w.lease = w.grant(x.renewedTTL())
-	x.work.Go(w.renew)
+	x.work.Go(func() { j.renew(w.Client, w.lease) })
 	x.work.Go(w.watch)
 	return w
 }
@@ -84,26 +66,54 @@ func (x *trial) witnessOf(member string) *witness {
 }
 
 // renewedTTL returns a TTL that outlasts the faults. A fault may begin when a third of the TTL has passed. Renewals
-// need no disk, so only a faulty link requires a long TTL.
+// need no disk, so only a faulty link or a stopped member requires a long TTL.
 func (s scenario) renewedTTL() time.Duration {
 	outage := 3*s.period() + s.sharedWait()
 	if s.losesHeartbeats() {
 		outage = time.Duration(s.times)*s.length + recoveryPeriods*s.period() + s.sharedWait()
 	}
+	if s.hasOperation() {
+		outage = s.length + s.startTimeout()
+	}
 	return outage*3/2 + time.Second
+}
+
+// shortTTL is the default of `etcdctl lock`, 10 s, for the default election timeout.
+func (s scenario) shortTTL() time.Duration { return 10 * s.period() }
+
+// keepsShortLeases reports whether a majority of the members has working links, and soon a leader.
+func (s scenario) keepsShortLeases() bool {
+	onMinority := s.on != onAll && s.size >= 3 && s.shared.kind != lossyLink
+	electsLate := s.on == onLeader && s.has(fullDisk) // a member without space lets the others campaign first
+	return !s.losesHeartbeats() || (onMinority && !electsLate)
+}
+
+// holdShortLeases starts a Go client with all endpoints for each member, which has its stream of renewals there. The
+// leases are granted over one interval between renewals, so a fault begins at the worst moment for one of them.
+func (x *trial) holdShortLeases() {
+	var judges []judge
+	var clients []*clientv3.Client
+	for i, name := range x.names {
+		j := judge{trial: x, name: "the holder of short leases at " + name, hasShortLeases: true}
+		judges = append(judges, j)
+		clients = append(clients, x.newGoClient(j, x.shortTTL(), x.endpoints[i]))
+	}
+
+	for i := range shortLeases {
+		lease := x.witnesses[0].grant(x.shortTTL())
+		x.work.Go(func() { judges[i%x.size].renew(clients[i%x.size], lease) })
+		x.letTimePass(x.shortTTL() / 3 / shortLeases)
+	}
+
+	for _, client := range clients {
+		client.SetEndpoints(x.endpoints...)
+	}
 }
 
 func (w *witness) grant(ttl time.Duration) clientv3.LeaseID {
 	lease, err := w.Grant(w.trial.t.Context(), int64(ttl/time.Second))
 	nodetest.NoError(w.trial.t, err)
 	return lease.ID
-}
-
-func (w *witness) renew() {
-	renewals, err := w.KeepAlive(w.trial.t.Context(), w.lease)
-	for range renewals {
-	}
-	w.trial.violate("%s has lost its lease: %v", w.name, err)
 }
 
 // renewOnce renews a lease that may have a checkpoint.
@@ -151,26 +161,42 @@ func (w *witness) checkEvents(response *pb.WatchResponse) {
 	}
 }
 
-// sendRequests begins puts and lists at a steady rate, whether or not the earlier ones have ended.
-func (w *witness) sendRequests(sending context.Context) {
-	x := w.trial
+// repeat begins calls at a steady rate until sending ends, whether or not the earlier calls have ended.
+func (x *trial) repeat(sending context.Context, call func(ctx context.Context, i int)) {
 	interval := max(x.period()/2, x.duration/maxPuts)
+	x.requests.Go(func() {
+		for i := 0; wait.Sleep(sending, interval/2+rand.N(interval)) == nil; i++ {
+			x.requests.Go(func() {
+				ctx, cancel := x.requestContext()
+				defer cancel()
+				call(ctx, i)
+			})
+		}
+	})
+}
+
+func (x *trial) requestContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(x.t.Context(), 3*recoveryPeriods*x.period())
+}
+
+// startRequests sends puts and lists until sending ends.
+func (w *witness) startRequests(sending context.Context) {
+	x := w.trial
 	put := clientv3.OpPut("small/"+w.name, string(nodetest.Incompressible(x.putBytes)))
 
-	for i := 0; wait.Sleep(sending, interval/2+rand.N(interval)) == nil; i++ {
+	x.repeat(sending, func(ctx context.Context, i int) {
 		list := clientv3.OpGet("small/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if i%10 == 9 {
 			list = clientv3.OpGet("large/", clientv3.WithPrefix())
 		}
 		x.requests.Go(func() { w.send(put) })
-		x.requests.Go(func() { w.send(list) })
-	}
+		_, _ = w.Do(ctx, list)
+	})
 }
 
-// send sends a request. judgeRequest sees its result.
+// send sends a request. The judge sees its result.
 func (w *witness) send(op clientv3.Op) {
-	x := w.trial
-	ctx, cancel := context.WithTimeout(x.t.Context(), 3*recoveryPeriods*x.period())
+	ctx, cancel := w.trial.requestContext()
 	defer cancel()
 	_, _ = w.Do(ctx, op)
 }
@@ -182,72 +208,6 @@ func (w *witness) sendHeavyRequests(bytes int) {
 	}
 	w.send(clientv3.OpPut(fmt.Sprint("heavy/", bytes), "", clientv3.WithPrevKV()))
 	w.send(clientv3.OpDelete("heavy/", clientv3.WithPrefix(), clientv3.WithPrevKV()))
-}
-
-// judgeRequest is a grpc.UnaryClientInterceptor.
-func (w *witness) judgeRequest(
-	ctx context.Context,
-	method string,
-	request, response any,
-	conn *grpc.ClientConn,
-	invoke grpc.UnaryInvoker,
-	options ...grpc.CallOption,
-) error {
-	x := w.trial
-	if method != pb.KV_Range_FullMethodName {
-		w.writes.Add(1)
-	}
-
-	began := time.Now()
-	err := invoke(ctx, method, request, response, conn, options...)
-	took := time.Since(began)
-
-	// Without a fault of disks or links, a request waits at most for the next tick.
-	explained := time.Duration(x.times)*x.localWait() + x.sharedWait() + 2*x.heartbeat
-	if x.localWait() > 0 {
-		explained += 2 * x.election
-	}
-	if x.has(heavyRequest) {
-		explained += x.sharedWait() // a large entry before it may fill the window for replication
-	}
-
-	timedOut := errors.Is(err, rpctypes.ErrGRPCTimeout)
-	noLeader := errors.Is(err, rpctypes.ErrGRPCNoLeader)
-	switch {
-	case method == pb.Lease_LeaseRevoke_FullMethodName: // see abandonLease
-	case method == v3lockpb.Lock_Lock_FullMethodName: // see checkClientsAreServed
-	case (err == nil || timedOut || noLeader) && x.electionSince(began):
-	case noLeader:
-		x.violate("%s of %s fails with %v, although there is a leader", method, w.name, err)
-	case !x.isMild():
-	case err != nil && strings.Contains(err.Error(), "database space exceeded") && x.has(fullDisk):
-	case err != nil:
-		x.violate("%s of %s fails after %v: %v", method, w.name, took, err)
-	case took > explained && !x.losesHeartbeats():
-		x.violate("%s of %s takes %v, of which the faults explain %v", method, w.name, took, explained)
-	}
-	return err
-}
-
-// judgeStream is a grpc.StreamClientInterceptor.
-func (w *witness) judgeStream(
-	ctx context.Context,
-	description *grpc.StreamDesc,
-	conn *grpc.ClientConn,
-	method string,
-	open grpc.Streamer,
-	options ...grpc.CallOption,
-) (grpc.ClientStream, error) {
-	sent, _ := metadata.FromOutgoingContext(ctx)
-	requiresLeader := len(sent.Get(rpctypes.MetadataRequireLeaderKey)) > 0
-
-	ended := grpc.OnFinish(func(err error) {
-		asRequested := ctx.Err() != nil || (requiresLeader && errors.Is(err, rpctypes.ErrGRPCNoLeader))
-		if err != nil && !asRequested && w.trial.isMild() {
-			w.trial.violate("the stream %s of %s has ended: %v", method, w.name, err)
-		}
-	})
-	return open(ctx, description, conn, method, append(options, ended)...)
 }
 
 // putKeys writes keys that begin with a prefix.
@@ -278,7 +238,7 @@ func (x *trial) abandonLease() {
 		// Any other error means that an expiry could not work either, as on a full disk.
 		overdue := time.Since(granted)
 		revocation := &pb.LeaseRevokeRequest{ID: int64(lease)}
-		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseRevoke(x.t.Context(), revocation)
+		_, err := pb.NewLeaseClient(w.ActiveConnection()).LeaseRevoke(x.t.Context(), revocation, unjudged{})
 		if err == nil && overdue >= x.latestExpiry() {
 			x.violate("the abandoned lease still exists after %v", overdue)
 		}
@@ -322,7 +282,7 @@ func (x *trial) queueForLock() lockQueue {
 
 func (w *witness) lock() (key []byte, err error) {
 	request := &v3lockpb.LockRequest{Name: []byte("lock"), Lease: int64(w.lease)}
-	response, err := v3lockpb.NewLockClient(w.ActiveConnection()).Lock(w.trial.t.Context(), request)
+	response, err := v3lockpb.NewLockClient(w.ActiveConnection()).Lock(w.trial.t.Context(), request, unjudged{})
 	return response.GetKey(), err
 }
 
@@ -344,7 +304,7 @@ func (x *trial) checkClientsAreServed(locks lockQueue) {
 		}
 	}
 
-	if !x.isMild() {
+	if !x.isMild() || len(x.outagesSince(time.Time{})) > 0 {
 		return // a call that was sent away has left its key in the queue
 	}
 	nodetest.Expect(x.t, nil)(x.witnesses[0].Delete(ctx, string(locks.held)))

@@ -30,6 +30,8 @@ func (x *trial) apply(f fault, members []string) {
 			x.disks[name].free.Store(int64(f.share * float64(x.volume)))
 		case cutLink:
 			x.setLinks(name, memnet.Link{Cut: true})
+		case cutOutgoing:
+			x.cutOutgoing(name)
 		case slowLink:
 			x.setLinks(name, memnet.Link{Delay: f.delay})
 		case lossyLink:
@@ -53,9 +55,16 @@ func (x *trial) heal() {
 
 // setLinks changes the links between a member and all other members. Clients still reach it.
 func (x *trial) setLinks(member string, link memnet.Link) {
-	for _, other := range x.names {
+	for _, other := range x.hosts {
 		x.cluster.Network.SetLink(member, other, link)
 		x.cluster.Network.SetLink(other, member, link)
+	}
+}
+
+// cutOutgoing cuts the connections that a member dials. The other members still connect to it.
+func (x *trial) cutOutgoing(member string) {
+	for _, other := range x.hosts {
+		x.cluster.Network.SetLink(member, other, memnet.Link{CutDialed: true})
 	}
 }
 

@@ -21,10 +21,13 @@ const (
 	// The keys of the abandoned lease are long, so that few of them need much disk space for their deletion.
 	leasedKeyBytes = 2000
 	maxLeasedKeys  = 15_000 // on all members together
+	// catchUpRate is the bytes per second that reach a member which catches up.
+	catchUpRate = 1_000_000
 )
 
 // scenario is the input of a trial. The shared fault affects all members from its beginning to its end. The local
-// fault comes on top of it, several times. Either may be absent.
+// fault comes on top of it, several times. Either may be absent. If the local fault is an operation, such as a restart,
+// its length is for how long a member is down or waits to be added.
 //
 //	|------------------------- shared, for duration --------------------------|
 //	|- pause -|-- local, for length --|- pause -|-- local, for length --|
@@ -36,6 +39,7 @@ type scenario struct {
 	archive   bool
 	volume    int64 // bytes
 	free      int64
+	shortLog  bool // a member that falls behind soon needs a snapshot
 
 	putBytes     int
 	leasedKeys   int // of the abandoned lease
@@ -71,14 +75,39 @@ const (
 	lossyLink    faultKind = "lossy link"
 	slowUploads  faultKind = "slow bucket"
 	heavyRequest faultKind = "heavy request"
+	cutOutgoing  faultKind = "cut of outgoing connections"
+
+	restart        faultKind = "restart"
+	crash          faultKind = "crash"
+	longCatchUp    faultKind = "long catch-up"
+	rollingRestart faultKind = "rolling restart"
+	join           faultKind = "join"
+	replacement    faultKind = "replacement"
 )
+
+// The kinds of fault that a scenario draws from. A kind that is listed twice is twice as likely.
+func sharedKinds() []faultKind {
+	return []faultKind{slowDisk, fullDisk, slowLink, lossyLink, slowUploads}
+}
+
+func localKinds() []faultKind {
+	return []faultKind{
+		stalledDisk, stalledDisk, slowDisk, fullDisk, heavyRequest,
+		cutLink, cutLink, cutOutgoing, cutOutgoing, slowLink, lossyLink,
+	}
+}
+
+// operationKinds returns the local faults that start members.
+func operationKinds() []faultKind {
+	return []faultKind{restart, crash, longCatchUp, rollingRestart, join, replacement}
+}
 
 // fault is a kind of fault with its degree.
 type fault struct {
 	kind  faultKind
 	delay time.Duration // of a sync, of a packet, or of uploading a MiB
 	share float64       // of the packets that are lost, or of the volume that is free
-	bytes int           // that a heavy request replaces and deletes
+	bytes int           // that a heavy request replaces and deletes, or that a member must catch up on
 }
 
 func (f fault) String() string {
@@ -97,10 +126,10 @@ func (f fault) String() string {
 
 func (s scenario) String() string {
 	return fmt.Sprintf("%d members with %d MiB, election timeout %v, heartbeat %v, archive %v, %d of %d MiB free\n"+
-		"puts of %d bytes, an abandoned lease of %v with %d keys\n"+
+		"puts of %d bytes, an abandoned lease of %v with %d keys, short log %v\n"+
 		"shared: %v for %v; local: %d times %v on %s for %v after %v; mild: %v",
 		s.size, s.memory>>20, s.election, s.heartbeat, s.archive, s.free>>20, s.volume>>20,
-		s.putBytes, s.abandonedTTL, s.leasedKeys,
+		s.putBytes, s.abandonedTTL, s.leasedKeys, s.shortLog,
 		s.shared, s.duration, s.times, s.local, s.on, s.length, s.pause, s.isMild())
 }
 
@@ -117,7 +146,11 @@ func newScenario(seed uint64) scenario {
 	r := rand.New(rand.NewPCG(seed, 0))
 	var s scenario
 	s.drawSettings(r)
-	s.drawFaults(r)
+	if r.IntN(3) == 0 {
+		s.drawOperation(r)
+	} else {
+		s.drawFaults(r)
+	}
 
 	s.putBytes = spread(r, 10, 10_000)
 	if s.has(slowUploads) { // a bucket can only fall behind many bytes
@@ -148,19 +181,17 @@ func (s *scenario) drawSettings(r *rand.Rand) {
 
 func (s *scenario) drawFaults(r *rand.Rand) {
 	if r.IntN(2) == 0 {
-		s.shared = s.drawDegree(r, oneOf(r, slowDisk, fullDisk, slowLink, lossyLink, slowUploads))
+		s.shared = s.drawDegree(r, oneOf(r, sharedKinds()...))
 	}
 
 	s.on = oneOf(r, onLeader, onFollower, onAll)
 	if s.shared.kind == noFault || r.IntN(2) == 0 {
-		kind := oneOf(r,
-			stalledDisk, stalledDisk, slowDisk, fullDisk, cutLink, cutLink, slowLink, lossyLink, heavyRequest)
-		s.local = s.drawDegree(r, kind)
+		s.local = s.drawDegree(r, oneOf(r, localKinds()...))
 		s.length = spread(r, s.election, mildElections*s.election).Round(time.Millisecond)
 		s.pause = spread(r, s.period(), 10*s.period()).Round(time.Millisecond)
 		s.times = oneOf(r, 1, 1, 2, 4)
 
-		if r.IntN(5) == 0 { // not mild, but all other properties hold
+		if r.IntN(4) == 0 { // not mild, but all other properties hold
 			s.length = spread(r, 6*s.period(), 60*s.period()).Round(time.Millisecond)
 			s.times = 1
 		}
@@ -170,6 +201,33 @@ func (s *scenario) drawFaults(r *rand.Rand) {
 	if s.shared.kind != noFault {
 		affordable := min(maxHeartbeats*s.heartbeat/time.Duration(s.size*s.size/3+1), 10*time.Minute)
 		s.duration = spread(r, s.duration, max(s.duration, affordable)).Round(time.Millisecond)
+	}
+}
+
+// drawOperation draws an operation on a cluster that can spare a member.
+func (s *scenario) drawOperation(r *rand.Rand) {
+	s.size = min(max(s.size, 3), 7)
+	s.shortLog = r.IntN(2) == 0
+	s.local = s.drawDegree(r, oneOf(r, operationKinds()...))
+	s.on = oneOf(r, onLeader, onFollower)
+	s.length = spread(r, s.period()/10, 15*s.period()).Round(time.Millisecond)
+	s.pause = spread(r, 2*s.period(), 5*s.period()).Round(time.Millisecond)
+	s.times = 1
+	s.duration = s.pause + s.length + s.catchUpTime() + recoveryPeriods*s.period()
+
+	switch s.local.kind {
+	case rollingRestart:
+		s.on = onAll
+	case join:
+		s.on = onFollower
+	}
+
+	if s.has(longCatchUp) {
+		s.volume = max(s.volume, 1<<30)
+		s.free = s.volume
+	} else if r.IntN(2) == 0 { // otherwise requests take no time, and none is running when a member stops
+		s.shared = s.drawDegree(r, oneOf(r, slowDisk, slowLink))
+		s.shared.delay = min(s.shared.delay, s.election/3) // an election must fit into its timeout
 	}
 }
 
@@ -191,6 +249,8 @@ func (s *scenario) drawDegree(r *rand.Rand, kind faultKind) fault {
 		f.delay = spread(r, 500*time.Millisecond, 10*time.Second)
 	case heavyRequest:
 		f.bytes = spread(r, 100_000, 10_000_000)
+	case longCatchUp:
+		f.bytes = spread(r, 4_000_000, 25_000_000)
 	}
 	return f
 }
@@ -202,7 +262,17 @@ func (s scenario) has(kinds ...faultKind) bool {
 	return slices.Contains(kinds, s.shared.kind) || slices.Contains(kinds, s.local.kind)
 }
 
-func (s scenario) losesHeartbeats() bool { return s.has(cutLink, lossyLink) }
+func (s scenario) losesHeartbeats() bool { return s.has(cutLink, cutOutgoing, lossyLink) }
+
+func (s scenario) hasOperation() bool { return s.has(operationKinds()...) }
+
+// catchUpTime returns how long the data of a long catch-up takes on its link.
+func (s scenario) catchUpTime() time.Duration {
+	if !s.has(longCatchUp) {
+		return 0
+	}
+	return time.Duration(s.local.bytes) * time.Second / catchUpRate
+}
 
 // sharedWait returns for how long the shared fault alone delays a request at most. A lossy link has no strict bound.
 func (s scenario) sharedWait() time.Duration {
@@ -219,12 +289,12 @@ func (s scenario) sharedWait() time.Duration {
 	return 0
 }
 
-// localWait returns for how long the local fault can keep a member from working.
+// localWait returns for how long the local fault can keep a member from working while it has clients.
 func (s scenario) localWait() time.Duration {
-	switch s.local.kind {
-	case heavyRequest:
+	switch {
+	case s.has(heavyRequest), s.hasOperation():
 		return 0
-	case fullDisk:
+	case s.local.kind == fullDisk:
 		return s.length + ondisk.MeasureInterval
 	}
 	return s.length

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/wait"
 )
 
@@ -30,13 +32,17 @@ var (
 )
 
 // TestMildFaults searches for a defence that costs more than its fault. The simulator cannot find those, because it
-// runs neither health checks nor admission control nor clients. Here whole members serve etcd's Go client in virtual
-// time, with the settings and the faults of a scenario. The properties:
+// runs neither health checks nor admission control nor clients. Here whole members serve etcd's Go client, a plain gRPC
+// client and an HTTP client in virtual time, with the settings and the faults of a scenario. The properties:
 //
 //   - A fault that ends within five election timeouts, or that slows all members alike, closes no connection and ends
 //     no stream. It fails only requests that an election interrupts, that require a leader, or that need disk space.
+//     The exception: a fault of links may end a stream that renews short leases.
+//   - A member that starts, joins or catches up fails no request of a client with all endpoints. A member that stops
+//     finishes the requests that it has accepted. The exception: a learner that is not promoted within 3 s.
 //   - A request waits no longer than the faults explain, and one write is one entry of the log.
-//   - A renewed lease is kept, and an abandoned lease ends in time.
+//   - A renewed lease is kept, and an abandoned lease ends in time. A client with all endpoints keeps leases of 10 s
+//     through any fault of one member.
 //   - Leadership moves only away from a fault, and no loop spins.
 //   - Afterwards every member is ready, and every client is served.
 //
@@ -55,7 +61,7 @@ func TestMildFaults(t *testing.T) {
 		})
 	}
 
-	for _, seed := range seeds.Of(t, 40) {
+	for _, seed := range seeds.Chosen(t, chosenSeeds(), 30) {
 		try(seed)
 		if nodetest.RaceDetector { // a scenario takes ten times as long
 			break
@@ -70,16 +76,70 @@ func TestMildFaults(t *testing.T) {
 	}
 }
 
+// chosenSeeds returns the seeds of every run. Their scenarios are cheap: three members, little data, a short time.
+func chosenSeeds() []uint64 {
+	return []uint64{
+		17258,   // a rolling restart, on slow links
+		2966842, // the leader's disk stalls, with a slow bucket
+		5606,    // the leader is cut off
+		511144,  // the outgoing connections of a follower are cut for 14 s, with full disks
+		12247,   // a heavy request, on lossy links
+		287,     // the leader restarts, with slow disks
+		1058,    // the leader crashes
+		2571,    // a follower catches up on 9 MB
+		1538,    // a member joins
+		9458,    // the leader is replaced
+	}
+}
+
+// TestChosenSeedsCoverAllFaults fails if a change of newScenario requires other seeds.
+func TestChosenSeedsCoverAllFaults(t *testing.T) {
+	wanted := map[string]func(scenario) bool{
+		"a mild stall that makes the leader unhealthy": func(s scenario) bool {
+			return s.has(stalledDisk) && s.on == onLeader && s.isMild() && s.length > 4*s.period()
+		},
+		"a cut at the leader":                func(s scenario) bool { return s.has(cutLink) && s.on == onLeader },
+		"a crash of the leader":              func(s scenario) bool { return s.has(crash) && s.on == onLeader },
+		"a catch-up that outlasts a request": func(s scenario) bool { return s.catchUpTime() > 7*s.period() },
+		"a follower that cannot forward renewals for a TTL": func(s scenario) bool {
+			return s.has(cutOutgoing) && s.on == onFollower && s.keepsShortLeases() && s.length > s.shortTTL()
+		},
+	}
+	for _, kind := range slices.Concat(sharedKinds(), localKinds(), operationKinds()) {
+		wanted["a "+string(kind)] = func(s scenario) bool { return s.has(kind) }
+	}
+
+	for what, matches := range wanted {
+		if !slices.ContainsFunc(chosenSeeds(), func(seed uint64) bool { return matches(newScenario(seed)) }) {
+			t.Errorf("no scenario has %s: add a seed to chosenSeeds", what)
+		}
+	}
+}
+
 // TestLargePutsStarveNoSmallPut keeps a scenario that once failed: on small members with slow disks, each of a series
 // of large puts filled the leader's limit on uncommitted bytes by itself.
 func TestLargePutsStarveNoSmallPut(t *testing.T) {
-	s := newScenario(3902066977)
-	if !s.has(heavyRequest) {
-		t.Fatalf("the seed has another scenario now: %v", s)
-	}
+	s := scenario{
+		election:  4280 * time.Millisecond,
+		heartbeat: 4280 * time.Millisecond / 6,
+		size:      5,
+		memory:    133_005_579,
+		volume:    16 << 30,
+		free:      16 << 30,
 
-	s.length = time.Minute
-	s.duration = 2 * time.Minute
+		putBytes:     1097,
+		leasedKeys:   969,
+		abandonedTTL: 16 * time.Second,
+
+		shared:   fault{kind: slowDisk, delay: 2_771_649_314 * time.Nanosecond},
+		duration: 2 * time.Minute,
+
+		local:  fault{kind: heavyRequest, bytes: 10_000_000},
+		on:     onLeader,
+		length: time.Minute,
+		pause:  28_898 * time.Millisecond,
+		times:  1,
+	}
 	nodetest.InVirtualTime(t, func(t *testing.T) { newTrial(t, s).run() })
 }
 
@@ -88,10 +148,14 @@ type trial struct {
 	scenario
 	t         *testing.T
 	cluster   *nodetest.Cluster
-	names     []string
+	names     []string    // of the first members
+	hosts     []string    // also of the member that will join
+	newcomer  node.Config // of that member
+	endpoints []string    // of all hosts
 	disks     map[string]*faultyDisk
 	bucket    slowBucket
-	witnesses []*witness // the first one has all endpoints
+	witnesses []*witness   // the first one has all endpoints
+	writes    atomic.Int64 // that clients have sent
 
 	work     sync.WaitGroup // goroutines that end with the test's context
 	requests sync.WaitGroup
@@ -103,7 +167,10 @@ type trial struct {
 		transfers  int             // of leadership, as the members log them
 		elections  []time.Time     // when a new leader was noticed
 		leaderless time.Duration
-		lastUnled  time.Time // the last moment at which some member knew no leader
+		lastUnled  time.Time                   // the last moment at which some member knew no leader
+		inService  map[string]*nodetest.Member // the members that run, and have been ready since their start
+		outages    []*outage
+		added      time.Time // when the addition of a learner began
 	}
 }
 
@@ -128,9 +195,19 @@ func newTrial(t *testing.T, s scenario) *trial {
 	x.cluster.Bootstrap(x.configure, x.names...)
 	t.Cleanup(x.work.Wait)
 
-	x.witnesses = append(x.witnesses, x.newWitness("all", x.names...))
+	x.mu.inService = x.cluster.Members()
+	x.hosts = slices.Clone(x.names)
 	for _, name := range x.names {
-		x.witnesses = append(x.witnesses, x.newWitness(name, name))
+		x.endpoints = append(x.endpoints, x.cluster.Member(name).ClientAddress())
+	}
+	if s.has(join) {
+		x.announceNewcomer()
+	}
+
+	x.witnesses = append(x.witnesses, x.newWitness(judge{trial: x, name: "the client of all"}, x.endpoints...))
+	for i, name := range x.names {
+		j := judge{trial: x, name: "the client of " + name, only: name}
+		x.witnesses = append(x.witnesses, x.newWitness(j, x.endpoints[i]))
 	}
 	return x
 }
@@ -140,6 +217,9 @@ func (x *trial) configure(cfg *node.Config) {
 	cfg.HeartbeatInterval = x.heartbeat
 	cfg.Sizes = config.SizesFor(x.memory)
 	cfg.Log = x.logger(cfg.Name)
+	if x.shortLog {
+		cfg.KeepEntries = 20
+	}
 
 	x.disks[cfg.Name] = newFaultyDisk(x.volume, x.free)
 	cfg.FS = x.disks[cfg.Name]
@@ -188,19 +268,24 @@ func (x *trial) run() {
 	x.putKeys("large/", 100, 5000)
 	locks := x.queueForLock()
 	longLease := x.witnesses[0].grant(time.Hour + x.duration)
+	if x.keepsShortLeases() {
+		x.holdShortLeases()
+	}
 	x.abandonLease()
-	x.work.Go(x.observeLeadership)
+	term := x.cluster.Member("a").Runner.Status().Term
+	x.work.Go(func() { x.observeLeadership(term) })
 
 	before := x.count()
 	sending, stopSending := context.WithCancel(x.t.Context())
 	defer stopSending()
 	for _, w := range x.witnesses {
-		x.requests.Go(func() { w.sendRequests(sending) })
+		w.startRequests(sending)
 	}
+	x.startOtherClients(sending)
 
 	x.letTimePass(x.period())
 	end := time.Now().Add(x.duration)
-	x.apply(x.shared, x.names)
+	x.apply(x.shared, x.hosts)
 	x.causeLocalFaults()
 	x.letTimePass(time.Until(end))
 	x.witnesses[0].renewOnce(longLease)
@@ -219,10 +304,14 @@ func (x *trial) run() {
 func (x *trial) causeLocalFaults() {
 	for range x.times {
 		x.letTimePass(x.pause)
-		x.apply(x.local, x.targets())
-		x.letTimePass(x.length)
+		if x.hasOperation() {
+			x.operate(x.targets())
+		} else {
+			x.apply(x.local, x.targets())
+			x.letTimePass(x.length)
+		}
 		x.heal()
-		x.apply(x.shared, x.names)
+		x.apply(x.shared, x.hosts)
 	}
 }
 
@@ -241,15 +330,13 @@ func (x *trial) targets() []string {
 	return x.names
 }
 
-// observeLeadership records the elections and the time without a leader.
-func (x *trial) observeLeadership() {
-	members := x.cluster.Members()
-	term := members["a"].Runner.Status().Term
-
+// observeLeadership records the elections after a term, and the time without a leader. A member that starts knows no
+// leader either, but that excuses nothing.
+func (x *trial) observeLeadership(term raft.Term) {
 	for x.letTimePass(x.heartbeat) {
 		x.mu.Lock()
 		led := false
-		for _, m := range members {
+		for _, m := range x.mu.inService {
 			s := m.Runner.Status()
 			led = led || s.Leads()
 			if s.Leader == 0 {
@@ -283,8 +370,15 @@ func (x *trial) checkLeadership() {
 	elections := len(x.mu.elections)
 	x.mu.Unlock()
 
+	if x.hasOperation() {
+		if stops := x.stopsOfLeaders(); elections > stops {
+			x.violate("%d elections, although only %d leaders have stopped", elections, stops)
+		}
+		return
+	}
+
 	allowed := 0
-	isolatesLeader := x.local.kind == cutLink && (x.on == onAll || x.size == 2) // it cannot know whose links are cut
+	isolatesLeader := x.has(cutLink, cutOutgoing) && (x.on == onAll || x.size == 2) // it cannot know whose fault it is
 	if isolatesLeader || (x.on == onLeader && x.local.kind != heavyRequest) {
 		allowed = x.times
 	}
@@ -315,10 +409,7 @@ type workCount struct {
 }
 
 func (x *trial) count() workCount {
-	c := workCount{at: time.Now()}
-	for _, w := range x.witnesses {
-		c.writes += int(w.writes.Load())
-	}
+	c := workCount{at: time.Now(), writes: int(x.writes.Load())}
 	for name, m := range x.cluster.Members() {
 		c.entries = max(c.entries, int(m.Runner.Status().Last))
 		c.failedProposals += int(x.cluster.Metric(name, "etcd_server_proposals_failed_total"))
@@ -343,14 +434,14 @@ func (x *trial) checkWork(before, after workCount) {
 	// The leader's own entries are the expiry and, every five minutes, checkpoints of leases with their resets.
 	// Proposals are sent again only to a new leader or on a new connection.
 	own := 1 + 3*int(took/(5*time.Minute))
-	sentOnce := !x.losesHeartbeats() && !x.electionSince(before.at)
+	sentOnce := !x.losesHeartbeats() && !x.hasOperation() && !x.electionSince(before.at)
 	if entries := after.entries - before.entries; sentOnce && entries > writes+own {
 		x.violate("%d entries of the log for %d writes", entries, writes)
 	}
 }
 
 func (x *trial) checkPages() {
-	for _, name := range x.names {
+	for _, name := range x.hosts {
 		for _, path := range []string{"/livez", "/readyz", "/health", "/metrics"} {
 			if page := x.cluster.MetricsPage(name, path); page.Code != http.StatusOK {
 				x.violate("after the faults, %s of %s returns %d: %s", path, name, page.Code, page.Text)

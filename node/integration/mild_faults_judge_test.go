@@ -1,0 +1,173 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+)
+
+// judge checks what happens to one client. It sees every attempt of a call, also those that etcd's Go client repeats by
+// itself, because other clients would not.
+type judge struct {
+	trial          *trial
+	name           string
+	only           string // the one member that the client knows, or "" if it has all endpoints
+	hasShortLeases bool
+}
+
+// unjudged marks a call whose caller checks the result.
+type unjudged struct{ grpc.EmptyCallOption }
+
+// attempt is a call that has just ended.
+type attempt struct {
+	method string
+	began  time.Time
+	member net.Addr // nil if the call was never sent
+	err    error
+}
+
+func (j judge) dialOptions() []grpc.DialOption {
+	x := j.trial
+	var connected sync.Map // by address
+
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		_, again := connected.LoadOrStore(address, true)
+		if again && x.isMild() && !x.hasBeenDown(address) {
+			x.violate("%s has lost a connection", j.name)
+		}
+		return x.cluster.Network.Host(j.name).Dial(ctx, "tcp", address)
+	}
+
+	return []grpc.DialOption{
+		grpc.WithContextDialer(dial),
+		grpc.WithChainUnaryInterceptor(j.interceptRequest),
+		grpc.WithChainStreamInterceptor(j.interceptStream),
+	}
+}
+
+// renew keeps a lease alive until the test ends.
+func (j judge) renew(client *clientv3.Client, lease clientv3.LeaseID) {
+	renewals, err := client.KeepAlive(j.trial.t.Context(), lease)
+	for range renewals {
+	}
+	j.trial.violate("%s has lost a lease: %v", j.name, err)
+}
+
+// interceptRequest is a grpc.UnaryClientInterceptor.
+func (j judge) interceptRequest(
+	ctx context.Context,
+	method string,
+	request, response any,
+	conn *grpc.ClientConn,
+	invoke grpc.UnaryInvoker,
+	options ...grpc.CallOption,
+) error {
+	if method != pb.KV_Range_FullMethodName && method != pb.Lease_LeaseTimeToLive_FullMethodName {
+		j.trial.writes.Add(1)
+	}
+
+	var member peer.Peer
+	began := time.Now()
+	err := invoke(ctx, method, request, response, conn, append(slices.Clip(options), grpc.Peer(&member))...)
+
+	if !slices.Contains(options, grpc.CallOption(unjudged{})) {
+		j.checkRequest(attempt{method: method, began: began, member: member.Addr, err: err})
+	}
+	return err
+}
+
+func (j judge) checkRequest(a attempt) {
+	x := j.trial
+	took := time.Since(a.began)
+	explained := x.explainedWait(a.method)
+	timedOut := errors.Is(a.err, rpctypes.ErrGRPCTimeout)
+	noLeader := errors.Is(a.err, rpctypes.ErrGRPCNoLeader)
+
+	switch {
+	case j.lacksItsMember(a), x.interruptedByStop(a), x.refusedBySlowLearner(a):
+	case (a.err == nil || timedOut || noLeader) && x.electionSince(a.began):
+	case noLeader:
+		x.violate("%s of %s fails with %v, although there is a leader", a.method, j.name, a.err)
+	case !x.isMild():
+	case a.err != nil && strings.Contains(a.err.Error(), "database space exceeded") && x.has(fullDisk):
+	case a.err != nil:
+		x.violate("%s of %s fails after %v: %v", a.method, j.name, took, a.err)
+	case took > explained && !x.losesHeartbeats():
+		x.violate("%s of %s takes %v, of which the faults explain %v", a.method, j.name, took, explained)
+	}
+}
+
+// explainedWait returns how long a request may take. Without a fault of disks or links, it waits at most for the next
+// tick.
+func (s scenario) explainedWait(method string) time.Duration {
+	explained := time.Duration(s.times)*s.localWait() + s.sharedWait() + 2*s.heartbeat
+	if s.localWait() > 0 {
+		explained += 2 * s.election
+	}
+	if s.has(heavyRequest) {
+		explained += s.sharedWait() // a large entry before it may fill the window for replication
+	}
+	if s.hasOperation() {
+		// A member is ready once it has what was committed before its start. It may still lack the last round of
+		// replication, and the writes during a long catch-up, which take less than a quarter of its link.
+		explained += s.sharedWait()/2 + s.catchUpTime()/4
+	}
+
+	switch method {
+	case v3lockpb.Lock_Lock_FullMethodName: // a write, and then a read
+		explained += s.sharedWait()
+	case pb.Lease_LeaseTimeToLive_FullMethodName: // the member may have to connect to the leader first
+		explained += s.sharedWait()
+	}
+	return explained
+}
+
+// lacksItsMember reports whether the only member of the client has been out of service during a call.
+func (j judge) lacksItsMember(a attempt) bool {
+	return slices.ContainsFunc(j.trial.outagesSince(a.began), func(o outage) bool { return o.member == j.only })
+}
+
+// interceptStream is a grpc.StreamClientInterceptor.
+func (j judge) interceptStream(
+	ctx context.Context,
+	description *grpc.StreamDesc,
+	conn *grpc.ClientConn,
+	method string,
+	open grpc.Streamer,
+	options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
+	began := time.Now()
+	ended := grpc.OnFinish(func(err error) { j.checkStream(ctx, attempt{method: method, began: began, err: err}) })
+	return open(ctx, description, conn, method, append(options, ended)...)
+}
+
+func (j judge) checkStream(ctx context.Context, a attempt) {
+	x := j.trial
+	sent, _ := metadata.FromOutgoingContext(ctx)
+	requiresLeader := len(sent.Get(rpctypes.MetadataRequireLeaderKey)) > 0
+	mayMove := j.only == "" && status.Code(a.err) == codes.Unavailable
+
+	switch {
+	case a.err == nil, ctx.Err() != nil, !x.isMild(), j.lacksItsMember(a), x.refusedBySlowLearner(a):
+	case requiresLeader && errors.Is(a.err, rpctypes.ErrGRPCNoLeader):
+	case mayMove && x.memberIsStopping():
+	case mayMove && j.hasShortLeases && x.losesHeartbeats(): // waiting could lose its leases
+	default:
+		x.violate("the stream %s of %s has ended: %v", a.method, j.name, a.err)
+	}
+}

@@ -1,0 +1,242 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"raftsman.dev/hack/memnet"
+	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
+)
+
+const (
+	// shortestDrain is for how long a member that stops lets requests run at least: the limit for HTTP requests.
+	shortestDrain = time.Second
+	// promotionTime is for how long a new learner keeps clients out. Then it refuses their calls, as in etcd.
+	promotionTime = 3 * time.Second
+	// missedValueBytes is the size of the values that are written before a long catch-up.
+	missedValueBytes = 100_000
+)
+
+// outage is the time for which an operation takes a member out of service. For a client with all endpoints, only the
+// first part excuses anything:
+//
+//	|- stops -|- is down -|- starts, joins, catches up -|
+//	       stopped                                    ended
+type outage struct {
+	member  string
+	address string // of its client port
+	led     bool
+	stopped time.Time // zero until then
+	ended   time.Time // the same
+}
+
+func (o outage) stoppedBefore(t time.Time) bool { return !o.stopped.IsZero() && o.stopped.Before(t) }
+
+// announceNewcomer gives the clients the endpoint of a member that does not run yet.
+func (x *trial) announceNewcomer() {
+	x.newcomer = x.cluster.NewConfig("new")
+	x.configure(&x.newcomer)
+	x.hosts = append(x.hosts, x.newcomer.Name)
+	x.endpoints = append(x.endpoints, x.newcomer.ListenClient)
+}
+
+// operate carries out the operation of the scenario on each of the members in turn.
+func (x *trial) operate(members []string) {
+	if x.has(join) {
+		x.cluster.Start(x.newcomer)
+		x.addMember(x.newcomer.Name)
+		x.awaitService(x.newcomer.Name)
+		return
+	}
+
+	for _, name := range members {
+		o := x.stopMember(name)
+		x.startMember(name)
+		x.awaitService(name)
+		x.endOutage(o)
+
+		if x.has(rollingRestart) { // gRPC's pause between two dials grows with the time for which a member was down
+			x.letTimePass(x.length + x.pause)
+		}
+	}
+}
+
+func (x *trial) stopMember(name string) *outage {
+	x.note("=== %v of %s", x.local, name)
+	m := x.cluster.Member(name)
+	o := &outage{member: name, address: m.ClientAddress(), led: m.Runner.Status().Leads()}
+	x.mu.Lock()
+	x.mu.outages = append(x.mu.outages, o)
+	x.mu.Unlock()
+
+	switch x.local.kind {
+	case crash:
+		x.cluster.Crash(name)
+	case replacement:
+		members := pb.NewClusterClient(x.cluster.Dial(x.otherThan(name)))
+		x.await("the removal of "+name, func(ctx context.Context) error {
+			_, err := members.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: uint64(m.Identity.Member)})
+			if errors.Is(err, rpctypes.ErrGRPCMemberNotFound) {
+				return nil // an election has interrupted the answer to the last attempt
+			}
+			return err
+		})
+	}
+	x.cluster.Stop(name)
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	o.stopped = time.Now()
+	delete(x.mu.inService, name)
+	return o
+}
+
+func (x *trial) startMember(name string) {
+	if x.has(replacement) { // as under the operator: the same name and addresses, and an empty volume
+		cfg := x.cluster.Config(name)
+		cfg.DataDir += "-new"
+		x.cluster.Start(cfg)
+		x.addMember(name)
+		return
+	}
+
+	x.letTimePass(x.length)
+	if x.has(longCatchUp) {
+		kv := x.cluster.KV(x.otherThan(name))
+		value := string(nodetest.Incompressible(missedValueBytes))
+		for i := range x.local.bytes / missedValueBytes {
+			nodetest.Put(x.t, kv, fmt.Sprint("missed/", i), value)
+		}
+		x.setLinks(name, memnet.Link{BytesPerSecond: catchUpRate})
+	}
+
+	x.note("=== start of %s", name)
+	x.cluster.Restart(name)
+}
+
+// addMember lets a member run without a cluster for a while. Then it adds and promotes the member.
+func (x *trial) addMember(name string) {
+	x.letTimePass(x.length)
+	x.note("=== addition of %s", name)
+	members := pb.NewClusterClient(x.cluster.Dial(x.otherThan(name)))
+	url := "http://" + x.cluster.Member(name).Config.AdvertisePeer
+
+	x.mu.Lock()
+	x.mu.added = time.Now()
+	x.mu.Unlock()
+
+	var added *pb.MemberAddResponse
+	x.await("the addition of "+name, func(ctx context.Context) (err error) {
+		added, err = members.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{url}, IsLearner: true})
+		return err
+	})
+	x.await("the promotion of "+name, func(ctx context.Context) error {
+		_, err := members.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
+		return err
+	})
+}
+
+func (x *trial) awaitService(name string) {
+	m := x.cluster.Member(name)
+	x.await("the readiness of "+name, func(context.Context) error {
+		if reason := m.Readiness.UnreadyReason(); reason != "" {
+			return errors.New(reason)
+		}
+		return nil
+	})
+	x.note("=== %s is ready", name)
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.inService[name] = m
+}
+
+// endOutage lets the client that knows only this member return at once, instead of after gRPC's pause.
+func (x *trial) endOutage(o *outage) {
+	x.witnessOf(o.member).ActiveConnection().ResetConnectBackoff()
+	x.letTimePass(x.heartbeat)
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	o.ended = time.Now()
+}
+
+func (x *trial) otherThan(member string) string {
+	return x.names[(slices.Index(x.names, member)+1)%x.size]
+}
+
+// startTimeout bounds each step of an operation.
+func (s scenario) startTimeout() time.Duration {
+	return 2*s.catchUpTime() + recoveryPeriods*(s.period()+s.sharedWait())
+}
+
+// await is nodetest.Eventually with the times of the scenario.
+func (x *trial) await(what string, try func(context.Context) error) {
+	ctx, cancel := context.WithTimeout(x.t.Context(), x.startTimeout())
+	defer cancel()
+
+	for err := try(ctx); err != nil; err = try(ctx) {
+		x.letTimePass(x.heartbeat)
+		if ctx.Err() != nil {
+			x.t.Fatalf("violation: %s takes more than %v: %v", what, x.startTimeout(), err)
+		}
+	}
+}
+
+// outagesSince returns the outages that had not ended before a time.
+func (x *trial) outagesSince(since time.Time) []outage {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	var outages []outage
+	for _, o := range x.mu.outages {
+		if o.ended.IsZero() || !o.ended.Before(since) {
+			outages = append(outages, *o)
+		}
+	}
+	return outages
+}
+
+// hasBeenDown reports whether a client port has been closed at any time.
+func (x *trial) hasBeenDown(address string) bool {
+	stopped := slices.ContainsFunc(x.outagesSince(time.Time{}), func(o outage) bool { return o.address == address })
+	return stopped || address == x.newcomer.ListenClient
+}
+
+func (x *trial) memberIsStopping() bool {
+	now := time.Now()
+	return slices.ContainsFunc(x.outagesSince(now), func(o outage) bool { return !o.stoppedBefore(now) })
+}
+
+// interruptedByStop reports whether a request was running on a member that has stopped, and could not finish it.
+func (x *trial) interruptedByStop(a attempt) bool {
+	mayWaitForEver := a.method == v3lockpb.Lock_Lock_FullMethodName // so it ends like a stream
+	mustFinish := !x.has(crash, replacement) && !mayWaitForEver && time.Since(a.began) < shortestDrain
+	if a.err == nil || a.member == nil || mustFinish {
+		return false
+	}
+
+	return slices.ContainsFunc(x.outagesSince(a.began), func(o outage) bool {
+		return o.address == a.member.String() && !o.stoppedBefore(a.began)
+	})
+}
+
+// refusedBySlowLearner reports whether a call has reached a learner whose promotion takes long.
+func (x *trial) refusedBySlowLearner(a attempt) bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	overdue := !x.mu.added.IsZero() && time.Since(x.mu.added) >= promotionTime
+	return overdue && errors.Is(a.err, rpctypes.ErrGRPCNotSupportedForLearner)
+}
+
+func (x *trial) stopsOfLeaders() int {
+	return len(slices.DeleteFunc(x.outagesSince(time.Time{}), func(o outage) bool { return !o.led }))
+}
