@@ -70,6 +70,9 @@ func serveOrForward[R any](
 		case <-leaderCtx.Done():
 		case <-time.After(leaderRetryInterval):
 		case <-timeout:
+			if errors.Is(err, rpctypes.ErrGRPCNotLeader) { // clients take that for their own mistake, and do not retry
+				err = rpctypes.ErrGRPCTimeout
+			}
 			return r, err
 		case <-l.member.Stopping(): // a removed member never learns of the next leader
 			return r, etcderr.ToStatus(outcome.ErrStopped)

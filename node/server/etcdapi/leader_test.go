@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -374,6 +375,21 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestRequestAtFormerLeaderTimesOut: "not leader" is meant for the member that forwards a request, not for its client.
+func TestRequestAtFormerLeaderTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := &leaderConn{member: newFakeFollower("127.0.0.1:1")}
+		defer l.close()
+
+		local := func() (any, error) { return nil, outcome.ErrNotLeader }
+		remote := func(context.Context, *grpc.ClientConn) (any, error) { return nil, rpctypes.ErrGRPCNotLeader }
+		_, err := serveOrForward(t.Context(), l, repeatable, local, remote)
+		if !errors.Is(err, rpctypes.ErrGRPCTimeout) {
+			t.Errorf("the request ends with %v", err)
+		}
+	})
 }
 
 // TestStoppingMemberAwaitsNoLeader: a removed or isolated member never learns of another leader. A keep-alive that
