@@ -35,7 +35,7 @@ quoted_run = $(subst ','\'',$(value RUN))
 # $(search) COMMAND runs a search for bugs. After a failure it keeps the output, and says how to replay it.
 search = $(CURDIR)/hack/scripts/search.sh $(DIST)/searches/$@ $(call quote,make $@ $(given_options))
 quote = '$(subst ','\'',$(1))'
-search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL CYCLES SOAK SYSTEM TRIALS PARALLEL
+search_options := SEED RUN FOR HOURS SEEDS N OPS FLAGS ALL CYCLES SOAK SYSTEM TRIALS PARALLEL RECORD
 given_options = $(strip $(foreach o,$(search_options),$(if $(value $(o)),$(o)=$(call quote,$(value $(o))))))
 # One seed determines each of these searches. It is drawn here, so that it is known however the search ends.
 fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(shell echo $$((RANDOM * 32768 + RANDOM + 1))))
@@ -253,15 +253,16 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 bench: ## compare throughput, latency and CPU time with etcd
 	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)
 
-## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200
+## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200  RECORD=all|missing
 .PHONY: partial-failures
-partial-failures: build bin/devcluster ## compare with etcd what clients notice of a bad link, disk or CPU (root)
-	command -v ip > /dev/null || { apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2; }
+partial-failures: build bin/devcluster ## compare with etcd what clients notice of faults and restarts (root)
+	{ command -v ip && command -v haproxy; } > /dev/null || \
+		{ apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2 haproxy; }
 	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures \
 		-partial -partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \
-		$(if $(TRIALS),-partial.trials $(TRIALS))
+		$(if $(TRIALS),-partial.trials $(TRIALS)) $(if $(RECORD),-partial.record $(RECORD))
 
 ## RUN=node/raft: the bugs with this text in their name or file;  FLAGS=--help
 .PHONY: mutants

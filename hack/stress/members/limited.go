@@ -216,7 +216,7 @@ func (l *Limited) launch(i int, flags ...string) (*launch.Process, error) {
 // AwaitMember waits until member i reports that all members are voters, and serves a linearizable read. It fails when
 // ctx ends or a member exits.
 func (l *Limited) AwaitMember(ctx context.Context, i int) error {
-	return l.Await(ctx, func(ctx context.Context) error { return l.ready(ctx, l.Members[i]) })
+	return l.awaitMember(ctx, l.Members[i])
 }
 
 // Process returns the process of member i.

@@ -38,8 +38,10 @@ type System struct {
 	Flags []string // for every member
 	// TLS selects mutual TLS on the peer and client ports; the metrics port stays in plain text. Without it all ports
 	// use plain text.
-	TLS  bool
-	size int
+	TLS bool
+	// Gateway enables the JSON gateway of an etcd with TLS. All other systems always have it.
+	Gateway bool
+	size    int
 	// commands returns the commands that run the members of a group.
 	commands func(*Group) [][]string
 	// separately returns one command for each member of a group that commands has formed. It is nil if commands does
@@ -95,7 +97,7 @@ func Etcd(size int, program []string, flags ...string) System {
 			for _, m := range g.Members {
 				args := append(etcdArgs(g.scheme(), m, g.Members), "--listen-metrics-urls=http://"+m.Metrics)
 				if g.TLS {
-					args = append(args, etcdTLSArgs(g.Dir)...)
+					args = append(args, etcdTLSArgs(g.Dir, g.Gateway)...)
 				}
 				commands = append(commands, slices.Concat(program, args, g.Flags))
 			}
@@ -227,18 +229,27 @@ func (g *Group) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	err := g.Await(ctx, func(ctx context.Context) error {
-		for _, m := range g.Members {
-			if err := g.ready(ctx, m); err != nil {
-				return fmt.Errorf("member %s: %w", m.Name, err)
-			}
+	for _, m := range g.Members {
+		if err := g.awaitMember(ctx, m); err != nil {
+			return fmt.Errorf("%s is not ready: member %s: %w", g.Name, m.Name, err)
 		}
-		return nil
-	})
-	if err != nil {
-		return fmt.Errorf("%s is not ready: %w", g.Name, err)
 	}
 	return nil
+}
+
+// awaitMember waits until a member is ready. It keeps its connection: a TLS handshake for each attempt would take the
+// CPU time that starting members need.
+func (g *Group) awaitMember(ctx context.Context, m launch.Member) error {
+	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(g.Credentials), grpc.WithNoProxy())
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	return g.Await(ctx, func(ctx context.Context) error {
+		conn.ResetConnectBackoff()
+		return g.ready(ctx, conn)
+	})
 }
 
 // Await calls is until it returns nil, with a time limit of two seconds for each call. It fails when ctx ends or a
@@ -254,13 +265,7 @@ func (g *Group) Await(ctx context.Context, is func(context.Context) error) error
 }
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
-func (g *Group) ready(ctx context.Context, m launch.Member) error {
-	conn, err := grpc.NewClient(m.Client, grpc.WithTransportCredentials(g.Credentials), grpc.WithNoProxy())
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-
+func (g *Group) ready(ctx context.Context, conn *grpc.ClientConn) error {
 	list, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
 	if err != nil {
 		return err

@@ -112,17 +112,22 @@ func raftsmanPeerTLSArgs(dir string) []string {
 	return []string{"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peer.CA}
 }
 
-// etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is disabled, because it
-// would use the server's certificate as the certificate of a client.
-func etcdTLSArgs(dir string) []string {
+// etcdTLSArgs returns the flags for mutual TLS on the peer and client ports. The JSON gateway is a client of its own
+// member. It gets root's certificate, because the server's certificate is not valid for a client.
+func etcdTLSArgs(dir string, gateway bool) []string {
 	peer, client := memberFiles(dir)
-	return []string{
+	args := []string{
 		"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peer.CA,
 		"--peer-client-cert-auth",
 		"--cert-file=" + client.Cert, "--key-file=" + client.Key, "--trusted-ca-file=" + client.CA,
 		"--client-cert-auth",
-		"--enable-grpc-gateway=false",
 	}
+	if !gateway {
+		return append(args, "--enable-grpc-gateway=false")
+	}
+
+	root := rootFiles(dir)
+	return append(args, "--client-cert-file="+root.Cert, "--client-key-file="+root.Key)
 }
 
 func (s System) scheme() string {

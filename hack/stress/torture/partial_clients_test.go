@@ -40,7 +40,10 @@ const (
 // allEndpoints is the name of the witness that knows all members.
 const allEndpoints = "client of all"
 
-// request is a put or a get that has ended.
+// anyRevision marks the success of a call whose revision does not matter.
+const anyRevision = -1
+
+// request is a call that has ended.
 type request struct {
 	began       time.Time
 	ended       time.Time
@@ -58,10 +61,9 @@ type witness struct {
 	client *clientv3.Client
 	calls  callRecorder
 
-	mu      sync.Mutex
-	puts    []request // in the order of their ends
-	gets    []request
-	watched map[int64]time.Time // when the event of each revision arrived
+	stream           // its watch; the mutex also guards the requests
+	puts   []request // in the order of their ends
+	gets   []request
 }
 
 // connect returns a client that is closed at the end of the trial.
@@ -93,14 +95,17 @@ func (x *trial) connectTo(i int) (*clientv3.Client, error) {
 
 // addWitness starts a witness, which runs until ctx ends.
 func (x *trial) addWitness(ctx context.Context, name string, endpoints []string, options ...grpc.DialOption) error {
-	w := &witness{name: name, watched: map[int64]time.Time{}}
+	w := &witness{name: name, stream: stream{kind: goService, watched: map[int64]time.Time{}}}
+	if name == allEndpoints {
+		w.kind = goAll
+	}
 	w.calls = callRecorder{name: name, events: &x.events}
 	c, err := x.connect(endpoints, append(options, grpc.WithStatsHandler(&w.calls))...)
 	if err != nil {
 		return err
 	}
 	w.client = c
-	if err := x.holdLease(ctx, c, x.scaled(witnessTTL)); err != nil {
+	if err := x.keepAlive(ctx, c, x.scaled(witnessTTL), heldLease{kind: w.kind, bounded: true}); err != nil {
 		return err
 	}
 
@@ -163,13 +168,11 @@ func (x *trial) watch(ctx context.Context, w *witness) {
 				x.miss("gap in a watch")
 			}
 			versions[key] = event.Kv.Version
-
-			w.mu.Lock()
-			w.watched[event.Kv.ModRevision] = time.Now()
-			w.mu.Unlock()
 		}
+		w.recordEvents(response.Events)
 	}
 	if ctx.Err() == nil {
+		w.recordEnd()
 		x.miss("a watch was canceled")
 	}
 }
@@ -194,29 +197,41 @@ func (w *witness) hasWatched(revision int64) bool {
 	return ok
 }
 
-// holdLease grants a lease and renews it for the rest of the trial.
+// holdLease lets a client behind the Service hold a lease that the bounds protect.
 func (x *trial) holdLease(ctx context.Context, c *clientv3.Client, ttl time.Duration) error {
+	return x.keepAlive(ctx, c, ttl, heldLease{kind: goService, bounded: true})
+}
+
+// keepAlive grants a lease and renews it for the rest of the trial. held says how the lease is counted.
+func (x *trial) keepAlive(ctx context.Context, c *clientv3.Client, ttl time.Duration, held heldLease) error {
 	lease, err := c.Grant(ctx, int64(ttl/time.Second))
 	if err != nil {
 		return fmt.Errorf("grant a lease: %w", err)
 	}
 
 	// With a context that can end, the client starts a goroutine for each lease. Closing the client ends the renewals.
-	renewals, err := c.KeepAlive(context.WithoutCancel(ctx), lease.ID)
+	held.renewals, err = c.KeepAlive(context.WithoutCancel(ctx), lease.ID)
 	if err != nil {
 		return err
 	}
 
+	held.id = lease.ID
+	x.addLease(held)
+	return nil
+}
+
+func (x *trial) addLease(held heldLease) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.mu.leases = append(x.mu.leases, heldLease{id: lease.ID, renewals: renewals})
-	return nil
+	x.mu.leases = append(x.mu.leases, held)
 }
 
 // heldLease is a lease that a client renews.
 type heldLease struct {
 	id       clientv3.LeaseID
-	renewals <-chan *clientv3.LeaseKeepAliveResponse
+	renewals <-chan *clientv3.LeaseKeepAliveResponse // nil, except with etcd's Go client
+	kind     kind
+	bounded  bool // its loss misses a bound, whatever happens on etcd
 }
 
 // givenUp reports whether the client has stopped renewing: the lease has expired, or no renewal was confirmed within

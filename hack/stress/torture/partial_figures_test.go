@@ -3,6 +3,9 @@
 package torture
 
 import (
+	"os"
+	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -33,7 +36,7 @@ func TestFiguresShowMisses(t *testing.T) {
 			want:  []string{"requests keep failing", "too long without service"},
 		},
 	} {
-		w := &witness{name: allEndpoints, watched: map[int64]time.Time{}}
+		w := &witness{name: allEndpoints, stream: stream{watched: map[int64]time.Time{}}}
 		for second := range int64(30) {
 			r := request{began: at(second), ended: at(second)}
 			if !c.fails(second) {
@@ -66,12 +69,12 @@ func TestHasWarning(t *testing.T) {
 
 // TestUntimedRow: a long outage and the lease that it costs are only reported. The other bounds still hold.
 func TestUntimedRow(t *testing.T) {
-	slow := figures{outage: 2 * serviceBound, staleWatch: 2 * serviceBound, lostLeases: 1}
+	slow := figures{Outage: 2 * serviceBound, StaleWatch: 2 * serviceBound, LostLeases: 1}
 	if got := slow.misses(row{untimed: true}); len(got) > 0 {
 		t.Errorf("a long outage misses %q", got)
 	}
 
-	broken := figures{lostLeases: 1, leaderChanges: maxLeaderChanges + 1}
+	broken := figures{LostLeases: 1, LeaderChanges: maxLeaderChanges + 1}
 	want := []string{"leadership flaps", "lost leases"}
 	if got := broken.misses(row{untimed: true}); !slices.Equal(got, want) {
 		t.Errorf("misses %q, want %q", got, want)
@@ -135,5 +138,70 @@ func TestWaitsBehind(t *testing.T) {
 	}
 	if waitsBehind(3*time.Second, 4*time.Second, 3*time.Second) {
 		t.Error("a stall of all reads counts as waiting for large lists")
+	}
+}
+
+// withHTTPCounts returns figures in which only the HTTP clients have seen something.
+func withHTTPCounts(c counts) figures {
+	f := figures{Kinds: map[kind]*counts{}}
+	for _, k := range kinds() {
+		f.Kinds[k] = &counts{}
+	}
+	f.Kinds[plainHTTP] = &c
+	return f
+}
+
+// TestDeficits: on etcd, 10 to 15 requests fail, and one of two streams stays open but silent.
+func TestDeficits(t *testing.T) {
+	var etcd []figures
+	for _, failed := range []int{10, 15, 12} {
+		etcd = append(etcd, withHTTPCounts(counts{Failed: failed, Ends: []int{0, 0}, SilenceMs: []int64{25_000, 0}}))
+	}
+
+	for name, c := range map[string]struct {
+		seen counts
+		want []deficit
+	}{
+		"within the noise":  {seen: counts{Failed: 22}},
+		"beyond the noise":  {counts{Failed: 23}, []deficit{{plainHTTP, failedRequests}}},
+		"one lease":         {counts{LostLeases: 1}, []deficit{{plainHTTP, lostLeases}}},
+		"ended, not silent": {seen: counts{Ends: []int{3, 0}, SilenceMs: []int64{7000, 2000}}},
+		"ended, and another is silent": {
+			counts{Ends: []int{1, 0}, SilenceMs: []int64{0, 11_000}},
+			[]deficit{{plainHTTP, lostStreams}},
+		},
+	} {
+		if got := withHTTPCounts(c.seen).deficits(etcd); !slices.Equal(got, c.want) {
+			t.Errorf("%s: deficits %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+// TestRecordingKeepsOtherRows: each new run replaces the oldest run of its own row.
+func TestRecordingKeepsOtherRows(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "etcd.jsonl")
+	if err := os.WriteFile(file, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	read := func() *column {
+		c, err := readColumn(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+
+	rows := fixedRows()
+	var runs []figures
+	for i, r := range []row{rows[0], rows[1], rows[1], rows[1], rows[1]} {
+		runs = append(runs, withHTTPCounts(counts{Failed: i}))
+		if err := read().add(r.name, runs[i]); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	want := map[string][]figures{rows[0].name: runs[:1], rows[1].name: runs[2:]}
+	if got := read().runs; !reflect.DeepEqual(got, want) {
+		t.Errorf("stored %v, want %v", got, want)
 	}
 }

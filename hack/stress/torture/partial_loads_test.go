@@ -105,6 +105,31 @@ func manyLeases(count int, through role) extraLoad {
 	}
 }
 
+// leasesOfManyClients spreads leases of comparedTTL over Go clients that know all endpoints.
+func leasesOfManyClients(count int) extraLoad {
+	return func(ctx context.Context, x *trial) (func(), error) {
+		var holders []holder
+		for range count / leasesPerHolder {
+			c, err := x.connect(x.group.URLs())
+			if err != nil {
+				return nil, err
+			}
+			holders = append(holders, x.goHolder(goAll, c))
+		}
+		return nil, spreadLeases(ctx, holders)
+	}
+}
+
+// watchedLargePut sends every watch an event that is larger than the buffers of an HTTP server.
+func watchedLargePut(ctx context.Context, x *trial) (func(), error) {
+	return func() {
+		if _, err := x.witnesses[x.size()].client.Put(ctx, watchedPrefix+"/large", randomValue(200_000)); err != nil {
+			x.events.add("large put: %v", err)
+			x.miss("a large put failed")
+		}
+	}, nil
+}
+
 // largeDeletion deletes many keys with one request, while a client of L renews a short lease.
 func largeDeletion(ctx context.Context, x *trial) (func(), error) {
 	c, err := x.connectTo(x.index(roleL))

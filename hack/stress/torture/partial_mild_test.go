@@ -192,7 +192,7 @@ func (x *trial) judgeMild(ctx context.Context) {
 		ttl := x.scaled(abandonedTTL)
 		lived := expired.Sub(x.abandoned)
 		x.note("a lease of %v ended after %s", ttl, seconds(lived))
-		if lived > expiryBound(ttl, x.longestGap(h.puts), x.figures.leaderChanges) {
+		if lived > expiryBound(ttl, x.longestGap(h.puts), x.figures.LeaderChanges) {
 			x.miss("an abandoned lease ends late")
 		}
 	}
@@ -238,9 +238,9 @@ func (x *trial) awaitProbes(ctx context.Context) error {
 // leadership has no reason to move twice.
 func (f figures) mildMisses(r row) []string {
 	return trueKeys(map[string]bool{
-		"lost leases":            f.lostLeases > 0,
-		"leadership flaps":       f.leaderChanges > 1,
-		"needless leader change": r.sameLeader && f.leaderChanges > 0,
+		"lost leases":            f.LostLeases > 0,
+		"leadership flaps":       f.LeaderChanges > 1,
+		"needless leader change": r.sameLeader && f.LeaderChanges > 0,
 	})
 }
 

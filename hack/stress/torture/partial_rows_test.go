@@ -3,6 +3,7 @@
 package torture
 
 import (
+	"slices"
 	"time"
 
 	"raftsman.dev/hack/stress/members"
@@ -26,9 +27,24 @@ type row struct {
 	// untimed lets clients wait for longer than serviceBound. A member that hardly runs, or whose packets arrive now
 	// and then, may take any time to send its clients away.
 	untimed bool
+	// rareChecks lets HAProxy check the members only once in rareCheckPeriod.
+	rareChecks bool
 	// mild is nil, except in a generated row.
 	mild *mildPlan
 }
+
+func (r row) isTimed() bool { return r.expect == served && !r.untimed }
+
+// proxyBound returns how long a client behind HAProxy may be without service.
+func (r row) proxyBound() time.Duration {
+	if r.rareChecks {
+		return serviceBound + rareCheckPeriod
+	}
+	return serviceBound
+}
+
+// briefDuration is long enough to lose a lease of comparedTTL, and for a silent stream to count as lost.
+const briefDuration = 15 * time.Second
 
 // faultDuration is long enough to lose a lease that was renewed just before the fault, also after an election.
 const faultDuration = 25 * time.Second
@@ -67,6 +83,39 @@ var (
 	onF   = target{roleF}
 	onAll = target{roleL, roleF, roleThird}
 )
+
+// fixedRows returns the severe half of the table. etcdFile refers to its rows by name.
+func fixedRows() []row {
+	return slices.Concat(restartRows(), clientRows(), namedRows(), systematicRows())
+}
+
+// clientRows returns the failures in which one kind of client once lost more than the witnesses.
+func clientRows() []row {
+	return []row{
+		{
+			name:     "96 more leases of 10 s; connections that F opens are dropped for 15 s",
+			fault:    outgoing(members.Link{DenyEgress: true}),
+			on:       onF,
+			duration: briefDuration,
+			load:     leasesOfManyClients(96),
+		},
+		{
+			name:       "HAProxy checks every 10 s; F is cut off for 40 s",
+			fault:      bothWays(members.Link{Loss: 1}),
+			on:         onF,
+			duration:   40 * time.Second,
+			load:       beforeCheck,
+			rareChecks: true,
+		},
+		{
+			name:       "a watched put of 200 KB",
+			fault:      noFault(),
+			duration:   briefDuration,
+			load:       watchedLargePut,
+			sameLeader: true,
+		},
+	}
+}
 
 // namedRows returns the failures that Raftsman once handled badly, and those that need a load or a check of their own.
 func namedRows() []row {

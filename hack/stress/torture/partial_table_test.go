@@ -3,6 +3,7 @@
 package torture
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,19 +33,22 @@ const (
 	latencyFactor = 1.5
 )
 
-// figures are the results of a trial. tableLegend defines those that are printed.
+// figures are the results of a trial. tableLegend defines those that are printed. etcdFile has the exported fields.
 type figures struct {
-	outage        time.Duration
-	failures      float64
+	Version       string // of the system
+	Outage        time.Duration
+	Failures      float64
 	lateFailures  float64       // see maxLateFailures
-	latency       time.Duration // requestTimeout if most puts failed
-	staleWatch    time.Duration
-	leases        int
-	lostLeases    int
-	leaderChanges int
-	reconnections int
+	Latency       time.Duration // requestTimeout if most puts failed
+	StaleWatch    time.Duration
+	Leases        int
+	LostLeases    int
+	LeaderChanges int
+	Reconnections int
 	// needlesslyUnready means that late in the fault, most puts succeeded while the Service had no endpoints.
 	needlesslyUnready bool
+
+	Kinds map[kind]*counts
 }
 
 // summarize computes the figures that follow from the requests and watches. No request may be running.
@@ -54,16 +58,18 @@ func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
 		own := slices.Concat(w.puts, w.gets)
 		all = append(all, own...)
 		puts = append(puts, w.puts...)
-		f.outage = max(f.outage, p.longestGap(w.puts), p.longestGap(w.gets))
+		f.Outage = max(f.Outage, p.longestGap(w.puts), p.longestGap(w.gets))
 		if w.name == allEndpoints {
 			f.lateFailures = share(between(own, p.began.Add(serviceBound), p.healed), request.failed)
 		}
 	}
-	f.failures = share(between(all, p.began, p.healed), request.failed)
-	f.leaderChanges = laterTerms(puts)
+	f.Failures = share(between(all, p.began, p.healed), request.failed)
+	f.LeaderChanges = laterTerms(puts)
 
 	for _, w := range witnesses {
-		f.staleWatch = max(f.staleWatch, w.longestLag(between(puts, p.began, p.stopped), now))
+		w.mu.Lock()
+		f.StaleWatch = max(f.StaleWatch, longestLag(w.watched, between(puts, p.began, p.stopped), now))
+		w.mu.Unlock()
 	}
 
 	// The end of the fault rescues the puts of its last seconds, so they do not count. A brief fault has no others.
@@ -71,7 +77,7 @@ func (p period) summarize(witnesses []*witness, now time.Time) (f figures) {
 	if len(late) == 0 {
 		late = between(puts, p.began, p.healed)
 	}
-	f.latency = medianLatency(late)
+	f.Latency = medianLatency(late)
 	f.needlesslyUnready = share(late, func(r request) bool { return !r.failed() && r.noEndpoints }) > 0.5
 	return f
 }
@@ -101,15 +107,12 @@ func (p period) longestGap(requests []request) (longest time.Duration) {
 }
 
 // longestLag returns the longest time between the success of a put and its event.
-func (w *witness) longestLag(puts []request, now time.Time) (longest time.Duration) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-
+func longestLag(watched map[int64]time.Time, puts []request, now time.Time) (longest time.Duration) {
 	for _, r := range puts {
 		if r.failed() {
 			continue
 		}
-		arrived, ok := w.watched[r.revision]
+		arrived, ok := watched[r.revision]
 		if !ok {
 			arrived = now
 		}
@@ -153,32 +156,32 @@ func medianLatency(requests []request) time.Duration {
 // misses returns the bounds of a row that the figures miss.
 func (f figures) misses(r row) []string {
 	stable := r.expect == served || r.expect == noFlapping
-	timed := r.expect == served && !r.untimed
+	timed := r.isTimed()
 	// A client that may wait for longer than serviceBound cannot renew its lease in time.
-	keepsLeases := timed || (r.expect == served && f.outage <= serviceBound)
+	keepsLeases := timed || (r.expect == served && f.Outage <= serviceBound)
 
 	return trueKeys(map[string]bool{
-		"too long without service":       timed && f.outage > serviceBound,
+		"too long without service":       timed && f.Outage > serviceBound,
 		"requests keep failing":          timed && f.lateFailures > maxLateFailures,
-		"stale watch":                    timed && f.staleWatch > serviceBound,
-		"lost leases":                    keepsLeases && f.lostLeases > 0,
-		"connections flap":               r.expect.lacksMajority() && f.reconnections > maxReconnections,
-		"leadership flaps":               stable && f.leaderChanges > maxLeaderChanges,
+		"stale watch":                    timed && f.StaleWatch > serviceBound,
+		"lost leases":                    keepsLeases && f.LostLeases > 0,
+		"connections flap":               r.expect.lacksMajority() && f.Reconnections > maxReconnections,
+		"leadership flaps":               stable && f.LeaderChanges > maxLeaderChanges,
 		"serves, but no member is ready": f.needlesslyUnready,
-		"L stays the leader":             r.newLeader && f.leaderChanges == 0,
-		"needless leader change":         r.sameLeader && f.leaderChanges > 0,
+		"L stays the leader":             r.newLeader && f.LeaderChanges == 0,
+		"needless leader change":         r.sameLeader && f.LeaderChanges > 0,
 	})
 }
 
-// behind returns the figures that are worse than etcd's beyond the noise.
+// behind returns the figures that are worse than etcd's beyond the noise. Unlike deficits, they are only reported.
 func (f figures) behind(etcd figures) []string {
 	return trueKeys(map[string]bool{
-		"time without service": f.outage > etcd.outage+timeNoise,
-		"failed requests":      f.failures > etcd.failures+failureNoise,
-		"latency":              float64(f.latency-latencyNoise) > latencyFactor*float64(etcd.latency),
-		"stale watch":          f.staleWatch > etcd.staleWatch+timeNoise,
-		"lost leases":          f.lostLeases > etcd.lostLeases,
-		"leader changes":       f.leaderChanges > etcd.leaderChanges+maxLeaderChanges,
+		"time without service": f.Outage > etcd.Outage+timeNoise,
+		"failed requests":      f.Failures > etcd.Failures+failureNoise,
+		"latency":              float64(f.Latency-latencyNoise) > latencyFactor*float64(etcd.Latency),
+		"stale watch":          f.StaleWatch > etcd.StaleWatch+timeNoise,
+		"lost leases":          f.LostLeases > etcd.LostLeases,
+		"leader changes":       f.LeaderChanges > etcd.LeaderChanges+maxLeaderChanges,
 	})
 }
 
@@ -196,7 +199,8 @@ L is the leader when the fault begins, and F a follower. A fault lasts 25 s unle
 affect the traffic between members, and distances are round-trip times. In the rows "CPU for", the member shares that
 time with a busy process. The data directories are in memory, so an fsync takes only the time that its row adds.
 
-There are four clients: one with all endpoints, and one on each member as behind a Service. Each sends two puts of 2 KB
+The first table shows four clients, and of etcd's stored runs the one with the median time without service.
+One client has all endpoints, and one is on each member as behind a Service. Each sends two puts of 2 KB
 and two linearizable gets a second with a timeout of 5 s, watches all puts, and renews a lease of 15 s. They use etcd's
 Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 
@@ -208,12 +212,46 @@ Go client with a DialKeepAliveTime of 10 s and a DialKeepAliveTimeout of 3 s.
 - Leader changes: the terms after the first in which a put succeeded.
 - Reconnections: new connections of the four clients, which begin with six.
 
+The second table shows each kind of client that has lost something, with etcd's stored runs in brackets. Beside the four
+clients, it has others that call Put, Range, Txn, Delete, Grant, Lock and RoleAdd in turn, watch, and renew 36 leases of
+10 s. A request that reaches its timeout has failed. A stream is lost if the application sees it end, or if it owes an
+event or the answer to a renewal for more than 10 s.
+
+- Go: etcd's client, behind the Service, with all endpoints, or behind HAProxy with the sample configuration.
+- Plain gRPC: round robin over all endpoints, without retries.
+- HTTP: the JSON gateway behind the Service, without retries. It takes each chunk of a watch for one message.
+
 A row with a seed is a generated mild fault. Its clients also list keys and wait for a lock. Their requests have a
 timeout of 15 s, and their leases grow with an election timeout above 1 s.
 `
 
-// markdownTable returns the table of finished trials. The trial of etcd follows the trial of Raftsman for the same row.
+// withStoredRuns adds a stored run of etcd after each trial of Raftsman that has any.
+func withStoredRuns(trials []*trial) (all []*trial) {
+	for _, x := range trials {
+		all = append(all, x)
+		if x.isEtcd() || len(x.etcd) == 0 {
+			continue
+		}
+
+		runs := slices.SortedFunc(slices.Values(x.etcd), func(a, b figures) int {
+			return cmp.Compare(a.Outage, b.Outage)
+		})
+		stored := &trial{row: x.row, figures: runs[len(runs)/2]}
+		stored.system.Name = "etcd"
+		stored.note("stored, version %s", stored.figures.Version)
+		all = append(all, stored)
+	}
+	return all
+}
+
+// markdownTable returns the tables of finished trials. A trial of etcd follows the trial of Raftsman for the same row.
 func markdownTable(trials []*trial) string {
+	byKind := kindsHeader
+	for _, x := range trials {
+		byKind += x.kindLines()
+	}
+
+	trials = withStoredRuns(trials)
 	table := tableHeader
 	for i, x := range trials {
 		name := x.row.name
@@ -222,12 +260,12 @@ func markdownTable(trials []*trial) string {
 		}
 
 		var behind []string
-		if i+1 < len(trials) && trials[i+1].row.name == name && trials[i+1].err == nil {
+		if !x.isEtcd() && i+1 < len(trials) && trials[i+1].row.name == name && trials[i+1].err == nil {
 			behind = x.figures.behind(trials[i+1].figures)
 		}
 		table += x.tableLine(name, behind) + "\n"
 	}
-	return table + tableLegend
+	return table + byKind + tableLegend
 }
 
 func (x *trial) tableLine(name string, behind []string) string {
@@ -245,18 +283,21 @@ func (x *trial) tableLine(name string, behind []string) string {
 	if len(x.mu.misses) > 0 {
 		remarks = append(remarks, "**misses:** "+strings.Join(x.mu.misses, ", "))
 	}
+	for _, d := range x.deficits {
+		remarks = append(remarks, fmt.Sprint("**more than on etcd:** ", d))
+	}
 	if len(behind) > 0 {
 		remarks = append(remarks, "**behind etcd:** "+strings.Join(behind, ", "))
 	}
 
 	f := x.figures
-	latency := fmt.Sprintf("%d ms", f.latency.Milliseconds())
-	if f.latency >= requestTimeout {
+	latency := fmt.Sprintf("%d ms", f.Latency.Milliseconds())
+	if f.Latency >= requestTimeout {
 		latency = "most fail"
 	}
 	return fmt.Sprintf("| %s | %s | %s | %.0f%% | %s | %s | %d of %d | %d | %d | %s |",
-		name, x.system.Name, seconds(f.outage), 100*f.failures, latency, seconds(f.staleWatch),
-		f.lostLeases, f.leases, f.leaderChanges, f.reconnections, strings.Join(remarks, "; "))
+		name, x.system.Name, seconds(f.Outage), 100*f.Failures, latency, seconds(f.StaleWatch),
+		f.LostLeases, f.Leases, f.LeaderChanges, f.Reconnections, strings.Join(remarks, "; "))
 }
 
 func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

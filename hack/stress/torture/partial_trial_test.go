@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -37,12 +38,16 @@ type trial struct {
 	row    row
 	system members.System
 	number uint8
-	logDir string // receives the logs if the trial fails
+	logDir string    // receives the logs
+	etcd   []figures // the stored runs of the row
+	record *column   // receives the figures; may be nil
+	first  *trial    // the trial that this one repeats, or nil
 
 	group     *members.Limited
 	network   *members.Network
 	links     members.Faults
 	disks     []*disk
+	version   string
 	ids       [members.MaxHosts]uint64
 	leader    int   // the index of L
 	heals     steps // end the fault
@@ -51,8 +56,12 @@ type trial struct {
 
 	service      service
 	firstClient  time.Time
-	clients      []*clientv3.Client
+	clients      []io.Closer
 	witnesses    []*witness
+	callers      []*caller
+	streams      []*stream // except the watches of the witnesses
+	lockLease    int64
+	firstChecks  time.Time       // of HAProxy
 	sending      context.Context // ends when the witnesses begin no more requests
 	requests     sync.WaitGroup
 	work         sync.WaitGroup // watches and probes
@@ -61,8 +70,9 @@ type trial struct {
 
 	period
 	mildRecord
-	figures figures
-	err     error // why the trial could not be measured
+	figures  figures
+	deficits []deficit
+	err      error // why the trial could not be measured
 
 	mu struct {
 		sync.Mutex
@@ -154,7 +164,9 @@ func (x *trial) note(format string, args ...any) {
 func (x *trial) isEtcd() bool { return x.system.Name == "etcd" }
 
 // failed reports whether a finished trial fails the test. The bounds that etcd misses only appear in the table.
-func (x *trial) failed() bool { return x.err != nil || (!x.isEtcd() && len(x.mu.misses) > 0) }
+func (x *trial) failed() bool {
+	return x.err != nil || len(x.deficits) > 0 || (!x.isEtcd() && len(x.mu.misses) > 0)
+}
 
 // run starts a cluster, measures the fault, and removes the cluster.
 func (x *trial) run(ctx context.Context) {
@@ -176,9 +188,7 @@ func (x *trial) run(ctx context.Context) {
 	x.work.Wait()
 	x.clients, x.mu.leases = nil, nil // their memory would burden the later trials
 
-	if x.failed() {
-		x.err = errors.Join(x.err, x.keepLogs())
-	}
+	x.err = errors.Join(x.err, x.keepLogs())
 	x.err = errors.Join(x.err, x.group.Kill(), x.removals.run(), x.group.Close())
 }
 
@@ -242,7 +252,9 @@ func (x *trial) measure(ctx context.Context) error {
 	after := x.connections()
 
 	x.figures = x.summarize(x.witnesses, time.Now())
-	x.figures.reconnections = after - before
+	x.figures.Reconnections = after - before
+	x.figures.Kinds = x.countKinds(time.Now())
+	x.figures.Version = x.version
 	if err := x.countLeases(ctx); err != nil {
 		return err
 	}
@@ -254,11 +266,23 @@ func (x *trial) measure(ctx context.Context) error {
 	for _, what := range x.figures.misses(x.row) {
 		x.miss(what)
 	}
+	if x.row.isTimed() && x.figures.Kinds[goProxy].outage() > x.row.proxyBound() {
+		x.miss("too long without service behind HAProxy")
+	}
+	if !x.isEtcd() {
+		x.judgeByEtcd()
+	}
 	return nil
 }
 
-// startClients starts the probes and the witnesses, and prepares the load of the row.
+// startClients starts the probes and the clients, and prepares the load of the row.
 func (x *trial) startClients(ctx context.Context) (load func(), err error) {
+	if x.row.mild == nil {
+		if err := x.startProxy(ctx); err != nil {
+			return nil, err
+		}
+	}
+
 	x.firstClient = time.Now()
 	urls := x.group.URLs()
 	x.service.members = x.group.Members
@@ -274,11 +298,26 @@ func (x *trial) startClients(ctx context.Context) (load func(), err error) {
 		return nil, err
 	}
 
-	pause(ctx, warmUp)
+	if err := x.warmUp(ctx); err != nil {
+		return nil, err
+	}
 	if err := x.group.Await(ctx, x.findLeader); err != nil || x.row.load == nil {
 		return nil, err
 	}
 	return x.row.load(ctx, x)
+}
+
+// warmUp lets the witnesses run before the fault. A fixed row starts its other clients meanwhile.
+func (x *trial) warmUp(ctx context.Context) error {
+	if x.row.mild != nil {
+		pause(ctx, warmUp)
+		return nil
+	}
+
+	if err := x.group.Await(ctx, x.findLeader); err != nil {
+		return err
+	}
+	return x.startKinds(ctx)
 }
 
 // findLeader reads the ID of each member, and which one leads.
@@ -290,6 +329,7 @@ func (x *trial) findLeader(ctx context.Context) error {
 			return err
 		}
 		x.ids[i] = status.Header.MemberId
+		x.version = status.Version
 		leader = status.Leader
 	}
 
@@ -407,10 +447,17 @@ func (x *trial) countLeases(ctx context.Context) error {
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.figures.leases = len(x.mu.leases)
 	for _, l := range x.mu.leases {
+		lost := 0
 		if l.givenUp() || !exists[l.id] {
-			x.figures.lostLeases++
+			lost = 1
+		}
+
+		x.figures.Kinds[l.kind].Leases++
+		x.figures.Kinds[l.kind].LostLeases += lost
+		if l.bounded {
+			x.figures.Leases++
+			x.figures.LostLeases += lost
 		}
 	}
 	return err
@@ -459,6 +506,9 @@ func hasWarning(log, word string) bool {
 
 func (x *trial) keepLogs() error {
 	err := errors.Join(os.MkdirAll(x.logDir, 0o755), x.events.save(filepath.Join(x.logDir, "clients.log")))
+	if log, missing := os.ReadFile(x.proxyLog()); missing == nil {
+		err = errors.Join(err, os.WriteFile(filepath.Join(x.logDir, "haproxy.log"), log, 0o644))
+	}
 	for i, log := range x.logs() {
 		file := filepath.Join(x.logDir, x.group.Members[i].Name+".log")
 		err = errors.Join(err, os.WriteFile(file, []byte(log), 0o644))
