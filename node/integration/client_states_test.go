@@ -69,17 +69,24 @@ func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {
 			<-time.After(200 * time.Millisecond)
 		}
 
-		client := cluster.HTTPClient(nil)
-		client.Transport.(*http.Transport).DisableKeepAlives = false
-		url := "http://" + sick.ClientAddress() + "/v3/kv/put"
-		response, err := client.Post(url, "application/json", strings.NewReader(`{"key":"aw=="}`))
-		nodetest.NoError(t, err)
-		defer response.Body.Close()
-
-		if response.StatusCode != http.StatusServiceUnavailable || !response.Close {
-			t.Errorf("the gateway answers %s, and closes the connection: %v", response.Status, response.Close)
-		}
+		requireSentAwayOverHTTP(t, cluster, sick, "kv/put", `{"key":"aw=="}`)
 	})
+}
+
+// requireSentAwayOverHTTP checks that the gateway refuses a request within 4 s, and closes its connection.
+func requireSentAwayOverHTTP(t *testing.T, cluster *nodetest.Cluster, m *nodetest.Member, path, body string) {
+	t.Helper()
+	client := cluster.HTTPClient(nil)
+	client.Timeout = 4 * time.Second
+	client.Transport.(*http.Transport).DisableKeepAlives = false
+
+	response, err := client.Post("http://"+m.ClientAddress()+"/v3/"+path, "application/json", strings.NewReader(body))
+	nodetest.NoError(t, err)
+	defer response.Body.Close()
+
+	if response.StatusCode != http.StatusServiceUnavailable || !response.Close {
+		t.Errorf("the gateway answers %s, and closes the connection: %v", response.Status, response.Close)
+	}
 }
 
 // TestCutOffMemberFailsNoWrite: such a member accepts connections, so etcd's Go client sends it a third of its calls.
@@ -179,6 +186,9 @@ func TestRenewalEndsEarlyOnlyToSaveItsLease(t *testing.T) {
 			nodetest.NoError(t, stream.Send(&pb.LeaseKeepAliveRequest{ID: 1}))
 			if _, err := stream.Recv(); status.Code(err) != c.want {
 				t.Errorf("%s: the renewal ends with %v, want %v", name, err, c.want)
+			}
+			if c.want == codes.Unavailable {
+				requireSentAwayOverHTTP(t, cluster, cluster.Member(sick), "lease/keepalive", `{"ID":1}`)
 			}
 		})
 	}

@@ -18,8 +18,8 @@ import (
 const (
 	// shortestDrain is for how long a member that stops lets requests run at least: the limit for HTTP requests.
 	shortestDrain = time.Second
-	// promotionTime is for how long a new learner keeps clients out. Then it refuses their calls, as in etcd.
-	promotionTime = 3 * time.Second
+	// promotionPeriods is for how long a new learner keeps clients out. Then it refuses their calls, as in etcd.
+	promotionPeriods = 3
 	// missedValueBytes is the size of the values that are written before a long catch-up.
 	missedValueBytes = 100_000
 )
@@ -233,7 +233,7 @@ func (x *trial) refusedBySlowLearner(a attempt) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 
-	overdue := !x.mu.added.IsZero() && time.Since(x.mu.added) >= promotionTime
+	overdue := !x.mu.added.IsZero() && time.Since(x.mu.added) >= promotionPeriods*x.period()
 	return overdue && errors.Is(a.err, rpctypes.ErrGRPCNotSupportedForLearner)
 }
 

@@ -39,7 +39,7 @@ var (
 //     no stream. It fails only requests that an election interrupts, that require a leader, or that need disk space.
 //     The exception: a fault of links may end a stream that renews short leases.
 //   - A member that starts, joins or catches up fails no request of a client with all endpoints. A member that stops
-//     finishes the requests that it has accepted. The exception: a learner that is not promoted within 3 s.
+//     finishes the requests that it has accepted. The exception: a learner that is not promoted within 3 periods.
 //   - A request waits no longer than the faults explain, and one write is one entry of the log.
 //   - A renewed lease is kept, and an abandoned lease ends in time. A client with all endpoints keeps leases of 10 s
 //     through any fault of one member.

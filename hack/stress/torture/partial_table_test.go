@@ -22,7 +22,8 @@ const (
 	maxLeaderChanges = 2
 	// A fault of all members may reach one of them first, so each connection may be closed twice. The connections of
 	// the client with all endpoints count double, because a member turns the first new attempt away.
-	maxReconnections = 2 * (size + 2*size)
+	// A member that is cut off also sends GOAWAY to its two connections, every 4 s from about 9 s on.
+	maxReconnections = 2*(size+2*size) + 2*size*int((faultDuration-9*time.Second)/(4*time.Second))
 )
 
 // Smaller differences between the systems count as noise. An election alone takes between one and two seconds.

@@ -44,6 +44,12 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	failed := make(chan error, 1)
 	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
 
+	// Over HTTP, a stream usually is one request, which a member that stops still answers. Its server ends the others.
+	stopping := s.services.Stopping()
+	if admission.HTTPCallOf(ctx) != nil {
+		stopping = nil
+	}
+
 	for {
 		select {
 		case ids := <-batches:
@@ -57,7 +63,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-s.services.Stopping():
+		case <-stopping:
 			return outcome.ErrStopped
 		}
 	}
@@ -141,8 +147,7 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 // Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease of
 // 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
 func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
-	// These callers have one connection, and would only come back.
-	if intercept.FromMember(ctx) || admission.HTTPCallOf(ctx) != nil {
+	if intercept.FromMember(ctx) { // that member decides for its client
 		return s.renewOrForward(ctx, toLeader, ids)
 	}
 

@@ -21,6 +21,7 @@ const (
 // Member is the part of health.Readiness that a Gate follows.
 type Member interface {
 	Verdict() *health.Verdict
+	Period() time.Duration
 	Serving() error
 	CaughtUp() <-chan struct{}
 	Stopping() <-chan struct{}
@@ -92,13 +93,14 @@ func (g *Gate) Update() {
 
 	verdict := g.cfg.Member.Verdict()
 	previous := g.State()
-	state := previous.next(facts{
+	now := facts{
 		verdict:  verdict,
 		serving:  g.cfg.Member.Serving(),
 		caughtUp: !g.mu.since.IsZero(),
 		lasted:   time.Since(g.mu.since),
-	})
+	}
 
+	state := previous.next(now, g.cfg.Member.Period())
 	if state != previous {
 		g.cfg.Enter(state)
 		g.mu.since = time.Now()

@@ -31,7 +31,7 @@ func TestTransitions(t *testing.T) {
 		"a cluster that forms":   {Starting, facts{healthy, outcome.ErrNotOpen, true, time.Hour}, Starting},
 		"a voter has caught up":  {Starting, facts{healthy, nil, true, 0}, Serving},
 		"a new learner":          {Starting, facts{healthy, outcome.ErrLearner, true, time.Second}, Starting},
-		"a learner that stays":   {Starting, facts{healthy, outcome.ErrLearner, true, promotionTime}, Serving},
+		"a learner that stays":   {Starting, facts{healthy, outcome.ErrLearner, true, 3 * time.Second}, Serving},
 		"all are slow":           {Serving, facts{allAreSlow, nil, true, time.Hour}, Serving},
 		"a state that differs":   {Serving, facts{allAreSlow, outcome.ErrDiverged, true, 0}, Away},
 		"the contact is lost":    {Serving, facts{noContact, nil, true, time.Hour}, Away},
@@ -42,7 +42,7 @@ func TestTransitions(t *testing.T) {
 		"the contact returns":    {CutOff, facts{othersServe, nil, true, 0}, Away},
 		"the partition has gone": {CutOff, facts{healthy, nil, true, 0}, Serving},
 	} {
-		if got := c.from.next(c.facts); got != c.want {
+		if got := c.from.next(c.facts, time.Second); got != c.want {
 			t.Errorf("%s: state %d follows state %d, want %d", name, got, c.from, c.want)
 		}
 	}
@@ -52,6 +52,7 @@ func TestTransitions(t *testing.T) {
 type voter struct{ verdict *health.Verdict }
 
 func (v *voter) Verdict() *health.Verdict { return v.verdict }
+func (*voter) Period() time.Duration      { return time.Second }
 func (*voter) Serving() error             { return nil }
 func (*voter) Stopping() <-chan struct{}  { return nil }
 

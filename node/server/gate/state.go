@@ -20,9 +20,9 @@ const (
 )
 
 const (
-	// promotionTime is for how long a learner that has caught up stays in Starting. A learner refuses most calls, and
-	// usually becomes a voter at once. A learner that stays must answer for its status, as in etcd.
-	promotionTime = 3 * time.Second
+	// promotionPeriods is for how long a learner that has caught up stays in Starting. A learner refuses most calls,
+	// and usually becomes a voter at once. A learner that stays must answer for its status, as in etcd.
+	promotionPeriods = 3
 	// drainTime lets GOAWAY arrive before the calls of a connection end. In the other order, a client would reopen its
 	// streams on the same connection.
 	drainTime = 100 * time.Millisecond
@@ -39,15 +39,15 @@ type facts struct {
 	lasted   time.Duration // the time in this state; in Starting, since the member has caught up
 }
 
-// next returns the state that follows, which may be the same state.
-func (s State) next(f facts) State {
+// next returns the state that follows, which may be the same state. period is Member.Period.
+func (s State) next(f facts, period time.Duration) State {
 	isLearner := errors.Is(f.serving, outcome.ErrLearner)
 	refusesAll := f.serving != nil && !isLearner // its cluster is not open yet, it was removed, or it has diverged
 
 	switch {
 	case s == Starting && (!f.caughtUp || refusesAll):
 		return Starting
-	case s == Starting && isLearner && f.lasted < promotionTime:
+	case s == Starting && isLearner && f.lasted < promotionPeriods*period:
 		return Starting
 	case refusesAll:
 		return Away

@@ -63,5 +63,14 @@ func (w duplexWriter) Header() http.Header {
 	return header
 }
 
+// WriteHeader implements http.ResponseWriter. A stream that this member cannot serve ends with its connection, so that
+// a load balancer can choose another member for the next attempt.
+func (w duplexWriter) WriteHeader(status int) {
+	if status == http.StatusServiceUnavailable {
+		w.ResponseWriter.Header().Set("Connection", "close")
+	}
+	w.ResponseWriter.WriteHeader(status)
+}
+
 // Unwrap lets http.ResponseController reach the connection.
 func (w duplexWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

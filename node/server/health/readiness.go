@@ -79,6 +79,9 @@ func (r *Readiness) hasCaughtUp() bool {
 // CaughtUp returns a channel that is closed once this member has applied what was committed before it started.
 func (r *Readiness) CaughtUp() <-chan struct{} { return r.caughtUp }
 
+// Period returns the unit of the times in which health is judged: the election timeout, and at least a second.
+func (r *Readiness) Period() time.Duration { return r.period }
+
 // Disable makes the member reject all requests permanently.
 func (r *Readiness) Disable() { r.disable() }
 
