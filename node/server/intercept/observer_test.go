@@ -106,7 +106,7 @@ func TestDenialsAreAuditedAtBoundedRate(t *testing.T) {
 // TestRejectionsByReason: errors that clients receive under one status are counted apart, and the error of a command is
 // no rejection.
 func TestRejectionsByReason(t *testing.T) {
-	g := NewGuard(func(context.Context) error { return nil }, func() (bool, <-chan struct{}) { return true, nil })
+	g := NewGuard(func() (bool, <-chan struct{}) { return true, nil })
 	for _, err := range []error{nil, outcome.ErrBusy, admission.ErrFull, limit.ErrKeptBytes, kv.ErrCompacted} {
 		fail := func(context.Context, any) (any, error) { return nil, err }
 		_, _ = g.Unary(t.Context(), nil, &grpc.UnaryServerInfo{}, fail)
