@@ -197,7 +197,7 @@ kubestore: ## run a Kubernetes API server on Raftsman while leaders are killed (
 ##@ Search for bugs (SEED=N repeats a run; a failure leaves its report in dist/searches)
 
 ## FOR=10m  HOURS=1
-## RUN=members FOR=20m: whole members and their clients, with mild faults and restarts
+## RUN=members FOR=20m: members and their clients, with mild faults and restarts
 .PHONY: sim
 sim: ## simulate whole clusters with random faults for two minutes
 ifeq ($(RUN),)
@@ -224,7 +224,7 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 	$(search) $(GO_TEST) ./cmd/internal/page -count=1 -run TestStatementsAreTrue -v -timeout 0 \
 		-plan.worlds $$(($(or $(N),1000000) / 100 + 1)) -plan.seed $(SEED)
 
-## OPS=100000  FLAGS=--help;  OPS=0: only who gets access, with random TLS settings
+## OPS=100000  FLAGS=--help;  OPS=0: only who gets access
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
 	cd hack/stress && go build -o $(BIN)/diff ./diff
@@ -253,7 +253,8 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 bench: ## compare throughput, latency and CPU time with etcd
 	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)
 
-## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200  RECORD=all|missing
+## RUN=severe|mild|PATTERN  SYSTEM=raftsman  SEED=N  TRIALS=200
+## RECORD=all|missing: record the results of etcd
 .PHONY: partial-failures
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of faults and restarts (root)
 	{ command -v ip && command -v haproxy; } > /dev/null || \

@@ -135,7 +135,7 @@ func (m *Member) withDiagnostics(pages http.Handler, node admin.Node) http.Handl
 	if m.cfg.Pprof {
 		// etcd serves profiles on its client port, so a metrics port in plain text does not open them there.
 		isRestricted := func() bool { return m.cfg.ClientTLS.CA != "" && !m.cfg.Insecure }
-		profiles := adminport.RequireCertificate(health.Profiles(), isRestricted)
+		profiles := adminport.RequireCertificate(health.Profiles(), isRestricted, "--insecure")
 		mux.Handle("/debug/pprof/", adminport.ProtectLoopback(profiles, hosts))
 	}
 	return mux
@@ -150,7 +150,8 @@ func (m *Member) withStatusForClients(pages http.Handler) http.Handler {
 	}
 
 	status := admin.NewReadOnlyHandler(adminport.ReadOnly{Node: m.adminNode()})
-	status = adminport.RequireCertificate(status, func() bool { return m.disk.Store.Auth().Enabled() })
+	isRestricted := func() bool { return m.disk.Store.Auth().Enabled() }
+	status = adminport.RequireCertificate(status, isRestricted, "--listen-metrics-urls")
 
 	mux := http.NewServeMux()
 	mux.Handle("/", pages)

@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strings"
@@ -52,6 +54,36 @@ func setLinksOf(cluster *nodetest.Cluster, member string, link memnet.Link) {
 
 // sendsClientsAwayWithin is the time after the beginning of a fault by which a member has sent its clients away.
 const sendsClientsAwayWithin = 10 * time.Second
+
+// TestStartingMemberDropsClientThatGivesUp: it neither keeps the connection, nor runs its request later. A client that
+// waits is served, as the user of its certificate.
+func TestStartingMemberDropsClientThatGivesUp(t *testing.T) {
+	t.Parallel()
+	cluster := nodetest.StartAuthCluster(t, nil, "a", "b")
+	cluster.ClientTLS = cluster.RequireCertificates()("root")
+	cluster.Crash("a")
+	cluster.Crash("b")
+	cluster.Restart("a")
+
+	patient := cluster.Dial("a")
+	patient.Connect()
+
+	config := cluster.ClientTLS.Clone()
+	config.NextProtos = []string{"h2"}
+	impatient, err := tls.Dial("tcp", cluster.Member("a").ClientAddress(), config)
+	nodetest.NoError(t, err)
+	defer impatient.Close()
+
+	beginRawWatch(t, impatient)
+	nodetest.NoError(t, impatient.CloseWrite())
+	nodetest.NoError(t, impatient.SetReadDeadline(time.Now().Add(10*time.Second)))
+	if answer, err := io.ReadAll(impatient); err != nil || len(answer) > 0 {
+		t.Errorf("the client that has given up receives %d bytes and %v, want only the end", len(answer), err)
+	}
+
+	cluster.Restart("b")
+	nodetest.Expect(t, nil)(pb.NewKVClient(patient).Range(nodetest.Context(t), &pb.RangeRequest{Key: []byte("k")}))
+}
 
 // TestPlainClientsLeaveUnhealthyMember: while others serve, the member gets no gRPC call, and closes HTTP connections.
 func TestPlainClientsLeaveUnhealthyMember(t *testing.T) {

@@ -38,6 +38,9 @@ func (x *trial) proxyConfig() (string, error) {
 	for i, m := range x.group.Members {
 		changes[fmt.Sprintf("192.0.2.%d:2379", i+1)] = m.Client
 	}
+	if x.system.Name == "etcd" { // its metrics port has no TLS here
+		changes["check-ssl verify none "] = ""
+	}
 	if x.row.rareChecks {
 		changes["inter 1s fall 2"] = fmt.Sprintf("inter %v fall 1", rareCheckPeriod)
 	}

@@ -36,7 +36,7 @@ var partialFlags = struct {
 	rows:     flag.String("partial.rows", "", "severe, mild, or a regular expression for the names of rows"),
 	system:   flag.String("partial.system", "", "only raftsman or only etcd"),
 	record:   flag.String("partial.record", "", "store runs of the fixed rows on etcd: all, or the missing ones"),
-	parallel: flag.Int("partial.parallel", 12, "number of clusters that run at the same time, except in heavy rows"),
+	parallel: flag.Int("partial.parallel", 8, "number of clusters that run at the same time, except in heavy rows"),
 	trials:   flag.Int("partial.trials", 0, "number of generated mild rows; 0 means the default, or one with a seed"),
 }
 

@@ -117,7 +117,8 @@ func (c Config) Members(ctx context.Context) ([]Member, error) {
 		reasons = append(reasons, fmt.Sprintf("%s: %v", m.Endpoint, m.Err))
 	}
 	return nil, fmt.Errorf("no member reports its status: "+
-		"check the endpoints, the credentials, and that the cluster runs: %s", strings.Join(reasons, "; "))
+		"check the endpoints, the credentials, and that the cluster runs; a member that joins, catches up or is "+
+		"unhealthy does not answer, and its /readyz says why: %s", strings.Join(reasons, "; "))
 }
 
 func (c Config) status(ctx context.Context, endpoint string) (*pb.StatusResponse, error) {

@@ -68,11 +68,12 @@ func ProtectLoopback(h http.Handler, hosts []string) http.Handler {
 	})
 }
 
-// RequireCertificate rejects callers without a client's certificate while isRequired returns true.
-func RequireCertificate(h http.Handler, isRequired func() bool) http.Handler {
+// RequireCertificate rejects callers without a client's certificate while isRequired returns true. otherwise
+// names the setting that serves them.
+func RequireCertificate(h http.Handler, isRequired func() bool, otherwise string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isAnonymous(r) && isRequired() {
-			refuse(w, http.StatusForbidden, "this page requires a client certificate")
+			refuse(w, http.StatusForbidden, "this page requires a client certificate, or a member with "+otherwise)
 			return
 		}
 		h.ServeHTTP(w, r)

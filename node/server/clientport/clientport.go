@@ -120,6 +120,8 @@ type Port struct {
 	observer    *intercept.Observer
 	closeLeader func() // closes the connection for requests that are forwarded to the leader
 
+	httpKeepAlives chan bool // holds the latest value for switchHTTPKeepAlives
+
 	accepting     context.Context // ends when the port begins to drain
 	stopAccepting context.CancelFunc
 	running       context.Context // ends when running calls are interrupted
@@ -136,7 +138,7 @@ type Port struct {
 // Serve starts the servers of the client port. It fails only if the JSON gateway cannot register etcd's services. Later
 // errors go to Config.OnFailure.
 func Serve(cfg Config) (*Port, error) {
-	p := &Port{cfg: cfg}
+	p := &Port{cfg: cfg, httpKeepAlives: make(chan bool, 1)}
 	p.running, p.interrupt = context.WithCancel(context.Background())
 	p.accepting, p.stopAccepting = context.WithCancel(p.running)
 	p.gate = gate.New(gate.Config{
@@ -156,6 +158,7 @@ func Serve(cfg Config) (*Port, error) {
 	p.serving.Go(func() { p.gate.Start(p.accepting) })
 	p.serving.Go(func() { p.reportFailure(p.acceptClients(port.GRPC())) })
 	p.serving.Go(func() { p.reportFailure(p.http.Serve(port.HTTP())) })
+	p.serving.Go(p.switchHTTPKeepAlives)
 	p.serving.Go(p.serveMembers)
 	p.serving.Go(p.drainWhenDisabled)
 	return p, nil

@@ -30,11 +30,14 @@ const (
 
 // enter is gate.Config.Enter.
 func (p *Port) enter(state gate.State) {
-	// This is HTTP's form of GOAWAY. Its new connections are always accepted, because probes use them.
-	p.http.SetKeepAlivesEnabled(state == gate.Serving)
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	select {
+	case <-p.httpKeepAlives: // the value of the previous state is outdated
+	default:
+	}
+	p.httpKeepAlives <- state == gate.Serving
 
 	if p.mu.listener != nil {
 		_ = p.mu.listener.Close() // never fails
@@ -53,6 +56,19 @@ func (p *Port) enter(state gate.State) {
 		_ = server.Serve(listener) // it ends with the listener, and leaves its connections open
 		server.GracefulStop()
 	})
+}
+
+// switchHTTPKeepAlives is HTTP's form of GOAWAY. New connections are always accepted, because probes use them. It has
+// its own goroutine, because closing an idle TLS connection can block for seconds.
+func (p *Port) switchHTTPKeepAlives() {
+	for {
+		select {
+		case enabled := <-p.httpKeepAlives:
+			p.http.SetKeepAlivesEnabled(enabled)
+		case <-p.accepting.Done():
+			return
+		}
+	}
 }
 
 // newClientServer returns a server for the gRPC connections that are accepted in a state.
@@ -82,7 +98,7 @@ func (p *Port) acceptClients(l net.Listener) error {
 		}
 
 		p.serving.Go(func() {
-			if p.gate.AwaitStart(p.accepting) != nil || !p.handOver(conn) {
+			if held, ok := p.hold(conn); !ok || !p.handOver(held) {
 				_ = conn.Close() // it was never served
 			}
 		})

@@ -28,7 +28,12 @@ type acceptedTLS struct {
 
 // ServerHandshake returns the state of the TLS handshake, if there was one.
 func (a acceptedTLS) ServerHandshake(c net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	secure, ok := c.(interface{ ConnectionState() tls.ConnectionState })
+	accepted := c
+	if held, ok := c.(heldConn); ok {
+		accepted = held.Conn
+	}
+
+	secure, ok := accepted.(interface{ ConnectionState() tls.ConnectionState })
 	if !ok {
 		return a.TransportCredentials.ServerHandshake(c)
 	}

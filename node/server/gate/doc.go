@@ -11,7 +11,7 @@
 //	                              +---------- serves again -------+-------------------------------------------+
 //
 //	state      new gRPC connections    open gRPC connections     calls that need the cluster
-//	Starting   wait, unanswered        there are none            wait (they can only come over HTTP)
+//	Starting   wait, unanswered        there are none            wait, like all calls over HTTP
 //	Serving    are accepted            stay                      are served
 //	Away       are closed              get GOAWAY                end, and are refused
 //	CutOff     are accepted            get GOAWAY every 4 s      are refused

@@ -1,0 +1,51 @@
+package clientport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"time"
+
+	"raftsman.dev/node/server/gate"
+)
+
+// maxHeldBytes is how much a client may send before the member has answered. Most send only their settings. The charge
+// for a connection covers it, because gRPC has not allocated its buffers yet.
+const maxHeldBytes = 16 << 10
+
+// hold leaves a connection unanswered until Starting has ended. It returns false if the connection must be closed.
+//
+// It reads meanwhile, to notice a client that gives up. Otherwise dead connections would fill the port, and a write
+// that a client has sent ahead would run many seconds after that client has repeated it at another member.
+func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
+	if p.gate.State() != gate.Starting {
+		return conn, true
+	}
+
+	waiting, stopWaiting := context.WithCancel(p.accepting)
+	started := make(chan error)
+	go func() {
+		err := p.gate.AwaitStart(waiting)
+		started <- errors.Join(err, conn.SetReadDeadline(time.Now())) // ends the read
+	}()
+
+	early, err := io.ReadAll(io.LimitReader(conn, maxHeldBytes))
+	stopWaiting()
+
+	stillWaits := errors.Is(err, os.ErrDeadlineExceeded)
+	if <-started != nil || !stillWaits {
+		return nil, false
+	}
+	return heldConn{conn, io.MultiReader(bytes.NewReader(early), conn)}, conn.SetReadDeadline(time.Time{}) == nil
+}
+
+// heldConn is a connection whose first bytes hold has read. reader returns them again.
+type heldConn struct {
+	net.Conn
+	reader io.Reader
+}
+
+func (c heldConn) Read(b []byte) (int, error) { return c.reader.Read(b) }
