@@ -36,7 +36,7 @@ func newAuditedMember(t *testing.T, authEnabled bool) *auditedMember {
 	}
 
 	m := &auditedMember{state: state}
-	m.authorizer = &Authorizer{Users: m, Audit: NewAudit(logTo(&m.lines))}
+	m.authorizer = &Authorizer{Users: m, Audit: NewAudit(logTo(&m.lines)), CertificatesNameUsers: true}
 	return m
 }
 
