@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/node/server/gate"
 )
 
-// maxHeldBytes is how much a client may send before the member has answered. Most send only their settings. The charge
+// maxHeldBytes is how much the member reads before it answers. Most clients send only their settings. The charge
 // for a connection covers it, because gRPC has not allocated its buffers yet.
 const maxHeldBytes = 16 << 10
 
@@ -26,16 +26,21 @@ func (p *Port) hold(conn net.Conn) (_ net.Conn, ok bool) {
 	}
 
 	waiting, stopWaiting := context.WithCancel(p.accepting)
+	defer stopWaiting()
+
 	started := make(chan error)
 	go func() {
 		err := p.gate.AwaitStart(waiting)
 		started <- errors.Join(err, conn.SetReadDeadline(time.Now())) // ends the read
 	}()
 
+	// A client that has sent more than the limit waits unread.
 	early, err := io.ReadAll(io.LimitReader(conn, maxHeldBytes))
-	stopWaiting()
+	stillWaits := errors.Is(err, os.ErrDeadlineExceeded) || len(early) == maxHeldBytes
+	if !stillWaits {
+		stopWaiting()
+	}
 
-	stillWaits := errors.Is(err, os.ErrDeadlineExceeded)
 	if <-started != nil || !stillWaits {
 		return nil, false
 	}
