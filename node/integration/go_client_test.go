@@ -102,15 +102,18 @@ func testRequestsAvoidMemberThatCatchesUp(t *testing.T) {
 
 	leader := cluster.Leader()
 	kv := cluster.KV(leader)
+	large := string(nodetest.Incompressible(1 << 20))
 	for i := range 62 { // a second of the transfer each
-		nodetest.Put(t, kv, fmt.Sprint("large", i), string(nodetest.Incompressible(1<<20)))
+		nodetest.Put(t, kv, fmt.Sprint("large", i), large)
 	}
 	nodetest.Eventually(t, "the leader compacts its log", func() error {
 		nodetest.PutMany(t, kv, 20)
-		if first := cluster.Status(leader).First; first <= last+1 {
-			return fmt.Errorf("it begins at %d", first)
+
+		core, err := cluster.Member(leader).Runner.CoreStatus(t.Context()) // Cluster.Status would hash all values
+		if err == nil && uint64(core.First) <= last+1 {
+			return fmt.Errorf("it begins at %d", core.First)
 		}
-		return nil
+		return err
 	})
 
 	restarted := cluster.Restart(stopped)
