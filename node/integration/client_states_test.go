@@ -154,7 +154,7 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 	})
 }
 
-// TestClientLeavesCutOffMemberAgain: a slow load balancer sends a client back. Once it knows better, the client moves.
+// TestClientLeavesCutOffMemberAgain: a slow load balancer sends a client back. After its next check, the client moves.
 func TestClientLeavesCutOffMemberAgain(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
