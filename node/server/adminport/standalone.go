@@ -16,9 +16,8 @@ func Standalone(m Member, clientsUseTLS bool) http.Handler {
 	readOnly := admin.NewReadOnlyHandler(ReadOnly{Node: m})
 
 	isAdministrator := func(r *http.Request) bool {
-		hasCertificate := r.TLS != nil // the handshake has verified it
 		everyoneIsRoot := !clientsUseTLS && !m.Disk.Store.Auth().Enabled()
-		return hasCertificate || everyoneIsRoot
+		return !isAnonymous(r) || everyoneIsRoot // the handshake has verified any certificate
 	}
 
 	status := func(w http.ResponseWriter, r *http.Request) {
