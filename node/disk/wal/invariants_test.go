@@ -83,3 +83,20 @@ func TestViolatedInvariants(t *testing.T) {
 		}
 	}
 }
+
+// TestReplaceRestOfCompactedRecord: the log starts in the middle of a record, and a new leader replaces the rest of it.
+func TestReplaceRestOfCompactedRecord(t *testing.T) {
+	l, _, err := Open(vfs.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
+	must(t, err)
+	defer l.Close()
+
+	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "one"), entry(2, 1, "two")}}}))
+	must(t, l.Compact(startAt(raft.Position{Index: 1, Term: 1})))
+	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 2, "new")}}}))
+	must(t, l.CheckInvariants())
+
+	span, err := l.Read(2, 100)
+	if err != nil || len(span.Entries) != 1 || span.Entries[0].Term != 2 {
+		t.Errorf("read %v, %v; want the entry of term 2", span, err)
+	}
+}

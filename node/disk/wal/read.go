@@ -48,7 +48,11 @@ func (x *index) add(r run) {
 		x.runs[at] = r
 		return
 	}
-	if at < len(x.runs) && x.runs[at].first < r.first {
+
+	// A run that is replaced in part keeps its beginning, unless that is compacted: of the entries 15 to 24 in a log
+	// that starts after 18, a new entry 19 leaves nothing.
+	replacesAll := r.first == x.start.Index+1
+	if !replacesAll && at < len(x.runs) && x.runs[at].first < r.first {
 		x.runs[at].last = r.first - 1
 		at++
 	}
