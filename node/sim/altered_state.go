@@ -88,11 +88,19 @@ func (w *World) exposeAlterations() {
 	for _, h := range w.members() {
 		w.probe(h)
 		if h.up() && h.alteration.active {
+			h.later(0, h.purge)
 			h.later(0, h.flush)
 			// Repeated every second.
 			_, _ = w.propose(command.Command{Compact: &command.Compaction{Revision: h.store.Revision()}})
 		}
 	}
+}
+
+// purge removes compacted history as an idle applier does. The few writes of the second phase remove only two events
+// each, and would not reach a recent version in time.
+func (h *host) purge() {
+	_, err := h.replica.Applier().GC()
+	h.stoppedBy(err)
 }
 
 func (h *host) flush() {
