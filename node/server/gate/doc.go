@@ -31,5 +31,6 @@
 // # Renewals
 //
 // A renewal needs only the leader, so its stream stays for as long as the leader answers, even at a member whose disk
-// is frozen. If the leader does not answer, a lease of 10 s can expire before the member is Away: see LeaderLost.
+// is frozen. It ends at a leader that is Away. If the leader does not answer, a lease of 10 s can expire before the
+// member is Away: see LeaderLost.
 package gate

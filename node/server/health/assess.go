@@ -36,6 +36,7 @@ type Verdict struct {
 	// OthersServe says that the member sends its clients away, and that other voters report much shorter waits.
 	OthersServe bool
 	// ReachesLeader says that a leader answers in time, also across a transfer. Renewals of leases need no more.
+	// It is false on a leader whose clients other members serve.
 	ReachesLeader bool
 	// RenewElsewhere says that no leader answers in time, and that other members do better or may do so.
 	RenewElsewhere bool
@@ -147,6 +148,12 @@ func (a *assessor) assess(o observation) Verdict {
 		a.behind = 0
 	} else {
 		a.decideOnClients(&v, o, wait)
+	}
+
+	// This leader is about to be replaced, and renewals then need a new connection to its successor. With 5 % of a
+	// core, they would fail there after ten seconds, when their leases have expired.
+	if v.OthersServe && o.status.Leads() {
+		v.ReachesLeader = false
 	}
 
 	a.caughtUp = o.caughtUp

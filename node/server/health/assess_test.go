@@ -91,6 +91,21 @@ func TestClientsLeaveOnlyForBetterMember(t *testing.T) {
 	}
 }
 
+// TestSlowLeaderSendsRenewalsAway: a follower that is as slow keeps them.
+func TestSlowLeaderSendsRenewalsAway(t *testing.T) {
+	o := follower(4*time.Second, waits(0), waits(0))
+	a := assessor{period: time.Second}
+	if !a.settle(o).ReachesLeader {
+		t.Error("the follower ends its renewals")
+	}
+
+	o.status.Leader = o.status.Self
+	o.status.Role = raft.RoleLeader
+	if a.settle(o).ReachesLeader {
+		t.Error("the leader keeps its renewals")
+	}
+}
+
 // TestClosedLinkShowsNoBetterMember: the last reports of stuck peers are still recent, and have short round trips.
 func TestClosedLinkShowsNoBetterMember(t *testing.T) {
 	stuck := waits(4 * time.Second)
