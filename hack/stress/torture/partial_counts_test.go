@@ -156,19 +156,51 @@ func (f figures) deficits(etcd []figures) (all []deficit) {
 type exception struct {
 	rows   []string
 	kinds  []kind
-	loss   loss
+	losses []loss
 	reason string
 }
 
 // exceptions returns the cases in which etcd stays ahead. docs/concepts/high-availability.md lists them for users.
 func exceptions() []exception {
-	return []exception{}
+	withoutRetries := []kind{plainGRPC, plainHTTP}
+
+	return []exception{
+		{
+			rows:   []string{"11. states differ: the alarm CORRUPT is raised for F"},
+			kinds:  kinds(),
+			losses: losses(),
+			reason: "CORRUPT also rejects renewals and changes of roles",
+		},
+		{
+			rows: []string{
+				"round trip of 1.5 s on L",
+				"round trip of 1.5 s on F",
+				"bandwidth of 100 kbit/s on F",
+				"packet loss of 30% on L",
+			},
+			kinds:  withoutRetries,
+			losses: []loss{lostStreams},
+			reason: "a slow member ends its streams, so that their clients move",
+		},
+		{
+			rows:   []string{"cut on all", "MTU black hole on all"},
+			kinds:  withoutRetries,
+			losses: []loss{lostStreams},
+			reason: "each member must assume that the others serve",
+		},
+		{
+			rows:   []string{"round trip of 1.5 s on all"},
+			kinds:  withoutRetries,
+			losses: []loss{lostLeases},
+			reason: "the cluster still commits, and so lets leases expire",
+		},
+	}
 }
 
 // excuse returns the reason for which a deficit is accepted in a row, or "".
 func (d deficit) excuse(r row) string {
 	for _, e := range exceptions() {
-		if e.loss == d.loss && slices.Contains(e.kinds, d.kind) && slices.Contains(e.rows, r.name) {
+		if slices.Contains(e.losses, d.loss) && slices.Contains(e.kinds, d.kind) && slices.Contains(e.rows, r.name) {
 			return e.reason
 		}
 	}
