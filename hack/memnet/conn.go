@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"errors"
 	"io"
 	"net"
 	"os"
@@ -171,8 +172,21 @@ func (p *pipe) takeLocked(b []byte) int {
 	return n
 }
 
-func (c *conn) Write(b []byte) (written int, err error) {
-	p := c.out
+func (c *conn) Write(b []byte) (int, error) {
+	written, err := c.out.write(b)
+
+	// A reset ends both directions at once. gRPC relies on that: it retries without a pause until its reader fails too.
+	if errors.Is(err, syscall.EPIPE) {
+		c.in.update(func() {
+			for i, s := range c.in.segments {
+				c.in.segments[i] = segment{data: s.data, at: time.Now()}
+			}
+		})
+	}
+	return written, err
+}
+
+func (p *pipe) write(b []byte) (written int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
