@@ -161,7 +161,7 @@ func (c *Core) notifyRemoved(before Index) {
 }
 
 // stepDownIfRemoved makes this leader step down once a membership without it is committed (thesis §4.2.2). Before that
-// it sends the commit index to its peers and lets the best successor campaign, if that member has the whole log, which
+// it sends the commit index to its peers and lets the best successor campaign, which
 // saves an election timeout. It reports its own removal here: it sends no requests any more, so no leader would answer
 // that it was removed. Only a leader calls this.
 func (c *Core) stepDownIfRemoved() {
@@ -174,7 +174,9 @@ func (c *Core) stepDownIfRemoved() {
 		c.heartbeat(p)
 	}
 
-	if target := c.bestTransferTarget(); target != nil && target.match == c.log.last.Index {
+	// Under load, the last entries are always on their way. If the target loses for lack of them, the others campaign
+	// after their timeout, as they would without it.
+	if target := c.bestTransferTarget(); target != nil {
 		c.send(target.id, TimeoutNow{})
 	}
 
