@@ -25,6 +25,8 @@ type Contact struct {
 	// RoundTrip is the mean of the last round trips, which includes the time for repeating lost packets. While a ping
 	// has been waiting for longer, it is the age of that ping. It is 0 before the first pong of a connection.
 	RoundTrip time.Duration
+	// AwaitsPong says that RoundTrip is not known yet.
+	AwaitsPong bool
 }
 
 // Report sets how long requests wait at this member, and its round trip to the nearest quorum. Peers receive both with
@@ -97,6 +99,7 @@ func (c *contactRecord) get() Contact {
 		Stopped:         c.stopped,
 		Wait:            c.wait,
 		QuorumRoundTrip: c.toQuorum,
+		AwaitsPong:      len(c.roundTrips) == 0,
 	}
 	if len(c.roundTrips) > 0 {
 		var sum time.Duration

@@ -150,8 +150,7 @@ func (a *assessor) assess(o observation) Verdict {
 		a.decideOnClients(&v, o, wait)
 	}
 
-	// This leader is about to be replaced, and renewals then need a new connection to its successor. With 5 % of a
-	// core, they would fail there after ten seconds, when their leases have expired.
+	// A leader's confirmations say little about its clients: with 5 % of a core they succeed, while renewals fail.
 	if v.OthersServe && o.status.Leads() {
 		v.ReachesLeader = false
 	}
@@ -242,6 +241,13 @@ func (a *assessor) silentPeersAreQuorum(o observation) bool {
 func (a *assessor) delay(o observation) time.Duration {
 	if a.last.OthersServe {
 		return a.limit()
+	}
+
+	// A follower that has just started would look closer to its peers than the leader, and get its leadership.
+	for _, p := range o.peers {
+		if p.Connected && p.Contact.AwaitsPong && !o.status.Leads() {
+			return a.limit()
+		}
 	}
 	return a.quorumRoundTrip(o)
 }
