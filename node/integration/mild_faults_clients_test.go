@@ -79,7 +79,18 @@ func (s scenario) renewedTTL() time.Duration {
 }
 
 // shortTTL is the default of `etcdctl lock`, 10 s, for the default election timeout.
-func (s scenario) shortTTL() time.Duration { return 10 * s.period() }
+//
+// If a leader stops, a renewal may need 13 round trips: three each for the batch before it, for the attempt that the
+// stop interrupts and for the repetition, and four for the election. They must fit into two thirds of the TTL, which is
+// longer than the default from a round trip of 0.5 s on.
+func (s scenario) shortTTL() time.Duration {
+	ttl := 10 * s.period()
+	if s.shared.kind == slowLink && s.hasOperation() && s.on != onFollower {
+		renewal := 13 * 2 * s.shared.delay
+		ttl = max(ttl, (renewal * 3 / 2).Round(time.Second))
+	}
+	return ttl
+}
 
 // keepsShortLeases reports whether a majority of the members has working links, and soon a leader.
 func (s scenario) keepsShortLeases() bool {

@@ -167,6 +167,7 @@ func (j judge) checkStream(ctx context.Context, a attempt) {
 	case requiresLeader && errors.Is(a.err, rpctypes.ErrGRPCNoLeader):
 	case mayMove && x.memberIsStopping():
 	case mayMove && j.hasShortLeases && x.losesHeartbeats(): // waiting could lose its leases
+	case mayMove && j.hasShortLeases && x.has(slowLink) && x.electionSince(time.Now().Add(-x.shortTTL())):
 	default:
 		x.violate("the stream %s of %s has ended: %v", a.method, j.name, a.err)
 	}

@@ -89,6 +89,9 @@ func chosenSeeds() []uint64 {
 		2571,    // a follower catches up on 9 MB
 		1538,    // a member joins
 		9458,    // the leader is replaced
+
+		1624558220, // the leader restarts on the slowest links, where a new connection takes 3 s
+		3092280412, // it crashes there, and is back before it has measured a round trip
 	}
 }
 

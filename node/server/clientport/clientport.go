@@ -224,7 +224,10 @@ func (p *Port) createGRPCServers() {
 	}
 
 	limits.Credentials = intercept.MemberCredentials()
-	pings := grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval})
+	pings := grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{
+		MinTime:             minPingInterval,
+		PermitWithoutStream: true,
+	})
 	p.members = grpclimit.NewServer(limits, append(options, pings)...)
 
 	servers := etcdapi.Servers{Clients: p.template, Members: p.members}

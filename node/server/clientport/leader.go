@@ -20,6 +20,16 @@ func (b Backend) Leader() (context.Context, raft.MemberID) {
 // RequestTimeout implements etcdapi.Member.
 func (b Backend) RequestTimeout() time.Duration { return b.Timeout }
 
+// ConnectedPeers implements etcdapi.Member.
+func (b Backend) ConnectedPeers() (ids []raft.MemberID) {
+	for _, p := range b.Membership.Transport.Peers() {
+		if p.Connected {
+			ids = append(ids, p.ID)
+		}
+	}
+	return ids
+}
+
 // DialMember implements etcdapi.Member.
 func (b Backend) DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error) {
 	return b.Membership.Transport.DialRequests(ctx, id)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -44,12 +45,6 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 	failed := make(chan error, 1)
 	go func() { failed <- s.receiveKeepAlives(stream, batches) }()
 
-	// Over HTTP, a stream usually is one request, which a member that stops still answers. Its server ends the others.
-	stopping := s.services.Stopping()
-	if admission.HTTPCallOf(ctx) != nil {
-		stopping = nil
-	}
-
 	for {
 		select {
 		case ids := <-batches:
@@ -63,7 +58,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 			return err
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-stopping:
+		case <-s.stopping(ctx):
 			return outcome.ErrStopped
 		}
 	}
@@ -142,28 +137,56 @@ func (s *leaseServer) keepAlive(stream pb.Lease_LeaseKeepAliveServer, toLeader *
 	return failure
 }
 
-// renewInTime is renewOrForward, but fails early if this member has lost its leader and waiting would lose a lease.
-//
-// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease of
-// 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
+// minRenewalTime is the time that every renewal gets. It has its own connection to the leader, which may work while the
+// member's other connections wait for a lost packet. TCP sends a packet again after 200 ms.
+const minRenewalTime = 250 * time.Millisecond
+
+// renewInTime is renewOrForward, but fails early where waiting would lose a lease that another member can renew.
 func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, ids []int64) ([]int64, error) {
 	if intercept.FromMember(ctx) { // that member decides for its client
 		return s.renewOrForward(ctx, toLeader, ids)
 	}
 
+	s.leader.connectToSuccessors()
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(s.services.LeaderLost(), func() {
-		if s.services.HasShorterTTL(ids, 2*s.services.RequestTimeout()) {
-			cancel(fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember))
-		}
-	})()
+	defer time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids)) }).Stop()
 
 	ttls, err := s.renewOrForward(ctx, toLeader, ids)
 	if err != nil {
 		err = cmp.Or(context.Cause(ctx), err)
 	}
 	return ttls, err
+}
+
+// awaitReasonToMove waits until the client of a running renewal should try another member, and returns the error for
+// it. It returns nil when ctx ends.
+func (s *leaseServer) awaitReasonToMove(ctx context.Context, ids []int64) error {
+	// Clients renew after a third of the TTL, and a member sends them away after a request timeout. With 7 s, a lease
+	// of 10 s has expired by then. A lease of twice the timeout has 2 s left, in which its client can move.
+	var leaderLost <-chan struct{}
+	if s.services.HasShorterTTL(ids, 2*s.services.RequestTimeout()) {
+		leaderLost = s.services.LeaderLost().Done()
+	}
+
+	select {
+	case <-leaderLost:
+		return fmt.Errorf("no leader confirms the renewal in time: %w", outcome.ErrUseOtherMember)
+	case <-s.stopping(ctx): // the answer may not arrive before the member exits
+		return outcome.ErrStopped
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// stopping returns a channel that is closed when a stream must end because the member stops. Over HTTP, a stream
+// usually is one request, which a member that stops still answers. Its server ends the others.
+func (s *leaseServer) stopping(ctx context.Context) <-chan struct{} {
+	if admission.HTTPCallOf(ctx) != nil {
+		return nil
+	}
+	return s.services.Stopping()
 }
 
 // renewOrForward is Leases.Renew on any member. An attempt that fails may have renewed the first leases, and the next

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
@@ -117,8 +118,63 @@ type leaderConn struct {
 
 	mu        sync.Mutex
 	leaderCtx context.Context // ends when conn's leader no longer leads
+	leader    raft.MemberID
 	conn      *grpc.ClientConn
+	standby   map[raft.MemberID]*grpc.ClientConn // see connectToSuccessors
+	checked   time.Time                          // when standby was last brought up to date
 	closed    bool
+}
+
+// standbyInterval is the least time between two updates of leaderConn.standby.
+const standbyInterval = time.Second
+
+// connectToSuccessors keeps a connection to each peer that may lead next. A member calls it while it serves renewals.
+//
+// A new connection takes five round trips. With 0.6 s each, these and an election outlast the 6.7 s that a lease of
+// 10 s has left when it is renewed.
+func (l *leaderConn) connectToSuccessors() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.closed || time.Since(l.checked) < standbyInterval {
+		return
+	}
+	l.checked = time.Now()
+
+	unused := l.standby
+	l.standby = map[raft.MemberID]*grpc.ClientConn{}
+	for _, id := range l.member.ConnectedPeers() {
+		if id == l.leader && l.leaderCtx.Err() == nil {
+			continue
+		}
+		if conn, err := l.takeOrDial(unused, id); err == nil { // get reports the error, if it ever matters
+			conn.Connect()
+			l.standby[id] = conn
+		}
+	}
+
+	for _, conn := range unused {
+		discard(conn)
+	}
+}
+
+// takeOrDial removes a member's connection from conns and returns it, or else a new connection.
+func (l *leaderConn) takeOrDial(conns map[raft.MemberID]*grpc.ClientConn, id raft.MemberID) (*grpc.ClientConn, error) {
+	conn := conns[id]
+	delete(conns, id)
+	if conn != nil && conn.GetState() != connectivity.TransientFailure { // it would pause before its next attempt
+		return conn, nil
+	}
+
+	discard(conn)
+	return dialMember(l.member, id)
+}
+
+// discard closes a connection, which may be nil. It does not wait, because the other member may not respond.
+func discard(conn *grpc.ClientConn) {
+	if conn != nil {
+		go func() { _ = conn.Close() }()
+	}
 }
 
 // get returns the connection to the leader, and a context that ends when the leader changes, even if there is an error.
@@ -146,22 +202,26 @@ func (l *leaderConn) get() (*grpc.ClientConn, context.Context, error) {
 		return l.conn, leaderCtx, nil
 	}
 
-	conn, err := dialMember(l.member, leader)
+	conn, err := l.takeOrDial(l.standby, leader)
 	if err != nil {
 		return nil, leaderCtx, err
 	}
 
 	replaced = l.conn
 	l.conn = conn
+	l.leader = leader
 	l.leaderCtx = leaderCtx
 	return conn, leaderCtx, nil
 }
 
-// close closes the connection permanently. It may be called twice.
+// close closes the connections permanently. It may be called twice.
 func (l *leaderConn) close() {
 	l.mu.Lock()
 	conn := l.conn
 	l.conn, l.closed = nil, true
+	for _, standby := range l.standby {
+		discard(standby)
+	}
 	l.mu.Unlock()
 	if conn != nil {
 		_ = conn.Close()
@@ -195,6 +255,10 @@ func dialMember(self Member, id raft.MemberID) (*grpc.ClientConn, error) {
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(dial),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoffConfig, MinConnectTimeout: connectTimeout}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingTimeout}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{
+			Time:                pingInterval,
+			Timeout:             pingTimeout,
+			PermitWithoutStream: true, // a standby connection must not die unnoticed
+		}),
 	)
 }

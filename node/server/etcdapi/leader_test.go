@@ -67,6 +67,8 @@ func (f *fakeFollower) DialMember(ctx context.Context, id raft.MemberID) (net.Co
 	return c, err
 }
 
+func (f *fakeFollower) ConnectedPeers() []raft.MemberID { return nil }
+
 const requestTimeout = 7 * time.Second
 
 func (f *fakeFollower) RequestTimeout() time.Duration { return requestTimeout }

@@ -97,6 +97,8 @@ type Member interface {
 	Leader() (leaderCtx context.Context, leader raft.MemberID)
 	// RequestTimeout is how long a request waits for a leader.
 	RequestTimeout() time.Duration
+	// ConnectedPeers returns the members with which this member exchanges Raft's messages now.
+	ConnectedPeers() []raft.MemberID
 	// DialMember connects to another member's server for forwarded requests (MemberCredentials).
 	DialMember(ctx context.Context, id raft.MemberID) (net.Conn, error)
 }
