@@ -72,6 +72,9 @@ func (s scenario) renewedTTL() time.Duration {
 	if s.losesHeartbeats() {
 		outage = time.Duration(s.times)*s.length + recoveryPeriods*s.period() + s.sharedWait()
 	}
+	if s.losesHeartbeats() && !s.isMild() {
+		outage += s.length // a client whose only endpoint turns it away pauses for up to as long again (gRPC's backoff)
+	}
 	if s.hasOperation() {
 		outage = s.length + s.startTimeout()
 	}

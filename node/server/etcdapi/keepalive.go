@@ -151,7 +151,8 @@ func (s *leaseServer) renewInTime(ctx context.Context, toLeader *leaderStream, i
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids)) }).Stop()
+	slow := time.AfterFunc(minRenewalTime, func() { cancel(s.awaitReasonToMove(ctx, ids)) })
+	defer slow.Stop()
 
 	ttls, err := s.renewOrForward(ctx, toLeader, ids)
 	if err != nil {
