@@ -248,7 +248,8 @@ hostile: build ## attack small members with generated requests for 20 minutes (r
 
 ##@ Measure
 
-## RUN=small|kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
+## RUN=small|sizing|kube|growth|capacity|keys|operator  SMOKE=1  FLAGS=--help
+## VOLUME=small|standard: on simulated network volumes (root)
 .PHONY: bench
 bench: ## compare throughput, latency and CPU time with etcd
 	@hack/scripts/bench.sh '$(quoted_run)' $(FLAGS)

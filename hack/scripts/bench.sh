@@ -9,6 +9,8 @@ usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
 
   (no RUN)  compare throughput, latency and CPU time with etcd, for small values
               SMOKE=1        90 seconds instead of two hours: a check that it works
+              VOLUME=small   other rows, on simulated network volumes: small or standard (root)
+  sizing    measure the examples of the sizing guide on simulated network volumes (root)
   small     compare with etcd what a small or idle cluster costs
   kube      compare with etcd on the work of a kube-apiserver, with plots
               SIZE=short     one pair with shorter loads; SIZE=smoke is a check that it works
@@ -21,7 +23,7 @@ usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
               CLUSTERS=20    number of RaftClusters (default 100)
               IDLE=1m        duration of the idle phase (default 10m)
 
-FLAGS=--help lists the flags of the first five. See also doc.go in hack/stress/bench and hack/stress/capacity.
+FLAGS=--help lists the flags of the first six. See also doc.go in hack/stress/bench and hack/stress/capacity.
 END
 }
 
@@ -39,14 +41,26 @@ tool() { go run -C hack/devcluster . tool "$1"; }
 name=${1:-}
 shift || true
 
+if [[ -n ${VOLUME:-} && -n $name && $name != sizing ]]; then
+  echo "VOLUME does not apply to RUN=$name: leave one of them out" >&2
+  exit 2
+fi
+
 case $name in
   "")
     build bench
     etcd=$(tool etcd)
-    "$bin/bench" --raftsman "$bin/raftsman" --etcd "$etcd" ${SMOKE:+--quick} "$@"
+    "$bin/bench" --raftsman "$bin/raftsman" --etcd "$etcd" ${SMOKE:+--quick} \
+      ${VOLUME:+--volume "$VOLUME" --pairs 3} "$@"
     ;;
 
-  small) exec hack/scripts/bench.sh "" --parts idle,steady,burst,fanout --pairs 3 "$@" ;;
+  sizing)
+    build bench
+    "$bin/bench" --raftsman "$bin/raftsman" --system raftsman --pairs 1 ${SMOKE:+--quick} \
+      --volume "${VOLUME:-standard}" --parts example1,example2,example3 "$@"
+    ;;
+
+  small) exec hack/scripts/bench.sh "" --parts idle,steady,burst,gets,fanout --pairs 3 "$@" ;;
 
   kube)
     build bench

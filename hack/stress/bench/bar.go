@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// bar is the limit for the ratio of a figure, Raftsman's divided by etcd's: a minimum or a maximum. Zero means no
-// limit.
+// bar is the limit for the ratio of a figure, Raftsman's divided by etcd's: a minimum or a maximum. The zero value
+// is no limit.
 type bar struct {
 	least, most float64
 	// own is set if the limit applies to Raftsman's figure itself.
@@ -26,10 +26,10 @@ func (b bar) asks() bool { return b != bar{} }
 
 // met reports whether the ratio is within the limit. NaN is not.
 func (b bar) met(ratio float64) bool {
-	if b.least > 0 && !(ratio >= b.least) {
-		return false
+	if b.least > 0 {
+		return ratio >= b.least
 	}
-	return b.most == 0 || ratio <= b.most
+	return !b.asks() || ratio <= b.most
 }
 
 // verdict returns the limit as text, followed by "met", "MISSED", or "?" if the ratio is unknown.
@@ -39,7 +39,7 @@ func (b bar) verdict(ratio float64) string {
 	}
 
 	asked := fmt.Sprintf(">= %.2f", b.least)
-	if b.most > 0 {
+	if b.least == 0 {
 		asked = fmt.Sprintf("<= %.2f", b.most)
 	}
 

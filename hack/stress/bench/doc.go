@@ -8,7 +8,7 @@
 // # How to run
 //
 //	make bench                          builds everything; five pairs of all rows, about two hours
-//	make bench RUN=small                three pairs of the rows for a small cluster, about 35 minutes
+//	make bench RUN=small                three pairs of the rows for a small cluster, about 55 minutes
 //	make bench SMOKE=1                  one short pair with few keys, about 90 s: checks that it works
 //	make bench FLAGS="--rows 'put|txn' --pairs 3 --keys 100000"
 //	make bench FLAGS='--parts mutex,list --pairs 1 --measure 2s'
@@ -65,11 +65,12 @@
 //	past   the first page of 100,000 keys, at a revision from before their deletion
 //	txn    a transaction with one put and 19 ranges of limit 1 over 30,000 keys
 //
-// The last four parts are a small cluster (RUN=small). The first three measure its CPU time and memory.
+// The last five parts are a small cluster (RUN=small). The first four measure its CPU time and memory.
 //
 //	idle    no keys and no requests, for 20 s
 //	steady  2,000 keys of 4 KB and 80 puts a second, for two minutes
 //	burst   the minute after 100,000 puts to 10,000 keys, and the minute after 200,000 more and a compaction
+//	gets    the two minutes after two bursts of 100,000 puts and 100,000 gets, with 12,000 keys
 //	fanout  one writer, and 1,000 watchers of its prefix on 100 connections
 //
 // --clients sets the number that is 256 above. The clients share --conns clientv3 clients. They call the methods of
@@ -98,6 +99,34 @@
 // at most its memory with 10,000, 100,000 and a million keys. With fewer than a million keys there is no bar for peak
 // memory. A row with history must also reach half of Raftsman's own fresh rate. The rows for a small
 // cluster and for large values have further bars. A missed bar is not an error.
+//
+// # Network volumes
+//
+//	make bench VOLUME=small              500 operations and 60 MiB a second at 2 ms; three pairs; needs root
+//	make bench VOLUME=standard           3,000 operations and 125 MiB a second at 1 ms
+//	make bench VOLUME=small FLAGS='--parts one,many --round-trip 0 --file-system xfs'
+//	make bench VOLUME=standard FLAGS='--parts watch --system raftsman --pairs 1'
+//	make bench RUN=sizing                the first three examples of the sizing guide, on standard volumes
+//
+// Each member has a simulated volume (members.Volume) with ext4 or XFS, and a round trip of 1 ms to the others. The
+// volumes share the cores with the members, and keep up to 4 GiB each in memory. They have no limits while the data of
+// a row is written. A member of Raftsman has 2 GiB including its page cache, unless the part says otherwise; etcd locks
+// all its data in memory. No value compresses. The programs ip, losetup and mkfs must be installed.
+//
+//	one       small: one client puts 10 KB; with the operations of the volume for each sync of the log
+//	many      small: 64 clients put 256 bytes
+//	bulk      both: 64 clients create 15,000 keys of 10 KB in random order, and send 20,000 updates; the bytes
+//	          written include those until the volumes are idle again
+//	watch     standard: 256 MiB, 60,000 keys of 10 KB and a watch with prev_kv; 15 s with 1,000 updates a second, and
+//	          15 s at the highest rate. Another client of the same follower puts and watches one small key
+//	cold      both: a follower starts with an empty page cache and is listed in pages; 150 MB or 400 MB
+//	exampleN  the data, connections, memory and disk of an example, with watched updates for 20 s: alone, with a list,
+//	          and with a compaction. The third has one member, and needs 16 GiB in TMPDIR
+//
+// At a fixed rate, a write is sent whether or not the earlier writes have ended, and delays count from its scheduled
+// time. An event is delivered if it arrives within 250 ms of the last response. A missing event counts as if it arrived
+// then, so the delays are lower bounds unless all events are delivered. The figures named "volume" are for one volume:
+// of the watched or restarted member, or else the average.
 //
 // # The work of a kube-apiserver
 //

@@ -110,6 +110,9 @@ type group struct {
 	system
 	clients  []*clientv3.Client
 	profiles string
+	// These are set only with --volume.
+	limited *members.Limited
+	volumes []*members.Volume // by member
 }
 
 // start starts the system without data and waits until it has three voters that serve requests. cgroup is the control
@@ -124,28 +127,39 @@ func (p *place) start(ctx context.Context, s system, cgroup *members.Cgroup) (*g
 		return nil, fmt.Errorf("%w (--base-port selects other ports)", err)
 	}
 
-	clients, err := load.Connect(running.URLs(), p.conns, grpc.WithTransportCredentials(running.Credentials))
-	if err != nil {
+	g := &group{Group: running, system: s, profiles: p.profiles}
+	if err := g.connect(p.conns); err != nil {
 		return nil, errors.Join(err, running.Close())
 	}
-	return &group{running, s, clients, p.profiles}, nil
+	return g, nil
+}
+
+func (g *group) connect(conns int) (err error) {
+	g.clients, err = load.Connect(g.URLs(), conns, grpc.WithTransportCredentials(g.Credentials))
+	return err
 }
 
 // stop stops the members and removes their data. err is the error of the measurement, if any; stop adds the ends of the
 // members' logs to it.
 func (g *group) stop(ctx context.Context, err error) error {
+	return errors.Join(g.disconnect(ctx, err), g.Close())
+}
+
+// disconnect closes the clients, and adds the ends of the members' logs to err unless it is nil.
+func (g *group) disconnect(ctx context.Context, err error) error {
 	_ = load.Disconnect(g.clients) // the members stop right after this
 	if err != nil && ctx.Err() == nil {
 		err = errors.Join(err, g.Tails())
 	}
-	return errors.Join(err, g.Close())
+	return err
 }
 
 // usage is what the members have used since their start, or during an operation.
 type usage struct {
 	cpu            time.Duration
-	syncs, entries float64 // fsyncs of the log, and entries in it
-	written        float64 // bytes written to the whole disk
+	syncs, entries float64    // fsyncs of the log, and entries in it
+	written        float64    // bytes written to the whole disk, or to all volumes
+	volumes        members.IO // sum of all volumes
 }
 
 func (g *group) usage(ctx context.Context) (sum usage, err error) {
@@ -156,7 +170,15 @@ func (g *group) usage(ctx context.Context) (sum usage, err error) {
 		}
 		sum.syncs, sum.entries = sum.syncs+values[0], sum.entries+values[1]
 	}
+
 	sum.written = completedWrites(g.Dir)
+	if g.volumes != nil {
+		if sum.volumes, err = g.volumeIO(); err != nil {
+			return sum, err
+		}
+		sum.written = sum.volumes.WrittenBytes
+	}
+
 	sum.cpu, err = g.CPU()
 	return sum, err
 }
@@ -181,6 +203,7 @@ func (g *group) metered(
 		syncs:   after.syncs - before.syncs,
 		entries: after.entries - before.entries,
 		written: after.written - before.written,
+		volumes: after.volumes.Plus(-1, before.volumes),
 	}
 	return t, errors.Join(err, failed, written())
 }
@@ -222,12 +245,20 @@ const memoryEvery = 250 * time.Millisecond
 
 // watchMemory returns the largest anonymous memory of the members until now, in bytes. It is updated until ctx ends.
 func (g *group) watchMemory(ctx context.Context) *atomic.Uint64 {
+	return watchPeak(ctx, func() (uint64, error) {
+		_, anonymous, err := g.Memory()
+		return anonymous, err
+	})
+}
+
+// watchPeak returns the largest result of memory until now. It is updated until ctx ends.
+func watchPeak(ctx context.Context, memory func() (uint64, error)) *atomic.Uint64 {
 	var peak atomic.Uint64
 	go func() {
 		for ctx.Err() == nil {
 			// If a member has exited, the run fails elsewhere.
-			if _, anonymous, err := g.Memory(); err == nil {
-				peak.Store(max(peak.Load(), anonymous))
+			if bytes, err := memory(); err == nil {
+				peak.Store(max(peak.Load(), bytes))
 			}
 			pause(ctx, memoryEvery)
 		}

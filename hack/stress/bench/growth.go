@@ -192,7 +192,7 @@ func (s *growingStore) step(ctx context.Context, size int) (costs measurement, e
 	}
 	defer func() { _ = load.Disconnect(clients) }() // the member has been restarted
 
-	g := &group{s.member.Group, s.system, clients, s.profiles}
+	g := &group{Group: s.member.Group, system: s.system, clients: clients, profiles: s.profiles}
 	if err := s.fill(ctx, clients[0].ActiveConnection(), size); err != nil {
 		return costs, err
 	}

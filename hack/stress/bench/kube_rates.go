@@ -99,7 +99,8 @@ func (t *kubeTrial) highestRate(ctx context.Context) error {
 		t.rate = rate / 2
 	}
 
-	t.record(figure{row, "writes of Pods", "/s", 0, atLeast(1.5)}, rate)
+	t.record(figure{row, "writes of Pods", "/s", 0, bar{}}, rate)
+	t.record(figure{row, "with delivered events", "/s", 0, atLeast(1.5)}, tr.deliveredPodRate())
 	t.record(figure{row, "server CPU for each write", "us", 0, atMost(0.65)}, 1e6*(cpu-cpuBefore).Seconds()/writes)
 	t.record(figure{row, "written to disk for each", "KB", 1, atMost(0.7)}, bytes/1e3/writes)
 	t.record(figure{row, "peak anonymous memory", "MiB", 0, atMost(0.8)}, mebibytes(memory.Load()))
@@ -107,6 +108,7 @@ func (t *kubeTrial) highestRate(ctx context.Context) error {
 	t.record(figure{row, "compactions", "", 0, bar{}}, float64(tr.compactions))
 	t.record(figure{row, "events received in time", "%", 1, ownAtLeast(eventsInTime)}, received)
 	t.record(figure{row, "watches ended", "", 0, bar{}}, float64(tr.watchRestarts.Load()))
+	t.record(figure{row, "idle watches ended", "", 0, ownAtMost(0)}, float64(tr.idleRestarts.Load()))
 	t.record(figure{row, "attempts failed", "", 0, bar{}}, float64(t.api.retries.Load()-retriesBefore))
 	t.addCurve(chart{"kube-rate.svg", "Writes of Pods at the highest rate", "per second"}, rates)
 	return nil

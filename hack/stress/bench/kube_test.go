@@ -194,6 +194,9 @@ func TestTrafficFigures(t *testing.T) {
 	if rate, each := tr.podRate(); rate != 0.5 || each[0].Y != 1 || each[1].Y != 0 {
 		t.Errorf("the rate is %v, and in each second %v", rate, each)
 	}
+	if rate := tr.deliveredPodRate(); rate != 0.25 {
+		t.Errorf("the rate with delivered events is %v", rate)
+	}
 	if p99 := tr.p99EachSecond(); p99[0].Y != 10 || p99[1].Y != 3000 {
 		t.Errorf("the p99 in each second is %v", p99)
 	}

@@ -39,6 +39,7 @@ type traffic struct {
 	compactions   int
 	fullReads     []float64 // their durations in seconds
 	watchRestarts atomic.Int64
+	idleRestarts  atomic.Int64 // the part of watchRestarts for types without writes
 	arrivals      struct {
 		sync.Mutex
 		at map[int64]time.Duration // time of each event since began, by revision
@@ -209,17 +210,21 @@ type typeWatch struct {
 	prefix string
 	stream pb.Watch_WatchClient
 	cancel func() // ends stream
+
+	idle            bool // the type is never written
+	withoutPrevious bool
 }
 
 // openWatches returns a watch for each type. They end with ctx.
 func openWatches(ctx context.Context, t *kubeTrial) (all []*typeWatch, err error) {
 	prefixes := []string{t.api.pods.Prefix, t.api.leases.Prefix, t.api.events.Prefix}
+	writtenTypes := len(prefixes)
 	for len(prefixes) < watchedTypes {
 		prefixes = append(prefixes, fmt.Sprintf("/registry/type%d/", len(prefixes)))
 	}
 
-	for _, prefix := range prefixes {
-		w := &typeWatch{prefix: prefix}
+	for i, prefix := range prefixes {
+		w := &typeWatch{prefix: prefix, idle: i >= writtenTypes}
 		if w.conn, err = t.dial(t.followers[0]); err != nil {
 			return nil, err
 		}
@@ -243,7 +248,7 @@ func (w *typeWatch) open(ctx context.Context) (err error) {
 	create := &pb.WatchCreateRequest{
 		Key:            []byte(w.prefix),
 		RangeEnd:       []byte(clientv3.GetPrefixRangeEnd(w.prefix)),
-		PrevKv:         true,
+		PrevKv:         !w.withoutPrevious,
 		ProgressNotify: true,
 	}
 	err = w.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
@@ -262,6 +267,9 @@ func (tr *traffic) receive(ctx context.Context, w *typeWatch, progress func(stri
 		now := time.Since(tr.began)
 
 		if (err != nil || n.canceled) && ctx.Err() == nil {
+			if w.idle {
+				tr.idleRestarts.Add(1)
+			}
 			if tr.watchRestarts.Add(1)%watchedTypes == 1 { // a member may end all at once
 				progress("    the watch of %s has ended: compacted at %d, error %v", w.prefix, n.compacted, err)
 			}
@@ -280,6 +288,15 @@ func (tr *traffic) receive(ctx context.Context, w *typeWatch, progress func(stri
 		}
 		tr.arrivals.Unlock()
 	}
+}
+
+// arrival returns the time at which the event of a revision has arrived, if it has.
+func (tr *traffic) arrival(revision int64) (at time.Duration, ok bool) {
+	tr.arrivals.Lock()
+	defer tr.arrivals.Unlock()
+
+	at, ok = tr.arrivals.at[revision]
+	return at, ok
 }
 
 // awaitEvents waits until the watches have received an event for each write.
@@ -330,6 +347,17 @@ func (tr *traffic) podRate() (overall float64, each curve) {
 		}
 	}
 	return overall / tr.elapsed.Seconds(), each
+}
+
+// deliveredPodRate returns the number of writes of Pods per second whose events have arrived.
+func (tr *traffic) deliveredPodRate() float64 {
+	delivered := 0.0
+	for _, w := range tr.writes {
+		if _, ok := tr.arrival(w.revision); ok && w.isPod {
+			delivered++
+		}
+	}
+	return delivered / tr.elapsed.Seconds()
 }
 
 // p99EachSecond returns the p99 of the writes that were scheduled in each whole second, in milliseconds.

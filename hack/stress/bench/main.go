@@ -14,9 +14,13 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"raftsman.dev/hack/stress/members"
 )
 
 func main() {
+	members.ServeVolume()
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
@@ -92,6 +96,7 @@ func parse(args []string) (options, error) {
 	f.BoolVar(&o.list, "list", false, "print the names of the parts and rows, and exit")
 	f.StringVar(&o.profiles, "profiles", "",
 		"existing directory for CPU profiles of every member during every workload; profiling slows the members down")
+	o.volume.declare(f)
 	if err := o.place.parse(f, args); err != nil {
 		return o, err
 	}
@@ -104,12 +109,19 @@ func parse(args []string) (options, error) {
 		o.warm = 200 * time.Millisecond
 		o.measured = time.Second
 		o.settling = time.Second
+		o.volume.scale /= 20
+	}
+	if o.filter.parts == nil {
+		o.filter.parts = volumeClasses[o.volume.class].parts
 	}
 
 	return o, o.validate()
 }
 
 func (o *options) validate() error {
+	if err := o.volume.validate(); err != nil {
+		return err
+	}
 	for _, name := range o.filter.parts {
 		if !slices.ContainsFunc(o.allParts(), func(pt part) bool { return pt.name == name }) {
 			return fmt.Errorf("--parts has the unknown part %q: see --list", name)
@@ -121,6 +133,8 @@ func (o *options) validate() error {
 		return nil
 	case o.system != "both" && o.system != "raftsman" && o.system != "etcd":
 		return fmt.Errorf("--system is %q: it must be both, raftsman or etcd", o.system)
+	case o.volume.class != "" && o.root != "":
+		return errors.New("--volume cannot be combined with --data-dir")
 	case o.plain && (!o.tls || o.before != "" || o.system != "both"):
 		return errors.New("--plain needs --tls, and cannot be combined with --before or --system")
 	case o.tls && o.profiles != "" && o.system != "raftsman" && o.etcd != "":
@@ -173,11 +187,20 @@ func bench(ctx context.Context, args []string) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.volume.class != "" {
+		return o.benchOnVolumes(ctx, systems)
+	}
+
 	if err := o.enter(); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(o.root)) }()
 
+	return o.compareSystems(ctx, systems)
+}
+
+// compareSystems runs all pairs and prints the tables.
+func (o *options) compareSystems(ctx context.Context, systems []system) error {
 	o.progress = timedProgress
 	debug.SetGCPercent(400) // the load generator shares the cores with the members, and there is enough memory
 	c := observeConditions(o.plan, o.pairs)

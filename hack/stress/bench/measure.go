@@ -66,6 +66,8 @@ type plan struct {
 	settling time.Duration // maximum time to wait until the members are idle after loading
 	sizes    dataSizes
 	filter   filter
+	volume   volumeOptions
+	hosts    []members.Host // of members on volumes; nil for loopback
 }
 
 // million is the smallest number of keys for which there is a bar for peak memory. Current memory always has one.
@@ -101,6 +103,10 @@ func (p *plan) measure(ctx context.Context, s system, seed uint64) (m measuremen
 func (p *plan) measurePart(ctx context.Context, s system, seed uint64, pt part, m *measurement) (err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
+	if p.volume.class != "" {
+		return p.measureOnVolumes(ctx, s, seed, pt, m)
+	}
 
 	cgroup, cerr := members.NewCgroup(fmt.Sprintf("raftsman-bench-%d", os.Getpid()))
 	if cerr != nil {
@@ -170,13 +176,16 @@ func (t *trial) runRows(ctx context.Context, rows []workload) error {
 
 // setUp writes the data of a row, and waits until the members are idle.
 func (t *trial) setUp(ctx context.Context, wl workload) error {
-	if wl.setUp == nil {
+	if wl.setUp == nil && t.group.volumes == nil {
 		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, setUpTimeout+t.settling)
 	defer cancel()
 
+	if t.group.volumes != nil {
+		return t.unthrottled(ctx, wl.setUp)
+	}
 	if err := wl.setUp(ctx, t); err != nil || wl.skipSettle {
 		return err
 	}
@@ -298,6 +307,11 @@ func (t *trial) record(wl workload, got tally) {
 	}
 	if wl.size > kibibyte {
 		t.add(figure{wl.name, "written to disk each", "KB", 0, bar{}}, got.used.written/1e3/float64(got.succeeded()))
+	}
+	if volumes := float64(len(t.group.volumes)); volumes > 0 {
+		operations := got.used.volumes.Reads + got.used.volumes.Writes
+		t.add(figure{wl.name, "volume operations a sync", "", 2, bar{}}, ratio(operations, got.used.syncs))
+		t.recordVolume(wl.name, got.used.volumes, volumes*got.elapsed.Seconds())
 	}
 
 	if got.errors > 0 {

@@ -8,6 +8,8 @@ type part struct {
 	rows []workload
 	// conns is the number of clientv3 clients; 0 means --conns.
 	conns int
+	// resources apply only with --volume.
+	resources resources
 }
 
 // smallPart is the part with values of up to 1 KiB. It begins with the row loadName, which is not a workload. The part
@@ -15,6 +17,10 @@ type part struct {
 const smallPart = "small"
 
 func (p *plan) allParts() []part {
+	if p.volume.class != "" {
+		return volumeParts(p.volume)
+	}
+
 	return []part{
 		{name: smallPart, rows: distinct(workloads(p.keys, p.clients))},
 		{name: "mutex", rows: lockRows(p.sizes)},
@@ -28,6 +34,7 @@ func (p *plan) allParts() []part {
 		{name: "idle", rows: []workload{idleRow(p.sizes.quiet)}},
 		{name: "steady", rows: []workload{steadyRow(p.sizes.quiet)}},
 		{name: "burst", rows: burstRows(p.sizes.quiet)},
+		{name: "gets", rows: []workload{burstOfGetsRow(p.sizes.quiet)}},
 		{name: "fanout", rows: []workload{fanOutRow()}, conns: watchStreams},
 	}
 }

@@ -160,11 +160,12 @@ type conditions struct {
 	Other    string `json:"other"`
 	TLS      bool   `json:"tls"`
 	Measured string `json:"measured"`
+	Disk     string `json:"disk"`
 }
 
 func (c conditions) String() string {
-	return fmt.Sprintf("%v; %d pairs, %d keys, %d clients on %d connections, %s each workload; TLS: %v",
-		c.machine, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured, c.TLS)
+	return fmt.Sprintf("%v; %d pairs, %d keys, %d clients on %d connections, %s each workload; TLS: %v; %s",
+		c.machine, c.Pairs, c.Keys, c.Clients, c.Conns, c.Measured, c.TLS, c.Disk)
 }
 
 func observeConditions(p plan, pairs int) conditions {
@@ -175,6 +176,7 @@ func observeConditions(p plan, pairs int) conditions {
 		Clients:  p.clients,
 		Conns:    p.conns,
 		Measured: p.measured.String(),
+		Disk:     p.volume.String(),
 	}
 }
 

@@ -3,12 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 )
 
 // largeRows returns the rows with values of 10 KB that do not compress, such as encrypted objects.
@@ -17,12 +17,7 @@ func largeRows(k keys) []workload {
 
 	updates := incompressiblePuts("10 KB, updates", k, size, 64)
 	updates.rate = atLeast(1.3)
-	updates.setUp = func(ctx context.Context, t *trial) error {
-		// Real keys are not created in key order. That order would put the values of a list next to each other in a
-		// store that sorts values by revision.
-		order := rand.New(rand.NewPCG(t.seed, 0)).Perm(int(k))
-		return t.writeKeys(ctx, int(k), putKey(func(i int) string { return k.key(order[i]) }, size))
-	}
+	updates.setUp = preload(k, int(k), size)
 
 	getOne := func(ctx context.Context, c *clientv3.Client, w *worker) error {
 		return readKeys(ctx, c, clientv3.OpGet(k.random(w)), 1, size)
@@ -32,16 +27,7 @@ func largeRows(k keys) []workload {
 		return readKeys(ctx, c, clientv3.OpGet(k.key(first), clientv3.WithRange(k.key(first+listed))), listed, size)
 	}
 	getPages := func(ctx context.Context, c *clientv3.Client, _ *worker) error {
-		revision, err := currentRevision(ctx, c.ActiveConnection())
-		if err != nil {
-			return err
-		}
-
-		count, err := list(ctx, c.ActiveConnection(), keyPrefix, revision, listPage)
-		if err == nil && count != int(k) {
-			err = fmt.Errorf("the list has %d keys, want %d", count, k)
-		}
-		return err
+		return listInPages(ctx, c.ActiveConnection(), k)
 	}
 
 	return []workload{
@@ -50,6 +36,20 @@ func largeRows(k keys) []workload {
 		{name: "10 KB, list of 30", clients: 8, do: getRange},
 		{name: "10 KB, list in pages", clients: 1, cpu: atMost(1), do: getPages},
 	}
+}
+
+// listInPages lists the keys at the current revision, and checks their number.
+func listInPages(ctx context.Context, conn *grpc.ClientConn, k keys) error {
+	revision, err := currentRevision(ctx, conn)
+	if err != nil {
+		return err
+	}
+
+	count, err := list(ctx, conn, keyPrefix, revision, listPage)
+	if err == nil && count != int(k) {
+		err = fmt.Errorf("the list has %d keys, want %d", count, k)
+	}
+	return err
 }
 
 // incompressiblePuts returns a row in which clients put new random bytes to random keys.

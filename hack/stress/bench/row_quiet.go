@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -110,6 +111,38 @@ func burstRows(sizes quietSizes) []workload {
 	return []workload{burst, compacted}
 }
 
+// burstOfGetsRow measures what is left of bursts with reads, which fill caches that puts do not use.
+func burstOfGetsRow(sizes quietSizes) workload {
+	const (
+		small, large = 10_000, 2000 // keys with values of valueBytes, and of 4 KB
+		stored       = keys(small + large)
+		bursts       = 2
+	)
+	putSmall := putKey(func(i int) string { return stored.key(i % small) }, valueBytes)
+	putLarge := putKey(func(i int) string { return stored.key(small + i) }, 4000)
+	get := func(_ int, random *rand.Rand) clientv3.Op {
+		return clientv3.OpGet(stored.key(random.IntN(int(stored))))
+	}
+
+	row := restRow(fmt.Sprintf("after %d puts and gets each", bursts*sizes.burstPuts), 2*sizes.rest, atMost(1.3))
+	row.setUp = func(ctx context.Context, t *trial) error {
+		if err := t.putEach(ctx, large, putLarge); err != nil {
+			return err
+		}
+
+		for range bursts {
+			if err := t.putEach(ctx, sizes.burstPuts, putSmall); err != nil {
+				return err
+			}
+			if err := t.sendEach(ctx, t.clients, sizes.burstPuts, get); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return row
+}
+
 // restRow measures the CPU time during a rest, and the memory before and after it.
 func restRow(name string, rest time.Duration, memory bar) workload {
 	return workload{
@@ -130,15 +163,20 @@ func restRow(name string, rest time.Duration, memory bar) workload {
 // putEach sends the writes 0 to n-1 from many clients, each in a request of its own. Transactions would raise the
 // memory of etcd, which keeps a fixed number of log entries.
 func (t *trial) putEach(ctx context.Context, n int, write keyWrite) error {
+	return t.sendEach(ctx, t.clients, n, write)
+}
+
+// sendEach sends the requests 0 to n-1 from the given number of clients.
+func (t *trial) sendEach(ctx context.Context, clients, n int, request func(int, *rand.Rand) clientv3.Op) error {
 	all, ctx := errgroup.WithContext(ctx)
-	for first := range t.clients {
+	for first := range clients {
 		all.Go(func() error {
 			c := t.group.clients[first%len(t.group.clients)]
 			random := rand.New(rand.NewPCG(t.seed, uint64(first)))
 
-			for i := first; i < n; i += t.clients {
-				if _, err := c.Do(ctx, write(i, random)); err != nil {
-					return fmt.Errorf("put %d of %d: %w", i, n, err)
+			for i := first; i < n; i += clients {
+				if _, err := c.Do(ctx, request(i, random)); err != nil {
+					return fmt.Errorf("request %d of %d: %w", i, n, err)
 				}
 			}
 			return nil

@@ -73,8 +73,9 @@ func StartLimited(ctx context.Context, s System, root string, limits Limits) (*L
 
 	l := &Limited{hosts: limits.Hosts, goMemory: limits.GoMemory}
 	l.Group, err = ports.newGroup(s, dir, l.hosts)
-	// `raftsman local` runs only on loopback. Members on hosts form their cluster themselves.
-	if err == nil && s.separately != nil && l.hosts == nil {
+	// `raftsman local` runs only on loopback, and would write before Prepare. Without it, the members form their
+	// cluster themselves.
+	if err == nil && s.separately != nil && l.hosts == nil && limits.Prepare == nil {
 		err = errors.Join(l.form(ctx, nil), l.stop())
 	}
 	if err == nil {
@@ -114,24 +115,30 @@ func (l *Limited) provide(name string, limits Limits) error {
 		if limits.Disk == 0 {
 			continue
 		}
-		if err := l.mountVolume(m.Dir, limits.Disk); err != nil {
+		if err := MountExt4(m.Dir, limits.Disk); err != nil {
 			return fmt.Errorf("create a volume for %s: %w", m.Name, err)
 		}
+		l.mounts = append(l.mounts, m.Dir)
 	}
 	return nil
 }
 
-// mountVolume mounts a new ext4 file system at dir, with the files that dir has. The files of a tmpfs would count as
-// memory of the member.
-func (l *Limited) mountVolume(dir string, bytes int64) error {
+// mkfsExt4 returns the command that creates ext4 with a journal, and with the block size and the share of inodes of a
+// large volume. No blocks are reserved for root.
+func mkfsExt4(args ...string) []string {
+	return append(strings.Fields("mkfs.ext4 -q -O has_journal -b 4096 -i 16384 -m 0"), args...)
+}
+
+// MountExt4 mounts a new ext4 file system with a journal at dir, with the files that dir has. Its image is beside dir:
+// the files of a tmpfs would count as memory of the member. The caller must unmount it.
+func MountExt4(dir string, bytes int64) error {
 	image := dir + ".img"
 	err := errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(image, nil, 0o600), os.Truncate(image, bytes))
 	if err != nil {
 		return err
 	}
 
-	// These are the block size and the share of inodes of a large volume. No blocks are reserved for root.
-	if _, err := output("mkfs.ext4", "-q", "-b", "4096", "-i", "16384", "-m", "0", "-d", dir, image); err != nil {
+	if _, err := output(mkfsExt4("-d", dir, image)...); err != nil {
 		return err
 	}
 
@@ -143,7 +150,6 @@ func (l *Limited) mountVolume(dir string, bytes int64) error {
 
 	_, err = output("mount", device, dir)
 	if err == nil {
-		l.mounts = append(l.mounts, dir)
 		err = errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700))
 	}
 

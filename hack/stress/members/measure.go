@@ -70,6 +70,12 @@ func (g *Group) Memory() (peak, anonymous uint64, err error) {
 	return peak, anonymous, nil
 }
 
+// MemberMemory returns the current anonymous memory of member i, in bytes.
+func (g *Group) MemberMemory(i int) (uint64, error) {
+	s, err := processStatus(g.pids[i])
+	return s.RssAnon, err
+}
+
 // ProgramMemory returns the most resident pages of mapped files that any member has, in bytes. In members without data
 // these are the pages of the program, which they share.
 func (g *Group) ProgramMemory() (bytes uint64, err error) {

@@ -25,6 +25,15 @@ func InNetworkNamespace(prefix, variable string) (code int, err error) {
 	return inNamespaces(prefix, variable, syscall.CLONE_NEWPID|syscall.CLONE_NEWNET)
 }
 
+// MountProc lets /proc show the processes of the namespace under their IDs in it. Only the child process of InNamespace
+// may call it.
+func MountProc() error {
+	if os.Getpid() != 1 {
+		return errors.New("this process has no namespaces of its own: use InNamespace")
+	}
+	return os.NewSyscallError("mount /proc", syscall.Mount("proc", "/proc", "proc", 0, ""))
+}
+
 func inNamespaces(prefix, variable string, cloneFlags uintptr) (code int, err error) {
 	if os.Geteuid() != 0 {
 		return 1, errors.New("mounts and namespaces need root: run this as root on Linux")

@@ -25,12 +25,16 @@ type Network struct {
 	links
 	Hosts   []Host
 	number  uint8
+	mtu     int
 	devices []*os.File
-	work    sync.WaitGroup
+	// timers has a timerfd for each link of a delayed network, by sender and receiver.
+	timers [MaxHosts][MaxHosts]*os.File
+	work   sync.WaitGroup
 }
 
 const (
 	deviceMTU   = 1500
+	largestMTU  = 65535
 	maxInFlight = 4096 // packets on one link
 )
 
@@ -43,6 +47,39 @@ type delivery struct {
 // NewNetwork creates a network of up to MaxHosts hosts, with its files in dir. Each network of a process needs a number
 // of its own. The process must run in InNetworkNamespace, and needs the program ip. The caller must call Close.
 func NewNetwork(dir string, number uint8, hosts int) (*Network, error) {
+	return (&Network{number: number, mtu: deviceMTU}).start(dir, hosts)
+}
+
+// NewDelayedNetwork is NewNetwork for benchmarks: network 0, with Size hosts and a round trip between them. Its packets
+// are as large as on loopback, so that carrying them costs little CPU time.
+func NewDelayedNetwork(dir string, roundTrip time.Duration) (*Network, error) {
+	n := &Network{mtu: largestMTU}
+	for from := range Size {
+		for to := range Size {
+			fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
+			if err != nil {
+				return nil, errors.Join(fmt.Errorf("create a timer: %w", err), n.Close())
+			}
+			n.timers[from][to] = os.NewFile(uintptr(fd), "timer")
+			n.faults.Links[from][to].Delay = roundTrip / 2
+		}
+	}
+
+	if _, err := n.start(dir, Size); err != nil {
+		return nil, err
+	}
+
+	// CUBIC is the usual default. Some machines use BBR, whose pacing would add to the round trip.
+	for i, h := range n.Hosts {
+		route := ip("route replace 10.0.100.0/24 dev peer0-%d congctl cubic", i)
+		if _, err := output(h.command(route...)...); err != nil {
+			return nil, errors.Join(err, n.Close())
+		}
+	}
+	return n, nil
+}
+
+func (n *Network) start(dir string, hosts int) (*Network, error) {
 	routes, err := output("ip", "route", "show", "default")
 	if err != nil {
 		return nil, err
@@ -51,7 +88,6 @@ func NewNetwork(dir string, number uint8, hosts int) (*Network, error) {
 		return nil, errors.New("packets could leave this network namespace: use InNetworkNamespace")
 	}
 
-	n := &Network{number: number}
 	n.opened = map[flow]time.Time{}
 	for i := range hosts {
 		if err := n.addHost(dir, i); err != nil {
@@ -98,7 +134,7 @@ func (n *Network) addHost(dir string, i int) error {
 		h.command(ip("address add %s/24 dev %s", h.PeerIP, tun)...),
 		h.command(ip("link set lo up")...),
 		h.command(ip("link set client up")...),
-		h.command(ip("link set %s up mtu %d txqueuelen %d", tun, deviceMTU, maxInFlight)...),
+		h.command(ip("link set %s up mtu %d txqueuelen %d", tun, n.mtu, maxInFlight)...),
 	} {
 		if _, err := output(command...); err != nil {
 			return err
@@ -139,10 +175,10 @@ func (n *Network) carry(from int) {
 	for to := range queues {
 		queues[to] = make(chan delivery, maxInFlight)
 		defer close(queues[to])
-		n.work.Go(func() { deliver(queues[to], n.devices[to]) })
+		n.work.Go(func() { deliver(queues[to], n.devices[to], n.timers[from][to]) })
 	}
 
-	buffer := make([]byte, deviceMTU)
+	buffer := make([]byte, n.mtu)
 	for {
 		length, err := n.devices[from].Read(buffer)
 		if err != nil {
@@ -160,13 +196,26 @@ func (n *Network) carry(from int) {
 }
 
 // deliver writes the packets of one link in order, each at its time of arrival.
-func deliver(queue <-chan delivery, device *os.File) {
+func deliver(queue <-chan delivery, device, timer *os.File) {
 	for d := range queue {
 		if wait := time.Until(d.arrival); wait > 0 {
-			<-time.After(wait)
+			await(timer, wait)
 		}
 		_, _ = device.Write(d.packet) // a packet for a closed device is lost
 	}
+}
+
+// await waits on a timerfd, if there is one. In an idle process, a timer of the runtime rounds the wait up to whole
+// milliseconds.
+func await(timer *os.File, wait time.Duration) {
+	expiry := &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(wait))}
+	if timer == nil || unix.TimerfdSettime(int(timer.Fd()), 0, expiry, nil) != nil {
+		<-time.After(wait)
+		return
+	}
+
+	var expirations [8]byte
+	_, _ = timer.Read(expirations[:]) // fails only after Close
 }
 
 // CutClients drops all packets from member i to clients and probes, until restore is called.
@@ -184,6 +233,14 @@ func (n *Network) Close() (err error) {
 		err = errors.Join(err, device.Close())
 	}
 	n.work.Wait()
+
+	for _, timers := range n.timers {
+		for _, timer := range timers {
+			if timer != nil {
+				err = errors.Join(err, timer.Close())
+			}
+		}
+	}
 
 	for _, h := range n.Hosts {
 		err = errors.Join(err, unix.Unmount(h.namespace, unix.MNT_DETACH), os.Remove(h.namespace))
