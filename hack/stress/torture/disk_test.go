@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -16,6 +17,8 @@ import (
 
 	fusefs "github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
+
+	"raftsman.dev/hack/stress/members"
 )
 
 // disk is a FUSE file system for the data of one member. It passes all operations on to another directory, except that
@@ -186,6 +189,64 @@ func (g *group) mountSmall(m *member, bytes int64) {
 	}
 }
 
+// mountExt4 moves the data of a stopped member to ext4 with a journal, on a device of the given size.
+func (g *group) mountExt4(m *member, bytes int64) {
+	g.t.Helper()
+	if err := members.MountExt4(m.Dir, bytes); err != nil {
+		g.t.Fatal(err)
+	}
+	g.unmounts = append(g.unmounts, func() error { return syscall.Unmount(m.Dir, 0) })
+
+	// mkfs has turned the space that the log had reserved into holes.
+	files, _ := filepath.Glob(filepath.Join(m.Dir, "log", "*")) // the pattern is valid
+	for _, path := range files {
+		if err := allocateHoles(path); err != nil {
+			g.t.Fatal(err)
+		}
+	}
+}
+
+func allocateHoles(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return err
+	}
+	return syscall.Fallocate(int(f.Fd()), 0, 0, info.Size())
+}
+
+// onJournal returns the scenario with all its temporary directories on a new ext4 file system with a journal.
+func onJournal(scenario func(*testing.T)) func(*testing.T) {
+	const bytes = 8 << 30 // the image is sparse
+
+	return func(t *testing.T) {
+		dir := filepath.Join(t.TempDir(), "ext4")
+		if err := members.MountExt4(dir, bytes); err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			// A disk that was unmounted may have left files open in this process.
+			if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
+				t.Error(err)
+			}
+		})
+
+		// A test chooses the parent of its temporary directories once, so the scenario is a subtest.
+		t.Setenv("GOTMPDIR", dir)
+		t.Run("ext4", func(t *testing.T) {
+			if got := t.TempDir(); !strings.HasPrefix(got, dir) {
+				t.Fatalf("the temporary directory %s is not in %s", got, dir)
+			}
+			scenario(t)
+		})
+	}
+}
+
 // space returns the free space of a directory's file system in bytes.
 func space(t *testing.T, dir string) int64 {
 	t.Helper()
@@ -207,6 +268,10 @@ func fill(t *testing.T, dir string, leave int64) (free func()) {
 
 	for range 100 { // the member may take some of the space after it was measured
 		if err = syscall.Fallocate(int(f.Fd()), 0, 0, space(t, dir)-leave); !errors.Is(err, syscall.ENOSPC) {
+			break
+		}
+		if space(t, dir) <= leave { // ext4 keeps what a failed call has allocated
+			err = nil
 			break
 		}
 	}

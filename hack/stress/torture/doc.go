@@ -2,7 +2,7 @@
 // their files, and makes their disks hang, fail and fill up. Meanwhile, clients put a recorded load on the three
 // members. The history must be linearizable and contain every acknowledged write. The package has only tests. Run them
 // with `make torture`, as root on Linux. They run in their own mount and process namespaces, so that no process or
-// mount remains.
+// mount remains. The faults of disks run twice, the second time on ext4 with a journal (RUN=journal).
 //
 // `make partial-failures` runs TestPartialFailures. It measures what clients notice of a restart, or of one slow or
 // broken link, disk or CPU, and prints a table. partial_trial_test.go runs one row. The table has two halves:

@@ -22,13 +22,17 @@ const (
 	lowSpace  = 28 << 20
 )
 
+func tmpfsFull(t *testing.T) { diskFull(t, (*group).mountSmall) }
+
+func ext4Full(t *testing.T) { diskFull(t, (*group).mountExt4) }
+
 // diskFull fills the leader's disk, first until space is low, then completely. Puts must be rejected with etcd's
 // NOSPACE error, reads and deletes must be served, and no process may exit. With free space, the group must recover by
 // itself.
-func diskFull(t *testing.T) {
+func diskFull(t *testing.T, mount func(*group, *member, int64)) {
 	g := newGroup(t)
 	m := g.members[0]
-	g.mountSmall(m, smallDisk)
+	mount(g, m, smallDisk)
 	g.start(g.members...)
 	g.ready(g.members...)
 	g.lead(m)

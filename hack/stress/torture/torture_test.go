@@ -56,7 +56,7 @@ var scenarios = []struct {
 	{"bootstrap killed: the members continue it, and become one cluster", killedBootstrap, true},
 	{
 		"disk full: puts are rejected, reads and deletes are served, and the group recovers with free space",
-		diskFull,
+		tmpfsFull,
 		true,
 	},
 	{"small members: with 128 MiB each they accept large values and restart", smallMembers, true},
@@ -67,6 +67,14 @@ var scenarios = []struct {
 	},
 	{"leases: none expires early and none is lost while leaders are killed and paused", leasesKept, true},
 	{"leader frozen: clients of followers keep their leases, and no lock has two holders", leaderFrozen, true},
+
+	// The faults of disks again, on ext4 with a journal. The machine's own file system may have none.
+	{"with a journal: all killed", onJournal(allKilled), true},
+	{"with a journal: fsync hangs", onJournal(fsyncHangs), true},
+	{"with a journal: fsync fails", onJournal(fsyncFails), true},
+	{"with a journal: log damaged", onJournal(logDamaged), true},
+	{"with a journal: store damaged", onJournal(storeDamaged), true},
+	{"with a journal: disk full", ext4Full, true},
 }
 
 // TestMain runs the tests in a child process with its own mount and process namespaces, which end with it.
