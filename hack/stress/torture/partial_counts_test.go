@@ -189,10 +189,18 @@ func exceptions() []exception {
 			reason: "each member must assume that the others serve",
 		},
 		{
-			rows:   []string{"round trip of 1.5 s on all"},
+			rows:   []string{"round trip of 1.5 s on all", "packet loss of 30% on all"},
 			kinds:  withoutRetries,
 			losses: []loss{lostLeases},
 			reason: "the cluster still commits, and so lets leases expire",
+		},
+		{
+			// No member takes part in this. The client gives up its connection a second before the probe fails, and
+			// one of three new connections goes to the same member, where it waits for 20 s. etcd's runs show both.
+			rows:   []string{"L reaches neither members nor clients", "F reaches neither members nor clients"},
+			kinds:  []kind{goService},
+			losses: losses(),
+			reason: "the Service has by chance chosen the unreachable member again",
 		},
 	}
 }

@@ -105,8 +105,11 @@ func leaveOut(megabytes int) extraLoad {
 	}
 }
 
+// putBacklog follows the end of F's process, which is no part of the fault. So it also takes the time in which each
+// holder of leases sends a renewal, and notices that its stream has ended.
 func (x *trial) putBacklog(ctx context.Context, megabytes int) error {
 	const valueBytes = 250_000
+	noticed := time.Now().Add(renewalInterval)
 
 	c := x.witnesses[x.index(roleL)].client
 	for i := range megabytes * 1_000_000 / valueBytes {
@@ -114,6 +117,8 @@ func (x *trial) putBacklog(ctx context.Context, megabytes int) error {
 			return fmt.Errorf("write the backlog: %w", err)
 		}
 	}
+
+	pause(ctx, time.Until(noticed))
 	return nil
 }
 
