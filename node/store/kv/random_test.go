@@ -487,7 +487,7 @@ func (p *modelTest) compareHistory(s *Store) {
 	var got, want strings.Builder
 
 	err := v.Events(from, func(e Event) bool {
-		prev, ok, err := v.PrevKV(e)
+		prev, ok, err := v.VersionAt(e.KV.Key, e.KV.ModRevision-1)
 		if err != nil {
 			p.fatalf("before %+v: %v", e, err)
 		}

@@ -100,7 +100,7 @@ func (b *Batch) WriteWithoutHistory(kv KeyValue, previous Meta) Event {
 		// The transaction deletes a key that it has put, and overwrites that row.
 		b.state.UsedBytes -= previous.place().rowBytes(kv.Key)
 	default:
-		event.replaced = previous.place()
+		event.SetReplaced(previous)
 	}
 
 	if kv.Lease != 0 && kv.Lease != previous.Lease {

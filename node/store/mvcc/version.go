@@ -48,6 +48,13 @@ type Event struct {
 // Deletion reports whether the key was deleted.
 func (e *Event) Deletion() bool { return e.KV.Version == 0 }
 
+// SetReplaced records the version of an earlier revision that the event replaces or deletes.
+func (e *Event) SetReplaced(previous Meta) { e.replaced = previous.place() }
+
+// ReplacedBytes returns the stored size of the value that the event replaces. If that value is compressed, it is up to
+// 16 times as large.
+func (e *Event) ReplacedBytes() int { return int(e.replaced.valueBytes) }
+
 // versionPlace describes the rows of a version, for their removal.
 type versionPlace struct {
 	revision   Revision

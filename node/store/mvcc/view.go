@@ -78,10 +78,31 @@ func (v *View) AllAt(revision Revision, f func(KeyValue) error) error {
 // Events calls f for all events from revision from to the view's revision, in order, until f returns false. f must not
 // keep the event. It returns ErrCompacted if some of these events may have been purged.
 func (v *View) Events(from Revision, f func(Event) bool) error {
+	if err := v.checkEventsFrom(from); err != nil {
+		return err
+	}
+	return v.StoredEvents(from, f)
+}
+
+// BareEvents is Events without the separated values, so it reads the disk in order. VersionAt returns such a value.
+func (v *View) BareEvents(from Revision, f func(Event) bool) error {
+	if err := v.checkEventsFrom(from); err != nil {
+		return err
+	}
+
+	return engine.WithoutStop(EachStoredEvent(v.snap, from, func(e Event) error {
+		if !f(e) {
+			return engine.ErrStop
+		}
+		return nil
+	}))
+}
+
+func (v *View) checkEventsFrom(from Revision) error {
 	if from < v.State.Compacted {
 		return fmt.Errorf("events from revision %d on, compacted at %d: %w", from, v.State.Compacted, ErrCompacted)
 	}
-	return v.StoredEvents(from, f)
+	return nil
 }
 
 // StoredEvents is Events without regard to the compacted revision. Events up to State.Purged may be missing.
@@ -129,15 +150,14 @@ func (v *View) RevisionEvents(at Revision, first uint32, f func(Event) error) er
 	return nil
 }
 
-// PrevKV returns the version that an event replaced. ok is false if the key did not exist or if the previous revision
+// VersionAt returns the version that a key had at a revision. ok is false if the key did not exist or if the revision
 // is compacted. The caller owns the result.
-func (v *View) PrevKV(e Event) (kv KeyValue, ok bool, err error) {
-	if e.KV.ModRevision-1 < v.State.Compacted {
+func (v *View) VersionAt(key []byte, at Revision) (kv KeyValue, ok bool, err error) {
+	if at < v.State.Compacted {
 		return KeyValue{}, false, nil
 	}
 
-	before := Reader{r: v.snap, at: e.KV.ModRevision - 1, meter: v.meter}
-	kv, ok, err = before.Find(e.KV.Key)
+	kv, ok, err = Reader{r: v.snap, at: at, meter: v.meter}.Find(key)
 	if ok {
 		err = kv.fetch(v.snap, nil)
 	}

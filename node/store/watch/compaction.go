@@ -92,7 +92,7 @@ func (p *pump) releaseHistory() {
 	switch {
 	case h.watchers.Load() == 0:
 		h.closeKept(math.MaxInt64)
-	case h.behind.Load() == 0 && h.large.Load() == 0:
+	case h.behind.Load() == 0 && h.inStore.Load() == 0:
 		// A watcher that was admitted during this iteration may need what was compacted after the iteration began.
 		h.closeKept(min(p.synced.revision, p.compacted))
 	default:

@@ -13,6 +13,9 @@
 //	                                    +--> pump: groups of watchers --> queue of a stream (bytes bounded) --> Next
 //	          History (the store) -----/
 //
+// The pump reads the history in order, and never looks up a value or a previous version. Next does that, several at a
+// time (lookup.go). So a watcher that waits for the disk delays no other stream.
+//
 // # Groups
 //
 // The watchers of a group have received everything up to the same revision. A group has an index by key and by range,
@@ -50,10 +53,11 @@
 // size: Watch, Cancel and Reject wait while too many are queued.
 //
 // Each queue holds at most Options.StreamBytes; an empty queue accepts a response of any size. All queues together,
-// including the responses that are being sent, hold at most Options.QueueBytes. Two things may exceed QueueBytes:
+// including the responses that are being sent, hold at most Options.QueueBytes. Three things may exceed QueueBytes:
 //
 //   - One revision. The limit is checked before the revision is queued. It takes at most 4 MiB and one event for each
-//     watcher, and at most Options.StreamBytes of previous versions.
+//     watcher.
+//   - One previous version for each running lookup.
 //   - 16 KiB in each stream's queue, and 16 KiB being sent.
 //
 // # Streams that are not read
@@ -66,16 +70,16 @@
 // # Large revisions
 //
 // One request can delete any number of keys. The store does not publish the events of such a batch, so the pump reads
-// them from history, once for each group. When it has copied 4 MiB of a revision, or looked up 512 previous versions,
+// them from history, once for each group. When the events of a revision, or their previous versions, take 4 MiB,
 // it only counts the further events of each watcher that has some already. Such a watcher gets a Large instead of its
 // events, and the sender reads them from the store (Stream.ReadLarge). The hub keeps compacted history for such reads
 // for up to 10 s (compaction.go). A watcher that needs it later is canceled as compacted.
 //
 // The previous versions of a few events may also take more memory than the member has.
-// The hub keeps at most Options.StreamBytes of them for one revision. Of the others the pump records only the
-// size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as many as it sends at
-// a time. A version that was compacted in the meantime is missing. The same happens in etcd, which reads all previous
-// versions when it sends.
+// A call of Next keeps at most Options.StreamBytes of them, and none while the queues are full. Of the others it
+// records only the size (Event.DeferredBytes), and the sender reads them again from the store (Stream.Previous), as
+// many as it sends at a time. A version that was compacted in the meantime is missing. The same happens in etcd, which
+// reads all previous versions when it sends.
 //
 // A watcher that accepts fragments (Request.Fragment) receives a revision of any size. Any other watcher must receive
 // it in one message: if the keys and values of its events take more than Options.MessageBytes, the watcher is canceled

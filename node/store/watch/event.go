@@ -10,16 +10,16 @@ import (
 // Event is one change of one key. All watchers that receive it share it, so it must not be modified.
 type Event struct {
 	kv.Event
-	// Prev is the version before the event. It is nil if there was none, if it is compacted, or if no watcher had
-	// requested it when the event was read. It may be set because another watcher has requested it: send it only to
-	// watchers with Request.PrevKV.
+	// Prev is the version before the event. It is nil if there was none, or if it is compacted. Only a watcher with
+	// Request.PrevKV may use this field and the next: for others, another stream may be setting them.
 	Prev *kv.KeyValue
 	// DeferredBytes, if not 0, is the size of the previous version, key and value. Prev is nil in this case, because
-	// the previous versions of the whole revision take too much memory. Stream.Previous reads it from the store.
+	// there was no memory to keep it. Stream.Previous reads it from the store.
 	DeferredBytes int
 
-	prevLoaded bool         // the previous version has been looked up
-	refs       atomic.Int32 // queued responses that hold the event, and 1 while the pump works on it
+	size   int          // in memory, with the value, but without the previous version
+	lookup *lookup      // nil if the event needs nothing from the store
+	refs   atomic.Int32 // queued responses that hold the event, and 1 for each goroutine that works on it
 }
 
 // eventOverhead is the approximate size of an event in memory without its keys and values.
@@ -29,35 +29,23 @@ const eventOverhead = 200
 func copyEvent(e *kv.Event) *Event {
 	k, v := len(e.KV.Key), len(e.KV.Value)
 	b := append(append(make([]byte, 0, k+v), e.KV.Key...), e.KV.Value...)
-	c := &Event{Event: *e}
+	c := &Event{Event: *e, size: eventOverhead + k + e.KV.ValueBytes()}
 	c.KV.Key, c.KV.Value = b[:k:k], b[k:]
+	if v < e.KV.ValueBytes() {
+		c.addLookup().value = true
+	}
 	return c
 }
 
-func (e *Event) bytes() int {
-	return eventOverhead + len(e.KV.Key) + len(e.KV.Value) + e.prevBytes()
-}
+// hasPrevious reports whether an event has replaced or deleted a version.
+func hasPrevious(e *kv.Event) bool { return e.Deletion() || e.KV.CreateRevision != e.KV.ModRevision }
 
-// loadPrev looks up the previous version once for all watchers. It keeps a version of at most the given number of
-// bytes.
-func (e *Event) loadPrev(open func() History, maxBytes int) error {
-	created := !e.Deletion() && e.KV.CreateRevision == e.KV.ModRevision
-	if e.prevLoaded || created {
-		return nil
+// expectedBytes is what the event counts in a stream's queue: its size, and an estimate for its previous version.
+func (e *Event) expectedBytes() int {
+	if e.lookup != nil && e.lookup.previous {
+		return e.size + e.ReplacedBytes()
 	}
-
-	prev, ok, err := open().PrevKV(e.Event)
-	size := len(prev.Key) + len(prev.Value)
-	switch {
-	case err != nil || !ok:
-	case size > maxBytes:
-		e.DeferredBytes = size
-	default:
-		e.Prev = &prev
-	}
-
-	e.prevLoaded = true
-	return err
+	return e.size
 }
 
 // prevBytes is the size of the previous version if it is kept.
@@ -137,6 +125,8 @@ type Response struct {
 	Large *Large
 	// Request is the watcher's request; nil for the progress of the whole stream and for a rejected request.
 	Request *Request
+
+	watcher *watcher // of Events or Large
 }
 
 // isStreamProgress does not rely on the ID, because a client may give a watcher the ID -1.

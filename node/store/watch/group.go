@@ -15,7 +15,8 @@ type limits struct {
 	events  int // read from history
 	matches int // of an event and a watcher
 	bytes   int
-	lookups int // lookups of previous versions
+	// readers is the largest number of goroutines for the lookups of one sender, which itself is always one.
+	readers int
 	// catchUpGroups is how many groups may read old revisions at the same time, and separately how many may read recent
 	// ones: those in the ring, and the last recentRevisions.
 	catchUpGroups   int
@@ -25,11 +26,9 @@ type limits struct {
 	joinDistance kv.Revision
 	// reservedBytes is how many bytes of events a stream may queue even if all queues together are full.
 	reservedBytes int
-	// revisionBytes is how many bytes the events of one revision may take, without previous versions, before the
-	// watchers of further events get a Large.
+	// revisionBytes is how many bytes the events of one revision may take before the watchers of further events get a
+	// Large. Their previous versions may take as much again.
 	revisionBytes int
-	// revisionLookups is the same for the lookups of previous versions.
-	revisionLookups int
 	// overlap is for how many watchers with a Large one event is counted.
 	overlap int
 	// unreadTicks is how long a response may be the first of its queue before the stream counts as unread.
@@ -43,13 +42,11 @@ func defaultLimits() limits {
 		events:          4096,
 		matches:         16 << 10,
 		bytes:           1 << 20,
-		lookups:         256,
 		catchUpGroups:   4,
 		recentRevisions: 1024,
 		joinDistance:    4096,
 		reservedBytes:   16 << 10,
 		revisionBytes:   4 << 20,
-		revisionLookups: 512,
 		overlap:         32,
 		unreadTicks:     3,
 	}
@@ -155,7 +152,7 @@ func (p *pump) advance(g *watcherGroup) bool {
 	} else {
 		err = r.history(published)
 	}
-	if err = errors.Join(err, r.close()); err != nil {
+	if err != nil {
 		p.fail(g, err)
 		g.revision = published
 		return true
@@ -177,56 +174,36 @@ type groupRead struct {
 	hub   *Hub
 	pump  *pump
 	group *watcherGroup
-	view  History // opened when needed
 	moved bool
 
-	revision        kv.Revision // being read
-	touched         []*watcher  // watchers with events in this revision
-	counted         []*watcher  // watchers with a Large that receive the current event
-	copied          []*Event    // events of this revision that a watcher needs
-	prevBytes       int         // bytes of previous versions kept for this revision
-	heldBytes       int         // bytes of copied, without previous versions, and of the watchers' lists
-	revisionLookups int         // lookups of previous versions for this revision
-	number          uint32      // of the next event within this revision
-	events          int         // read in this iteration, like the next three
-	matches         int
-	bytes           int
-	lookups         int
-	err             error
-}
-
-func (r *groupRead) open() History {
-	if r.view == nil {
-		r.view = r.hub.opts.History()
-	}
-	return r.view
-}
-
-func (r *groupRead) close() error {
-	if r.view == nil {
-		return nil
-	}
-	return r.view.Close()
+	revision  kv.Revision // being read
+	touched   []*watcher  // watchers with events in this revision
+	counted   []*watcher  // watchers with a Large that receive the current event
+	copied    []*Event    // events of this revision that a watcher needs
+	prevBytes int         // estimate for the previous versions of copied
+	heldBytes int         // bytes of copied, without previous versions, and of the watchers' lists
+	number    uint32      // of the next event within this revision
+	events    int         // read in this iteration, like the next two
+	matches   int
+	bytes     int
 }
 
 // full reports whether the iteration has reached one of its limits.
 func (r *groupRead) full() bool {
 	l := &r.hub.limits
-	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes || r.lookups >= l.lookups
+	return r.events >= l.events || r.matches > l.matches || r.bytes >= l.bytes
 }
 
-// spans reads from the ring. The caller has limited their bytes to one iteration, so only matches and lookups of
-// previous versions can end it early.
+// spans reads from the ring. The caller has limited their bytes to one iteration, so only matches can end it early.
 func (r *groupRead) spans(spans []span) error {
-	l := &r.hub.limits
 	for _, s := range spans {
 		for _, b := range s.blocks {
 			full := false
 			err := mvcc.EachEvent(b, func(e kv.Event) bool {
-				full = e.KV.ModRevision > r.revision && (r.matches > l.matches || r.lookups >= l.lookups)
+				full = e.KV.ModRevision > r.revision && r.matches > r.hub.limits.matches
 				return !full && r.process(&e)
 			})
-			if err = errors.Join(err, r.err); err != nil {
+			if err != nil {
 				r.discard()
 				return err
 			}
@@ -241,10 +218,10 @@ func (r *groupRead) spans(spans []span) error {
 }
 
 // history reads from the store up to the newest published revision. Later revisions arrive through the ring.
-func (r *groupRead) history(published kv.Revision) error {
+func (r *groupRead) history(published kv.Revision) (err error) {
 	g := r.group
 	view := r.hub.history(g.revision + 1)
-	r.view = view
+	defer func() { err = errors.Join(err, view.Close()) }()
 
 	end := min(published, view.Revision())
 
@@ -258,7 +235,7 @@ func (r *groupRead) history(published kv.Revision) error {
 		return nil
 	}
 
-	err := view.Events(g.revision+1, func(e kv.Event) bool {
+	err = view.BareEvents(g.revision+1, func(e kv.Event) bool {
 		revision := e.KV.ModRevision
 		switch {
 		case revision > end:
@@ -271,8 +248,7 @@ func (r *groupRead) history(published kv.Revision) error {
 		}
 		return r.process(&e)
 	})
-
-	if err = errors.Join(err, r.err); err != nil {
+	if err != nil {
 		r.discard()
 		return err
 	}
@@ -290,9 +266,8 @@ func (p *pump) cancelCompacted(g *watcherGroup, compacted kv.Revision) {
 	}
 }
 
-// process processes one event and reports whether to continue: it stops after an error, and when the group has no
-// members left. The members receive the events of a revision together, when the next revision begins or the reading
-// ends.
+// process processes one event and reports whether to continue: it stops when the group has no members left. The members
+// receive the events of a revision together, when the next revision begins or the reading ends.
 func (r *groupRead) process(e *kv.Event) bool {
 	revision := e.KV.ModRevision
 	if revision <= r.group.revision {
@@ -312,22 +287,18 @@ func (r *groupRead) process(e *kv.Event) bool {
 
 	r.group.match(e, func(w *watcher) {
 		r.matches++
-		if r.err != nil || r.countLarge(w) {
+		if r.countLarge(w) {
 			return
 		}
 		if shared == nil {
 			shared = copyEvent(e)
 			alone = []*Event{shared}
-			r.heldBytes += shared.bytes()
+			r.heldBytes += shared.size
 		}
 
-		if w.PrevKV && !shared.prevLoaded {
-			r.err = shared.loadPrev(r.open, r.hub.opts.StreamBytes-r.prevBytes)
-			r.prevBytes += shared.prevBytes()
-			if shared.prevLoaded {
-				r.lookups++
-				r.revisionLookups++
-			}
+		// As in etcd, a watcher that starts at the compact revision gets no version from before it.
+		if w.PrevKV && hasPrevious(e) && revision > w.compactedAtStart {
+			shared.addLookup().previous = true
 		}
 
 		if len(w.batch) == 0 {
@@ -341,11 +312,12 @@ func (r *groupRead) process(e *kv.Event) bool {
 	})
 	if shared != nil {
 		r.copied = append(r.copied, shared)
+		r.prevBytes += shared.expectedBytes() - shared.size
 	}
 
 	r.limitOverlap()
 	r.number++
-	return r.err == nil && !r.group.empty()
+	return !r.group.empty()
 }
 
 // pointerBytes is the size of an element of watcher.batch.
@@ -354,8 +326,9 @@ const pointerBytes = 8
 // countLarge counts an event for a watcher instead of keeping it, if the revision is too large. It reports whether it
 // did. A watcher's first event is always kept, so the watcher of one key need not read the store.
 func (r *groupRead) countLarge(w *watcher) bool {
-	tooManyLookups := w.PrevKV && r.revisionLookups >= r.hub.limits.revisionLookups
-	if len(w.batch) > 0 && (r.heldBytes > r.hub.limits.revisionBytes || tooManyLookups) {
+	limit := r.hub.limits.revisionBytes
+	tooLarge := r.heldBytes > limit || (w.PrevKV && r.prevBytes > limit)
+	if len(w.batch) > 0 && tooLarge {
 		w.leaveToSender()
 	}
 	if w.large == nil {
@@ -380,17 +353,14 @@ func (r *groupRead) limitOverlap() {
 }
 
 // flush queues the events of the revision for each watcher. A watcher without room leaves the group and resumes later
-// at this revision. A watcher that cannot receive the revision in a single message is canceled.
+// at this revision.
 func (r *groupRead) flush() {
 	room := r.hub.hasRoom() // checked without this revision: a revision of any size passes when nothing else is queued
 	r.hub.retain(r.copied)
 	for _, w := range r.touched {
-		switch {
-		case !w.Fragment && len(w.batch) > 1 && w.messageBytes(w.batch) > r.hub.opts.MessageBytes:
-			r.pump.cancel(w, Response{Err: ErrTooLarge})
-		case w.stream.offer(w, r.revision, room):
+		if w.stream.offer(w, r.revision, room) {
 			w.progressDue = 0
-		default:
+		} else {
 			// Waiting for this client would delay the whole group. The watcher keeps only its position, and reads the
 			// events again later, so a slow client needs no memory beyond its queue.
 			r.group.remove(w)
@@ -406,7 +376,6 @@ func (r *groupRead) flush() {
 	r.copied = r.copied[:0]
 	r.prevBytes = 0
 	r.heldBytes = 0
-	r.revisionLookups = 0
 }
 
 // advanceTo moves the group to a revision up to which everything has been read.

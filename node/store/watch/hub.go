@@ -32,16 +32,17 @@ type History interface {
 	Compacted() kv.Revision
 	// Uncompact lowers Compacted to a revision, as far as the history is not purged. It precedes all reads.
 	Uncompact(to kv.Revision)
-	// Events calls f with the events from a revision on, in order, until f returns false or the snapshot has no more
-	// events. An event is valid only during the call. Events returns kv.ErrCompacted if from < Compacted().
-	Events(from kv.Revision, f func(kv.Event) bool) error
+	// BareEvents calls f with the events from a revision on, in order, until f returns false or the snapshot has no
+	// more events. Large values may be left out. An event is valid only during the call. BareEvents returns
+	// kv.ErrCompacted if from < Compacted().
+	BareEvents(from kv.Revision, f func(kv.Event) bool) error
 	// RevisionEvents calls f with the events of a revision that is not compacted, in order, until f returns an error,
 	// which it returns. It starts with event number first, counted from 0, or earlier. An event is valid only during
-	// the call. f may wait, and may call PrevKV.
+	// the call. f may wait, and may call VersionAt.
 	RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error
-	// PrevKV returns the version before an event; false if there was none or if it is compacted. The caller owns the
-	// result. PrevKV may be called from within Events.
-	PrevKV(e kv.Event) (kv.KeyValue, bool, error)
+	// VersionAt returns the version that a key had at a revision; false if it had none or if the revision is compacted.
+	// The caller owns the result.
+	VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error)
 	Close() error
 }
 
@@ -65,7 +66,7 @@ type Options struct {
 	// Older events are read from History.
 	RingBytes int
 	// StreamBytes bounds the events queued on one stream; default 4 MiB. A watcher whose events do not fit waits until
-	// half of it is free. StreamBytes also bounds the previous versions that are kept for one revision.
+	// half of it is free. StreamBytes also bounds the previous versions that its sender reads at a time.
 	StreamBytes int
 	// QueueBytes bounds the events that are queued or being sent on all streams together; an event in several queues
 	// counts once. The default is 256 MiB. The package documentation lists what may exceed it.
@@ -118,11 +119,12 @@ type Hub struct {
 	notify  chan struct{}  // wakes the pump
 	done    chan struct{}  // closed to stop the pump
 	running sync.WaitGroup // the pump's goroutine
+	readers chan struct{}  // has an element for each running lookup
 
 	watchers atomic.Int64
 	behind   atomic.Int64
 	queued   atomic.Int64
-	large    atomic.Int64 // responses with Large that are queued or being sent
+	inStore  atomic.Int64 // what is queued or being sent, and needs the store: each Large, and each event with a lookup
 	ticks    atomic.Int64 // calls of Tick
 	events   atomic.Uint64
 
@@ -133,18 +135,20 @@ type Hub struct {
 // New starts a hub. It must be closed.
 func New(o Options) *Hub {
 	h := NewStepped(o)
+	h.limits.readers = maxReaders
 	h.running.Go(h.pump.run)
 	return h
 }
 
-// NewStepped is New without a goroutine, for simulations. The hub delivers events only during calls of Step.
+// NewStepped is New without goroutines, for simulations. The hub delivers events only during calls of Step.
 func NewStepped(o Options) *Hub {
 	o.setDefaults()
 	h := &Hub{
-		opts:   o,
-		limits: defaultLimits(),
-		notify: make(chan struct{}, 1),
-		done:   make(chan struct{}),
+		opts:    o,
+		limits:  defaultLimits(),
+		notify:  make(chan struct{}, 1),
+		done:    make(chan struct{}),
+		readers: make(chan struct{}, maxReaders),
 	}
 
 	h.mu.ring.max = o.RingBytes
@@ -274,9 +278,9 @@ func (h *Hub) admit(w *watcher) (revision kv.Revision, ok bool) {
 		w.next = h.mu.revision + 1
 	}
 
-	compacted := h.mu.compacted
+	w.compactedAtStart = h.mu.compacted
 	h.watchers.Add(1)
-	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w, compacted) })
+	h.mu.commands = append(h.mu.commands, func(p *pump) { p.startWatcher(w) })
 	wake(h.notify)
 	return h.mu.revision, true
 }

@@ -470,7 +470,7 @@ func TestRingReadersDoNotWaitForHistory(t *testing.T) {
 	}
 
 	b.runUntilIdle()
-	b.hub.limits = limits{events: 1, bytes: 1, lookups: 1, catchUpGroups: 1}
+	b.hub.limits = limits{events: 1, bytes: 1, catchUpGroups: 1}
 	b.watch(Request{Key: key(1), Start: 2})
 	b.hub.Step()
 	near := b.hub.Stream()
@@ -554,7 +554,6 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 		matches:       1000,
 		events:        4,
 		bytes:         1 << 20,
-		lookups:       100,
 		catchUpGroups: 1,
 		joinDistance:  4,
 	}
@@ -590,39 +589,6 @@ func TestCatchUpGroupCollectsWatchers(t *testing.T) {
 
 	if want := watchers*revisions - 10*watchers*(watchers-1)/2; got != want {
 		t.Errorf("%d events, want %d", got, want)
-	}
-}
-
-// Looking up a previous version takes far longer than reading an event, so the number of lookups in an iteration is
-// limited.
-func TestPreviousVersionLookupsPerIteration(t *testing.T) {
-	const revisions, seeks = 100, 8
-	for _, ring := range []int{1, 1 << 20} {
-		b := newFixture(t, Options{RingBytes: ring})
-		b.hub.limits.lookups = seeks
-		b.watch(Request{Key: key(2)}) // without a watcher the ring is empty
-		for range revisions {
-			b.write(put(1, "a"))
-		}
-
-		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
-		before, iterations := 0, 0
-		for b.hub.Step() {
-			iterations++
-			after := b.store.lookups()
-			if after-before > seeks {
-				t.Errorf("ring of %d bytes: iteration %d looked up %d versions, want at most %d",
-					ring, iterations, after-before, seeks)
-			}
-			before = after
-		}
-
-		if before != revisions-1 {
-			t.Errorf("ring of %d bytes: %d versions were looked up, want %d", ring, before, revisions-1)
-		}
-		if received := strings.Count(strings.Join(b.responses(), " "), "=a/"); received != revisions {
-			t.Errorf("ring of %d bytes: received %d revisions, want %d", ring, received, revisions)
-		}
 	}
 }
 

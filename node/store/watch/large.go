@@ -3,7 +3,6 @@ package watch
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"raftsman.dev/node/store/kv"
 )
@@ -14,9 +13,8 @@ var ErrCanceled = errors.New("the watcher was canceled")
 // Large stands for the events of one watcher in a revision that is too large for the queues, or for their free room.
 // Stream.ReadLarge reads them from the store.
 type Large struct {
-	watcher *watcher
-	first   uint32 // number of the watcher's first event within the revision
-	events  int    // how many events the watcher receives, or uncounted
+	first  uint32 // number of the watcher's first event within the revision
+	events int    // how many events the watcher receives, or uncounted
 }
 
 // uncounted as Large.events makes the sender read to the end of the revision.
@@ -24,7 +22,7 @@ const uncounted = -1
 
 // leaveToSender replaces the watcher's events of the current revision by a Large.
 func (w *watcher) leaveToSender() {
-	w.large = &Large{watcher: w, first: w.first, events: len(w.batch)}
+	w.large = &Large{first: w.first, events: len(w.batch)}
 	w.batch = nil
 }
 
@@ -43,12 +41,14 @@ func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) e
 	view := s.hub.history(max(r.Revision-1, r.Request.Start)) // with the previous versions, if possible
 	if r.Revision < view.Compacted() {
 		compacted := max(view.Compacted(), s.hub.compacted())
-		return errors.Join(s.abandon(r, Response{CompactRevision: compacted}), view.Close())
+		s.abandon(r, Response{CompactRevision: compacted})
+		return errors.Join(ErrCanceled, view.Close())
 	}
 
-	err := r.Large.read(view, r.Revision, s.hub.opts.MessageBytes, f)
+	err := r.readLarge(view, s.hub.opts.MessageBytes, f)
 	if errors.Is(err, ErrTooLarge) {
-		err = s.abandon(r, Response{Err: ErrTooLarge})
+		s.abandon(r, Response{Err: ErrTooLarge})
+		err = ErrCanceled
 	}
 	return errors.Join(err, view.Close())
 }
@@ -56,20 +56,22 @@ func (s *Stream) ReadLarge(r *Response, f func(e *kv.Event, prev *kv.KeyValue) e
 // errComplete ends the reading of a revision after the watcher's last event.
 var errComplete = errors.New("all events are read")
 
-// read is ReadLarge on a snapshot. It returns ErrTooLarge if the events must fit in maxBytes and do not.
-func (l *Large) read(view History, at kv.Revision, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
-	w := l.watcher
+// readLarge is ReadLarge on a snapshot. It returns ErrTooLarge if the events must fit in maxBytes and do not.
+func (r *Response) readLarge(view History, maxBytes int64, f func(*kv.Event, *kv.KeyValue) error) error {
+	w := r.watcher
+	l := r.Large
+	at := r.Revision
 	count := 0
 	bytes := int64(0)
 
-	err := view.RevisionEvents(at, l.first, func(e kv.Event) error {
+	err := view.RevisionEvents(at, l.first, func(e kv.Event) (err error) {
 		if !w.covers(e.KV.Key) || !w.passesFilters(&e) {
 			return nil
 		}
 
 		event := Event{Event: e}
-		if w.PrevKV {
-			if err := event.loadPrev(func() History { return view }, math.MaxInt); err != nil {
+		if w.PrevKV && hasPrevious(&e) {
+			if event.Prev, err = previousIn(view, &e); err != nil {
 				return err
 			}
 		}
@@ -106,10 +108,10 @@ func (w *watcher) covers(key []byte) bool {
 	return string(key) >= w.key && (w.end == "" || string(key) < w.end)
 }
 
-// abandon cancels the watcher of a response with Large, and replaces the response by canceled. The watcher's queued
-// responses are dropped, because they would follow a gap. It returns ErrCanceled.
-func (s *Stream) abandon(r *Response, canceled Response) error {
-	w := r.Large.watcher
+// abandon cancels the watcher of a response, and replaces the response by canceled. The watcher's queued responses are
+// dropped, because they would follow a gap.
+func (s *Stream) abandon(r *Response, canceled Response) {
+	w := r.watcher
 	canceled.ID = w.ID
 	canceled.Revision = s.hub.revision()
 	canceled.Canceled = true
@@ -128,5 +130,4 @@ func (s *Stream) abandon(r *Response, canceled Response) error {
 			s.mu.items[i].dropped = true
 		}
 	}
-	return ErrCanceled
 }

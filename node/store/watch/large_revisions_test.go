@@ -70,13 +70,12 @@ func TestPreviousVersionsAreBounded(t *testing.T) {
 	})
 
 	maxBytes := int64(keptBytes + largeKeys*(eventOverhead+len(key(0))+len(streams)*pointerBytes))
-	if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
-		t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
-	}
-
 	for _, s := range streams {
 		if n := b.readPrevious(s); n != largeKeys {
 			t.Errorf("%d events, want %d", n, largeKeys)
+		}
+		if queued := b.hub.Stats().QueuedBytes; queued > maxBytes {
+			t.Errorf("%d bytes are queued, want at most %d", queued, maxBytes)
 		}
 	}
 
@@ -154,20 +153,21 @@ func (b *fixture) next() Response {
 	return r
 }
 
-// The pump looks up only a few previous versions of one revision, however small they are: all watchers wait meanwhile.
+// Large previous versions make a revision large only for the watchers that receive them.
 func TestManyPreviousVersionsAreLeftToTheSender(t *testing.T) {
 	b := newFixture(t, Options{})
-	b.hub.limits.revisionLookups = 5
-	var puts []kv.KeyValue
+	b.hub.limits.revisionBytes = 5 * previousSize
+	var puts, deletions []kv.KeyValue
 	for i := range 10 {
-		puts = append(puts, put(i, "v"))
+		puts = append(puts, put(i, strings.Repeat("x", previousSize)))
+		deletions = append(deletions, del(i))
 	}
 
 	b.write(puts...)
 	b.watch(Request{Key: key(0), End: key(10), PrevKV: true})
 	b.watch(Request{Key: key(0), End: key(10)})
 	b.responses()
-	b.write(puts...)
+	b.write(deletions...)
 	b.runUntilIdle()
 
 	for range 2 {

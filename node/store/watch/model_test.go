@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -17,6 +18,8 @@ import (
 
 // store simulates the store: all events ever written, and which of them can still be read.
 type store struct {
+	onLookup func() // may be nil
+
 	mu struct {
 		sync.Mutex
 		all       []kv.Event
@@ -64,6 +67,9 @@ func (s *store) write(cut func() bool, revisions ...[]kv.KeyValue) kv.Changes {
 func (s *store) eventLocked(c kv.KeyValue) kv.Event {
 	e := kv.Event{KV: kv.KeyValue{Key: c.Key, ModRevision: s.mu.revision}}
 	prev := newestBefore(s.mu.all, c.Key, s.mu.revision)
+	if prev != nil && !prev.Deletion() {
+		e.SetReplaced(prev.KV.Meta())
+	}
 	if c.Value == nil {
 		return e
 	}
@@ -111,7 +117,7 @@ func (s *store) fail(err error) {
 	s.mu.err = err
 }
 
-// lookups is the number of previous versions that were looked up.
+// lookups is the number of versions that were looked up.
 func (s *store) lookups() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -157,8 +163,36 @@ func (v *view) Close() error {
 	return nil
 }
 
-// Events overwrites each key and value after the call, to detect callers that keep them.
-func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
+// BareEvents leaves out the values of every other revision.
+func (v *view) BareEvents(from kv.Revision, f func(kv.Event) bool) error {
+	return v.events(from, func(e kv.Event) bool {
+		if len(e.KV.Value) > 0 && e.KV.ModRevision%2 == 0 {
+			e = separated(e)
+		}
+		return f(e)
+	})
+}
+
+// separated returns an event with a reference in place of its value. Package mvcc has the format.
+func separated(e kv.Event) kv.Event {
+	row := mvcc.AppendMetadata([]byte{0}, &e.KV)
+	row = binary.AppendUvarint(row, uint64(len(e.KV.Value)))
+	row = binary.AppendUvarint(row, uint64(len(e.KV.Value)))
+	row = binary.LittleEndian.AppendUint64(row, e.KV.ValueSum())
+
+	e.KV.Version = 0 // a deletion ends with an empty row
+	block := mvcc.AppendEvent(nil, 0, &e)
+	block = append(append(block[:len(block)-1], byte(len(row))), row...)
+
+	_ = mvcc.EachEvent(block, func(decoded kv.Event) bool { // after an error, the test receives a wrong event
+		e = decoded
+		return true
+	})
+	return e
+}
+
+// events overwrites each key and value after the call, to detect callers that keep them.
+func (v *view) events(from kv.Revision, f func(kv.Event) bool) error {
 	if v.err != nil {
 		return v.err
 	}
@@ -188,7 +222,7 @@ func (v *view) Events(from kv.Revision, f func(kv.Event) bool) error {
 func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) error) error {
 	var stop error
 	number := uint32(0)
-	err := v.Events(at, func(e kv.Event) bool {
+	err := v.events(at, func(e kv.Event) bool {
 		if e.KV.ModRevision == at && number >= first/2*2 { // blocks of two events
 			stop = f(e)
 		}
@@ -198,18 +232,22 @@ func (v *view) RevisionEvents(at kv.Revision, first uint32, f func(kv.Event) err
 	return cmp.Or(err, stop)
 }
 
-func (v *view) PrevKV(e kv.Event) (kv.KeyValue, bool, error) {
+func (v *view) VersionAt(key []byte, at kv.Revision) (kv.KeyValue, bool, error) {
 	v.store.mu.Lock()
 	v.store.mu.lookups++
 	v.store.mu.Unlock()
+	if v.store.onLookup != nil {
+		v.store.onLookup()
+	}
+
 	if v.err != nil {
 		return kv.KeyValue{}, false, v.err
 	}
-	if e.KV.ModRevision-1 < v.compacted {
+	if at < v.compacted {
 		return kv.KeyValue{}, false, nil
 	}
 
-	prev := newestBefore(v.all, e.KV.Key, e.KV.ModRevision)
+	prev := newestBefore(v.all, key, at+1)
 	if prev == nil || prev.Deletion() {
 		return kv.KeyValue{}, false, nil
 	}
@@ -399,6 +437,10 @@ func (c *client) events(x *expectation, r Response) error {
 }
 
 func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
+	if !x.request.PrevKV {
+		return nil
+	}
+
 	_, compacted := c.store.revisions()
 	prev := newestBefore(all, e.KV.Key, e.KV.ModRevision)
 	none := prev == nil || prev.Deletion()
@@ -410,7 +452,7 @@ func (c *client) prev(x *expectation, e *Event, all []kv.Event) error {
 	switch {
 	case err != nil:
 		return err
-	case got == nil && x.request.PrevKV && !none && e.KV.ModRevision > compacted:
+	case got == nil && !none && e.KV.ModRevision > compacted:
 		return fmt.Errorf("watcher %d: no previous version with %+v", x.id, e.KV)
 	case got != nil && (none || !sameKV(got, &prev.KV)):
 		return fmt.Errorf("watcher %d: previous version %+v of %+v", x.id, got, e.KV)

@@ -75,7 +75,8 @@ func (p *pump) iterate() bool {
 
 // startWatcher adds a new watcher. It cancels a watcher whose start revision was compacted when it was created, even if
 // the hub still has the events.
-func (p *pump) startWatcher(w *watcher, compacted kv.Revision) {
+func (p *pump) startWatcher(w *watcher) {
+	compacted := w.compactedAtStart
 	switch {
 	case w.Start > 0 && w.Start < compacted:
 		p.cancel(w, Response{CompactRevision: compacted})

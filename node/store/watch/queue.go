@@ -15,7 +15,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		bytes = eventOverhead
 	}
 	for _, e := range events {
-		bytes += e.bytes()
+		bytes += e.expectedBytes()
 	}
 
 	s.mu.Lock()
@@ -45,13 +45,18 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		return false
 	}
 
+	response := Response{
+		ID:       w.ID,
+		Revision: revision,
+		Events:   w.batch,
+		Large:    w.large,
+		Request:  &w.Request,
+		watcher:  w,
+	}
 	if w.large != nil {
-		s.hub.large.Add(1)
+		s.hub.inStore.Add(1)
 		s.hub.addQueued(eventOverhead)
-		s.pushLocked(item{
-			Response: Response{ID: w.ID, Revision: revision, Large: w.large, Request: &w.Request},
-			bytes:    bytes,
-		})
+		s.pushLocked(item{Response: response, bytes: bytes})
 		w.lastResponse = 0 // an event that is appended to an earlier response would overtake the Large
 		return true
 	}
@@ -70,10 +75,7 @@ func (s *Stream) offer(w *watcher, revision kv.Revision, room bool) bool {
 		}
 	}
 
-	s.pushLocked(item{
-		Response: Response{ID: w.ID, Revision: revision, Events: events, Request: &w.Request},
-		bytes:    bytes,
-	})
+	s.pushLocked(item{Response: response, bytes: bytes})
 	w.lastResponse = s.mu.first + uint64(len(s.mu.items)) - 1
 	return true
 }
@@ -179,8 +181,13 @@ func (s *Stream) takeWatchers() []*watcher {
 func (h *Hub) retain(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
-		if e.refs.Add(1) == 1 {
-			bytes += e.bytes()
+		if e.refs.Add(1) > 1 {
+			continue
+		}
+
+		bytes += e.size // Hub.lookUp adds the previous version
+		if e.lookup != nil {
+			h.inStore.Add(1)
 		}
 	}
 	h.addQueued(bytes)
@@ -189,8 +196,13 @@ func (h *Hub) retain(events []*Event) {
 func (h *Hub) release(events []*Event) {
 	bytes := pointerBytes * len(events)
 	for _, e := range events {
-		if e.refs.Add(-1) == 0 {
-			bytes += e.bytes()
+		if e.refs.Add(-1) > 0 {
+			continue
+		}
+
+		bytes += e.size + e.prevBytes()
+		if e.lookup != nil {
+			h.releaseStore()
 		}
 	}
 	h.addQueued(-bytes)
@@ -204,7 +216,12 @@ func (h *Hub) releaseResponse(r Response) {
 	}
 
 	h.addQueued(-eventOverhead)
-	if h.large.Add(-1) == 0 {
+	h.releaseStore()
+}
+
+// releaseStore subtracts one from Hub.inStore.
+func (h *Hub) releaseStore() {
+	if h.inStore.Add(-1) == 0 && h.KeepsHistory() {
 		wake(h.notify) // for pump.releaseHistory
 	}
 }

@@ -61,12 +61,10 @@ func newWorld(t *testing.T, seed uint64) *world {
 		recentRevisions: 3,
 		events:          1 + rng.IntN(20),
 		bytes:           1 + rng.IntN(1000),
-		lookups:         1 + rng.IntN(5),
 		catchUpGroups:   1 + rng.IntN(3),
 		joinDistance:    kv.Revision(rng.IntN(20)),
 		reservedBytes:   rng.IntN(600),
 		revisionBytes:   rng.IntN(3000),
-		revisionLookups: 1 + rng.IntN(20),
 		unreadTicks:     3,
 		overlap:         rng.IntN(3),
 	}

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 
@@ -16,6 +15,8 @@ type watcher struct {
 	single  bool   // a single key, not a range
 	key     string // the range in the index; an empty end means no upper bound
 	end     string
+
+	compactedAtStart kv.Revision // the compact revision when it was created
 
 	next    kv.Revision   // lower revisions have been queued or are not requested
 	group   *watcherGroup // nil: the watcher waits for a group or for room in its stream
@@ -248,9 +249,10 @@ func (s *Stream) Progress() {
 	}
 }
 
-// Next returns the next response, in order. The caller must have sent the previous response: until this call its events
-// count towards Options.QueueBytes. The error is the context's or the error that ended the stream. In the latter case
-// the queued responses are lost, and the client resumes after the last revision that it has received.
+// Next returns the next response, in order. It may read the store. The caller must have sent the previous response:
+// until this call its events count towards Options.QueueBytes. The error is the context's or the error that ended the
+// stream. In the latter case the queued responses are lost, and the client resumes after the last revision that it has
+// received.
 func (s *Stream) Next(ctx context.Context) (Response, error) {
 	for {
 		r, ok, err := s.take()
@@ -272,15 +274,31 @@ func (s *Stream) Previous(e *Event) (*kv.KeyValue, error) {
 	if e.DeferredBytes == 0 {
 		return e.Prev, nil
 	}
-	view := s.hub.opts.History()
-	prev, ok, err := view.PrevKV(e.Event)
-	if err = errors.Join(err, view.Close()); err != nil || !ok {
-		return nil, err
-	}
-	return &prev, nil
+	return s.hub.readPrevious(e)
 }
 
+// take is Next, but returns false if the queue is empty.
 func (s *Stream) take() (Response, bool, error) {
+	r, ok, err := s.dequeue()
+	if !ok {
+		return r, false, err
+	}
+
+	if err := s.complete(&r); err != nil {
+		s.fail(err) // no event may be skipped
+		return Response{}, false, err
+	}
+	return r, true, nil
+}
+
+// failure returns the error that has ended the stream, or nil.
+func (s *Stream) failure() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.err
+}
+
+func (s *Stream) dequeue() (Response, bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 

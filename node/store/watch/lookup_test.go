@@ -1,0 +1,115 @@
+package watch
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"raftsman.dev/node/store/kv"
+)
+
+// TestWatchersOnSlowDisk: each lookup takes 5 ms, and 1,000 keys a second are updated. A watcher of previous versions
+// begins 500 revisions behind. It catches up, and never delays a watcher that needs no lookups.
+func TestWatchersOnSlowDisk(t *testing.T) {
+	const (
+		behind = 500
+		writes = 1000
+	)
+
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore()
+		s.onLookup = func() { <-time.After(5 * time.Millisecond) }
+		for range behind {
+			s.write(never, []kv.KeyValue{put(1, "old")})
+		}
+
+		h := New(Options{History: s.view, Revision: 1 + behind})
+		defer h.Close()
+		slow := newClient(h, s)
+		slow.watch(t, 1+behind, 0, Request{Key: key(1), Start: 2, PrevKV: true})
+		quick := newClient(h, s)
+		quick.watch(t, 1+behind, 0, Request{Key: key(1)})
+
+		caughtUp := make(chan error, 1)
+		go func() { caughtUp <- slow.receive(t, behind+writes) }()
+
+		for i := range writes {
+			<-time.After(time.Millisecond)
+			h.Publish(s.write(never, []kv.KeyValue{put(1, "new")}))
+			written := time.Now()
+			if err := quick.receive(t, i+1); err != nil || time.Since(written) > 0 {
+				t.Errorf("the watcher without lookups gets write %d after %v: %v", i, time.Since(written), err)
+				break
+			}
+		}
+
+		select {
+		case err := <-caughtUp:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(100 * time.Millisecond):
+			t.Error("the watcher of previous versions has not caught up")
+			slow.stream.Close()
+			<-caughtUp
+		}
+	})
+}
+
+// receive checks responses until the client has that many events.
+func (c *client) receive(t *testing.T, events int) error {
+	for c.got < events {
+		r, err := c.stream.Next(t.Context())
+		if err != nil {
+			return err
+		}
+		if err := c.check(r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestStreamsShareLookups(t *testing.T) {
+	b := newFixture(t, Options{})
+	b.write(put(1, "a"))
+	clients := []*client{newClient(b.hub, b.store), newClient(b.hub, b.store)}
+	for _, c := range clients {
+		c.watch(t, 2, 0, Request{Key: key(1), PrevKV: true})
+	}
+
+	b.write(put(1, "b"))
+	b.runUntilIdle()
+	for _, c := range clients {
+		c.read(t, 2)
+	}
+
+	if n := b.store.lookups(); n != 1 {
+		t.Errorf("%d lookups for one event", n)
+	}
+}
+
+// A compaction spares what queued events lack, unless their client waits for too long. It then gets nothing after the
+// gap.
+func TestCompactionOfQueuedEvents(t *testing.T) {
+	for ticks, want := range map[int]string{
+		keptTicks:     "0@4 k001=a/2 k001=b/3(a/2) k001=c/4(b/3)",
+		keptTicks + 1: "0@4 canceled compacted 4",
+	} {
+		b := newFixture(t, Options{})
+		for _, value := range []string{"a", "b", "c"} {
+			b.write(put(1, value))
+		}
+		b.watch(Request{Key: key(1), Start: 2, PrevKV: true})
+		b.runUntilIdle()
+
+		b.hub.Publish(b.store.compact(4))
+		b.tick(ticks)
+		b.wantResponses("0@4 created", want)
+
+		b.runUntilIdle()
+		if queued := b.hub.Stats().QueuedBytes; queued != 0 || b.store.opened() != 0 {
+			t.Errorf("%d bytes are queued, and %d views are open", queued, b.store.opened())
+		}
+	}
+}
