@@ -13,7 +13,8 @@
 // A log is a directory of segments. The file name of a segment is its number in 16 hex digits and ".log". Numbers start
 // at 1 and have no gap; the oldest segments are removed when they are no longer needed. The file "spare", if present,
 // is the preallocated next segment, and readers ignore it. A segment starts with a header. Writes follow, one after
-// another. Every record starts at a multiple of 8. The rest of a segment is zeros.
+// another. Every record starts at a multiple of 8. The rest of a segment is zeros: preallocated, or written ahead of
+// the records so that a sync needs no commit of the file system's journal (zeros.go).
 //
 //	segment header (40 bytes)
 //	offset size

@@ -64,6 +64,9 @@ type Log struct {
 	number uint64   // its number
 	offset int64    // of the next write
 	size   int64    // of the file
+	// zeroed and meanWrite, in bytes, belong to writeZerosAhead.
+	zeroed    int64
+	meanWrite int64
 	// durable is the number of the newest durable write. Only a seal can be newer. It must be durable before another
 	// segment is written: otherwise a reader takes it for the end of the log.
 	durable uint64

@@ -38,7 +38,7 @@ type view struct {
 // windowBytes is the size of one read from a segment. A larger record is read at once.
 const windowBytes = 256 << 10
 
-// pageBytes is the size of one read in a range that cannot be read as a whole.
+// pageBytes is the size of one read in a range that cannot be read as a whole, and of one write of zeros.
 const pageBytes = 4096
 
 // isDataLoss reports whether an error means that the disk has lost data. All other errors say nothing about the data.

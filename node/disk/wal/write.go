@@ -169,6 +169,7 @@ func (l *Log) createSegment(need int64) error {
 	l.number = number
 	l.offset = segmentHeaderSize
 	l.size = size
+	l.zeroed = 0
 	if full == nil {
 		return nil
 	}
@@ -227,6 +228,10 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	l.unproven = sync
 	if !sync {
 		return nil
+	}
+
+	if err := l.writeZerosAhead(len(w.b)); err != nil {
+		return err
 	}
 
 	began := l.opts.Clock.Now()

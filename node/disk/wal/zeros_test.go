@@ -1,0 +1,101 @@
+package wal
+
+import (
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// TestZerosAhead: few syncs of small writes reach new blocks, large writes get hardly any zeros, and the zeros
+// overwrite no entry, also after a restart in the middle of a segment.
+func TestZerosAhead(t *testing.T) {
+	const writes = 200
+
+	for name, c := range map[string]struct {
+		sizes      []int
+		maxCommits int
+		maxBytes   float64 // for each byte of the entries
+	}{
+		"small":        {sizes: []int{10_000}, maxCommits: writes / 10, maxBytes: 2.7},
+		"mostly large": {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			disk := vfs.NewMem()
+			journal := &journalFS{ends: map[string]int64{}}
+			var want model
+			payload := 0
+
+			for range 2 {
+				journal.FS = disk
+				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true})
+				must(t, err)
+				want.check(t, got, "after a restart")
+
+				for i := range writes / 2 {
+					size := c.sizes[i%len(c.sizes)]
+					batch := raft.Batch{Entries: []raft.Entry{entry(len(want.entries)+1, 1, strings.Repeat("x", size))}}
+					must(t, l.Append([]raft.Batch{batch}))
+					want.apply(batch)
+					payload += size
+				}
+				disk = disk.Crash(rand.New(rand.NewPCG(1, 2)))
+			}
+
+			_, got, err := Open(disk, "log", Options{})
+			must(t, err)
+			want.check(t, got, "at the end")
+
+			bytes := float64(journal.bytes) / float64(payload)
+			if journal.commits > c.maxCommits || bytes > c.maxBytes {
+				t.Errorf("%d of %d syncs reach new blocks; each byte is written %.2f times",
+					journal.commits, writes, bytes)
+			}
+		})
+	}
+}
+
+// journalFS counts the syncs for which a file system would commit its journal: those after a write to a new block.
+type journalFS struct {
+	vfs.FS
+	ends    map[string]int64 // the last written block of each file
+	pending bool
+	commits int
+	bytes   int
+}
+
+func (j *journalFS) Create(name string) (vfs.File, error) {
+	file, err := j.FS.Create(name)
+	return journalFile{File: file, name: name, journal: j}, err
+}
+
+func (j *journalFS) Open(name string) (vfs.File, error) {
+	file, err := j.FS.Open(name)
+	return journalFile{File: file, name: name, journal: j}, err
+}
+
+type journalFile struct {
+	vfs.File
+	name    string
+	journal *journalFS
+}
+
+func (f journalFile) WriteAt(b []byte, at int64) (int, error) {
+	j := f.journal
+	j.bytes += len(b)
+	if block := (at + int64(len(b)) - 1) / pageBytes; block > j.ends[f.name] {
+		j.ends[f.name] = block
+		j.pending = true
+	}
+	return f.File.WriteAt(b, at)
+}
+
+func (f journalFile) Sync() error {
+	if f.journal.pending {
+		f.journal.commits++
+	}
+	f.journal.pending = false
+	return f.File.Sync()
+}
