@@ -35,8 +35,8 @@ const cachedKeyBytes = 96
 
 // unlimitedBlockCacheBytes is the size of the block cache without a memory limit. The kernel then keeps the store's
 // files in its page cache, and gives that memory to other processes when they need it. The blocks are the same in both
-// caches.
-const unlimitedBlockCacheBytes = 64 << 20
+// caches, and reading one from the page cache adds about 12 µs to a get.
+const unlimitedBlockCacheBytes = 8 << 20
 
 // unlimitedMemTableBytes is the size of a memtable without a memory limit, where no memory is set aside for the member.
 // Once Pebble has filled a few memtables it keeps two for good, however small the store is. They are on Go's heap, so

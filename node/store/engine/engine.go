@@ -113,8 +113,6 @@ type DB interface {
 	Unflushed() int64
 	// Unmerged is about how many bytes the largest pending compaction writes before it frees any. Reclaim makes it 0.
 	Unmerged() int64
-	// HoldCache keeps the cache from growing, or lets it grow again. Only the writer may call it.
-	HoldCache(hold bool)
 	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space besides Unmerged.
 	Reclaim(ctx context.Context) error
 	// CheckFile reads the file with the highest number below before, and verifies its checksums. It returns that

@@ -45,11 +45,6 @@ func (s *State) IsPurged(upTo Revision) bool {
 // Purge commits one step of GC towards state.Purged: about that many events, in bounded memory. state and fill are used
 // as in Begin and Batch.Commit.
 func (s *Store) Purge(state *State, events int, fill func(*engine.Writer)) (Purge, error) {
-	// GC reads all compacted history, which no client reads again. If the cache grew meanwhile, a store of 3 MB would
-	// hold 60 MB of it in memory.
-	s.db.HoldCache(true)
-	defer func() { s.db.HoldCache(!state.IsPurged(state.Purged)) }()
-
 	step := purgeStep{
 		db:    s.db,
 		state: state,

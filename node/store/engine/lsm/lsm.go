@@ -63,11 +63,12 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, err
 	}
 
-	cache := newBlockCache(e.opts)
+	// Pebble deducts the memtables (the active one and the one being flushed) from the size of the cache.
+	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
 	defer cache.Unref()
 
 	options := e.options(onCorruption)
-	options.Cache = cache.Cache
+	options.Cache = cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
 	p, err := pebble.Open(dir, options)
@@ -80,7 +81,6 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		number: number,
 		e:      e,
 		closed: new(closedSnapshots),
-		cache:  cache,
 	}, nil
 }
 
@@ -197,7 +197,6 @@ type db struct {
 	number uint64
 	e      *Engine
 	closed *closedSnapshots
-	cache  *blockCache
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.

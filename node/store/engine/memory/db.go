@@ -74,9 +74,6 @@ func (d *db) Unflushed() int64 { return 0 }
 // Unmerged returns 0: there are no compactions.
 func (d *db) Unmerged() int64 { return 0 }
 
-// HoldCache does nothing: there is no cache.
-func (d *db) HoldCache(bool) {}
-
 // Reclaim flushes, which drops the deleted rows.
 func (d *db) Reclaim(context.Context) error { return d.Flush() }
 
