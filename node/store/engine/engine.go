@@ -21,6 +21,9 @@ const (
 	PrefixEnd     = "\x00\x01"
 )
 
+// ValueKind begins the keys of rows that are large, and are written in ascending order.
+const ValueKind = 'v'
+
 // Split returns the length of a key's prefix.
 func Split(key []byte) int {
 	if len(key) == 0 || key[0] != VersionedKind {

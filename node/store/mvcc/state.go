@@ -15,7 +15,7 @@ const (
 	KindHistory  = 'h'
 	KindVersion  = engine.VersionedKind
 	KindSegment  = 's'
-	KindValue    = 'v'
+	KindValue    = engine.ValueKind
 )
 
 // CheckRow validates a received row. The error matches command.ErrMalformed or engine.ErrCorrupt.

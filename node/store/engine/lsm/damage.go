@@ -54,7 +54,7 @@ func (d db) CheckFile(before uint64, pace func(bytes int) error) (number uint64,
 		return 0, err
 	}
 
-	path := d.e.opts.FS.PathJoin(d.e.path(generationName(d.number)), fmt.Sprintf("%06d.sst", number))
+	path := d.tablePath(number)
 	file := &pacedFile{pace: pace}
 	file.File, err = d.e.opts.FS.Open(path)
 	if err == nil {

@@ -67,7 +67,9 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 	cache := pebble.NewCache(e.opts.BlockCacheBytes + 2*int64(e.opts.MemTableBytes))
 	defer cache.Unref()
 
+	mover := newMover()
 	options := e.options(onCorruption)
+	options.EventListener.FlushEnd = mover.flushed
 	options.Cache = cache
 	options.ErrorIfNotExists = exists
 	options.ReadOnly = e.opts.ReadOnly
@@ -76,17 +78,19 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
-	return db{
+	d := db{
 		DB:     p,
 		number: number,
 		e:      e,
 		closed: new(closedSnapshots),
-	}, nil
+		mover:  mover,
+	}
+	mover.start(p)
+	return d, nil
 }
 
-// level0Tables is the number of tables from which level 0 is compacted although they do not overlap, as the tables of
-// new large values do. Pebble merges such neighbours if they are smaller than 50 tables together. Otherwise it moves
-// them down one by one, which writes nothing. Its default of 500 would leave a gigabyte for one later compaction.
+// level0Tables is the number of tables from which level 0 is compacted although they do not overlap. The mover usually
+// keeps it below that. Pebble's default of 500 would leave a gigabyte for one later compaction.
 const level0Tables = 64
 
 // A compaction of level 0 rewrites most of the level below it, however little it adds. So it waits for as many flushes
@@ -197,6 +201,11 @@ type db struct {
 	number uint64
 	e      *Engine
 	closed *closedSnapshots
+	mover  *mover
+}
+
+func (d db) tablePath(number uint64) string {
+	return d.e.opts.FS.PathJoin(d.e.path(generationName(d.number)), fmt.Sprintf("%06d.sst", number))
 }
 
 // The types below consist of one pointer each, so converting them to an interface does not allocate.
@@ -253,7 +262,7 @@ func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(),
 
 func (d db) Close() error {
 	d.closed.release()
-	return d.DB.Close()
+	return d.mover.stopAndClose(d.DB)
 }
 
 func (d db) NewFinder() (engine.Finder, error) { return newFinder(d.DB) }

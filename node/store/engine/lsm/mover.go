@@ -1,0 +1,127 @@
+package lsm
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"raftsman.dev/node/store/engine"
+)
+
+const (
+	// minMovedBytes is how many bytes of values a flush must have for its tables to be moved. Smaller tables are better
+	// merged, or a quiet store would collect thousands of them.
+	minMovedBytes = 512 << 10
+	// moveTimeout is how long the closing of a database waits for a move.
+	moveTimeout = time.Second
+)
+
+// mover moves the tables of new large values out of level 0, which writes nothing but a record of the manifest.
+//
+// These tables overlap no others, so Pebble would leave them in level 0 until that has level0Tables. Then it merges
+// them, which writes each value once more. Or, if they are too large for that, level 0 stays at its limit: each flush
+// then starts a compaction, for which Pebble prefers the keys. Rewriting all keys that often took a third of the CPU
+// time.
+type mover struct {
+	tables   chan pebble.TableInfo
+	stopping chan struct{}
+	done     chan struct{}
+	cancel   context.CancelFunc // ends a move that has not begun
+}
+
+func newMover() *mover {
+	return &mover{
+		tables:   make(chan pebble.TableInfo, level0Tables),
+		stopping: make(chan struct{}),
+		done:     make(chan struct{}),
+	}
+}
+
+// flushed is the EventListener's FlushEnd, which must not block.
+func (m *mover) flushed(flush pebble.FlushInfo) {
+	var values []pebble.TableInfo
+	var bytes uint64
+	for _, table := range flush.Output {
+		if kindOf(table) == engine.ValueKind {
+			values = append(values, table)
+			bytes += table.Size
+		}
+	}
+	if bytes < minMovedBytes {
+		return
+	}
+
+	for _, table := range values {
+		select {
+		case m.tables <- table:
+		default: // it is left to Pebble
+		}
+	}
+}
+
+// kindOf returns the first byte of the keys in a table: see splitByKind.
+func kindOf(table pebble.TableInfo) byte {
+	if key := table.Smallest.UserKey; len(key) > 0 {
+		return key[0]
+	}
+	return 0
+}
+
+func (m *mover) start(db *pebble.DB) {
+	var ctx context.Context
+	ctx, m.cancel = context.WithCancel(context.Background())
+
+	go func() {
+		defer close(m.done)
+		for !m.isStopping() {
+			select {
+			case table := <-m.tables:
+				move(ctx, db, table)
+			case <-m.stopping:
+			}
+		}
+	}()
+}
+
+func (m *mover) isStopping() bool {
+	select {
+	case <-m.stopping:
+		return true
+	default:
+		return false
+	}
+}
+
+// move compacts a table into the next level, if it is still in level 0.
+//
+// A table with deletions by GC overlaps all older values, so it is merged instead of moved. It must not stay behind:
+// only below level 0 does Pebble count the space that its deletions will free. The range is the table's newest row,
+// because Compact continues through all levels that overlap its range.
+func move(ctx context.Context, db *pebble.DB, table pebble.TableInfo) {
+	start := table.Largest.UserKey
+	end := append(slices.Clip(start), 0)
+
+	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end))
+	if err == nil && len(levels[0]) > 0 {
+		_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
+	}
+}
+
+// stopAndClose ends the moves and closes the database.
+//
+// A move waits behind Pebble's own compactions, which on a full or damaged disk are repeated for ever. It can only be
+// canceled after Close: see Reclaim.
+func (m *mover) stopAndClose(db *pebble.DB) error {
+	close(m.stopping)
+	select {
+	case <-m.done:
+	case <-time.After(moveTimeout):
+	}
+
+	err := db.Close()
+	m.cancel()
+	<-m.done
+	return err
+}

@@ -1,0 +1,57 @@
+package lsm
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestValuesAreWrittenOnce: flushed values leave level 0 without being written again, and deleted ones free their
+// space.
+func TestValuesAreWrittenOnce(t *testing.T) {
+	const flushes = level0Tables + 1
+
+	synctest.Test(t, func(t *testing.T) {
+		e := New("store", Options{
+			FS:              vfs.NewMem(),
+			MemTableBytes:   4 * minMovedBytes,
+			BlockCacheBytes: minMovedBytes,
+			Logger:          pebble.DefaultLogger,
+		})
+		opened, err := e.Open(1, false, func(err error) { t.Error(err) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer opened.Close()
+
+		d := opened.(db)
+		key := func(i int) []byte { return fmt.Appendf(nil, "v%03d", i) }
+		flushValue := func(i int) {
+			if err := errors.Join(d.Set(key(i), make([]byte, minMovedBytes), pebble.NoSync), d.Flush()); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+		}
+
+		for i := range flushes {
+			flushValue(i)
+		}
+		if m := d.Metrics(); m.Levels[0].TablesCount > 0 || m.Total().TableBytesCompacted > 0 {
+			t.Errorf("tables stay in level 0, or were written again:\n%v", m)
+		}
+
+		for i := range flushes {
+			if err := d.DeleteSized(key(i), minMovedBytes, pebble.NoSync); err != nil {
+				t.Fatal(err)
+			}
+		}
+		flushValue(flushes)
+		if m := d.Metrics(); m.Total().TablesSize > 2*minMovedBytes {
+			t.Errorf("deleted values keep their space:\n%v", m)
+		}
+	})
+}
