@@ -264,6 +264,7 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 			OnChange:        m.applied,
 			MemTableBytes:   sizes.MemTableBytes,
 			BlockCacheBytes: sizes.BlockCacheBytes,
+			WarmBytes:       sizes.WarmBytes,
 			CacheSlots:      sizes.CachedKeys,
 			RetainHistory:   m.cfg.Archive.Location != "",
 		},

@@ -16,6 +16,9 @@ type Sizes struct {
 	MemTableBytes uint64
 	// BlockCacheBytes is the largest size of the store's cache of blocks.
 	BlockCacheBytes int64
+	// WarmBytes is how much of the store is read into the page cache after a start. The kernel takes that memory back
+	// when clients need it.
+	WarmBytes int64
 	// CachedKeys is how many keys' newest versions the store caches at most, at cachedKeyBytes each.
 	CachedKeys int
 	// RecentBytes is how much of the end of the log is kept in memory for slow followers, and also how much of the
@@ -65,6 +68,7 @@ func SizesFor(memory int64) Sizes {
 		ClientBytes:     memory * 2 / 5,
 		MemTableBytes:   uint64(share(80, 12<<20)),
 		BlockCacheBytes: (memory - programBytes) / 18,
+		WarmBytes:       (memory - programBytes) * 2 / 3,
 		CachedKeys:      int(share(36, 192<<20) / cachedKeyBytes),
 		RecentBytes:     int(share(80, 8<<20)),
 		PendingBytes:    int(share(96, 64<<20)),

@@ -34,6 +34,8 @@ type Options struct {
 	// BlockCacheBytes is the size of the block cache, without the memtables. The range cache of package mvcc takes up
 	// to a quarter as much in addition. Default 64 MiB.
 	BlockCacheBytes int64
+	// WarmBytes is lsm.Options.WarmBytes.
+	WarmBytes int64
 	// OpenFiles is about how many files Pebble keeps open, at least 74; 0 is Pebble's default of 1000.
 	OpenFiles int
 	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
@@ -139,6 +141,7 @@ func Open(dir string, opts Options) (*Store, error) {
 			FS:              opts.FS,
 			MemTableBytes:   opts.MemTableBytes,
 			BlockCacheBytes: opts.BlockCacheBytes,
+			WarmBytes:       opts.WarmBytes,
 			OpenFiles:       opts.OpenFiles,
 			Logger:          opts.Logger,
 			DiskFull:        opts.DiskFull,

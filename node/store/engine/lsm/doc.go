@@ -1,5 +1,6 @@
 // Package lsm is the storage engine for production. Pebble's options are in lsm.go, waiting on a full disk is in
-// enospc.go, and the reading of a damaged database in remains.go.
+// enospc.go, and the reading of a damaged database in remains.go. For slow disks, mover.go keeps large values from
+// being written again, and warm.go reads the tables ahead after a start.
 //
 // # Files
 //

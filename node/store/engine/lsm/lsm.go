@@ -26,6 +26,8 @@ type Options struct {
 	MemTableBytes uint64
 	// BlockCacheBytes is the largest size of the block cache, without the memtables.
 	BlockCacheBytes int64
+	// WarmBytes is how much of a database is read into the page cache after it is opened, in the background.
+	WarmBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
 	Logger    pebble.Logger
@@ -86,6 +88,7 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		mover:  mover,
 	}
 	mover.start(p)
+	d.stopWarming = d.startWarming()
 	return d, nil
 }
 
@@ -202,6 +205,8 @@ type db struct {
 	e      *Engine
 	closed *closedSnapshots
 	mover  *mover
+
+	stopWarming func()
 }
 
 func (d db) tablePath(number uint64) string {
@@ -261,6 +266,7 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(), d.closed} }
 
 func (d db) Close() error {
+	d.stopWarming()
 	d.closed.release()
 	return d.mover.stopAndClose(d.DB)
 }
