@@ -31,7 +31,11 @@ func volumeParts(v volumeOptions) []part {
 		{name: "one", rows: []workload{one}},
 		{name: "many", rows: []workload{many}},
 		{name: "bulk", rows: bulkRows(v.scale)},
-		{name: "watch", rows: previousValueRows(v.scale), resources: resources{memory: 256 << 20}},
+		{
+			name:      "watch",
+			rows:      previousValueRows(v.scale, v.rate),
+			resources: resources{members: v.members, memory: 256 << 20},
+		},
 		{name: "cold", rows: []workload{coldRow(keys(scaled(volumeClasses[v.class].coldKeys, v.scale)))}},
 	}, exampleParts(v.scale)...)
 }

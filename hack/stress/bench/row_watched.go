@@ -28,7 +28,7 @@ const (
 )
 
 // previousValueRows update more data than fits into the page cache, so that a watch needs the volume for each event.
-func previousValueRows(scale float64) []workload {
+func previousValueRows(scale, rate float64) []workload {
 	highest := watchedLoad{
 		name:     "prev_kv, highest rate",
 		keys:     scaled(keys(60_000), scale),
@@ -37,8 +37,8 @@ func previousValueRows(scale float64) []workload {
 		watches:  1,
 	}
 	fixed := highest
-	fixed.name = "prev_kv, 1000 updates a second"
-	fixed.rate = 1000
+	fixed.name = fmt.Sprintf("prev_kv, %v updates a second", rate)
+	fixed.rate = rate
 
 	return []workload{
 		{name: fixed.name, observe: fixed.observe, setUp: preload(fixed.keys, int(fixed.keys), objectBytes)},

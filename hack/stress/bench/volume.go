@@ -40,6 +40,8 @@ type volumeOptions struct {
 	fileSystem string
 	roundTrip  time.Duration
 	scale      float64
+	members    int
+	rate       float64
 }
 
 func (v *volumeOptions) declare(f *flag.FlagSet) {
@@ -47,6 +49,8 @@ func (v *volumeOptions) declare(f *flag.FlagSet) {
 	f.StringVar(&v.fileSystem, "file-system", "ext4", "with --volume: ext4 or xfs")
 	f.DurationVar(&v.roundTrip, "round-trip", time.Millisecond, "with --volume: between members; 0 for loopback")
 	f.Float64Var(&v.scale, "scale", 1, "with --volume: factor for the numbers of keys and the durations of watches")
+	f.IntVar(&v.members, "members", members.Size, "with --volume: members of the part watch; 1 needs less CPU time")
+	f.Float64Var(&v.rate, "updates", 1000, "with --volume: updates a second in the first row of the part watch")
 }
 
 func (v *volumeOptions) validate() error {
@@ -56,8 +60,10 @@ func (v *volumeOptions) validate() error {
 		return fmt.Errorf("--volume is %q: it must be small or standard", v.class)
 	case v.fileSystem != "ext4" && v.fileSystem != "xfs":
 		return fmt.Errorf("--file-system is %q: it must be ext4 or xfs", v.fileSystem)
-	case v.roundTrip < 0 || v.scale <= 0:
-		return errors.New("--round-trip must not be negative, and --scale must be positive")
+	case v.roundTrip < 0 || v.scale <= 0 || v.rate <= 0:
+		return errors.New("--round-trip must not be negative, and --scale and --updates must be positive")
+	case v.members != 1 && v.members != members.Size:
+		return fmt.Errorf("--members is %d: it must be 1 or %d", v.members, members.Size)
 	}
 	return nil
 }
