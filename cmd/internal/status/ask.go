@@ -86,6 +86,9 @@ func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cl
 	for _, e := range first.members() {
 		c.Members = append(c.Members, asked.rowOf(e, guessed[e.ID]))
 	}
+	if len(c.Members) == 0 {
+		c.Members = asked.namedRows()
+	}
 	c.markStopped(asked, endpoints, guessed)
 	slices.SortFunc(c.Members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return c, nil
@@ -133,6 +136,18 @@ func (c *Cluster) rowOf(e admin.Member, base string) Member {
 	return m
 }
 
+// namedRows returns the rows by URL, each with the name of its member if that has answered. They take the place of the
+// membership while a cluster forms.
+func (c *Cluster) namedRows() []Member {
+	rows := slices.Clone(c.Members)
+	for i, m := range rows {
+		if m.Report != nil {
+			rows[i].Name = m.Report.Name
+		}
+	}
+	return rows
+}
+
 // answer is the result of a request to one URL.
 type answer struct {
 	base   string
@@ -140,10 +155,10 @@ type answer struct {
 	err    error
 }
 
-// members returns the membership, or the member alone if it has none.
+// members returns the membership, which may be empty.
 func (a answer) members() []admin.Member {
-	if a.report.Membership == nil || len(a.report.Membership.Members) == 0 {
-		return []admin.Member{{ID: a.report.MemberID, Name: a.report.Name}}
+	if a.report.Membership == nil {
+		return nil
 	}
 	return a.report.Membership.Members
 }
