@@ -21,8 +21,8 @@ var (
 	ErrNoSpace = errors.New("too little disk space")
 	// ErrStopped: the member is stopping; the outcome of a proposed write is unknown.
 	ErrStopped = errors.New("member is stopping")
-	// ErrNotOpen: the cluster has not been opened to clients yet, or this member has no cluster.
-	ErrNotOpen = errors.New("not serving clients yet")
+	// ErrNotOpen: the cluster has not been opened to clients yet, or this member has no cluster or was removed.
+	ErrNotOpen = errors.New("not serving clients: the cluster is still forming, or this member is no voter")
 	// ErrNotCaughtUp: this member has not yet applied what was committed before it started.
 	ErrNotCaughtUp = errors.New("not caught up since the start")
 	// ErrDiverged: this member's state differs from the majority's, so it does not serve clients.

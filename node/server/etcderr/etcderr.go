@@ -76,7 +76,7 @@ var translations = []translation{
 		"for lack of memory: send fewer requests at once, and read their responses")},
 	{admission.ErrSlowClient, unavailable("stream closed because the client does not read it")},
 	{outcome.ErrStopped, rpctypes.ErrGRPCStopped},
-	{outcome.ErrNotOpen, unavailable("not serving clients: the cluster is still forming, or this member is no voter")},
+	{outcome.ErrNotOpen, unavailable(outcome.ErrNotOpen.Error())},
 	{outcome.ErrDiverged, unavailable("this member's state differs from the majority's: use another member")},
 	{outcome.ErrNotCaughtUp, unavailable("this member is still joining or catching up after its start: " +
 		"retry later or use another member")},
