@@ -14,6 +14,8 @@ const (
 	// minMovedBytes is how many bytes of values a flush must have for its tables to be moved. Smaller tables are better
 	// merged, or a quiet store would collect thousands of them.
 	minMovedBytes = 512 << 10
+	// maxMergedPerFreedByte is how many bytes a merge may read for each byte that its deletions free.
+	maxMergedPerFreedByte = 4
 	// moveTimeout is how long the closing of a database waits for a move.
 	moveTimeout = time.Second
 )
@@ -96,17 +98,41 @@ func (m *mover) isStopping() bool {
 
 // move compacts a table into the next level, if it is still in level 0.
 //
-// A table with deletions by GC overlaps all older values, so it is merged instead of moved. It must not stay behind:
-// only below level 0 does Pebble count the space that its deletions will free. The range is the table's newest row,
-// because Compact continues through all levels that overlap its range.
+// A table with deletions by GC overlaps older values, so it is merged with them instead. That must be worth it: after
+// a compaction of each megabyte, each flush would rewrite the whole level. Deletions that free much must not wait,
+// because only below level 0 does Pebble count the space that they will free.
 func move(ctx context.Context, db *pebble.DB, table pebble.TableInfo) {
+	// The range is the table's newest row, because Compact continues through all levels that overlap its range.
 	start := table.Largest.UserKey
 	end := append(slices.Clip(start), 0)
 
-	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end))
-	if err == nil && len(levels[0]) > 0 {
+	levels, err := db.SSTables(pebble.WithKeyRangeFilter(start, end), pebble.WithProperties())
+	if err != nil || len(levels[0]) == 0 {
+		return
+	}
+
+	var freed uint64
+	for _, t := range levels[0] {
+		freed += t.Properties.RawPointTombstoneValueSize
+	}
+	if bytesBelow(db, table.Smallest.UserKey, end) <= freed*maxMergedPerFreedByte {
 		_ = db.Compact(ctx, start, end, false) // the listener gets the error, and Pebble compacts the table later
 	}
+}
+
+// bytesBelow returns the size of the tables with which a range of level 0 would be merged.
+func bytesBelow(db *pebble.DB, start, end []byte) (bytes uint64) {
+	sizes := db.Metrics().Levels
+	base := 1 + slices.IndexFunc(sizes[1:], func(l pebble.LevelMetrics) bool { return l.TablesCount > 0 })
+	if base == 0 {
+		return 0
+	}
+
+	levels, _ := db.SSTables(pebble.WithKeyRangeFilter(start, end)) // without properties it reads no file
+	for _, t := range levels[base] {
+		bytes += t.Size
+	}
+	return bytes
 }
 
 // stopAndClose ends the moves and closes the database.

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestValuesAreWrittenOnce: flushed values leave level 0 without being written again, and deleted ones free their
-// space.
+// TestValuesAreWrittenOnce: flushed values leave level 0 without being written again. A few deletions do not change
+// that, and many deletions free their space.
 func TestValuesAreWrittenOnce(t *testing.T) {
 	const flushes = level0Tables + 1
 
@@ -36,6 +36,11 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+		deleteValue := func(i int) {
+			if err := d.DeleteSized(key(i), minMovedBytes, pebble.NoSync); err != nil {
+				t.Fatal(err)
+			}
+		}
 
 		for i := range flushes {
 			flushValue(i)
@@ -44,12 +49,17 @@ func TestValuesAreWrittenOnce(t *testing.T) {
 			t.Errorf("tables stay in level 0, or were written again:\n%v", m)
 		}
 
-		for i := range flushes {
-			if err := d.DeleteSized(key(i), minMovedBytes, pebble.NoSync); err != nil {
-				t.Fatal(err)
-			}
-		}
+		deleteValue(0)
+		deleteValue(flushes / 3)
 		flushValue(flushes)
+		if m := d.Metrics(); m.Total().TableBytesCompacted > 0 {
+			t.Errorf("values were written again for two deletions:\n%v", m)
+		}
+
+		for i := range flushes + 1 {
+			deleteValue(i)
+		}
+		flushValue(flushes + 1)
 		if m := d.Metrics(); m.Total().TablesSize > 2*minMovedBytes {
 			t.Errorf("deleted values keep their space:\n%v", m)
 		}
