@@ -95,6 +95,7 @@ func (r *Response) appendMissing(to []*Event) []*Event {
 // has ended the stream.
 func (s *Stream) lookUpAhead(events []*Event) error {
 	h := s.hub
+	required := int64(len(events))
 
 	s.mu.Lock()
 	if err := s.mu.err; err != nil {
@@ -111,6 +112,9 @@ func (s *Stream) lookUpAhead(events []*Event) error {
 	var taken, kept atomic.Int64
 	read := func() {
 		for n := taken.Add(1); n <= int64(len(events)) && s.failure() == nil; n = taken.Add(1) {
+			if n > required && !h.mayKeep(kept.Load()) { // the sender would have to read this version again
+				return
+			}
 			h.lookUp(events[n-1], &kept)
 		}
 	}
@@ -146,12 +150,15 @@ func (h *Hub) lookUp(e *Event, kept *atomic.Int64) {
 
 	e.Prev, l.err = h.readPrevious(e)
 	size := e.prevBytes()
-	if kept.Add(int64(size)) > int64(h.opts.StreamBytes) || !h.hasRoom() {
+	if !h.mayKeep(kept.Add(int64(size))) {
 		e.Prev = nil
 		e.DeferredBytes = size
 	}
 	h.addQueued(e.prevBytes())
 }
+
+// mayKeep reports whether one sender may keep that many bytes of previous versions.
+func (h *Hub) mayKeep(bytes int64) bool { return bytes <= int64(h.opts.StreamBytes) && h.hasRoom() }
 
 // compactedError is the compact revision that has made the value of a queued event unreadable.
 type compactedError kv.Revision
