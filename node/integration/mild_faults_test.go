@@ -92,6 +92,7 @@ func chosenSeeds() []uint64 {
 
 		1624558220, // the leader restarts on the slowest links, where a new connection takes 3 s
 		3092280412, // it crashes there, and is back before it has measured a round trip
+		538999259,  // reads at a follower on such links
 	}
 }
 

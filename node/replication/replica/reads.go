@@ -26,7 +26,9 @@ func NewConfirmation() *Barrier { return &Barrier{done: make(chan error, 1), ski
 // Done delivers the result, once: nil, ErrStopped, or after the timeout ErrNoLeader or, with a leader, ErrUnknown.
 func (b *Barrier) Done() <-chan error { return b.done }
 
-// maxRounds bounds the read rounds in flight. Barriers that arrive meanwhile share the next round.
+// maxRounds is the number of read rounds in flight from which barriers wait, and share the next round. That round
+// begins with an answer, or else with the next tick: on a slow link, waiting for an answer would double the time of a
+// read. Tuning.RetryTicks bounds these further rounds.
 const maxRounds = 4
 
 // readRounds batches barriers: all that have arrived since the last round was started share the next round
@@ -44,6 +46,7 @@ type readRounds struct {
 	refused []*Barrier           // retried with the next tick or leader
 	granted []*Barrier           // read index known, but not applied yet
 	next    uint64
+	begun   uint64 // tick at which the newest round began
 	stopped bool
 }
 
@@ -70,11 +73,14 @@ func (r *readRounds) add(bs []*Barrier, deadline uint64) {
 
 // begin starts a round for all waiting barriers. ok is false if there are none, or if too many rounds are in flight.
 func (r *readRounds) begin(now uint64) (ref uint64, ok bool) {
-	if len(r.waiting) == 0 || len(r.rounds) >= maxRounds {
+	tooMany := len(r.rounds) >= maxRounds && r.begun == now
+	if len(r.waiting) == 0 || tooMany {
 		return 0, false
 	}
+
 	ref = r.next
 	r.next++
+	r.begun = now
 	r.rounds[ref] = readRound{r.waiting, now}
 	r.waiting = nil
 	return ref, true

@@ -82,6 +82,24 @@ func TestRoundsOfReads(t *testing.T) {
 	}
 }
 
+// TestReadsOnSlowLink: while no round is answered, a barrier waits for its own round only until the next tick.
+func TestReadsOnSlowLink(t *testing.T) {
+	r := newReadRounds()
+	for range maxRounds {
+		addBarrier(&r, 100)
+		r.begin(1)
+	}
+
+	addBarrier(&r, 100)
+	if _, ok := r.begin(2); !ok {
+		t.Error("a barrier waits for the answer to an earlier round")
+	}
+	addBarrier(&r, 100)
+	if _, ok := r.begin(2); ok {
+		t.Error("two further rounds begin in one tick")
+	}
+}
+
 // TestReadsAreRetried: a round that was refused or has no answer is retried with the next tick under another ref. A
 // barrier past its deadline fails.
 func TestReadsAreRetried(t *testing.T) {
