@@ -264,7 +264,6 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 			OnChange:        m.applied,
 			MemTableBytes:   sizes.MemTableBytes,
 			BlockCacheBytes: sizes.BlockCacheBytes,
-			WarmBytes:       sizes.WarmBytes,
 			CacheSlots:      sizes.CachedKeys,
 			RetainHistory:   m.cfg.Archive.Location != "",
 		},
@@ -438,6 +437,7 @@ func (m *Member) run() error {
 		m.readiness.Monitor(m.running, m.transport, m.cfg.Log, m.servers.clients.HealthChecked)
 	})
 	m.background.Go(func() { m.sampleActivity(m.running) })
+	m.background.Go(m.warmStore)
 	m.cfg.Log.Info("member is up",
 		"member", m.identity.Member.String(),
 		"cluster", m.membership.Local.Cluster().String(),
@@ -454,6 +454,18 @@ func (m *Member) run() error {
 	}
 	m.background.Go(func() { m.bootstrap.Run(m.running) })
 	return nil
+}
+
+// warmStore reads the store into the page cache once the member has caught up. Before that, the start would have to
+// share the disk with it, and a snapshot might replace what it has read.
+func (m *Member) warmStore() {
+	select {
+	case <-m.readiness.CaughtUp():
+		if err := m.disk.Store.Warm(m.running, m.cfg.Sizes.WarmBytes); err != nil {
+			m.cfg.Log.Error(err, "cannot read the store ahead")
+		}
+	case <-m.running.Done():
+	}
 }
 
 // startBackgroundWork starts the goroutines of the components and the periodic tasks. They end when the member stops.

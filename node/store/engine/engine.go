@@ -118,6 +118,8 @@ type DB interface {
 	Unmerged() int64
 	// Reclaim frees the disk space of deleted rows that no reader needs. It needs little free space besides Unmerged.
 	Reclaim(ctx context.Context) error
+	// Warm reads up to that many bytes of its files into the page cache, until ctx ends.
+	Warm(ctx context.Context, bytes int64)
 	// CheckFile reads the file with the highest number below before, and verifies its checksums. It returns that
 	// number, or 0 if there is no such file. It calls pace with the bytes of each read, and stops with its error.
 	CheckFile(before uint64, pace func(bytes int) error) (number uint64, err error)

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -34,8 +35,6 @@ type Options struct {
 	// BlockCacheBytes is the size of the block cache, without the memtables. The range cache of package mvcc takes up
 	// to a quarter as much in addition. Default 64 MiB.
 	BlockCacheBytes int64
-	// WarmBytes is lsm.Options.WarmBytes.
-	WarmBytes int64
 	// OpenFiles is about how many files Pebble keeps open, at least 74; 0 is Pebble's default of 1000.
 	OpenFiles int
 	// CacheSlots is the maximum number of keys whose newest version is cached for puts, without the value, at about 96
@@ -141,7 +140,6 @@ func Open(dir string, opts Options) (*Store, error) {
 			FS:              opts.FS,
 			MemTableBytes:   opts.MemTableBytes,
 			BlockCacheBytes: opts.BlockCacheBytes,
-			WarmBytes:       opts.WarmBytes,
 			OpenFiles:       opts.OpenFiles,
 			Logger:          opts.Logger,
 			DiskFull:        opts.DiskFull,
@@ -310,6 +308,18 @@ func (s *Store) Size() int64 {
 	}
 	defer p.gen.release()
 	return p.gen.db.Size()
+}
+
+// Warm reads up to that many bytes of the store's files into the page cache, until ctx ends. Errors: ErrClosed, or
+// that of closing a state which a snapshot has replaced meanwhile.
+func (s *Store) Warm(ctx context.Context, bytes int64) error {
+	p, err := s.pin()
+	if err != nil {
+		return err
+	}
+
+	p.gen.db.Warm(ctx, bytes)
+	return p.gen.release()
 }
 
 // Close closes the store; later calls return ErrClosed. Entries that were not flushed are applied again from the log at

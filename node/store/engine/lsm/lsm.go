@@ -26,8 +26,6 @@ type Options struct {
 	MemTableBytes uint64
 	// BlockCacheBytes is the largest size of the block cache, without the memtables.
 	BlockCacheBytes int64
-	// WarmBytes is how much of a database is read into the page cache after it is opened, in the background.
-	WarmBytes int64
 	// OpenFiles is about how many files a database keeps open; 0 is Pebble's default.
 	OpenFiles int
 	Logger    pebble.Logger
@@ -80,16 +78,14 @@ func (e *Engine) Open(number uint64, exists bool, onCorruption func(error)) (eng
 		return nil, fmt.Errorf("open the store's database in %s: %w", dir, openError(err))
 	}
 
-	d := db{
+	mover.start(p)
+	return db{
 		DB:     p,
 		number: number,
 		e:      e,
 		closed: new(closedSnapshots),
 		mover:  mover,
-	}
-	mover.start(p)
-	d.stopWarming = d.startWarming()
-	return d, nil
+	}, nil
 }
 
 // level0Tables is the number of tables from which level 0 is compacted although they do not overlap. The mover usually
@@ -205,8 +201,6 @@ type db struct {
 	e      *Engine
 	closed *closedSnapshots
 	mover  *mover
-
-	stopWarming func()
 }
 
 func (d db) tablePath(number uint64) string {
@@ -266,7 +260,6 @@ func (d db) NewDurableIter(lo, hi []byte) (engine.Iterator, error) {
 func (d db) NewSnapshot() engine.Snapshot { return &snapshot{d.DB.NewSnapshot(), d.closed} }
 
 func (d db) Close() error {
-	d.stopWarming()
 	d.closed.release()
 	return d.mover.stopAndClose(d.DB)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,29 +17,19 @@ import (
 // warmReadBytes is the size of one such read. Only one runs at a time, because syncs of the log wait behind it.
 const warmReadBytes = 512 << 10
 
-// startWarming reads up to Options.WarmBytes of tables in the background. stop ends that, and waits for it.
-func (d db) startWarming() (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-
-	if tables := d.tablesToWarm(); len(tables) > 0 {
-		running.Go(func() {
-			buffer := make([]byte, warmReadBytes)
-			for i := 0; i < len(tables) && ctx.Err() == nil; i++ {
-				d.warm(ctx, tables[i], buffer)
-			}
-		})
-	}
-
-	return func() {
-		cancel()
-		running.Wait()
+// Warm reads the most useful tables that fit into the given bytes, until ctx ends.
+func (d db) Warm(ctx context.Context, bytes int64) {
+	buffer := make([]byte, warmReadBytes)
+	for _, number := range d.tablesToWarm(bytes) {
+		if ctx.Err() == nil {
+			d.warmTable(ctx, number, buffer)
+		}
 	}
 }
 
 // tablesToWarm returns the numbers of the most useful tables that fit: the keys, which every request needs, and then
 // the newest other rows, of which the fewest have been replaced.
-func (d db) tablesToWarm() (numbers []uint64) {
+func (d db) tablesToWarm(room int64) (numbers []uint64) {
 	levels, _ := d.SSTables() // without options it reads no file
 	tables := slices.Concat(levels...)
 
@@ -54,7 +43,6 @@ func (d db) tablesToWarm() (numbers []uint64) {
 		return cmp.Or(rank(a)-rank(b), slices.Compare(b.Smallest.UserKey, a.Smallest.UserKey))
 	})
 
-	room := d.e.opts.WarmBytes
 	for _, t := range tables {
 		room -= int64(t.Size)
 		if room < 0 {
@@ -65,8 +53,8 @@ func (d db) tablesToWarm() (numbers []uint64) {
 	return numbers
 }
 
-// warm reads a table. It ignores errors: a compaction may have deleted the table, and real reads report damage.
-func (d db) warm(ctx context.Context, number uint64, buffer []byte) {
+// warmTable reads a table. It ignores errors: a compaction may have deleted it, and real reads report damage.
+func (d db) warmTable(ctx context.Context, number uint64, buffer []byte) {
 	file, err := d.e.opts.FS.Open(d.tablePath(number))
 	if err != nil {
 		return

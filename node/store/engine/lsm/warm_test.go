@@ -3,65 +3,57 @@ package lsm
 import (
 	"errors"
 	"maps"
-	"sync"
+	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestWarming: of four tables of 1 MiB, those that fit are read after a start, the keys and the newest values first.
+// TestWarming: of four tables of 1 MiB, those that fit are read, the keys and the newest values first.
 func TestWarming(t *testing.T) {
 	const mebibyte = 1 << 20
 
-	synctest.Test(t, func(t *testing.T) {
-		disk := &sequentialReads{FS: vfs.NewMem(), bytes: map[string]int{}}
-		e := New("store", Options{
-			FS:              disk,
-			MemTableBytes:   4 * mebibyte,
-			BlockCacheBytes: mebibyte,
-			WarmBytes:       2.5 * mebibyte,
-			Logger:          pebble.DefaultLogger,
-		})
-		open := func(exists bool) db {
-			opened, err := e.Open(1, exists, func(err error) { t.Error(err) })
-			if err != nil {
-				t.Fatal(err)
-			}
-			return opened.(db)
-		}
+	disk := &sequentialReads{FS: vfs.NewMem(), bytes: map[string]int{}}
+	e := New("store", Options{
+		FS:              disk,
+		MemTableBytes:   4 * mebibyte,
+		BlockCacheBytes: mebibyte,
+		Logger:          pebble.DefaultLogger,
+	})
+	opened, err := e.Open(1, false, func(err error) { t.Error(err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close()
 
-		d := open(false)
-		for _, key := range []string{"k", "v1", "v2", "v3"} {
-			if err := errors.Join(d.Set([]byte(key), make([]byte, mebibyte), pebble.NoSync), d.Flush()); err != nil {
-				t.Fatal(err)
-			}
-		}
-
-		levels, err := d.SSTables()
-		if err := errors.Join(err, d.Close()); err != nil {
+	d := opened.(db)
+	for _, key := range []string{"k", "v1", "v2", "v3"} {
+		if err := errors.Join(d.Set([]byte(key), make([]byte, mebibyte), pebble.NoSync), d.Flush()); err != nil {
 			t.Fatal(err)
 		}
-		want := map[string]int{}
-		for _, table := range levels[0] {
-			if key := string(table.Smallest.UserKey); key == "k" || key == "v3" {
-				want[d.tablePath(uint64(table.BackingSSTNum))] = int(table.Size)
-			}
-		}
+	}
 
-		defer open(true).Close()
-		synctest.Wait()
-		if len(want) != 2 || !maps.Equal(disk.bytes, want) {
-			t.Errorf("bytes read after the start: %v, want %v", disk.bytes, want)
+	levels, err := d.SSTables()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := map[string]int{}
+	for _, table := range slices.Concat(levels...) {
+		if key := string(table.Smallest.UserKey); key == "k" || key == "v3" {
+			want[d.tablePath(uint64(table.BackingSSTNum))] = int(table.Size)
 		}
-	})
+	}
+
+	d.Warm(t.Context(), 2.5*mebibyte)
+	if len(want) != 2 || !maps.Equal(disk.bytes, want) {
+		t.Errorf("bytes read: %v, want %v", disk.bytes, want)
+	}
 }
 
 // sequentialReads counts the bytes that Read returns from each table. Pebble itself uses ReadAt.
 type sequentialReads struct {
 	vfs.FS
-	mu    sync.Mutex
 	bytes map[string]int
 }
 
@@ -81,9 +73,6 @@ type countedTable struct {
 
 func (f countedTable) Read(b []byte) (int, error) {
 	n, err := f.File.Read(b)
-
-	f.reads.mu.Lock()
-	defer f.reads.mu.Unlock()
 	f.reads.bytes[f.name] += n
 	return n, err
 }

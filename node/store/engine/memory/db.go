@@ -77,6 +77,9 @@ func (d *db) Unmerged() int64 { return 0 }
 // Reclaim flushes, which drops the deleted rows.
 func (d *db) Reclaim(context.Context) error { return d.Flush() }
 
+// Warm does nothing: there is no disk.
+func (d *db) Warm(context.Context, int64) {}
+
 // CheckFile reads all rows, as if they were one file.
 func (d *db) CheckFile(_ uint64, pace func(bytes int) error) (uint64, error) {
 	it, err := d.NewIter(nil, nil)
