@@ -12,8 +12,8 @@ import (
 	"raftsman.dev/hack/stress/members"
 )
 
-// example is an example of the sizing guide. The guide names no rates: each example writes its history in about five
-// minutes, the interval at which a kube-apiserver compacts.
+// example is an example of the sizing guide. Each example writes its history in about five minutes, the interval at
+// which a kube-apiserver compacts.
 type example struct {
 	watchedLoad
 	resources resources
