@@ -271,7 +271,8 @@ func (x *trial) letTimePass(d time.Duration) bool { return wait.Sleep(x.t.Contex
 func (x *trial) run() {
 	x.putKeys("large/", 100, 5000)
 	locks := x.queueForLock()
-	longLease := x.witnesses[0].grant(time.Hour + x.duration)
+	longest := time.Duration(2*x.size) * x.duration // a rolling restart stops each member, and then waits as long again
+	longLease := x.witnesses[0].grant(time.Hour + longest)
 	if x.keepsShortLeases() {
 		x.holdShortLeases()
 	}
