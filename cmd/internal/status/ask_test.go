@@ -19,10 +19,11 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 		t.Cleanup(server.Close)
 		return server
 	}
-	a, b, stopped := serve("a"), serve("b"), serve("c")
+	stopped := serve("c")
+	endpoints := []string{serve("a").URL, serve("b").URL, stopped.URL}
 	stopped.Close()
 
-	c, err := Discover(t.Context(), admin.Client{}, []string{a.URL, b.URL, stopped.URL})
+	c, err := Discover(t.Context(), admin.Client{}, endpoints)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +31,11 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 
 	var text strings.Builder
 	c.Write(&text)
-	for _, want := range []string{"a: it has not joined", "b: it has not joined", stopped.URL + ": connection refused"} {
+	for _, want := range []string{
+		"a: it has not joined",
+		"b: it has not joined",
+		stopped.URL + ": connection refused",
+	} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("the status lacks %q:\n%s", want, &text)
 		}
