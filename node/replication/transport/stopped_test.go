@@ -57,7 +57,8 @@ func TestStopAfterSilenceProvesNothing(t *testing.T) {
 		var peer Transport
 		peer.Report(MaxWait, time.Second)
 		c.recordReport(peer.report.Load())
-		if got := c.get(); got != (Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second}) {
+		want := Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second, AwaitsPong: true}
+		if got := c.get(); got != want {
 			t.Errorf("after another ping: %+v", got)
 		}
 	}
