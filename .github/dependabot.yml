@@ -7,6 +7,7 @@ updates:
       - /
       - /hack/devcluster
       - /hack/devcluster/programs
+      - /hack/devcluster/programs/addons
       - /hack/devcluster/programs/kube
       - /hack/e2e
       - /hack/kubestorage

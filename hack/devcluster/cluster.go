@@ -24,6 +24,7 @@ func linuxCommands(o *options) []*cobra.Command {
 	return slices.Concat(
 		[]*cobra.Command{newCheck(o), newUp(o), newExec(o), newSignal(o), newHold(), newEnter(), newForward()},
 		clusterCommands(o),
+		addonCommands(o),
 		stopCommands(o),
 		processCommands(o),
 		networkCommands(o),
@@ -250,6 +251,38 @@ are passed to kubectl; --name goes before the word kubectl.`,
 					return err
 				}
 				return replace(append(kubectl, args...), "KUBECONFIG="+c.Kubeconfig())
+			}),
+		},
+	}
+}
+
+// addonCommands returns the commands that start and stop add-ons.
+func addonCommands(o *options) []*cobra.Command {
+	oneAddon := cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs)
+	return []*cobra.Command{
+		{
+			Use:   "enable ADD-ON",
+			Short: "Start network-policies or cert-manager",
+			Long: `Enable starts an add-on in the running cluster. The first use builds it, which takes a few minutes.
+
+  network-policies  enforces NetworkPolicies for new connections, with sigs.k8s.io/kube-network-policies
+  cert-manager      installs the CRDs of cert-manager, and runs its controllers for CA and self-signed issuers`,
+			ValidArgs: cluster.Addons(),
+			Args:      oneAddon,
+			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
+				if err := c.Cache.Need(ctx, args[0]); err != nil {
+					return err
+				}
+				return c.Change(func() error { return c.Enable(ctx, args[0]) })
+			}),
+		},
+		{
+			Use:       "disable ADD-ON",
+			Short:     "Undo enable",
+			ValidArgs: cluster.Addons(),
+			Args:      oneAddon,
+			RunE: o.onRunning(func(ctx context.Context, c *cluster.Cluster, args []string) error {
+				return c.Change(func() error { return c.Disable(ctx, args[0]) })
 			}),
 		},
 	}

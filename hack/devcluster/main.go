@@ -6,6 +6,7 @@
 //	export KUBECONFIG=$(go run . kubeconfig)
 //	go run . image --dockerfile FILE --binary SOURCE=FILE --tag NAME --out image.tar
 //	go run . load image.tar
+//	go run . enable cert-manager    # or network-policies
 //	go run . up --store raftsman    # the API server keeps its objects in three members of Raftsman
 //	KUBERNETES=1.30 go run . up     # another version of Kubernetes
 //	go run . down                   # remove everything except the cache of programs

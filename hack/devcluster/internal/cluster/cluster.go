@@ -45,6 +45,8 @@ type State struct {
 	APIServerFlags []string `json:"apiServerFlags"` // additional flags of the API server
 
 	ProcessesStopped []string `json:"processesStopped"` // processes that were stopped with stop-process
+
+	Addons []string `json:"addons"` // add-ons that are enabled
 }
 
 // Cluster is a development cluster, running or not.
@@ -197,6 +199,11 @@ func (c *Cluster) expected() []string {
 		names = append(names, onNode("holder", n))
 		if !slices.Contains(c.State.Stopped, n) {
 			names = append(names, nodeProcesses(n)...)
+		}
+	}
+	for _, addon := range c.State.Addons {
+		for _, n := range c.addonNodes(addon) {
+			names = append(names, onNode(addon, n))
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return slices.Contains(c.State.ProcessesStopped, name) })

@@ -125,7 +125,7 @@ func (c *Cluster) endNode(ctx context.Context, node int) error {
 		}
 	}
 
-	for _, name := range nodeProcesses(node) {
+	for _, name := range append(nodeProcesses(node), onNode(NetworkPolicies, node)) {
 		if err := c.store.Forget(name); err != nil {
 			return err
 		}
@@ -162,6 +162,11 @@ func (c *Cluster) StartNode(ctx context.Context, node int) error {
 		return err
 	}
 
+	if slices.Contains(c.State.Addons, NetworkPolicies) {
+		if err := c.startAddon(ctx, NetworkPolicies, node); err != nil {
+			return err
+		}
+	}
 	if err := c.startNode(node); err != nil {
 		return err
 	}

@@ -224,3 +224,14 @@ func install(ctx context.Context, packages []string, out io.Writer) error {
 
 	return nil
 }
+
+// Provide installs the Debian package with the name of a program, unless that program is on PATH.
+func Provide(ctx context.Context, program string, out io.Writer) error {
+	if _, err := exec.LookPath(program); err == nil {
+		return nil
+	}
+	if err := install(ctx, []string{program}, out); err != nil {
+		return fmt.Errorf("install %s, and try again: %w", program, err)
+	}
+	return nil
+}

@@ -1,7 +1,10 @@
 package programs
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 )
@@ -37,6 +40,9 @@ func (c Cache) catalogue() []bundle {
 	inModule := func(name, pkg string) bundle {
 		return single(name, goBuild{module: c.Source, pkg: pkg})
 	}
+	addon := func(name, takes string) bundle {
+		return single(name, goBuild{module: c.addonModule(), pkg: "./" + name, takes: takes})
+	}
 
 	return []bundle{
 		c.kubernetes(),
@@ -48,10 +54,28 @@ func (c Cache) catalogue() []bundle {
 		inModule("coredns", "./coredns"),
 		inModule("provisioner", "./provisioner"),
 		inModule("pause", "./pause"),
+		addon("network-policies", "2 minutes on two cores"),
+		addon("cert-manager", "3 minutes on two cores"),
 		single("kwok", goInstall{parent: "sigs.k8s.io/kwok/cmd", version: kwokVersion, takes: kwokBuildTime}),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
 		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
+}
+
+func (c Cache) addonModule() string { return c.Source + "/addons" }
+
+// AddonSources returns the directory of a Go module that the add-ons are built from, and downloads it if necessary.
+func (c Cache) AddonSources(ctx context.Context, module string) (string, error) {
+	cmd := exec.CommandContext(ctx, "go", "mod", "download", "-json", module)
+	cmd.Dir = c.addonModule()
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("download %s: %w\n%s", module, err, out)
+	}
+
+	var downloaded struct{ Dir string }
+	err = json.Unmarshal(out, &downloaded)
+	return downloaded.Dir, err
 }
 
 func (c Cache) kubernetes() bundle {
