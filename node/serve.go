@@ -99,6 +99,7 @@ func (m *Member) adminNode() adminport.Member {
 		Runner:         m.runner,
 		Membership:     m.membership,
 		Readiness:      m.readiness,
+		Transport:      m.transport,
 		Archive:        m.archiver.Status,
 		Damage:         m.repair.Problem,
 		BeginMigration: m.beginMigration,

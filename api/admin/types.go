@@ -204,6 +204,8 @@ type Progress struct {
 	Caught bool `json:"caught"`
 	// Mode is probe, stream or snapshot.
 	Mode string `json:"mode"`
+	// Obstacle says why the leader cannot connect to the member, such as "DNS lookups fail"; empty if it can.
+	Obstacle string `json:"obstacle,omitempty"`
 	// Diverged says that the member's state differs from the majority's.
 	Diverged *Divergence `json:"diverged,omitempty"`
 }

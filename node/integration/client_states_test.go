@@ -148,7 +148,9 @@ func TestCutOffMemberFailsNoWrite(t *testing.T) {
 			t.Error("no write has reached the member")
 		}
 		_, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("k")})
-		if !strings.Contains(fmt.Sprint(err), sick+" is unhealthy: no leader is known: use another member") {
+		text := fmt.Sprint(err)
+		if !strings.Contains(text, sick+" is unhealthy: no leader is known") ||
+			!strings.Contains(text, ": use another member") {
 			t.Errorf("a linearizable read: %v", err)
 		}
 	})

@@ -1,7 +1,9 @@
 package integration
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -204,7 +206,7 @@ func testPagesWithoutQuorum(t *testing.T) {
 
 		p = nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz", "")
 		if p.Code != 503 ||
-			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known\n") ||
+			!strings.Contains(p.Text, "[-]linearizable_read failed: no leader is known") ||
 			!strings.Contains(p.Text, "[+]serializable_read ok\n") {
 			return fmt.Errorf("%d %s", p.Code, p.Text)
 		}
@@ -217,4 +219,32 @@ func testPagesWithoutQuorum(t *testing.T) {
 	if p := nodetest.Fetch(t, cluster.HTTPClient(nil), url+"/readyz?exclude=linearizable_read", ""); p.Code != 200 {
 		t.Errorf("/readyz without linearizable_read: %d %s", p.Code, p.Text)
 	}
+}
+
+// TestStatusNamesDNS: the leader reports its obstacle to a stopped member, which then restarts without DNS.
+func TestStatusNamesDNS(t *testing.T) { inVirtualTime(t, testStatusNamesDNS) }
+
+func testStatusNamesDNS(t *testing.T) {
+	cluster := nodetest.StartCluster(t, nil, "a", "b", "c")
+	follower := cluster.Follower()
+	cluster.Stop(follower)
+	nodetest.Eventually(t, "the leader's obstacle", func() error {
+		progress := cluster.Status(cluster.Leader()).Progress
+		if (progress[0].Obstacle == "") == (progress[1].Obstacle == "") {
+			return fmt.Errorf("%+v", progress)
+		}
+		return nil
+	})
+
+	cfg := cluster.Config(follower)
+	cfg.Dial = func(context.Context, string, string) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Err: &net.DNSError{IsTimeout: true}}
+	}
+	cluster.Start(cfg)
+	nodetest.Eventually(t, "the member's cause", func() error {
+		if u := cluster.Status(follower).Unhealthy; u == nil || !strings.Contains(u.Message, "(DNS lookups fail)") {
+			return fmt.Errorf("%+v", u)
+		}
+		return nil
+	})
 }

@@ -152,6 +152,15 @@ func repliesToLeader(leader *admin.Status, id string) bool {
 	return id == leader.MemberID || p.Active
 }
 
+// obstacleTo returns why the leader, which may be nil, cannot connect to a member; empty if that is not known.
+func obstacleTo(leader *admin.Status, id string) string {
+	if leader == nil {
+		return ""
+	}
+	p, _ := leader.ProgressOf(id)
+	return p.Obstacle
+}
+
 // diskState returns the words of status.members[].disk of a RaftCluster.
 func diskState(d *admin.Disk) string {
 	switch {
@@ -328,6 +337,8 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return r.Problem
 	case r.State == admin.StateUnjoined && slices.ContainsFunc(c.Members, Member.migrates):
 		return "" // there is no cluster to join before the cut-over
+	case r.State != admin.StateJoined && obstacleTo(leader, m.ID) != "":
+		return "it has not joined the cluster: the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case r.State != admin.StateJoined:
 		return "it has not joined the cluster"
 	case c.ClusterID != "" && r.ClusterID != c.ClusterID:
@@ -341,10 +352,12 @@ func (c *Cluster) problemOf(m Member, leader *admin.Status) string {
 		return r.Damage
 	case r.Lost > 0:
 		return fmt.Sprintf("its disk has lost %d log entries, which no other member has restored yet", r.Lost)
-	case r.Unhealthy != nil && (leader != nil || r.Unhealthy.Cause != admin.CauseNoLeader):
+	case r.Unhealthy != nil:
 		return fmt.Sprintf("it is unhealthy (%s): %s", r.Unhealthy.Cause, r.Unhealthy.Message)
 	case leader == nil:
 		return "" // the check of the quorum says it once for all members
+	case obstacleTo(leader, m.ID) != "":
+		return "the leader cannot connect to it (" + obstacleTo(leader, m.ID) + ")"
 	case m.Role == RoleLearner:
 		return "it is a learner, and does not vote yet"
 	case !repliesToLeader(leader, m.ID):

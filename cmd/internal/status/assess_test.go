@@ -91,6 +91,20 @@ func TestAssess(t *testing.T) {
 				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseLagging, Message: "slow"}
 			}
 		}},
+		{"a: it is unhealthy (NoLeader): DNS", ExitFailed, func(c *Cluster, _ *admin.Status) {
+			for _, m := range c.Members {
+				m.Report.Quorate = false
+				m.Report.Ready = false
+				m.Report.Unhealthy = &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "DNS"}
+			}
+		}},
+		{"joined the cluster: the leader cannot connect to it (DNS)", ExitWarning, func(c *Cluster, l *admin.Status) {
+			c.Members[2].Report.State = admin.StateUnjoined
+			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+		}},
+		{"c: the leader cannot connect to it (DNS)", ExitWarning, func(_ *Cluster, l *admin.Status) {
+			l.Progress[1] = admin.Progress{ID: "c", Obstacle: "DNS"}
+		}},
 		{"no majority agrees", ExitWarning, func(_ *Cluster, l *admin.Status) { l.Suspected = 7 }},
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}

@@ -159,6 +159,9 @@ func describeVolume(seen Observation, name string) string {
 		case admin.StateUnjoined:
 			return fmt.Sprintf("%s has an empty volume and the new member ID %s", name, r.MemberID)
 		case admin.StateJoined:
+			if u := r.Unhealthy; u != nil { // without a leader, nothing else shows the cause
+				at += fmt.Sprintf(", unhealthy (%s): %s", u.Cause, u.Message)
+			}
 			return fmt.Sprintf("%s is member %s: %s", name, r.MemberID, at)
 		}
 		return fmt.Sprintf("%s is member %s in state %s: %s%s", name, r.MemberID, r.State, at, withReason(r.Problem))

@@ -88,7 +88,8 @@ func replaceLostMembers(want Spec, seen Observation, leader Pod, m *Membership) 
 		change.Remove = append(change.Remove, votersOfSameName(m, e)...)
 	}
 	if len(change.Promote) == 0 {
-		return s.wait("waiting for the new members to catch up: %s", m.names(replacing))
+		return s.wait("waiting for the new members to catch up: %s%s",
+			m.names(replacing), withObstacle(leader, replacing...))
 	}
 
 	after := append(without(m.Voters(), change.Remove), change.Promote...)
@@ -138,7 +139,7 @@ func promoteLearners(want Spec, seen Observation, leader Pod, m *Membership) (St
 	s := Step{Reason: api.ReasonWaitingForLearnerCatchUp, Operation: bootstrapOr(seen, api.OperationScaleOut)}
 	for _, id := range additional {
 		if !keepsUp(leader, id) {
-			return s.wait("waiting for learner %s to catch up", m.names([]string{id}))
+			return s.wait("waiting for learner %s to catch up%s", m.names([]string{id}), withObstacle(leader, id))
 		}
 	}
 

@@ -53,6 +53,33 @@ func TestWarningsSurviveTheCut(t *testing.T) {
 	}
 }
 
+// TestWaitsNameTheirCause: with DNS down, a cluster neither forms nor regains its quorum.
+func TestWaitsNameTheirCause(t *testing.T) {
+	want := Spec{Name: "db", Replicas: 2}
+	member := Pod{Name: "db-0", Report: &admin.Status{
+		MemberID:  "a",
+		State:     admin.StateJoined,
+		Unhealthy: &admin.Unhealthy{Cause: admin.CauseNoLeader, Message: "DNS lookups fail"},
+		Progress:  []admin.Progress{{ID: "b", Obstacle: "DNS lookups fail"}},
+		Membership: &admin.Membership{Members: []admin.Member{
+			{ID: "a", Name: "db-0", Suffrage: admin.SuffrageVoter},
+			{ID: "b", Name: "db-1", Suffrage: admin.SuffrageLearner},
+		}},
+	}}
+	seen := Observation{Pods: []Pod{member}, StatefulSet: &StatefulSet{Replicas: 2}}
+
+	withoutLeader := awaitQuorum(want, seen)
+	withoutLearner, _ := promoteLearners(want, seen, member, member.membership())
+	seen.Persisted.Initialized = true
+	withoutQuorum := awaitQuorum(want, seen)
+
+	for _, s := range []Step{withoutLeader, withoutLearner, withoutQuorum} {
+		if !strings.Contains(s.Message, "DNS lookups fail") {
+			t.Errorf("the cause is missing: %s", s.Message)
+		}
+	}
+}
+
 func TestReasons(t *testing.T) {
 	tests := []struct{ progressing, degraded, archiving, want string }{
 		{api.ReasonQuorumHealthy, api.ReasonQuorumHealthy, api.ReasonChangesArchived, "QuorumHealthy"},

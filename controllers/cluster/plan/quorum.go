@@ -30,6 +30,17 @@ func progress(leader Pod, id string) admin.Progress {
 	return p
 }
 
+// withObstacle returns the end of a message that names the first of some members to which the leader cannot connect,
+// and why; empty if there is none.
+func withObstacle(leader Pod, ids ...string) string {
+	for _, id := range ids {
+		if why := progress(leader, id).Obstacle; why != "" {
+			return ": the leader cannot connect to " + leader.membership().names([]string{id}) + " (" + why + ")"
+		}
+	}
+	return ""
+}
+
 // keepsQuorum reports whether the voters before a change and the voters after it both have a quorum without the members
 // that have failed or are to be disrupted.
 func keepsQuorum(leader Pod, before, after, disrupted []string) bool {

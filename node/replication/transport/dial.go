@@ -93,6 +93,7 @@ func (t *Transport) RequestIdentity(ctx context.Context, address string) (Identi
 func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) (net.Conn, hello, error) {
 	tried := map[string]bool{}
 	errs := []error{fmt.Errorf("member %v does not answer at any known address", id)}
+	obstacle := ObstacleNone
 	try := func(addresses []string) (net.Conn, hello, bool) {
 		for _, address := range addresses {
 			if address == "" || tried[address] || ctx.Err() != nil {
@@ -110,6 +111,9 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 			if !isOther || len(errs) == 1 {
 				errs = append(errs, err)
 			}
+			if !isOther {
+				obstacle = max(obstacle, obstacleOf(err))
+			}
 		}
 		return nil, hello{}, false
 	}
@@ -119,10 +123,13 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		return c, answer, nil
 	}
 
+	// A failure at a discovered address may belong to any member, so it says nothing about this peer.
+	own := obstacle
 	if t.cfg.Discover != nil {
 		discovered, err := t.cfg.Discover(ctx)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("discover peers: %w", err))
+			own = max(own, obstacleOf(err))
 		}
 		if c, answer, ok := try(discovered); ok {
 			return c, answer, nil
@@ -130,13 +137,13 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 	}
 
 	if reported == "" || tried[reported] {
-		return nil, hello{}, errors.Join(errs...)
+		return nil, hello{}, dialError{errors.Join(errs...), own}
 	}
 
 	// This is not a known address, so what the peer says there is neither recorded nor acted on.
 	c, answer, err := t.open(ctx, kind, reported, id)
 	if err != nil {
-		return nil, hello{}, errors.Join(append(errs, err)...)
+		return nil, hello{}, dialError{errors.Join(append(errs, err)...), own}
 	}
 	answer.unknownAddress = reported
 	return c, answer, nil

@@ -1,6 +1,11 @@
 package transport
 
 import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -25,4 +30,47 @@ func TestBackoffEndsWhenThePeerConnects(t *testing.T) {
 
 	b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 	await(t, "the end of the backoff", ended)
+}
+
+func TestStatusNamesObstacle(t *testing.T) {
+	dialing := func(err error) error { return &net.OpError{Op: "dial", Err: err} }
+	silent := dialing(os.ErrDeadlineExceeded)
+	refused := dialing(syscall.ECONNREFUSED)
+	dnsDown := dialing(&net.DNSError{IsTimeout: true})
+	badCertificate := errors.New("unknown authority")
+
+	for name, c := range map[string]struct {
+		last, named, lookup, discovered error
+		want                            Obstacle
+	}{
+		"filtered":               {silent, silent, nil, silent, ObstacleNoAnswer},
+		"no route":               {silent, dialing(syscall.EHOSTUNREACH), nil, silent, ObstacleNoAnswer},
+		"frozen":                 {silent, context.DeadlineExceeded, nil, silent, ObstacleNoAnswer},
+		"stopped":                {refused, refused, nil, silent, ObstacleRefused},
+		"no Pod":                 {silent, dialing(&net.DNSError{IsNotFound: true}), nil, silent, ObstacleUnknownName},
+		"moved, and DNS is down": {silent, dnsDown, nil, silent, ObstacleDNS},
+		"only discovery fails":   {silent, silent, dnsDown, silent, ObstacleDNS},
+		"its certificate":        {badCertificate, dnsDown, dnsDown, silent, ObstacleHandshake},
+		"another's certificate":  {refused, refused, nil, badCertificate, ObstacleRefused},
+	} {
+		errs := map[string]error{"last": c.last, "named": c.named, "discovered": c.discovered}
+		a := startWith(t, Identity{Member: 1, Cluster: 9, Boot: 1, Name: "a"}, Config{
+			Dial:     func(_ context.Context, address string) (net.Conn, error) { return nil, errs[address] },
+			Discover: func(context.Context) ([]string, error) { return []string{"discovered"}, c.lookup },
+		})
+
+		// Without the goroutine of the peer, only this test dials.
+		p := newPeer(a.Transport, 2)
+		p.hints = []string{"named"}
+		a.setLastAddress(2, "last", true)
+		a.Transport.mu.Lock()
+		a.Transport.mu.peers[2] = p
+		a.Transport.mu.Unlock()
+
+		_, _, err := p.dial()
+		p.recordFailure(err)
+		if got := p.status().Obstacle; got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
 }

@@ -42,6 +42,7 @@ type peer struct {
 		changed      time.Time // when connected last did
 		failure      string    // why the last dial or connection has failed
 		incompatible bool      // with a VersionError
+		obstacle     Obstacle  // of the last dial
 		answer       hello     // to the last successful dial
 		queues       [lanes]queue
 		reported     bool // the handler was notified that messages are lost
@@ -92,6 +93,7 @@ func (p *peer) status() PeerStatus {
 		s.Downtime = time.Since(p.mu.changed)
 		s.Failure = p.mu.failure
 		s.Incompatible = p.mu.incompatible
+		s.Obstacle = p.mu.obstacle
 	}
 	return s
 }
@@ -100,6 +102,9 @@ func (p *peer) status() PeerStatus {
 func (p *peer) recordFailure(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	dial, _ := errors.AsType[dialError](err)
+	p.mu.obstacle = dial.obstacle
 
 	cause, incompatible := errors.AsType[VersionError](err)
 	if incompatible {

@@ -120,7 +120,9 @@ type PeerStatus struct {
 	Failure  string
 	// Incompatible is set if the versions are the cause of Failure.
 	Incompatible bool
-	Contact      Contact
+	// Obstacle is the kind of Failure, if a dial has failed.
+	Obstacle Obstacle
+	Contact  Contact
 }
 
 // Transport carries messages between this member and its peers.

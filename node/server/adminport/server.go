@@ -20,6 +20,7 @@ import (
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/replication/runner"
 	"raftsman.dev/node/replication/storage"
+	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/server/health"
 	"raftsman.dev/node/version"
 )
@@ -51,6 +52,7 @@ type Member struct {
 	Runner     *runner.Runner
 	Membership *membership.Service
 	Readiness  *health.Readiness
+	Transport  *transport.Transport
 	// Archive returns the state of the archive; nil if the member does not upload one.
 	Archive func() *admin.Archive
 	// Damage returns admin.Status.Damage.
@@ -79,6 +81,7 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 	}
 
 	fillRaftStatus(&st, raftStatus)
+	m.fillObstacles(st.Progress)
 	m.fillLocalStatus(&st)
 	m.fillVersions(&st, raftStatus.Membership)
 	for _, a := range m.Disk.Store.Alarms() {
@@ -100,6 +103,17 @@ func (m Member) Status(ctx context.Context, options admin.StatusOptions) (admin.
 		st.Quorate = m.Runner.Barrier(ctx) == nil
 	}
 	return st, nil
+}
+
+// fillObstacles adds why a leader cannot connect to its peers. A new member that the leader does not reach has not
+// joined, and so reports no cause itself.
+func (m Member) fillObstacles(progress []admin.Progress) {
+	for _, peer := range m.Transport.Peers() {
+		i := slices.IndexFunc(progress, func(p admin.Progress) bool { return p.ID == formatID(peer.ID) })
+		if i >= 0 {
+			progress[i].Obstacle = peer.Obstacle.String()
+		}
+	}
 }
 
 // fillLocalStatus adds the state of the store, the disk and the goroutines around the core.

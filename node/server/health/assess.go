@@ -2,6 +2,9 @@ package health
 
 import (
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"raftsman.dev/api/admin"
@@ -77,6 +80,26 @@ func (o observation) incompatibility() string {
 		}
 	}
 	return ""
+}
+
+// obstacles returns the end of a message that says to which voters this member cannot connect, and why, such as
+// ", and it cannot connect to b, c (DNS lookups fail)". It returns "" if no dial has failed.
+func (o observation) obstacles() string {
+	names := map[transport.Obstacle][]string{}
+	for _, x := range o.status.Membership.Members {
+		if obstacle := o.peers[x.ID].Obstacle; obstacle != transport.ObstacleNone && o.voters().Has(x.ID) {
+			names[obstacle] = append(names[obstacle], x.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+
+	var groups []string
+	for _, obstacle := range slices.Sorted(maps.Keys(names)) {
+		groups = append(groups, fmt.Sprintf("%s (%v)", strings.Join(names[obstacle], ", "), obstacle))
+	}
+	return ", and it cannot connect to " + strings.Join(groups, " or to ")
 }
 
 // assessor turns a series of observations into verdicts.
@@ -285,11 +308,12 @@ func diagnose(o observation) admin.Unhealthy {
 	case s.Leader == 0 && o.incompatibility() != "":
 		return because(admin.CauseNoLeader, o.incompatibility())
 	case s.Leader == 0:
-		return because(admin.CauseNoLeader, "no leader is known")
+		return because(admin.CauseNoLeader, "no leader is known"+o.obstacles())
 	case awaitsAnswer && s.Leads():
-		return because(admin.CauseNetwork, "it leads, but no quorum answers in time")
+		return because(admin.CauseNetwork, "it leads, but no quorum answers in time"+o.obstacles())
 	case awaitsAnswer:
-		return because(admin.CauseNetwork, fmt.Sprintf("the leader %s does not answer it in time", s.Name(s.Leader)))
+		return because(admin.CauseNetwork,
+			fmt.Sprintf("the leader %s does not answer it in time%s", s.Name(s.Leader), o.obstacles()))
 	case s.Lost > 0:
 		return because(admin.CauseLagging, "its store waits for lost entries of the log")
 	case s.Applier.Busy > 0 || s.Applied < min(s.Commit, s.Durable):

@@ -240,6 +240,33 @@ func TestCauses(t *testing.T) {
 	}
 }
 
+func TestMessageNamesObstacles(t *testing.T) {
+	const none, dns, refused = transport.ObstacleNone, transport.ObstacleDNS, transport.ObstacleRefused
+	for _, c := range []struct {
+		leader raft.MemberID
+		b, c   transport.Obstacle
+		want   string
+	}{
+		{0, none, none, "no leader is known"},
+		{0, dns, dns, "no leader is known, and it cannot connect to b, c (DNS lookups fail)"},
+		{0, dns, refused,
+			"no leader is known, and it cannot connect to c (connection refused) or to b (DNS lookups fail)"},
+		{2, dns, none, "the leader b does not answer it in time, and it cannot connect to b (DNS lookups fail)"},
+	} {
+		o := follower(3*time.Second, transport.Contact{}, transport.Contact{})
+		o.confirmation = o.read
+		o.status.Leader = c.leader
+		o.status.Membership.Members[1].Name = "b"
+		o.status.Membership.Members[2].Name = "c"
+		o.peers[2] = transport.PeerStatus{Obstacle: c.b}
+		o.peers[3] = transport.PeerStatus{Obstacle: c.c}
+
+		if got := diagnose(o).Message; got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
+	}
+}
+
 // A slow leader transfers its leadership when it sends its clients away, and then knows no leader for a moment. If it
 // closed the streams of renewals at that moment, a short lease could end before its client has connected again.
 func TestRenewalsAreServedDuringATransfer(t *testing.T) {
