@@ -19,6 +19,7 @@ type Cause string
 const (
 	CauseStarting Cause = "Starting" // it has just started, and has not completed a read yet
 	CauseDisk     Cause = "Disk"     // writes to its log do not complete in time
+	CauseDiskFull Cause = "DiskFull" // it falls behind for lack of disk space, but still votes
 	CauseNoLeader Cause = "NoLeader" // it knows no leader
 	CauseNetwork  Cause = "Network"  // it knows a leader, but gets no confirmation of its reads in time
 	CauseLagging  Cause = "Lagging"  // it does not receive or apply the committed entries in time

@@ -246,7 +246,9 @@ func (o Observation) mayVote(e Member) bool {
 	}
 
 	// With these causes a member's reads fail, but it still acknowledges the leader's entries.
-	onlyReadsFail := r.Unhealthy != nil && (r.Unhealthy.Cause == CauseLagging || r.Unhealthy.Cause == CauseStore)
+	// On a full disk it does so for the entries that contain no command of a client.
+	causes := []Cause{CauseLagging, CauseStore, CauseDiskFull}
+	onlyReadsFail := r.Unhealthy != nil && slices.Contains(causes, r.Unhealthy.Cause)
 	return onlyReadsFail && r.Leader != ""
 }
 

@@ -5,6 +5,7 @@ import "testing"
 // TestVerdictWithSilentMembers covers a member that is cut off from the others, which no random world has.
 func TestVerdictWithSilentMembers(t *testing.T) {
 	lagging := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseLagging}}
+	full := Status{Leader: "b", Unhealthy: &Unhealthy{Cause: CauseDiskFull}}
 	tests := []struct {
 		name string
 		a    Status
@@ -15,6 +16,7 @@ func TestVerdictWithSilentMembers(t *testing.T) {
 		{"a may be cut off", Status{}, ProbeUnknown, ProbeUnknown, QuorumUnknown},
 		{"c may vote for b", Status{}, ProbeReady, ProbeNotReady, QuorumUnknown},
 		{"a may vote for b", lagging, ProbeReady, ProbeStopped, QuorumUnknown},
+		{"a may vote with a full disk", full, ProbeReady, ProbeStopped, QuorumUnknown},
 		{"b is alone", Status{}, ProbeReady, ProbeStopped, QuorumLost},
 		{"no member serves", Status{}, ProbeNotReady, ProbeNotReady, QuorumLost},
 	}

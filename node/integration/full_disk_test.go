@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -232,6 +233,13 @@ func TestOneFullDisk(t *testing.T) {
 				return tryPut(kv, fmt.Sprint(victim, i))
 			})
 		}
+
+		nodetest.Eventually(t, victim+" names its full disk", func() error {
+			if u := cluster.Status(victim).Unhealthy; u == nil || !strings.Contains(u.Message, "its disk is full") {
+				return fmt.Errorf("unhealthy: %+v", u)
+			}
+			return nil
+		})
 
 		if victim == leader && cluster.Leader() == leader {
 			t.Errorf("%s leads with a full disk", leader)

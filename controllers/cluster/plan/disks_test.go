@@ -21,3 +21,15 @@ func TestVolumeWithoutRoomForASnapshot(t *testing.T) {
 		t.Errorf("with a snapshot the disk is %s, and grows to %s", state, size.String())
 	}
 }
+
+// A change of the spec must reach one of two full members. But a full member cannot stand in for a slow member.
+func TestFullDisksShareBottleneck(t *testing.T) {
+	with := func(cause admin.Cause) Pod {
+		return Pod{Report: &admin.Status{State: admin.StateJoined, Unhealthy: &admin.Unhealthy{Cause: cause}}}
+	}
+
+	full := with(admin.CauseDiskFull)
+	if !sharesBottleneck(full, full) || sharesBottleneck(full, with(admin.CauseLagging)) {
+		t.Error("a full disk must share its bottleneck with another full disk, and with nothing else")
+	}
+}

@@ -58,7 +58,8 @@ func sharesBottleneck(a, b Pod) bool {
 		return false
 	}
 	cause := a.unhealthy().Cause
-	return cause == b.unhealthy().Cause && (cause == admin.CauseDisk || cause == admin.CauseLagging)
+	lacksResource := cause == admin.CauseDisk || cause == admin.CauseDiskFull || cause == admin.CauseLagging
+	return lacksResource && cause == b.unhealthy().Cause
 }
 
 // healthObstacle returns the unhealthy members that forbid the disruption of a Pod, with their causes; empty if none

@@ -52,6 +52,9 @@ func (r *Runner) unfitSnapshotBytes() int64 {
 	return r.room.unfitBytes.Load()
 }
 
+// DiskFull reports whether this member has no room for new entries, or for the snapshot that it needs.
+func (r *Runner) DiskFull() bool { return r.disk.Space.State().Out || r.unfitSnapshotBytes() > 0 }
+
 // beginImport prepares the store for a snapshot. If the snapshot does not fit, it tries to make room for the sender's
 // next attempt, and returns an error that matches errNoRoom. Other errors come from the disk.
 func (r *Runner) beginImport(meta snapshot.Meta) (*kv.Import, error) {

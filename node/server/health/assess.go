@@ -57,6 +57,7 @@ type observation struct {
 	peers    map[raft.MemberID]transport.PeerStatus
 	alarms   []command.Alarm
 	caughtUp bool // a read has completed since the start
+	diskFull bool // this member's own; status.Space is the cluster's
 
 	// The ages of unfinished work; 0 if there is none.
 	confirmation time.Duration // the part of a read that only needs the leader
@@ -303,6 +304,8 @@ func diagnose(o observation) admin.Unhealthy {
 		return because(admin.CauseStore, "its state differs from the majority's")
 	case s.Rebuilding:
 		return because(admin.CauseStore, "its store is being rebuilt from a peer's snapshot")
+	case o.logWrite > o.read/2 && o.diskFull: // not CauseDiskFull: this member acknowledges nothing
+		return because(admin.CauseDisk, "its disk is full, and does not complete the writes to the log in time")
 	case o.logWrite > o.read/2:
 		return because(admin.CauseDisk, "its disk does not complete the writes to the log in time")
 	case s.Leader == 0 && o.incompatibility() != "":
@@ -314,6 +317,8 @@ func diagnose(o observation) admin.Unhealthy {
 	case awaitsAnswer:
 		return because(admin.CauseNetwork,
 			fmt.Sprintf("the leader %s does not answer it in time%s", s.Name(s.Leader), o.obstacles()))
+	case o.diskFull:
+		return because(admin.CauseDiskFull, "its disk is full, so it cannot store the committed entries")
 	case s.Lost > 0:
 		return because(admin.CauseLagging, "its store waits for lost entries of the log")
 	case s.Applier.Busy > 0 || s.Applied < min(s.Commit, s.Durable):

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -223,6 +224,7 @@ func TestCauses(t *testing.T) {
 	for want, change := range map[admin.Cause]func(*observation){
 		admin.CauseLagging:  func(*observation) {},
 		admin.CauseDisk:     func(o *observation) { o.logWrite, o.read = o.read, 0 },
+		admin.CauseDiskFull: func(o *observation) { o.diskFull = true },
 		admin.CauseNetwork:  func(o *observation) { o.confirmation = o.read },
 		admin.CauseNoLeader: func(o *observation) { o.status.Leader, o.confirmation = 0, o.read },
 		admin.CauseStore:    func(o *observation) { o.status.Rebuilding = true },
@@ -237,6 +239,16 @@ func TestCauses(t *testing.T) {
 		if v.Unhealthy == nil || v.Unhealthy.Cause != want || v.ReachesLeader == cutOff {
 			t.Errorf("%+v, reaches its leader: %v; want the cause %s", v.Unhealthy, v.ReachesLeader, want)
 		}
+	}
+}
+
+// TestFullDiskThatBlocksTheLog: the cause stays Disk, because admin.Status.DiskFails depends on it.
+func TestFullDiskThatBlocksTheLog(t *testing.T) {
+	o := follower(3*time.Second, waits(0), waits(0))
+	o.logWrite = o.read
+	o.diskFull = true
+	if u := diagnose(o); u.Cause != admin.CauseDisk || !strings.Contains(u.Message, "full") {
+		t.Errorf("got %+v", u)
 	}
 }
 

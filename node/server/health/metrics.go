@@ -17,7 +17,8 @@ func (r *Readiness) RegisterMetrics(to *metrics.Registry) {
 		Name:   "raftsman_unhealthy_cause",
 		Type:   metrics.TypeGauge,
 		Labels: []string{"cause"},
-		Help:   "1 while this member is unhealthy. Causes: Starting, Disk, NoLeader, Network, Lagging, Store.",
+		Help: "1 while this member is unhealthy. " +
+			"Causes: Starting, Disk, DiskFull, NoLeader, Network, Lagging, Store.",
 	}, func(s metrics.Series) {
 		if u := r.Verdict().Unhealthy; u != nil {
 			s.Value(1, string(u.Cause))

@@ -56,6 +56,7 @@ func (r *Readiness) Monitor(ctx context.Context, peers *transport.Transport, log
 			alarms:       r.store.Alarms(),
 			peers:        byID(peers.Peers()),
 			caughtUp:     firstRead == nil,
+			diskFull:     r.runner.DiskFull(),
 			confirmation: confirmations.measure(),
 			read:         reads.measure(),
 			lastRead:     time.Duration(reads.last.Load()),
