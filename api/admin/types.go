@@ -167,8 +167,10 @@ type Disk struct {
 	SizeBytes int64 `json:"sizeBytes"`
 	// LowBytes is the free space below which Low is set.
 	LowBytes int64 `json:"lowBytes,omitempty"`
-	Low      bool  `json:"low,omitempty"`
-	Out      bool  `json:"out,omitempty"`
+	// RecoveryBytes is the free space from which Low is cleared again. It is above LowBytes.
+	RecoveryBytes int64 `json:"recoveryBytes,omitempty"`
+	Low           bool  `json:"low,omitempty"`
+	Out           bool  `json:"out,omitempty"`
 	// UnfitSnapshotBytes is the size of a snapshot that the member needs to catch up, and has no room for.
 	UnfitSnapshotBytes int64 `json:"unfitSnapshotBytes,omitempty"`
 }

@@ -396,8 +396,7 @@ func (c *Cluster) checkDisks() {
 
 		space := " (according to the operator)"
 		if m.Report != nil {
-			space = fmt.Sprintf(": %s are free, and puts are refused below %s",
-				output.Bytes(m.Report.Disk.FreeBytes), output.Bytes(m.Report.Disk.LowBytes))
+			space = ": " + describeSpace(m.Report)
 		}
 		c.Add(TopicDisks, Warning, runbookLowDiskSpace, "%s: its disk is %s%s", m.Name, m.Disk, space)
 	}
@@ -406,6 +405,23 @@ func (c *Cluster) checkDisks() {
 		c.Undetermined(TopicDisks, "not all members report their disk space")
 	}
 	c.passIfAllAnswer(TopicDisks, "no disk is filling up")
+}
+
+// describeSpace returns a member's free space, and the bound at which its state changes next.
+func describeSpace(r *admin.Status) string {
+	d := r.Disk
+	free := output.Bytes(d.FreeBytes) + " are free"
+
+	switch {
+	case !d.Low:
+		return free + ", and puts are refused below " + output.Bytes(d.LowBytes)
+	case d.FreeBytes >= d.RecoveryBytes: // the log could not allocate a segment, so no bound explains the state
+		return free
+	case r.NoSpace:
+		return free + ", and puts are accepted again from " + output.Bytes(d.RecoveryBytes)
+	}
+	// A minority of followers without space stops no puts.
+	return free + ", and it has enough again from " + output.Bytes(d.RecoveryBytes)
 }
 
 func (c *Cluster) checkVersions(leader *admin.Status) {

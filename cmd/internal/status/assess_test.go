@@ -109,6 +109,13 @@ func TestAssess(t *testing.T) {
 		{"a: its disk is filling", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Disk = &admin.Disk{FreeBytes: 150, LowBytes: 100, SizeBytes: 800}
 		}},
+		{"110 B are free, and puts are accepted again from 125 B", ExitFailed, func(_ *Cluster, l *admin.Status) {
+			l.NoSpace = true
+			l.Disk = &admin.Disk{FreeBytes: 110, LowBytes: 100, RecoveryBytes: 125, Low: true}
+		}},
+		{"90 B are free, and it has enough again from 125 B", ExitWarning, func(c *Cluster, _ *admin.Status) {
+			c.Members[2].Report.Disk = &admin.Disk{FreeBytes: 90, LowBytes: 100, RecoveryBytes: 125, Low: true}
+		}},
 		{"a cannot archive changes: denied", ExitWarning, func(_ *Cluster, l *admin.Status) {
 			l.Archive = &admin.Archive{Problem: "denied"}
 		}},

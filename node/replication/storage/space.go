@@ -19,10 +19,13 @@ type Bounds struct{ Low, Out int64 }
 func (b Bounds) low(size int64) int64 { return cmp.Or(b.Low, min(size/8, 1<<30)) }
 func (b Bounds) out(size int64) int64 { return cmp.Or(b.Out, min(size/16, b.low(size)/2)) }
 
-// evaluate returns the new state of a volume; before is its previous state. Free space must exceed a bound by a quarter
-// before the volume counts as recovered, so that the state does not change back and forth at the bound.
+// recovery returns the free space from which a volume that fell below a bound counts as recovered. It is a quarter
+// more, so that the state does not change back and forth at the bound.
+func recovery(bound int64) int64 { return bound + bound/4 }
+
+// evaluate returns the new state of a volume; before is its previous state.
 func (b Bounds) evaluate(before raft.Space, free, size int64) raft.Space {
-	below := func(was bool, bound int64) bool { return free < bound || (was && free < bound+bound/4) }
+	below := func(was bool, bound int64) bool { return free < bound || (was && free < recovery(bound)) }
 	s := raft.Space{Low: below(before.Low, b.low(size)), Out: below(before.Out, b.out(size))}
 	s.Low = s.Low || s.Out
 	return s
@@ -133,6 +136,9 @@ func (s *Space) OptionalBytes() int64 {
 
 // LowBound returns the free space below which the volume is low on space.
 func (s *Space) LowBound() int64 { return s.cfg.Bounds.low(s.size.Load()) }
+
+// RecoveryBound returns the free space from which a volume that is low on space has enough again.
+func (s *Space) RecoveryBound() int64 { return recovery(s.LowBound()) }
 
 // OutBound returns the free space below which the volume is out of space.
 func (s *Space) OutBound() int64 { return s.cfg.Bounds.out(s.size.Load()) }

@@ -141,6 +141,7 @@ func (m Member) fillLocalStatus(st *admin.Status) {
 		Low:       disk.Low,
 		Out:       disk.Out,
 
+		RecoveryBytes:      space.RecoveryBound(),
 		UnfitSnapshotBytes: stats.UnfitSnapshotBytes,
 	}
 
