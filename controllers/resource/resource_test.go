@@ -285,6 +285,31 @@ func TestSpreadFillsInTheSelector(t *testing.T) {
 	}
 }
 
+// TestResizePolicy checks that a resize of memory restarts the member, unless the template says otherwise. The API
+// server rejects such a policy in the Pod of a Job, which never restarts.
+func TestResizePolicy(t *testing.T) {
+	const (
+		restart = "{resourceName: memory, restartPolicy: RestartContainer}"
+		keep    = "{resourceName: memory, restartPolicy: NotRequired}"
+		cpu     = "{resourceName: cpu, restartPolicy: RestartContainer}"
+	)
+
+	for own, want := range map[string]string{"": restart, keep: keep, cpu: cpu + "," + restart} {
+		c := load(t, "testdata/archive.cr.yaml")
+		c.Spec.PodTemplate.Spec = decode[corev1.PodSpec](t, "{containers: [{name: member, resizePolicy: ["+own+"]}]}")
+
+		got := memberPod(c, Defaults{}).Containers[0].ResizePolicy
+		if !reflect.DeepEqual(got, decode[[]corev1.ContainerResizePolicy](t, "["+want+"]")) {
+			t.Errorf("with [%s]: got %v, want [%s]", own, got, want)
+		}
+
+		job := RestoreJob(c, Defaults{}, "archive-0", c.InitialRestore())
+		if got := job.Spec.Template.Spec.Containers[0].ResizePolicy; len(got) > 0 {
+			t.Errorf("with [%s] a Job has %v", own, got)
+		}
+	}
+}
+
 // TestDefaultRequests checks that a default request never replaces what the spec says, nor exceeds its limit.
 func TestDefaultRequests(t *testing.T) {
 	for spec, want := range map[string]string{

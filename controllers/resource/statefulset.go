@@ -123,6 +123,7 @@ func memberPod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
 	member := &spec.Containers[0]
 	member.Args = args(c)
 	member.Resources = resources(c)
+	member.ResizePolicy = withRestartForMemory(member.ResizePolicy)
 	member.VolumeMounts = append(member.VolumeMounts, corev1.VolumeMount{Name: volume, MountPath: DataDir})
 	member.Env = slices.Insert(member.Env, 0, // first, so that the template's variables can refer to them
 		downward("POD_NAME", "metadata.name"),
@@ -142,6 +143,18 @@ func memberPod(c *api.RaftCluster, d Defaults) corev1.PodSpec {
 	// by then, or the clients return to it.
 	member.ReadinessProbe = probe("/readyz", 1, 2)
 	return spec
+}
+
+// withRestartForMemory adds a restart on a resize of memory, unless the template has its own policy for memory. A
+// member sizes its caches and queues from the limit once, at its start, and would be killed under a lower limit.
+func withRestartForMemory(own []corev1.ContainerResizePolicy) []corev1.ContainerResizePolicy {
+	isForMemory := func(p corev1.ContainerResizePolicy) bool { return p.ResourceName == corev1.ResourceMemory }
+	if slices.ContainsFunc(own, isForMemory) {
+		return own
+	}
+
+	restart := corev1.ContainerResizePolicy{ResourceName: corev1.ResourceMemory, RestartPolicy: corev1.RestartContainer}
+	return append(own, restart)
 }
 
 // Image returns the members' image.

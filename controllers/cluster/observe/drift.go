@@ -161,6 +161,11 @@ func missingField(have, want any, path string) string {
 	case map[string]any:
 		h, _ := have.(map[string]any)
 		for _, key := range slices.Sorted(maps.Keys(w)) {
+			// Before Kubernetes 1.33 the API server itself drops this field, unless a feature gate is on. It still
+			// records the operator as the field's manager, so a removal by somebody else shows as an edit.
+			if key == "resizePolicy" && h[key] == nil {
+				continue
+			}
 			if at := missingField(h[key], w[key], path+"."+key); at != "" {
 				return at
 			}

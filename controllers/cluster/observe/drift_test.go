@@ -26,3 +26,18 @@ func TestNewSpecIsNoEdit(t *testing.T) {
 		}
 	}
 }
+
+// TestDroppedResizePolicyIsNoChange: before Kubernetes 1.33 the API server drops the field by default.
+func TestDroppedResizePolicyIsNoChange(t *testing.T) {
+	with := func(restartPolicy string) map[string]any {
+		return map[string]any{"resizePolicy": []any{map[string]any{"restartPolicy": restartPolicy}}}
+	}
+
+	want := with("RestartContainer")
+	if at := missingField(map[string]any{}, want, ""); at != "" {
+		t.Errorf("a dropped policy is reported as %s", at)
+	}
+	if missingField(with("NotRequired"), want, "") == "" {
+		t.Error("a changed policy is not reported")
+	}
+}

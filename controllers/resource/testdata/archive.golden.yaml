@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: afb3e72601254655
+    raftsman.dev/applied: 574e6aad2b5cdd7b
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -235,6 +235,9 @@ spec:
           periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
+        resizePolicy:
+        - resourceName: memory
+          restartPolicy: RestartContainer
         resources:
           limits:
             memory: 2Gi

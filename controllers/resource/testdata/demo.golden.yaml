@@ -139,7 +139,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: db7265611405b801
+    raftsman.dev/applied: 84e4ba270d445f86
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: demo
@@ -249,6 +249,9 @@ spec:
           periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
+        resizePolicy:
+        - resourceName: memory
+          restartPolicy: RestartContainer
         resources:
           requests:
             cpu: 100m

@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 2465a3ae979883c5
+    raftsman.dev/applied: 2a5e8a7c133bf954
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -265,6 +265,9 @@ spec:
           periodSeconds: 1
           successThreshold: 1
           timeoutSeconds: 2
+        resizePolicy:
+        - resourceName: memory
+          restartPolicy: RestartContainer
         resources:
           limits:
             memory: 2Gi
