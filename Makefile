@@ -44,9 +44,11 @@ fuzz-planner diff torture hostile: override SEED := $(or $(SEED),$(shell echo $$
 concurrent = $(sort $(dir $(shell grep -rlE --include='*.go' --exclude='*_test.go' --exclude-dir='*pb' \
 	'^[[:space:]]*go [a-z]|\.Go\b' ./node ./controllers)))
 
-# Tests that `make test-integration` leaves to `make test-all`: those for Kubernetes 1.37, and those that need npm or root.
+# Tests that `make test-integration` leaves to `make test-all`: those for Kubernetes 1.37, and those that need npm, micromamba
+# or root.
 SIGNER_TESTS  := TestSigner|TestTwoSigners
 EXTRA_CLIENTS := TestPatroni|TestRabbitMQ|TestNode|TestConnectFromNode|TestConnectFromPython|TestPythonWatch|TestRestarts
+EXTRA_CLIENTS := $(EXTRA_CLIENTS)|TestServerSideEncryption
 
 # "##@" begins a group. "##" describes a target at the end of its line, and lists its options in the lines above it.
 .PHONY: help

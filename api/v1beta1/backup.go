@@ -206,6 +206,23 @@ type S3Location struct {
 	// ObjectLock protects new objects from deletion. The bucket must have Object Lock enabled.
 	// +optional
 	ObjectLock *ObjectLock `json:"objectLock,omitempty"`
+	// ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
+	// need it.
+	// +optional
+	ServerSideEncryption *ServerSideEncryption `json:"serverSideEncryption,omitempty"`
+}
+
+// ServerSideEncryption is the encryption that each upload requests from S3.
+// +kubebuilder:validation:XValidation:rule="!has(self.kmsKeyID) || self.algorithm == 'aws:kms'",message="kmsKeyID is only for SSE-KMS: set algorithm to aws:kms, or remove kmsKeyID"
+type ServerSideEncryption struct {
+	// Algorithm is AES256 for SSE-S3, or aws:kms for SSE-KMS.
+	// +kubebuilder:validation:Enum=AES256;"aws:kms"
+	Algorithm string `json:"algorithm"`
+	// KMSKeyID is the ID or ARN of the key for aws:kms. Empty means that the server chooses the key.
+	// +optional
+	// +kubebuilder:validation:MaxLength=2048
+	// +kubebuilder:validation:Pattern=`^[!-~]+$`
+	KMSKeyID string `json:"kmsKeyID,omitempty"`
 }
 
 // ObjectLock is a retention of S3 Object Lock.

@@ -28,7 +28,9 @@ parameters:
                environment variables of these names, ~/.aws/credentials, or the identity of the
                Pod or the machine)
   lockMode     governance or compliance protects new objects with S3 Object Lock
-  lockDays     for how many days`,
+  lockDays     for how many days
+  sse          AES256 (SSE-S3) or aws:kms (SSE-KMS) requests server-side encryption of new objects
+  kmsKeyID     ID or ARN of the key for aws:kms (default: the server chooses)`,
 	}
 	cmd.AddCommand(
 		newBackupCreateCommand(),

@@ -95,6 +95,12 @@ func refusals() []refusal {
 			"objectLock.retention must be a multiple of 24h",
 		},
 		{
+			"a KMS key for SSE-S3",
+			"",
+			"{backup: {target: {s3: {bucket: abc, serverSideEncryption: {algorithm: AES256, kmsKeyID: a}}}}}",
+			"set algorithm to aws:kms, or remove kmsKeyID",
+		},
+		{
 			"hasty progress",
 			"",
 			"{watchProgressNotifyInterval: 1ms}",

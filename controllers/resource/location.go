@@ -61,6 +61,12 @@ func mountLocation(pod *corev1.PodSpec, l *api.Location, readOnly bool) string {
 		query.Set("lockMode", strings.ToLower(lock.Mode))
 		query.Set("lockDays", fmt.Sprint(int64(lock.Retention.Or(0)/(24*time.Hour))))
 	}
+	if sse := s3.ServerSideEncryption; sse != nil {
+		query.Set("sse", sse.Algorithm)
+		if sse.KMSKeyID != "" {
+			query.Set("kmsKeyID", sse.KMSKeyID)
+		}
+	}
 
 	return (&url.URL{Scheme: "s3", Host: s3.Bucket, Path: "/" + string(s3.Prefix), RawQuery: query.Encode()}).String()
 }

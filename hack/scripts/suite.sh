@@ -10,7 +10,7 @@ usage: make suite RUN=NAME [OPTION=VALUE ...]
   clients        compare etcd and Raftsman with etcdctl, the Go client and HTTP; backups and migration
                    ONLY=Backup  only the tests whose names begin with TestBackup
                    PERF=yes     also run etcdctl check perf, for two minutes
-  clients-extra  clients for Node (needs npm) and Python; Patroni and RabbitMQ (root)
+  clients-extra  clients for Node (needs npm) and Python; Patroni and RabbitMQ (root); MinIO (needs micromamba)
                    ONLY=Node    only the tests whose names begin with TestNode
   storage        Kubernetes' own tests of its etcd3 store and its cacher, against three members
                    ONLY=etcd3/TestList  only the tests of this package that match

@@ -252,6 +252,32 @@ spec:
                               server is asked.
                             maxLength: 64
                             type: string
+                          serverSideEncryption:
+                            description: |-
+                              ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
+                              need it.
+                            properties:
+                              algorithm:
+                                description: Algorithm is AES256 for SSE-S3, or aws:kms
+                                  for SSE-KMS.
+                                enum:
+                                - AES256
+                                - aws:kms
+                                type: string
+                              kmsKeyID:
+                                description: KMSKeyID is the ID or ARN of the key
+                                  for aws:kms. Empty means that the server chooses
+                                  the key.
+                                maxLength: 2048
+                                pattern: ^[!-~]+$
+                                type: string
+                            required:
+                            - algorithm
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'kmsKeyID is only for SSE-KMS: set algorithm
+                                to aws:kms, or remove kmsKeyID'
+                              rule: '!has(self.kmsKeyID) || self.algorithm == ''aws:kms'''
                         required:
                         - bucket
                         type: object

@@ -52,6 +52,7 @@ spec:
         credentialsSecretName: s3
         caSecretName: s3-roots
         objectLock: {mode: Compliance, retention: 720h}
+        serverSideEncryption: {algorithm: "aws:kms", kmsKeyID: "arn:aws:kms:eu-1:111122223333:key/backups"}
   bootstrap:
     restore:
       from:

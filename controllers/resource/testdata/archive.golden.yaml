@@ -116,7 +116,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 574e6aad2b5cdd7b
+    raftsman.dev/applied: d0880c69f0c52371
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: archive
@@ -182,7 +182,7 @@ spec:
         - --election-timeout=1s
         - --heartbeat-interval=100ms
         - --tls-dir=/etc/raftsman/tls
-        - --archive=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
+        - --archive=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&kmsKeyID=arn%3Aaws%3Akms%3Aeu-1%3A111122223333%3Akey%2Fbackups&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1&sse=aws%3Akms
         - --archive-interval=5s
         - --archive-signing-key=/run/raftsman/signing-secret/signing.key
         - --archive-recipient=age1first

@@ -279,7 +279,7 @@ spec:
         - --name=daily-20261224030000
         - --request-id=00000000-0000-0000-0000-000000000004
         - --result-file=/dev/termination-log
-        - --to=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1
+        - --to=s3://backups/team/blue/default/archive?ca=%2Frun%2Fraftsman%2Fca-secret%2Fca.crt&credentials=%2Frun%2Fraftsman%2Fcredentials-secret&endpoint=https%3A%2F%2Fs3.example%3A9000&kmsKeyID=arn%3Aaws%3Akms%3Aeu-1%3A111122223333%3Akey%2Fbackups&lockDays=30&lockMode=compliance&pathStyle=true&region=eu-1&sse=aws%3Akms
         - --signing-key=/run/raftsman/signing-secret/signing.key
         - --cacert=/run/raftsman/client-secret/ca.crt
         - --cert=/run/raftsman/client-secret/tls.crt

@@ -80,13 +80,18 @@ func filledStore(t *testing.T, p programs, mebibytes int) *store {
 	s := newStore(t, p, raftsman)
 	s.run("")
 	s.fill(200)
+	s.fillRandom(mebibytes)
+	return s
+}
+
+// fillRandom writes that many MiB of values that do not compress.
+func (s *store) fillRandom(mebibytes int) {
 	for i := range mebibytes {
 		value := make([]byte, 1<<20)
 		rand.Read(value)
-		_, err := s.client.Put(t.Context(), fmt.Sprint("random/", i), string(value))
+		_, err := s.client.Put(s.t.Context(), fmt.Sprint("random/", i), string(value))
 		s.must(err)
 	}
-	return s
 }
 
 func (b *backupTest) location(changes ...string) string { return b.s3.location(b.bucket, changes...) }

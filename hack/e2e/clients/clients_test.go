@@ -64,7 +64,7 @@ func need(t *testing.T, names ...string) programs {
 	return p
 }
 
-// program returns the path of etcd, etcdctl, etcdutl or versitygw.
+// program returns the path of etcd, etcdctl, etcdutl, versitygw or minio.
 func program(t *testing.T, name string) (string, error) {
 	if dir := os.Getenv(envPrograms); dir != "" {
 		path := filepath.Join(dir, name)

@@ -29,7 +29,7 @@ const (
 	secretKey = "the-secret-key"
 )
 
-// s3Server is versitygw with TLS and its own CA. Its only member is the server's process.
+// s3Server is versitygw with TLS and its own CA, or MinIO without TLS. Its only member is the server's process.
 type s3Server struct {
 	*group
 	address string
@@ -104,6 +104,10 @@ func (s *s3Server) location(bucket string, changes ...string) string {
 		"pathStyle":   {"true"},
 		"ca":          {filepath.Join(s.secrets, "ca.crt")},
 		"credentials": {s.secrets},
+	}
+	if s.transport == nil { // the server has no TLS
+		query.Set("endpoint", "http://"+s.address)
+		query.Del("ca")
 	}
 	for pair := range slices.Chunk(changes, 2) {
 		query.Set(pair[0], pair[1])

@@ -42,6 +42,9 @@ func TestInvalidLocations(t *testing.T) {
 		"s3://b?lockDays=1":            "set lockMode",
 		"s3://b?lockMode=governance":   "set lockMode",
 		"s3://b?lockMode=a&lockDays=1": "set lockMode",
+		"s3://b?sse=kms":               "set it to AES256 or aws:kms",
+		"s3://b?kmsKeyID=a":            "set sse to aws:kms",
+		"s3://b?sse=AES256&kmsKeyID=a": "set sse to aws:kms",
 
 		"s3://b?lockMode=governance&lockDays=0":     "set lockMode",
 		"s3://b?endpoint=https://user:hunter2@host": "without credentials",

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
 // maxAttempts is how often a request is sent before its error is returned. Callers retry later.
@@ -27,7 +28,9 @@ const maxAttempts = 4
 // maxIdleConnections is how many connections are kept for later requests. It is more than a restore uses at a time.
 const maxIdleConnections = 64
 
-var parameters = []string{"endpoint", "region", "pathStyle", "ca", "credentials", "lockMode", "lockDays"}
+var parameters = []string{
+	"endpoint", "region", "pathStyle", "ca", "credentials", "lockMode", "lockDays", "sse", "kmsKeyID",
+}
 
 // bucket is a Store in S3.
 type bucket struct {
@@ -36,6 +39,8 @@ type bucket struct {
 	prefix     string
 	lockMode   minio.RetentionMode
 	lockPeriod time.Duration // 0 without Object Lock
+	// encryption is nil if uploads leave server-side encryption to the bucket's default.
+	encryption encrypt.ServerSide
 
 	stallTimeout time.Duration
 	resumePause  time.Duration
@@ -82,8 +87,28 @@ func (b *bucket) configure(rawQuery string) error {
 		b.lockPeriod = time.Duration(days) * 24 * time.Hour
 	}
 
+	b.encryption, err = parseEncryption(query.Get("sse"), query.Get("kmsKeyID"))
+	if err != nil {
+		return err
+	}
+
 	b.client, err = b.newClient(query)
 	return err
+}
+
+// parseEncryption returns the server-side encryption that uploads request, or nil for none.
+func parseEncryption(algorithm, keyID string) (encrypt.ServerSide, error) {
+	switch {
+	case algorithm == "aws:kms":
+		return encrypt.NewSSEKMS(keyID, nil)
+	case keyID != "":
+		return nil, errors.New("kmsKeyID is only for SSE-KMS: set sse to aws:kms, or remove kmsKeyID")
+	case algorithm == "AES256":
+		return encrypt.NewSSE(), nil
+	case algorithm == "":
+		return nil, nil
+	}
+	return nil, fmt.Errorf("sse is %q: set it to AES256 or aws:kms", algorithm)
 }
 
 // newClient returns a client for the server that the parameters of a location describe.
@@ -194,6 +219,7 @@ func (b *bucket) url(name string) string { return "s3://" + path.Join(b.name, b.
 // disables the library's uploads in parts, which drop the condition of PutIfAbsent.
 func (b *bucket) putOptions() minio.PutObjectOptions {
 	o := minio.PutObjectOptions{SendContentMd5: true, DisableContentSha256: true, DisableMultipart: true}
+	o.ServerSideEncryption = b.encryption
 	if b.lockPeriod > 0 {
 		o.Mode = b.lockMode
 		o.RetainUntilDate = time.Now().Add(b.lockPeriod).UTC()
@@ -339,6 +365,20 @@ func remedy(response minio.ErrorResponse) string {
 	return cmp.Or(remedies[response.Code], "check the bucket's settings, its free space, and the log of the server")
 }
 
+// uploadRemedy is remedy for an upload. A policy that demands server-side encryption answers with a plain AccessDenied,
+// so the advice names both causes.
+func (b *bucket) uploadRemedy(response minio.ErrorResponse) string {
+	switch {
+	case response.Code != "AccessDenied":
+		return remedy(response)
+	case b.encryption == nil:
+		return remedy(response) + "; if the bucket requires server-side encryption, " +
+			"set serverSideEncryption in the target, or sse in the URL"
+	}
+	return remedy(response) + "; also check that the bucket's policy allows this server-side encryption, " +
+		"and that the credentials may use its KMS key, if it has one"
+}
+
 // explain adds the object and the remedy to an error.
 func (b *bucket) explain(verb, name string, err error) error {
 	if err == nil {
@@ -358,7 +398,11 @@ func (b *bucket) explain(verb, name string, err error) error {
 		return fmt.Errorf("%s: %w", what, ErrExists)
 	case answered:
 		message := strings.TrimSuffix(response.Error(), ".")
-		return fmt.Errorf("%s: %s (%s); %s", what, message, response.Code, remedy(response))
+		advice := remedy(response)
+		if verb == "write" {
+			advice = b.uploadRemedy(response)
+		}
+		return fmt.Errorf("%s: %s (%s); %s", what, message, response.Code, advice)
 	case untrusted:
 		return fmt.Errorf("%s: %w; set the CA of the server", what, err)
 	case unreachable && !ofFile && !errors.Is(err, context.Canceled):

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -43,6 +44,11 @@ func writeCredentials(t *testing.T, dir, id, secret string) string {
 }
 
 func openFake(t *testing.T, handler http.HandlerFunc) objectstore.Store {
+	return openFakeWith(t, nil, handler)
+}
+
+// openFakeWith is openFake with further parameters of the location.
+func openFakeWith(t *testing.T, further url.Values, handler http.HandlerFunc) objectstore.Store {
 	server := httptest.NewServer(handler)
 	t.Cleanup(server.Close)
 
@@ -52,6 +58,7 @@ func openFake(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 		"pathStyle":   {"true"},
 		"credentials": {writeCredentials(t, t.TempDir(), accessKey, secretKey)},
 	}
+	maps.Copy(parameters, further)
 	store := open(t, "s3://bucket?"+parameters.Encode())
 	objectstore.Hurry(store, time.Minute)
 	return store

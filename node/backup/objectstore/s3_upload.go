@@ -7,9 +7,11 @@ import (
 	"crypto/md5"
 	"encoding/base64"
 	"io"
+	"net/http"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
 // A stream is uploaded in parts, each from memory. S3 allows 10,000 parts.
@@ -52,6 +54,23 @@ type upload struct {
 	name   string
 	id     string
 	parts  []minio.CompletePart // those that are stored
+	// encryption is nil unless the server demands the headers of server-side encryption in every request.
+	encryption encrypt.ServerSide
+}
+
+// request sends a request that continues the upload. Amazon S3 accepts the headers of server-side encryption only when
+// an upload begins, but MinIO applies a policy that demands them to every request. So they are added after a denial.
+func (u *upload) request(send func(encrypt.ServerSide) error) error {
+	err := send(u.encryption)
+	mayLackHeaders := u.encryption == nil && u.bucket.encryption != nil
+	if mayLackHeaders && responseOf(err).Code == "AccessDenied" {
+		u.encryption = u.bucket.encryption
+		// A rejection of the headers must not hide the denial, which then has another cause.
+		if again := send(u.encryption); !isFinal(again) {
+			err = again
+		}
+	}
+	return u.bucket.explain("write", u.name, err)
 }
 
 // send uploads current and the rest of source, and completes the upload.
@@ -69,22 +88,32 @@ func (u *upload) send(ctx context.Context, current *part, source partReader) err
 	}
 
 	b := u.bucket
-	_, err := b.core().CompleteMultipartUpload(ctx, b.name, b.key(u.name), u.id, u.parts, minio.PutObjectOptions{})
-	return b.explain("write", u.name, err)
+	return u.request(func(encryption encrypt.ServerSide) error {
+		options := minio.PutObjectOptions{ServerSideEncryption: encryption}
+		_, err := b.core().CompleteMultipartUpload(ctx, b.name, b.key(u.name), u.id, u.parts, options)
+		return err
+	})
 }
 
 func (u *upload) sendPart(ctx context.Context, p *part) error {
 	b := u.bucket
+	key := b.key(u.name)
 	number := len(u.parts) + 1
-	options := minio.PutObjectPartOptions{Md5Base64: p.md5, DisableContentSha256: true}
-	content := bytes.NewReader(p.Bytes())
 
-	stored, err := b.core().PutObjectPart(ctx, b.name, b.key(u.name), u.id, number, content, content.Size(), options)
-	if err != nil {
-		return b.explain("write", u.name, err)
-	}
-	u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: stored.ETag})
-	return nil
+	return u.request(func(encryption encrypt.ServerSide) error {
+		options := minio.PutObjectPartOptions{Md5Base64: p.md5, DisableContentSha256: true, CustomHeader: http.Header{}}
+		if encryption != nil {
+			encryption.Marshal(options.CustomHeader) // the library ignores options.SSE for SSE-S3 and SSE-KMS
+		}
+		content := bytes.NewReader(p.Bytes())
+
+		stored, err := b.core().PutObjectPart(ctx, b.name, key, u.id, number, content, content.Size(), options)
+		if err != nil {
+			return err
+		}
+		u.parts = append(u.parts, minio.CompletePart{PartNumber: number, ETag: stored.ETag})
+		return nil
+	})
 }
 
 // abort deletes the stored parts, even if ctx has ended.

@@ -58,6 +58,11 @@ func (c Cache) catalogue() []bundle {
 		addon("cert-manager", "3 minutes on two cores"),
 		single("kwok", goInstall{parent: "sigs.k8s.io/kwok/cmd", version: kwokVersion, takes: kwokBuildTime}),
 		single("versitygw", goInstall{parent: "github.com/versity/versitygw/cmd", version: versitygwVersion}),
+		single("minio", condaForge{
+			packages:  []string{"minio-server"},
+			version:   "2025.01.20.14.49.07",
+			otherwise: "set RAFTSMAN_PROGRAMS to a directory that has minio",
+		}),
 		{name: "prometheus", programs: []string{"prometheus", "promtool"}, source: debian{pkg: "prometheus"}},
 	}
 }
