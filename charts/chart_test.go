@@ -68,21 +68,26 @@ func TestLint(t *testing.T) {
 	}
 }
 
-// TestChartsAskForAnImage: without an image a chart fails, and names the value that makes it render.
-func TestChartsAskForAnImage(t *testing.T) {
-	for _, c := range []struct{ chart, value string }{
-		{"raftsman", "image.repository"},
-		{"raftcluster", "test.image"},
-		{"raftcluster", "spec.image"},
-	} {
-		out, err := helm(t, "template", "a", c.chart)
-		if err == nil || !strings.Contains(out, "names no image") || !strings.Contains(out, c.value) {
-			t.Errorf("%s without an image: err %v, output %.300s", c.chart, err, out)
-		}
+// TestChartsWithoutAnImage: the operator's chart fails, and names the value that makes it render. A cluster needs an
+// image only for its test.
+func TestChartsWithoutAnImage(t *testing.T) {
+	out, err := helm(t, "template", "a", "raftsman")
+	if err == nil || !strings.Contains(out, "names no image") || !strings.Contains(out, "image.repository") {
+		t.Errorf("raftsman without an image: err %v, output %.300s", err, out)
+	}
+	out, err = helm(t, "template", "a", "raftcluster")
+	if err != nil || !strings.Contains(out, "kind: RaftCluster") || strings.Contains(out, "kind: Pod\n") {
+		t.Errorf("raftcluster without an image: err %v, output %s", err, out)
+	}
 
-		out, err = helm(t, "template", "a", c.chart, "--set="+c.value+"=registry.example/a")
+	for value, chart := range map[string]string{
+		"image.repository": "raftsman",
+		"test.image":       "raftcluster",
+		"spec.image":       "raftcluster",
+	} {
+		out, err = helm(t, "template", "a", chart, "--set="+value+"=registry.example/a")
 		if err != nil || !strings.Contains(out, `image: "registry.example/a`) {
-			t.Errorf("%s with %s: err %v, output %.300s", c.chart, c.value, err, out)
+			t.Errorf("%s with %s: err %v, output %.300s", chart, value, err, out)
 		}
 	}
 }

@@ -8,7 +8,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// Conditions of a RaftBackup, as in a Job, and their reasons. A RaftBackupSchedule has ConditionReady.
+// Conditions of a RaftBackup, as in a Job, and their reasons. For Helm and Flux it also has ConditionReconciling until
+// it ends, and ConditionStalled if it has failed.
 const (
 	BackupComplete = "Complete"
 	BackupFailed   = "Failed"
@@ -17,7 +18,15 @@ const (
 	BackupReasonRunning   = "Running"   // the message has the error of the last attempt, if any
 	BackupReasonSucceeded = "Succeeded" // the manifest is written
 	BackupReasonFailed    = "BackupFailed"
+)
 
+// ScheduleBackingUp is the condition of a RaftBackupSchedule that says whether it protects its cluster. Its other
+// conditions, ConditionReady and ConditionStalled, say only whether its spec is in effect: Helm and Flux wait for them,
+// and last night's backup must not block a deployment.
+const ScheduleBackingUp = "BackingUp"
+
+// Reasons of the conditions of a RaftBackupSchedule. ScheduleBackingUp may also have BackupReasonFailed.
+const (
 	ScheduleReasonScheduled = "Scheduled"
 	ScheduleReasonSuspended = "Suspended"
 	ScheduleReasonInvalid   = "InvalidSchedule"
@@ -74,7 +83,9 @@ type RaftBackup struct {
 
 	// +kubebuilder:validation:XValidation:rule="self == oldSelf",message="the spec of a RaftBackup is immutable: create another RaftBackup"
 	Spec RaftBackupSpec `json:"spec"`
+	// Status has a default, because Helm and Flux take an object without a status for ready.
 	// +optional
+	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftBackupStatus `json:"status,omitempty"`
 }
 
@@ -247,7 +258,11 @@ type VolumeLocation struct {
 
 // RaftBackupStatus is the state of a backup.
 type RaftBackupStatus struct {
-	// Conditions are Complete, and Failed once the backup has failed permanently.
+	// ObservedGeneration is the generation of the spec that this status refers to; 0 before the first observation.
+	// +optional
+	ObservedGeneration int64 `json:"observedGeneration"`
+	// Conditions are Complete, with Reconciling until the backup ends, or with Failed and Stalled once it has failed
+	// permanently.
 	// +optional
 	// +listType=map
 	// +listMapKey=type
@@ -304,7 +319,7 @@ type RaftBackupStatus struct {
 // +kubebuilder:subresource:status
 // +kubebuilder:printcolumn:name=Cluster,type=string,JSONPath=`.spec.backup.clusterName`
 // +kubebuilder:printcolumn:name=Schedule,type=string,JSONPath=`.spec.schedule`
-// +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="Ready")].reason`
+// +kubebuilder:printcolumn:name=State,type=string,JSONPath=`.status.conditions[?(@.type=="BackingUp")].reason`
 // +kubebuilder:printcolumn:name=Last Success,type=date,JSONPath=`.status.lastSuccessfulTime`
 // +kubebuilder:printcolumn:name=Next,type=string,JSONPath=`.status.nextScheduleTime`
 // +kubebuilder:printcolumn:name=Age,type=date,JSONPath=`.metadata.creationTimestamp`
@@ -315,7 +330,9 @@ type RaftBackupSchedule struct {
 	metav1.ObjectMeta `json:"metadata,omitempty"`
 
 	Spec RaftBackupScheduleSpec `json:"spec"`
+	// Status has a default, because Helm and Flux take an object without a status for ready.
 	// +optional
+	// +kubebuilder:default={observedGeneration: 0}
 	Status RaftBackupScheduleStatus `json:"status,omitempty"`
 }
 
@@ -365,8 +382,12 @@ type KeepSpec struct {
 
 // RaftBackupScheduleStatus is the state of a schedule.
 type RaftBackupScheduleStatus struct {
-	// Conditions has Ready: the schedule is valid and active, its cluster can be backed up, and its last backup has
-	// not failed and is neither blocked nor overdue.
+	// ObservedGeneration is the generation of the spec that this status refers to; 0 before the first observation.
+	// +optional
+	ObservedGeneration int64 `json:"observedGeneration"`
+	// Conditions are Ready, which is True if the schedule is valid, and BackingUp: the schedule is active, its cluster
+	// can be backed up, and its last backup has not failed and is neither blocked nor overdue. An invalid schedule is
+	// also Stalled.
 	// +optional
 	// +listType=map
 	// +listMapKey=type

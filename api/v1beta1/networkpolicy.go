@@ -11,7 +11,7 @@ type NetworkPolicySpec struct {
 	Enabled *bool `json:"enabled,omitempty"`
 	// Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients
 	// is Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not
-	// empty.
+	// empty, or if another NetworkPolicy already restricts the members.
 	// +optional
 	// +kubebuilder:validation:MaxItems=64
 	// +listType=atomic

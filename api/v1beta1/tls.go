@@ -20,6 +20,7 @@ const (
 // minVersion.
 //
 // +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds() >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime) : duration('2160h')).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.certificateLifetime (default 2160h), so that a CA can be replaced in time; raise rootLifetime or lower certificateLifetime"
+// +kubebuilder:validation:XValidation:rule="!has(self.rootLifetime) || !has(self.trustDelay) || duration(self.rootLifetime).getSeconds() >= 4 * duration(self.trustDelay).getSeconds()",message="tls.rootLifetime must be at least 4 times tls.trustDelay, or a CA expires while its successor waits; raise rootLifetime or lower trustDelay"
 type TLSSpec struct {
 	// Clients selects what the client port accepts. Require: only TLS with a client certificate. Allow: TLS and plain
 	// text; status.tls lists the plain-text clients. Disable: only plain text. With Allow and Disable every client that
@@ -43,7 +44,8 @@ type TLSSpec struct {
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('10m') && duration(self) <= duration('876000h')",message="tls.rootLifetime must be between 10m and 876000h"
 	RootLifetime Duration `json:"rootLifetime,omitempty"`
 	// TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
-	// Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+	// For the CA of serverSecretName, empty means 2m, or 7m if spec.access names a ServiceAccount. For the operator's
+	// CA it means a third of certificateLifetime, but at least as much.
 	// +optional
 	// +kubebuilder:validation:XValidation:rule="duration(self) >= duration('0s') && duration(self) <= duration('21900h')",message="tls.trustDelay must be between 0s and 21900h"
 	TrustDelay Duration `json:"trustDelay,omitempty"`

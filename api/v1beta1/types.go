@@ -305,7 +305,7 @@ type StorageSpec struct {
 	// while their Pods run. A smaller size leaves them as they are, and new members get volumes like the others.
 	// +optional
 	// +kubebuilder:default="1Gi"
-	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))",message="storage.size needs a unit such as Mi or Gi: write for example 8Gi"
+	// +kubebuilder:validation:XValidation:rule="isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))",message="storage.size must be at least 64Mi, and needs a unit such as Mi or Gi: write for example 8Gi"
 	Size resource.Quantity `json:"size,omitempty"`
 	// MaxSize lets the volumes grow up to this size. When one of them is three quarters full, the operator expands all
 	// of them by half, rounded up to whole GiB. The StorageClass must allow expansion. Empty means that only a change

@@ -2,7 +2,7 @@ package v1beta1
 
 // Condition types. Reconciling and Stalled are present only when they are True.
 const (
-	ConditionReady       = "Ready"       // all members are healthy and up to date, and no operation is in progress
+	ConditionReady       = "Ready"       // the spec is in effect: all members are healthy, and no step is due
 	ConditionAvailable   = "Available"   // a quorum answered a linearizable read during the last observation
 	ConditionProgressing = "Progressing" // an operation is in progress
 	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or refuses writes

@@ -44,7 +44,7 @@ podMonitor:
   labels: {}
 
 test:
-  # Image of the Pod of helm test, if spec.image is not set. One of them is required; the chart of a release has this one set.
+  # Image of the Pod of helm test, if spec.image is not set. Without either there is no test; the chart of a release has this one set.
   image: ""
 
 # Values that a parent chart shares with its dependencies. This chart reads only the following.

@@ -1,11 +1,11 @@
-# A cluster for production, with nightly backups and monitoring: see docs/guides/production.md.
+# A cluster for production, with nightly backups: see docs/guides/production.md.
 #
 # It needs three nodes, and three Secrets (docs/guides/disaster-recovery.md): s3, backup-identity
 # and backup-signing. Keep copies of the last two outside Kubernetes. Applied to an empty
 # namespace, this file restores the newest data.
 #
-# With the chart raftcluster, the first spec is the value spec, the second spec is
-# schedules.nightly without its clusterName, and podMonitor.enabled stands for the PodMonitor.
+# With the chart raftcluster, the first spec is the value spec, and the second spec is
+# schedules.nightly without its clusterName. For metrics, see podmonitor.yaml beside this file.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:
@@ -82,33 +82,3 @@ spec:
   backup:
     clusterName: production
     verify: true
----
-# For the Prometheus operator. Omit it if Raftsman's chart has metrics.podMonitor.enabled, which
-# covers all clusters. That chart also has the alerts and dashboards, see docs/guides/monitoring.md.
-apiVersion: monitoring.coreos.com/v1
-kind: PodMonitor
-metadata:
-  name: production
-  labels: {team: platform}
-spec:
-  selector:
-    matchLabels: {raftsman.dev/cluster: production}
-  podMetricsEndpoints:
-    - port: metrics
-      scheme: https
-      interval: 30s
-      tlsConfig:
-        # This name is valid in every namespace.
-        serverName: production
-        ca:
-          secret: {name: production-metrics, key: ca.crt}
-        cert:
-          secret: {name: production-metrics, key: tls.crt}
-        keySecret: {name: production-metrics, key: tls.key}
-      relabelings:
-        - action: replace
-          targetLabel: job
-          sourceLabels: [__meta_kubernetes_namespace]
-          replacement: etcd/$1/production
-        - {action: replace, targetLabel: name, replacement: production}
-        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}

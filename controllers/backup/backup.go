@@ -187,7 +187,7 @@ func (c *Controller) createJob(ctx context.Context, b *api.RaftBackup) error {
 	return nil
 }
 
-// setState sets the condition Complete, and for a failed backup the condition Failed.
+// setState sets the conditions of a backup.
 func setState(b *api.RaftBackup, reason, message string) {
 	c := metav1.Condition{
 		Type:               api.BackupComplete,
@@ -199,12 +199,23 @@ func setState(b *api.RaftBackup, reason, message string) {
 	if reason == api.BackupReasonSucceeded {
 		c.Status = metav1.ConditionTrue
 	}
+	b.Status.ObservedGeneration = b.Generation
 	meta.SetStatusCondition(&b.Status.Conditions, c)
 
-	if reason == api.BackupReasonFailed {
-		c.Type, c.Status = api.BackupFailed, metav1.ConditionTrue
-		meta.SetStatusCondition(&b.Status.Conditions, c)
+	ended := reason == api.BackupReasonSucceeded || reason == api.BackupReasonFailed
+	setOrRemove(&b.Status.Conditions, api.ConditionReconciling, !ended, c)
+	setOrRemove(&b.Status.Conditions, api.BackupFailed, reason == api.BackupReasonFailed, c)
+	setOrRemove(&b.Status.Conditions, api.ConditionStalled, reason == api.BackupReasonFailed, c)
+}
+
+// setOrRemove maintains a condition that is present only while it is True. It gets the reason and message of another.
+func setOrRemove(conditions *[]metav1.Condition, kind string, is bool, from metav1.Condition) {
+	if !is {
+		meta.RemoveStatusCondition(conditions, kind)
+		return
 	}
+	from.Type, from.Status = kind, metav1.ConditionTrue
+	meta.SetStatusCondition(conditions, from)
 }
 
 // setResult completes a backup. The result is empty if the Job's Pod was deleted before it was read.

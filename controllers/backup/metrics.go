@@ -29,7 +29,7 @@ func NewCollector(namespace string, list func(client.ObjectList) error) *Collect
 		namespace: namespace,
 		list:      list,
 		ready: describe("raftsman_backup_schedule_ready",
-			"1 while the condition Ready of a RaftBackupSchedule is True, else 0."),
+			"1 while the condition BackingUp of a RaftBackupSchedule is True, else 0."),
 		failures: describe("raftsman_backup_schedule_failures_total",
 			"Number of RaftBackups of a schedule that have failed, or were replaced before they ran."),
 		backups: describe("raftsman_backups",
@@ -113,7 +113,7 @@ func (s series) metric(d *prometheus.Desc, kind prometheus.ValueType, value floa
 
 func (c *Collector) collectSchedule(s *api.RaftBackupSchedule, metrics chan<- prometheus.Metric) {
 	ready := 0.0
-	if meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionReady) {
+	if meta.IsStatusConditionTrue(s.Status.Conditions, api.ScheduleBackingUp) {
 		ready = 1
 	}
 

@@ -31,7 +31,7 @@ func TestMetrics(t *testing.T) {
 
 	schedule := &api.RaftBackupSchedule{ObjectMeta: metav1.ObjectMeta{Namespace: "a", Name: "daily"}}
 	schedule.Spec.Backup.ClusterName = "demo"
-	schedule.Status.Conditions = []metav1.Condition{notReady(api.ScheduleReasonBlocked, "")}
+	schedule.Status.Conditions = []metav1.Condition{notBackingUp(api.ScheduleReasonBlocked, "")}
 	schedule.Status.FailedBackups = 5
 
 	backups := []api.RaftBackup{

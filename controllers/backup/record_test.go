@@ -250,7 +250,7 @@ func TestBackupWithoutRecord(t *testing.T) {
 
 			kept, err := f.history(t.Context(), f.schedule)
 			f.must(err)
-			fails := readiness(kept).Reason == api.BackupReasonFailed
+			fails := outcome(kept).Reason == api.BackupReasonFailed
 			if want := hasOwner && day == 3; fails != want || prunes != want {
 				t.Errorf("day %d, owner %v: the schedule fails: %v; the Job prunes: %v", day, hasOwner, fails, prunes)
 			}

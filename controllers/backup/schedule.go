@@ -96,9 +96,30 @@ func (c *Controller) advanceSchedule(
 	ctx context.Context, s *api.RaftBackupSchedule, newestFirst []api.RaftBackup, now time.Time,
 ) {
 	recordHistory(&s.Status, newestFirst)
-	ready := c.run(ctx, s, newestFirst, now)
+	backingUp := c.run(ctx, s, newestFirst, now)
+	ready := readiness(backingUp)
+
+	s.Status.ObservedGeneration = s.Generation
+	backingUp.ObservedGeneration = s.Generation
 	ready.ObservedGeneration = s.Generation
 	meta.SetStatusCondition(&s.Status.Conditions, ready)
+	meta.SetStatusCondition(&s.Status.Conditions, backingUp)
+	setOrRemove(&s.Status.Conditions, api.ConditionStalled, ready.Status == metav1.ConditionFalse, ready)
+}
+
+// readiness returns the condition Ready for a condition BackingUp. Only an invalid schedule is not in effect.
+func readiness(backingUp metav1.Condition) metav1.Condition {
+	ready := backingUp
+	switch backingUp.Reason {
+	case api.ScheduleReasonInvalid:
+	case api.ScheduleReasonSuspended:
+		ready.Status = metav1.ConditionTrue
+	default:
+		ready = scheduled("the schedule is in effect; the condition BackingUp says whether its backups succeed")
+	}
+
+	ready.Type = api.ConditionReady
+	return ready
 }
 
 // lastRun returns the time after which the next backup is scheduled.
@@ -106,7 +127,7 @@ func lastRun(s *api.RaftBackupSchedule) time.Time {
 	return cmp.Or(s.Status.LastScheduleTime, &s.CreationTimestamp).Time
 }
 
-// run creates a RaftBackup if one is due, sets the times in the status, and returns the condition Ready.
+// run creates a RaftBackup if one is due, sets the times in the status, and returns the condition BackingUp.
 func (c *Controller) run(
 	ctx context.Context,
 	s *api.RaftBackupSchedule,
@@ -116,10 +137,10 @@ func (c *Controller) run(
 	s.Status.NextScheduleTime = nil
 	due, next, err := runs(s.Spec, lastRun(s), now)
 	if err != nil {
-		return notReady(api.ScheduleReasonInvalid, err.Error())
+		return notBackingUp(api.ScheduleReasonInvalid, err.Error())
 	}
 	if s.Spec.Suspend {
-		return notReady(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
+		return notBackingUp(api.ScheduleReasonSuspended, "spec.suspend is true: no backups are taken")
 	}
 	s.Status.NextScheduleTime = &metav1.Time{Time: next}
 
@@ -129,7 +150,7 @@ func (c *Controller) run(
 		b := &newestFirst[running]
 		why := fmt.Sprintf("the backup of %s waits until RaftBackup %s has ended: %s",
 			due.UTC().Format(time.RFC3339), b.Name, message(b))
-		return notReady(api.ScheduleReasonOverdue, why)
+		return notBackingUp(api.ScheduleReasonOverdue, why)
 	case !due.IsZero():
 		if err = c.createBackup(ctx, s, due); err == nil {
 			s.Status.LastScheduleTime = &metav1.Time{Time: due}
@@ -138,13 +159,13 @@ func (c *Controller) run(
 		err = c.createBackup(ctx, s, now)
 	}
 	if err != nil {
-		return notReady(api.ScheduleReasonBlocked, err.Error())
+		return notBackingUp(api.ScheduleReasonBlocked, err.Error())
 	}
 
 	if _, err := c.usableCluster(ctx, s.Namespace, s.Spec.Backup); err != nil {
-		return notReady(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
+		return notBackingUp(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
 	}
-	return readiness(newestFirst)
+	return outcome(newestFirst)
 }
 
 // needsNewSpec reports whether a backup is pending with an earlier spec of its schedule, which may be what blocks it.
@@ -241,37 +262,42 @@ func recordHistory(s *api.RaftBackupScheduleStatus, newestFirst []api.RaftBackup
 	}
 }
 
-// readiness returns the condition Ready as the backups determine it.
-func readiness(newestFirst []api.RaftBackup) metav1.Condition {
-	ready := scheduled("no backup has finished yet")
+// outcome returns the condition BackingUp as the backups determine it.
+func outcome(newestFirst []api.RaftBackup) metav1.Condition {
+	is := scheduled("no backup has finished yet")
 	for _, b := range slices.Backward(newestFirst) {
 		switch {
 		case isComplete(&b):
-			ready = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
+			is = scheduled(fmt.Sprintf("RaftBackup %s is complete", b.Name))
 		case isFailed(&b):
-			ready = notReady(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
+			is = notBackingUp(api.BackupReasonFailed, fmt.Sprintf("RaftBackup %s has failed: %s", b.Name, message(&b)))
 		case isPending(&b):
 			why := fmt.Sprintf("RaftBackup %s is pending: %s", b.Name, message(&b))
-			ready = notReady(api.ScheduleReasonBlocked, why)
+			is = notBackingUp(api.ScheduleReasonBlocked, why)
 		default:
-			ready.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
+			is.Message += fmt.Sprintf("; RaftBackup %s is not finished: %s", b.Name, message(&b))
 		}
 	}
-	return ready
+	return is
 }
 
-// scheduled returns the condition Ready of a schedule that takes its backups.
+// scheduled returns the condition BackingUp of a schedule that takes its backups.
 func scheduled(message string) metav1.Condition {
 	return metav1.Condition{
-		Type:    api.ConditionReady,
+		Type:    api.ScheduleBackingUp,
 		Status:  metav1.ConditionTrue,
 		Reason:  api.ScheduleReasonScheduled,
 		Message: message,
 	}
 }
 
-func notReady(reason, message string) metav1.Condition {
-	return metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionFalse, Reason: reason, Message: message}
+func notBackingUp(reason, message string) metav1.Condition {
+	return metav1.Condition{
+		Type:    api.ScheduleBackingUp,
+		Status:  metav1.ConditionFalse,
+		Reason:  reason,
+		Message: message,
+	}
 }
 
 // history returns the RaftBackups of a schedule, the newest first. It deletes those that were pruned, and those beyond

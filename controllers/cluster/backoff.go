@@ -33,9 +33,10 @@ type writeBackoff struct {
 type attempt struct {
 	until time.Time
 	delay time.Duration
-	// refusal and permanent are as in plan.DeferredStep.
+	// refusal, permanent and byQuota are as in plan.DeferredStep.
 	refusal   string
 	permanent bool
+	byQuota   bool
 }
 
 func writeKey(c *api.RaftCluster, step plan.Step) string {
@@ -53,7 +54,12 @@ func (b *writeBackoff) add(c *api.RaftCluster, step plan.Step, err error, now ti
 
 	key := writeKey(c, step)
 	delay := min(max(2*b.last[key].delay, operationInterval), maxDelay)
-	next := attempt{until: now.Add(delay), delay: delay, permanent: errors.Is(err, act.ErrInvalid)}
+	next := attempt{
+		until:     now.Add(delay),
+		delay:     delay,
+		permanent: errors.Is(err, act.ErrInvalid),
+		byQuota:   observe.ExceedsQuota(err),
+	}
 	if err != nil {
 		next.refusal = observe.Truncate(strings.ReplaceAll(err.Error(), "\n", "; "), maxRefusal)
 	}
@@ -66,6 +72,6 @@ func (b *writeBackoff) deferred(c *api.RaftCluster, step plan.Step, now time.Tim
 	defer b.mu.Unlock()
 	last, attempted := b.last[writeKey(c, step)]
 
-	deferred := plan.DeferredStep{Step: step, Refusal: last.refusal, Permanent: last.permanent}
+	deferred := plan.DeferredStep{Step: step, Refusal: last.refusal, Permanent: last.permanent, ByQuota: last.byQuota}
 	return deferred, attempted && now.Before(last.until)
 }

@@ -68,13 +68,29 @@ func (c *cluster) waitBackup(t *testing.T, name, reason, quote string) *api.Raft
 	t.Helper()
 	b := &api.RaftBackup{}
 	c.waitCondition(t, name, b, &b.Status.Conditions, api.BackupComplete, reason, quote)
+
+	failed := reason == api.BackupReasonFailed
+	ended := failed || reason == api.BackupReasonSucceeded
+	stalled := meta.IsStatusConditionTrue(b.Status.Conditions, api.ConditionStalled)
+	reconciling := meta.IsStatusConditionTrue(b.Status.Conditions, api.ConditionReconciling)
+	if stalled != failed || reconciling == ended || b.Status.ObservedGeneration != b.Generation {
+		t.Errorf("Helm and Flux would misjudge the backup with the status %+v", b.Status)
+	}
 	return b
 }
 
 func (c *cluster) waitSchedule(t *testing.T, reason, quote string) *api.RaftBackupSchedule {
 	t.Helper()
 	s := &api.RaftBackupSchedule{}
-	c.waitCondition(t, "yearly", s, &s.Status.Conditions, api.ConditionReady, reason, quote)
+	c.waitCondition(t, "yearly", s, &s.Status.Conditions, api.ScheduleBackingUp, reason, quote)
+
+	// Helm and Flux wait for Ready, and give up if the schedule is Stalled. No alarm may cause either.
+	valid := reason != api.ScheduleReasonInvalid
+	ready := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionReady)
+	stalled := meta.IsStatusConditionTrue(s.Status.Conditions, api.ConditionStalled)
+	if ready != valid || stalled == valid || s.Status.ObservedGeneration != s.Generation {
+		t.Errorf("the schedule of generation %d has the status %+v", s.Generation, s.Status)
+	}
 	return s
 }
 
@@ -322,7 +338,7 @@ func (c *cluster) setSchedule(t *testing.T, day int, fields string) (due string)
 	return "yearly-" + at.Format("20060102150405")
 }
 
-// TestScheduleFollowsItsCluster checks that a schedule is not ready while its cluster cannot be backed up, although no
+// TestScheduleFollowsItsCluster checks that a schedule reports that its cluster cannot be backed up, although no
 // backup is due.
 func TestScheduleFollowsItsCluster(t *testing.T) {
 	c := newCluster(t, "")

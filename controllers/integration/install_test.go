@@ -162,11 +162,9 @@ func TestSamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.HasSuffix(file, "kustomization.yaml") {
-			// This API server lacks the kinds of the Prometheus operator.
-			isMonitor := func(document []byte) bool { return bytes.Contains(document, []byte("kind: PodMonitor")) }
-			separator := []byte("\n---\n")
-			dryRun(t, bytes.Join(slices.DeleteFunc(bytes.Split(text, separator), isMonitor), separator))
+		// This API server lacks the kinds of the Prometheus operator, as do many others. No other sample may need them.
+		if name := filepath.Base(file); name != "kustomization.yaml" && name != "podmonitor.yaml" {
+			dryRun(t, text)
 		}
 	}
 }

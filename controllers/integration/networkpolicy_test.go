@@ -31,6 +31,13 @@ func TestNetworkPolicy(t *testing.T) {
 	c.waitSources(t, 1, 1, 0, 0)
 	change("{replicas: 1, tls: {clients: Allow}}")
 	c.waitSources(t)
+
+	// Under default-deny the members need the policy for each other, the operator and Jobs. It opens no client port.
+	c.create(t, &networkingv1.NetworkPolicy{ObjectMeta: metav1.ObjectMeta{Namespace: c.namespace, Name: "deny"}})
+	c.waitSources(t, 1, 1, 1)
+	c.kubectl(t, "delete", "networkpolicy", "deny")
+	c.waitSources(t)
+
 	change("{replicas: 1, tls: {clients: Require}}")
 	err := c.suite.api.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: "demo-member"},
 		&networkingv1.NetworkPolicy{})

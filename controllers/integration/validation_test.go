@@ -79,6 +79,7 @@ func refusals() []refusal {
 			"must be the name of one namespace",
 		},
 		{"no retention", "", "{storage: {retention: {whenScaled: Burn}}}", "supported values"},
+		{"tiny volume", "", "{storage: {size: 1Mi}}", "storage.size must be at least 64Mi"},
 		{"no size", "", "{storage: {size: much}}", "spec.storage.size"},
 		{"history without a unit", "", "{autoCompaction: {retention: '5'}}", "retention must be a duration between"},
 		{"history by time and count", "", "{autoCompaction: {retention: 5m, revisions: 9}}", "exclude each other"},
@@ -125,6 +126,7 @@ func refusals() []refusal {
 			"tls.certificateLifetime must be between 1m and",
 		},
 		{"lifetime in days", "", "{tls: {certificateLifetime: 90d}}", "tls.certificateLifetime must be between 1m and"},
+		{"long delay", "", "{tls: {rootLifetime: 8760h, trustDelay: 9000h}}", "raise rootLifetime or lower trustDelay"},
 		{"short CAs", "", "{tls: {rootLifetime: 2160h}}", "raise rootLifetime or lower certificateLifetime"},
 		{"no host", "", "{tls: {extraHosts: ['https://a']}}", "spec.tls.extraHosts"},
 		{

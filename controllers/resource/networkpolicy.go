@@ -20,12 +20,15 @@ func NetworkPolicyKey(c *api.RaftCluster) client.ObjectKey {
 // NetworkPolicy limits the connections to the members; nil if the cluster must not have one.
 //
 // Policies are additive, and a Pod that one of them selects rejects what none admits. If the spec names no clients, the
-// policy must therefore either admit all, which overrides the user's own policies, or cut all off. It admits all only
-// to ports that require a certificate. Otherwise there is no policy.
+// policy must therefore either admit all, which overrides the user's own policies, or cut all off:
+//
+//	clients need a certificate   another policy selects the members   the client port admits
+//	yes                          either                               all
+//	no                           yes                                  only Jobs; the other policy decides the rest
+//	no                           no                                   all, because there is no policy
 func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	spec, authenticated := c.Spec.NetworkPolicy, clientsAuthenticated(c)
-	opensUnprotectedPort := len(spec.Clients) == 0 && !authenticated
-	if !d.NetworkPolicies || !api.IsEnabled(spec.Enabled) || opensUnprotectedPort {
+	if !d.NetworkPolicies || !api.IsEnabled(spec.Enabled) || (PolicyNeedsIsolation(c) && !d.Isolated) {
 		return nil
 	}
 
@@ -42,9 +45,11 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	rules := []networkingv1.NetworkPolicyIngressRule{
 		{From: []networkingv1.NetworkPolicyPeer{{PodSelector: &members}}, Ports: tcpPorts(PeerPort)},
 		{From: []networkingv1.NetworkPolicyPeer{operator}, Ports: tcpPorts(AdminPort)},
-		{From: spec.Clients, Ports: tcpPorts(ClientPort)},
 	}
-	if len(spec.Clients) > 0 || len(spec.Metrics) > 0 { // for backups and helm test
+	if len(spec.Clients) > 0 || authenticated {
+		rules = append(rules, networkingv1.NetworkPolicyIngressRule{From: spec.Clients, Ports: tcpPorts(ClientPort)})
+	}
+	if len(spec.Clients) > 0 || len(spec.Metrics) > 0 || !authenticated { // for backups and helm test
 		jobs := networkingv1.NetworkPolicyPeer{PodSelector: &metav1.LabelSelector{MatchLabels: jobLabels(c)}}
 		rules = append(rules, networkingv1.NetworkPolicyIngressRule{
 			From:  []networkingv1.NetworkPolicyPeer{jobs},
@@ -67,9 +72,22 @@ func NetworkPolicy(c *api.RaftCluster, d Defaults) *networkingv1.NetworkPolicy {
 	}
 }
 
+// PolicyNeedsIsolation reports whether a cluster has a NetworkPolicy only while Defaults.Isolated is true.
+func PolicyNeedsIsolation(c *api.RaftCluster) bool {
+	return len(c.Spec.NetworkPolicy.Clients) == 0 && !clientsAuthenticated(c)
+}
+
 // clientsAuthenticated reports whether all members require client certificates, and the spec does not ask them to stop.
+// New members begin with the mode of the spec. Their policy must not wait for their report, because a default-deny
+// policy keeps the operator from asking them.
 func clientsAuthenticated(c *api.RaftCluster) bool {
-	return c.Status.TLS.Clients == api.TLSRequire && cmp.Or(c.Spec.TLS.Clients, api.TLSRequire) == api.TLSRequire
+	wanted := cmp.Or(c.Spec.TLS.Clients, api.TLSRequire)
+	return wanted == api.TLSRequire && cmp.Or(c.Status.TLS.Clients, wanted) == api.TLSRequire
+}
+
+// PodLabels returns the labels that all Pods of the members have.
+func PodLabels(c *api.RaftCluster) map[string]string {
+	return labels(c, c.Spec.PodTemplate.Metadata.Labels)
 }
 
 func tcpPorts(numbers ...int32) []networkingv1.NetworkPolicyPort {

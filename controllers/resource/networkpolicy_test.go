@@ -16,6 +16,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 		wanted, inUse api.TLSMode
 		spec          api.NetworkPolicySpec
 		operatorOff   bool
+		isolated      bool
 		exists        bool
 		open          []int
 	}{
@@ -37,7 +38,9 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 			spec:  api.NetworkPolicySpec{Clients: some, Enabled: new(false)},
 		},
 		"disabled in the operator":  {inUse: api.TLSRequire, operatorOff: true},
-		"unknown mode":              {},
+		"new cluster":               {exists: true, open: []int{ClientPort, MetricsPort}},
+		"new cluster, plain text":   {wanted: api.TLSAllow},
+		"plain text, default-deny":  {inUse: api.TLSAllow, isolated: true, exists: true},
 		"plain text":                {inUse: api.TLSAllow},
 		"moving to Require":         {wanted: api.TLSRequire, inUse: api.TLSAllow},
 		"leaving Require":           {wanted: api.TLSAllow, inUse: api.TLSRequire},
@@ -48,7 +51,7 @@ func TestNetworkPolicyOpensOnlyAuthenticatedPorts(t *testing.T) {
 			c.Spec.TLS.Clients = x.wanted
 			c.Status.TLS.Clients = x.inUse
 			c.Spec.NetworkPolicy = x.spec
-			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff})
+			policy := NetworkPolicy(c, Defaults{NetworkPolicies: !x.operatorOff, Isolated: x.isolated})
 			if (policy != nil) != x.exists {
 				t.Fatalf("got the policy %v, want one: %v", policy, x.exists)
 			}

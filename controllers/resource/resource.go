@@ -52,6 +52,9 @@ type Defaults struct {
 	// NetworkPolicies enables the clusters' NetworkPolicies. They admit the operator's Pods in OperatorNamespace.
 	NetworkPolicies   bool
 	OperatorNamespace string
+	// Isolated reports that another NetworkPolicy already restricts the connections to the members of one cluster. See
+	// observe.WithIsolation.
+	Isolated bool
 }
 
 // All returns the objects of a RaftCluster in the order in which they are applied. It returns an error if one cannot be

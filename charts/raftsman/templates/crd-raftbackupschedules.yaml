@@ -35,7 +35,7 @@ spec:
     - jsonPath: .spec.schedule
       name: Schedule
       type: string
-    - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+    - jsonPath: .status.conditions[?(@.type=="BackingUp")].reason
       name: State
       type: string
     - jsonPath: .status.lastSuccessfulTime
@@ -413,12 +413,16 @@ spec:
             - schedule
             type: object
           status:
-            description: RaftBackupScheduleStatus is the state of a schedule.
+            default:
+              observedGeneration: 0
+            description: Status has a default, because Helm and Flux take an object
+              without a status for ready.
             properties:
               conditions:
                 description: |-
-                  Conditions has Ready: the schedule is valid and active, its cluster can be backed up, and its last backup has
-                  not failed and is neither blocked nor overdue.
+                  Conditions are Ready, which is True if the schedule is valid, and BackingUp: the schedule is active, its cluster
+                  can be backed up, and its last backup has not failed and is neither blocked nor overdue. An invalid schedule is
+                  also Stalled.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -511,6 +515,11 @@ spec:
                 format: date-time
                 pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
                 type: string
+              observedGeneration:
+                description: ObservedGeneration is the generation of the spec that
+                  this status refers to; 0 before the first observation.
+                format: int64
+                type: integer
               pruning:
                 description: Pruning says what was deleted after that backup, or why
                   not.

@@ -4174,7 +4174,7 @@ spec:
                     description: |-
                       Clients may connect to the client port. Empty means all, as long as clients need a certificate (spec.tls.clients
                       is Require). A cluster that accepts clients without a certificate has a NetworkPolicy only if this list is not
-                      empty.
+                      empty, or if another NetworkPolicy already restricts the members.
                     items:
                       description: |-
                         NetworkPolicyPeer describes a peer to allow traffic to/from. Only certain combinations of
@@ -8380,9 +8380,9 @@ spec:
                     pattern: ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?[0-9]{1,2}))?$
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
-                    - message: 'storage.size needs a unit such as Mi or Gi: write
-                        for example 8Gi'
-                      rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('1Mi'))
+                    - message: 'storage.size must be at least 64Mi, and needs a unit
+                        such as Mi or Gi: write for example 8Gi'
+                      rule: isQuantity(string(self)) && !quantity(string(self)).isLessThan(quantity('64Mi'))
                   storageClassName:
                     description: |-
                       StorageClassName names the StorageClass. Members with a volume of another class are replaced one at a time, which
@@ -8509,7 +8509,8 @@ spec:
                   trustDelay:
                     description: |-
                       TrustDelay is how long clients have to load a new ca.crt before the server certificate comes from the new CA.
-                      Empty means a third of certificateLifetime, but at least 2m, or 7m with spec.access.
+                      For the CA of serverSecretName, empty means 2m, or 7m if spec.access names a ServiceAccount. For the operator's
+                      CA it means a third of certificateLifetime, but at least as much.
                     maxLength: 32
                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                     type: string
@@ -8528,6 +8529,11 @@ spec:
                   rule: '!has(self.rootLifetime) || duration(self.rootLifetime).getSeconds()
                     >= 4 * (has(self.certificateLifetime) ? duration(self.certificateLifetime)
                     : duration(''2160h'')).getSeconds()'
+                - message: tls.rootLifetime must be at least 4 times tls.trustDelay,
+                    or a CA expires while its successor waits; raise rootLifetime
+                    or lower trustDelay
+                  rule: '!has(self.rootLifetime) || !has(self.trustDelay) || duration(self.rootLifetime).getSeconds()
+                    >= 4 * duration(self.trustDelay).getSeconds()'
               watchProgressNotifyInterval:
                 description: |-
                   WatchProgressNotifyInterval is the interval between progress notifications on idle watches that request them.

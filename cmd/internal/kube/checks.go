@@ -282,14 +282,14 @@ func (c Cluster) checkBackups(
 	}
 
 	for _, schedule := range schedules.value {
-		ready := meta.FindStatusCondition(schedule.Status.Conditions, api.ConditionReady)
+		backingUp := meta.FindStatusCondition(schedule.Status.Conditions, api.ScheduleBackingUp)
 		next := schedule.Status.NextScheduleTime
 		switch {
 		case schedule.Spec.Suspend:
 			s.Add(status.TopicBackups, status.Note, "", "RaftBackupSchedule %s is suspended", schedule.Name)
-		case ready != nil && ready.Status == metav1.ConditionFalse:
+		case backingUp != nil && backingUp.Status == metav1.ConditionFalse:
 			s.Add(status.TopicBackups, status.Warning, api.BackupReasonFailed,
-				"RaftBackupSchedule %s: %s", schedule.Name, ready.Message)
+				"RaftBackupSchedule %s: %s", schedule.Name, backingUp.Message)
 		case next != nil && now.Sub(next.Time) > scheduleTolerance:
 			s.Add(status.TopicBackups, status.Warning, api.RunbookOperatorNotRunning,
 				"RaftBackupSchedule %s: the operator has not started the backup that was due %s ago",

@@ -287,7 +287,7 @@ func TestStatusWithTheRoleView(t *testing.T) {
 			w.cluster.Status.TLS.CertificatesExpireAt = new(metav1.NewTime(time.Now().Add(-time.Hour)))
 		}},
 		{`nightly: denied +runbook: BackupFailed`, status.ExitWarning, func(w *world) {
-			failed := metav1.Condition{Type: api.ConditionReady, Status: metav1.ConditionFalse, Message: "denied"}
+			failed := metav1.Condition{Type: api.ScheduleBackingUp, Status: metav1.ConditionFalse, Message: "denied"}
 			w.addSchedule("nightly", "a").Status.Conditions = []metav1.Condition{failed}
 		}},
 		{`warning +the whole text +runbook: InvalidSpec`, status.ExitWarning, func(w *world) {

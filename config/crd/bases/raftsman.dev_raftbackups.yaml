@@ -351,7 +351,10 @@ spec:
               rule: '!has(self.verify) || !self.verify || !has(self.encryption) ||
                 has(self.encryption.identitySecretName)'
           status:
-            description: RaftBackupStatus is the state of a backup.
+            default:
+              observedGeneration: 0
+            description: Status has a default, because Helm and Flux take an object
+              without a status for ready.
             properties:
               branch:
                 description: Branch is the ID of the history to which the backup belongs.
@@ -364,8 +367,9 @@ spec:
                 description: ClusterID is the ID of the cluster that was backed up.
                 type: string
               conditions:
-                description: Conditions are Complete, and Failed once the backup has
-                  failed permanently.
+                description: |-
+                  Conditions are Complete, with Reconciling until the backup ends, or with Failed and Stalled once it has failed
+                  permanently.
                 items:
                   description: Condition contains details for one aspect of the current
                     state of this API Resource.
@@ -431,6 +435,11 @@ spec:
               location:
                 description: Location of the stored snapshot.
                 type: string
+              observedGeneration:
+                description: ObservedGeneration is the generation of the spec that
+                  this status refers to; 0 before the first observation.
+                format: int64
+                type: integer
               pruned:
                 description: Pruned are the names of the first 20 deleted backups.
                 items:

@@ -23,8 +23,11 @@ import (
 
 // applyObjects applies all objects of a RaftCluster by server-side apply. If one is rejected, it still applies the
 // others.
-func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) error {
+func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.ApplyObjects) (err error) {
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
+		return err
+	}
+	if a.Defaults, err = observe.WithIsolation(ctx, a.Live, c, a.Defaults); err != nil {
 		return err
 	}
 
@@ -44,7 +47,11 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 }
 
 // ApplyNetworkPolicy applies or deletes only the NetworkPolicy. It returns the same errors as Perform.
-func (a Actor) ApplyNetworkPolicy(ctx context.Context, c *api.RaftCluster) error {
+func (a Actor) ApplyNetworkPolicy(ctx context.Context, c *api.RaftCluster) (err error) {
+	if a.Defaults, err = observe.WithIsolation(ctx, a.Live, c, a.Defaults); err != nil {
+		return err
+	}
+
 	policy := resource.NetworkPolicy(c, a.Defaults)
 	if policy == nil {
 		return a.deleteUnwantedPolicy(ctx, c)
@@ -218,9 +225,10 @@ func (a Actor) prepareApply(ctx context.Context, c *api.RaftCluster, want client
 	return nil
 }
 
-// rejected turns a rejection that only a person can resolve into ErrInvalid.
+// rejected turns a rejection that only a person can resolve into ErrInvalid. A full quota is none: the spec is valid,
+// and another Pod may end at any time.
 func rejected(what string, err error) error {
-	if apierrors.IsInvalid(err) || apierrors.IsForbidden(err) {
+	if apierrors.IsInvalid(err) || (apierrors.IsForbidden(err) && !observe.ExceedsQuota(err)) {
 		return fmt.Errorf("%w: %s: %w", ErrInvalid, what, err)
 	}
 	return changed(what, err)

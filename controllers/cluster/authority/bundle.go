@@ -78,16 +78,19 @@ func (b *bundle) want(from issuer, own ownSecret) {
 	b.add(append(parse(from.CA.Cert), parse(from.Next.Cert)...), false)
 }
 
-// establish is called while the bundle is delivered. It establishes the CAs that have been delivered for some time.
-func (b bundle) establish(now time.Time, delay time.Duration) {
+// establish is called while the bundle is delivered. It establishes the CAs that have been delivered for their delay.
+func (b bundle) establish(now time.Time, delay func(trustedCA) time.Duration) {
 	for i := range b {
 		r := &b[i]
 		if r.DeliveredAt.IsZero() {
 			r.DeliveredAt = now
 		}
-		r.Established = r.Established || now.Sub(r.DeliveredAt) >= delay
+		r.Established = r.Established || now.Sub(r.DeliveredAt) >= delay(*r)
 	}
 }
+
+// noDelay is the delay of the bundles that only members use: their reports prove that they have loaded them.
+func noDelay(trustedCA) time.Duration { return 0 }
 
 // retire is called while the given certificates are delivered. It removes the replaced CAs that none of them has
 // needed for some time.

@@ -1,8 +1,10 @@
 package authority
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,10 +26,8 @@ func Describe(s *State, in Input) plan.TLS {
 	// The mode in status outlives a lost state, see firstMode.
 	t := plan.TLS{Status: api.TLSStatus{Clients: in.Cluster.Status.TLS.Clients}}
 	own := in.ownSecrets()
-	if err := own.err(); err != nil {
-		t.Refuse(err.Error())
-	}
 	if s == nil {
+		report(&t, own.errs()...)
 		return t
 	}
 
@@ -43,6 +43,14 @@ func Describe(s *State, in Input) plan.TLS {
 		t.Pending = fmt.Sprintf("changing the TLS mode for clients to %s: %s", want, s.waitingFor(in))
 	}
 
+	// A user who has set trustDelay expects the old certificate to stay. Otherwise clients may be waiting for it.
+	presented := bytes.Equal(s.Server.Cert, own.server.Cert) && s.delivered(in)
+	if own.server.usable() && !presented && in.Cluster.Spec.TLS.TrustDelay == "" {
+		t.Pending = fmt.Sprintf("the members do not present the certificate of Secret %s yet: %s",
+			own.server.name, cmp.Or(t.Status.Message, s.waitingFor(in)))
+	}
+
+	report(&t, own.errs()...)
 	s.describeRevocation(in, &t)
 	s.describePasswords(in, &t)
 	s.describeExpiry(in, &t)
@@ -54,6 +62,20 @@ func Describe(s *State, in Input) plan.TLS {
 		}
 	}
 	return t
+}
+
+// report adds the errors of users' Secrets, of which any may be nil, to the status. A Secret that the API server has
+// not returned may be correct, so that is no reason to refuse the spec.
+func report(t *plan.TLS, errs ...error) {
+	for _, err := range errs {
+		switch {
+		case errors.Is(err, errUnreadable):
+			t.Warn(err.Error())
+			t.Pending = t.Status.Problem
+		case err != nil:
+			t.Refuse(err.Error())
+		}
+	}
 }
 
 // describeExpiry reports the expiry of the certificates in use. If writing or loading fails, those are older than the
@@ -103,10 +125,10 @@ func (s *State) rotation(in Input) (api.RotationStep, string) {
 	for _, r := range all {
 		switch {
 		case r.Established || r.Replaced:
-		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= trustDelay(in.Cluster):
+		case r.DeliveredAt.IsZero() || in.Now.Sub(r.DeliveredAt) >= in.trustDelay(r):
 			return api.RotationTrusting, "adding a CA: " + s.waitingFor(in)
 		default:
-			until := formatTime(r.DeliveredAt.Add(trustDelay(in.Cluster)))
+			until := formatTime(r.DeliveredAt.Add(in.trustDelay(r)))
 			return api.RotationTrusting, fmt.Sprintf(
 				"clients have until %s to load the new ca.crt; spec.tls.trustDelay sets this time", until)
 		}

@@ -57,9 +57,11 @@ type Input struct {
 	Published map[string]Data
 	// TrustBundleOutdated reports that the ClusterTrustBundle does not have the CAs of the stored State.
 	TrustBundleOutdated bool
-	// Own are the Secrets in OwnSecretNames that could be read.
-	Own map[string]Data
-	Now time.Time
+	// Own are the Secrets in OwnSecretNames that could be read. Unreadable has the errors of the API server for those
+	// that may exist nevertheless.
+	Own        map[string]Data
+	Unreadable map[string]error
+	Now        time.Time
 }
 
 // Name returns the name of a cluster in certificates.
@@ -79,16 +81,25 @@ func rootLifetime(c *api.RaftCluster) time.Duration {
 	return c.Spec.TLS.RootLifetime.Or(defaultRootLifetime)
 }
 
-// trustDelay returns how long clients have to load a new ca.crt. By default it is as long as they have to load a
-// renewed certificate.
-func trustDelay(c *api.RaftCluster) time.Duration {
-	switch {
-	case c.Spec.TLS.TrustDelay != "":
+// trustDelay returns how long clients have to load a ca.crt with a new CA, before the members present its certificate.
+//
+// For the operator's own CA that is by default as long as they have to load a renewed certificate. A user's CA waits
+// only until the new ca.crt has reached the Pods. Its issuer has given it to the clients already: cert-manager puts
+// only the newest CA into their Secrets, so they reject the old server certificate from then on.
+func (in Input) trustDelay(ca trustedCA) time.Duration {
+	c := in.Cluster
+	if c.Spec.TLS.TrustDelay != "" {
 		return c.Spec.TLS.TrustDelay.Or(0)
-	case len(c.Spec.Access) > 0:
-		return max(Lifetime(c)/3, trustBundleDelay)
 	}
-	return max(Lifetime(c)/3, secretDelay)
+
+	delivery := secretDelay
+	if slices.ContainsFunc(c.Spec.Access, func(e api.AccessEntry) bool { return e.ServiceAccount != "" }) {
+		delivery = trustBundleDelay
+	}
+	if ca.Own {
+		return delivery
+	}
+	return max(Lifetime(c)/3, delivery)
 }
 
 // Uses reports whether the member of a Pod reports the TLS directory with a digest.

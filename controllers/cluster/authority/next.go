@@ -51,7 +51,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	}
 
 	isNew := in.Directory == nil && len(in.Published) == 0
-	if isNew && own.err() != nil {
+	if isNew && errors.Join(own.errs()...) != nil {
 		return nil, nil
 	}
 
@@ -84,7 +84,7 @@ func first(in Input, own ownSecrets) (*State, error) {
 	s.trust(in, own)
 	if in.Directory == nil { // there are no certificates that could stay in use
 		for _, b := range []bundle{s.MemberCA, s.ClientCA, s.ServerCA} {
-			b.establish(in.Now, 0)
+			b.establish(in.Now, noDelay)
 		}
 	}
 	return s, errors.Join(s.issue(in, own), s.hashPasswords(in))
@@ -142,10 +142,10 @@ func Contains(have, want Data) bool {
 // confirm takes the steps that wait for all members.
 func (s *State) confirm(in Input) {
 	s.ConfirmedMode, s.ConfirmedExpiry = s.Mode, expiry(s.Member.Cert, s.Server.Cert, s.Fallback.Cert)
-	s.MemberCA.establish(in.Now, 0)
-	s.ClientCA.establish(in.Now, 0)
+	s.MemberCA.establish(in.Now, noDelay)
+	s.ClientCA.establish(in.Now, noDelay)
 	if !in.TrustBundleOutdated {
-		s.ServerCA.establish(in.Now, trustDelay(in.Cluster))
+		s.ServerCA.establish(in.Now, in.trustDelay)
 	}
 
 	s.MemberCA.retire(in.Now, 0, s.Member)

@@ -19,7 +19,10 @@ const (
 	maxOwnBytes = 64 << 10
 )
 
-var errMissing = errors.New("it does not exist or cannot be read")
+var (
+	errMissing    = errors.New("it does not exist")
+	errUnreadable = errors.New("the operator tries again")
+)
 
 // ownSecret is a user's Secret. The zero value stands for a field of spec.tls that is not set.
 type ownSecret struct {
@@ -40,8 +43,9 @@ type ownSecrets struct {
 	revocationErr  error
 }
 
-func (o ownSecrets) err() error {
-	return errors.Join(o.member.err, o.server.err, o.clientCA.err, o.revocationErr)
+// errs returns the error of each Secret, or nil in its place.
+func (o ownSecrets) errs() []error {
+	return []error{o.member.err, o.server.err, o.clientCA.err, o.revocationErr}
 }
 
 // OwnSecretNames returns the names of the user's Secrets that Input.Own needs.
@@ -84,9 +88,10 @@ func (in Input) ownSecrets() ownSecrets {
 	}
 
 	own := ownSecrets{
-		member: readOwn("memberSecretName", spec.MemberSecretName, in.Own[spec.MemberSecretName], member),
-		server: readOwn("serverSecretName", spec.ServerSecretName, withCACert(in.Own[spec.ServerSecretName]), server),
-		clientCA: readOwn("clientCASecretName", spec.ClientCASecretName, in.Own[spec.ClientCASecretName],
+		member: in.readOwn("memberSecretName", spec.MemberSecretName, in.Own[spec.MemberSecretName], member),
+		server: in.readOwn("serverSecretName", spec.ServerSecretName, withCACert(in.Own[spec.ServerSecretName]),
+			server),
+		clientCA: in.readOwn("clientCASecretName", spec.ClientCASecretName, in.Own[spec.ClientCASecretName],
 			func(certificate, []byte) error { return nil }),
 	}
 	own.revocationList, own.revocationErr = in.revocationList()
@@ -112,11 +117,14 @@ func (in Input) revocationList() ([]byte, error) {
 	default:
 		return data[keyCRL], nil
 	}
-	return nil, unusable(name, "spec.tls.revocationListSecretName", err)
+	return nil, in.unusable(name, "spec.tls.revocationListSecretName", err)
 }
 
 // unusable returns the error for a user's Secret that a field of the spec names.
-func unusable(name, field string, cause error) error {
+func (in Input) unusable(name, field string, cause error) error {
+	if err := in.Unreadable[name]; err != nil {
+		return fmt.Errorf("%w; %w", err, errUnreadable)
+	}
 	return fmt.Errorf("cannot use Secret %s: %w: correct it, or remove %s", name, cause, field)
 }
 
@@ -135,7 +143,7 @@ func withCACert(data Data) Data {
 }
 
 // readOwn checks the Secret that a field of spec.tls names. data is nil if the Secret is missing or empty.
-func readOwn(field, name string, data Data, check func(c certificate, ca []byte) error) ownSecret {
+func (in Input) readOwn(field, name string, data Data, check func(c certificate, ca []byte) error) ownSecret {
 	if name == "" {
 		return ownSecret{}
 	}
@@ -154,7 +162,7 @@ func readOwn(field, name string, data Data, check func(c certificate, ca []byte)
 	}
 
 	if err != nil {
-		return ownSecret{name: name, err: unusable(name, "spec.tls."+field, err)}
+		return ownSecret{name: name, err: in.unusable(name, "spec.tls."+field, err)}
 	}
 
 	return ownSecret{name: name, certificate: c, cas: cas}

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
@@ -106,6 +107,43 @@ func TestOwnServerCertificates(t *testing.T) {
 			w.settle()
 			if len(w.Directory[pki.FileFallbackKey]) > 0 {
 				t.Error("the fallback stays beside the operator's own certificate")
+			}
+		})
+	}
+}
+
+// TestNewCAOfUser: cert-manager gives clients only the newest CA, so the members must present its certificate within
+// minutes, and the cluster is not ready until then. A user who needs more time asks for it.
+func TestNewCAOfUser(t *testing.T) {
+	for name, x := range map[string]struct {
+		access     []api.AccessEntry
+		trustDelay api.Duration
+		want       time.Duration
+	}{
+		"by default":            {want: 2 * time.Minute},
+		"with a user":           {access: []api.AccessEntry{{User: "shop"}}, want: 2 * time.Minute},
+		"with a ServiceAccount": {access: []api.AccessEntry{{ServiceAccount: "shop"}}, want: 7 * time.Minute},
+		"with a delay":          {trustDelay: duration(day), want: day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			w.Cluster.Spec.Access = x.access
+			w.Cluster.Spec.TLS = api.TLSSpec{ServerSecretName: "s", TrustDelay: x.trustDelay}
+			renew := func() {
+				w.Own["s"] = w.foreignSecret(pki.Leaf{Hosts: w.Hosts, Server: true}, 90*day)
+				w.settle()
+			}
+			isPresented := func() bool { return bytes.Equal(w.Directory[pki.FileServerCert], w.Own["s"][keyCert]) }
+			renew()
+			renew()
+
+			w.pass(x.want - time.Second)
+			if isPresented() || (w.tls.Pending == "") != (x.trustDelay != "") {
+				t.Errorf("just before the delay ends: presented %v, pending %q", isPresented(), w.tls.Pending)
+			}
+			w.pass(time.Second)
+			if !isPresented() || w.tls.Pending != "" {
+				t.Errorf("after the delay: presented %v, pending %q", isPresented(), w.tls.Pending)
 			}
 		})
 	}

@@ -3,7 +3,6 @@ package authority
 import (
 	"bytes"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -37,7 +36,7 @@ func checkOf(hash string, text []byte) []byte {
 func (p password) matches(text []byte) bool { return bytes.Equal(p.Check, checkOf(p.Hash, text)) }
 
 // passwords returns the usable passwords of spec.access by user, and why the others cannot be used.
-func (in Input) passwords() (map[string][]byte, error) {
+func (in Input) passwords() (map[string][]byte, []error) {
 	sources := in.Cluster.Passwords()
 	usable := map[string][]byte{}
 	var errs []error
@@ -50,18 +49,19 @@ func (in Input) passwords() (map[string][]byte, error) {
 		text, hasKey := data[key]
 		switch {
 		case !exists:
-			errs = append(errs, unusable(name, field, errMissing))
+			errs = append(errs, in.unusable(name, field, errMissing))
 		case !hasKey:
-			errs = append(errs, unusable(name, field, fmt.Errorf("it has no key %s: add it, or set password.key", key)))
+			cause := fmt.Errorf("it has no key %s: add it, or set password.key", key)
+			errs = append(errs, in.unusable(name, field, cause))
 		case len(text) == 0 || len(text) > maxPasswordBytes:
 			cause := fmt.Errorf("its key %s must hold 1 to %d bytes", key, maxPasswordBytes)
-			errs = append(errs, unusable(name, field, cause))
+			errs = append(errs, in.unusable(name, field, cause))
 		default:
 			usable[user] = text
 		}
 	}
 
-	return usable, errors.Join(errs...)
+	return usable, errs
 }
 
 // outdatedPasswords returns the users whose hash is missing or belongs to another password.
@@ -101,13 +101,13 @@ func (s *State) describePasswords(in Input, t *plan.TLS) {
 		t.Passwords.Hashes[user] = s.Passwords[user].Hash
 	}
 
-	usable, err := in.passwords()
+	usable, errs := in.passwords()
 	if outdated := s.outdatedPasswords(usable); len(outdated) > 0 {
 		t.Pending = fmt.Sprintf("hashing the password of %s", outdated[0])
 		t.Passwords.Problem = t.Pending
 	}
-	if err != nil {
-		t.Refuse(err.Error())
-		t.Passwords.Problem = t.Refusal
+	if len(errs) > 0 {
+		report(t, errs...)
+		t.Passwords.Problem = t.Status.Problem
 	}
 }

@@ -3,14 +3,44 @@ package observe
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	networkingv1 "k8s.io/api/networking/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/cluster/plan"
 	"raftsman.dev/controllers/resource"
 )
+
+// WithIsolation returns the defaults with the field Isolated for a cluster. It lists the NetworkPolicies of the
+// namespace only if the cluster's own policy depends on them, and returns an error if that fails. live must read from
+// the API server, because the cache has only the operator's policies.
+func WithIsolation(
+	ctx context.Context,
+	live client.Reader,
+	c *api.RaftCluster,
+	d resource.Defaults,
+) (resource.Defaults, error) {
+	if !d.NetworkPolicies || !resource.PolicyNeedsIsolation(c) {
+		return d, nil
+	}
+
+	policies := &networkingv1.NetworkPolicyList{}
+	if err := live.List(ctx, policies, client.InNamespace(c.Namespace)); err != nil {
+		return d, fmt.Errorf("list the NetworkPolicies of namespace %s: %w", c.Namespace, err)
+	}
+
+	d.Isolated = slices.ContainsFunc(policies.Items, func(p networkingv1.NetworkPolicy) bool {
+		selector, err := metav1.LabelSelectorAsSelector(&p.Spec.PodSelector)
+		selectsMembers := err == nil && selector.Matches(labels.Set(resource.PodLabels(c)))
+		restrictsIngress := slices.Contains(p.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
+		return selectsMembers && restrictsIngress && !resource.BelongsTo(c, &p)
+	})
+	return d, nil
+}
 
 // UnwantedPolicy returns the operator's NetworkPolicy for a cluster if it exists although the cluster must not have
 // one; otherwise nil. It returns an error if the policy cannot be read.

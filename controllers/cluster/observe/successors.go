@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -134,7 +133,7 @@ func namesField(err error) bool {
 // Security in the mode warn, refuse nothing.
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
-	if apierrors.IsForbidden(err) && strings.Contains(err.Error(), quotaExceeded) {
+	if ExceedsQuota(err) {
 		return fmt.Errorf("%w; raise the quota to hold all of them at their new size, and one more", err)
 	}
 	return client.IgnoreAlreadyExists(err)

@@ -24,6 +24,11 @@ import (
 // quotaExceeded is in every refusal by a ResourceQuota. The API server gives such a refusal no reason of its own.
 const quotaExceeded = "exceeded quota: "
 
+// ExceedsQuota reports whether an error is a refusal by a ResourceQuota.
+func ExceedsQuota(err error) bool {
+	return apierrors.IsForbidden(err) && strings.Contains(err.Error(), quotaExceeded)
+}
+
 // VolumeSize returns the volume size in a StatefulSet's template; zero if it has no volume claim template.
 func VolumeSize(set *appsv1.StatefulSet) quantity.Quantity {
 	if len(set.Spec.VolumeClaimTemplates) == 0 {

@@ -16,6 +16,8 @@ type DeferredStep struct {
 	// person can resolve it.
 	Refusal   string
 	Permanent bool
+	// ByQuota reports that the Refusal is a quota's.
+	ByQuota bool
 }
 
 // Housekeeping reports whether a step only updates Kubernetes objects or users and disrupts no member. If such a step
@@ -101,6 +103,9 @@ func (d DeferredStep) AwaitRetry() Step {
 	s.Action, s.Event = Wait{}, ""
 	if d.Refusal != "" {
 		s.Message = d.Refusal
+	}
+	if d.ByQuota {
+		s.Reason = api.ReasonRequestRefused
 	}
 	if d.Permanent {
 		s.Stalled, s.Refusal = api.ReasonInvalidSpec, d.Refusal

@@ -146,7 +146,7 @@ func applyObjects(want Spec, seen Observation) (Step, bool) {
 			Outdated:     seen.Outdated,
 		},
 		Reason:    api.ReasonApplyingObjects,
-		Operation: bootstrapOr(seen, ""),
+		Operation: bootstrapOr(seen, seen.Persisted.Operation.Name()), // scaling makes the StatefulSet outdated
 		Message:   "updating objects: " + strings.Join(objects, ", "),
 	}
 	return finishExpansion(want, seen, s), true
@@ -296,6 +296,9 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 // deleteDeadPods deletes Pods with an outdated revision and no running member, so that a bad template can be
 // reverted. If the container runs, the member may only be unreachable for the operator and still be part of the
 // quorum, so a missing report alone is not enough. Before a cluster exists there is no quorum to protect.
+//
+// The step asks for no dry run of the new Pod. Nothing that runs is lost, and a full quota would refuse the new Pod for
+// as long as the dead one takes its place.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, only claims and ready Pods may show that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
@@ -321,7 +324,6 @@ func deleteOutdatedPod(seen Observation, p Pod, detail string) Step {
 		Operation: bootstrapOr(seen, api.OperationRollingUpdate),
 		Event:     api.EventPodRolled,
 		Message:   fmt.Sprintf("Pod %s has an outdated revision %s", p.Name, detail),
-		Recreates: newPod(p.Name), // its member may only be restarting
 	}
 }
 

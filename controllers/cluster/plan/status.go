@@ -220,8 +220,7 @@ func conditions(
 	}
 
 	available := seen.Available()
-	resting := step.Done() && step.Stalled == "" && step.Reason != api.ReasonPaused && !want.Deleting
-	ready := resting && (available || step.Reason == api.ReasonHibernated)
+	ready := isInEffect(want, seen, step, now)
 	set(api.ConditionReady, ready, step.Reason, step.Message)
 
 	// Members that the operator cannot reach may still serve clients. Available is Unknown then: QuorumLost could lead
@@ -271,6 +270,18 @@ func conditions(
 	setOrRemove(api.ConditionStalled, step.Stalled != "", step.Stalled, cmp.Or(step.Refusal, step.Message))
 	reconciling := !ready && step.Stalled == "" && step.Reason != api.ReasonPaused
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
+}
+
+// isInEffect returns the status of the condition Ready: the cluster is as its spec says. A pause is part of the spec,
+// so it counts only if it holds back a step.
+func isInEffect(want Spec, seen Observation, step Step, now time.Time) bool {
+	if want.Paused && !want.Deleting {
+		want.Paused = false
+		step = Next(want, seen, now)
+	}
+
+	resting := step.Done() && step.Stalled == "" && !want.Deleting
+	return resting && (seen.Available() || step.Reason == api.ReasonHibernated)
 }
 
 // degradedCondition combines all problems into the condition Degraded. It has room for only one reason, which is the

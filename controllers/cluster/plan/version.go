@@ -150,7 +150,9 @@ func lacksClusterVersion(p, leader Pod) bool {
 func deleteUnsupportedPods(_ Spec, seen Observation, leader Pod, _ *Membership) (Step, bool) {
 	for _, p := range seen.Pods {
 		if seen.outdated(p) && !p.Terminating && lacksClusterVersion(p, leader) {
-			return deleteOutdatedPod(seen, p, "that lacks the cluster version"), true
+			s := deleteOutdatedPod(seen, p, "that lacks the cluster version")
+			s.Recreates = newPod(p.Name)
+			return s, true
 		}
 	}
 	return Step{}, false

@@ -52,7 +52,8 @@ func (w *world) checkSuccessors(at *snapshot, s Step) {
 	case EvictPod:
 		wrong = noPod || (noMember && c.Terminating)
 	case DeletePod:
-		wrong = noPod && !c.Terminating && !removed
+		hasMember := p.Report != nil || (p.Running && at.seen.Persisted.ClusterID != "")
+		wrong = noPod && hasMember && !c.Terminating && !removed
 	case DeleteClaim:
 		wrong = noMember && a.Pod != nil && at.seen.Persisted.Initialized
 	case ChangeMembership:

@@ -73,6 +73,8 @@ type Set struct {
 	// provides.
 	found map[string]*corev1.Secret
 	own   map[string]authority.Data
+	// unreadable says for some of the user's Secrets why they could not be read.
+	unreadable map[string]error
 	// caSecret is the Secret that stores state. Each is nil if there is none.
 	caSecret *corev1.Secret
 	state    *authority.State
@@ -154,10 +156,13 @@ func (s *Set) read(ctx context.Context, from client.Reader, names []string) (err
 
 // readOwn reads the user's Secrets that the spec names. Package authority reports those that are missing.
 func (s *Set) readOwn(ctx context.Context) {
+	s.unreadable = map[string]error{}
 	for _, name := range authority.OwnSecretNames(s.cluster) {
-		if secret, _ := get(ctx, s.store.Live, s.cluster.Namespace, name); secret != nil {
+		secret, err := get(ctx, s.store.Live, s.cluster.Namespace, name)
+		if secret != nil {
 			s.own[name] = secret.Data
 		}
+		s.unreadable[name] = err
 	}
 }
 
@@ -212,6 +217,7 @@ func (s *Set) input(seen plan.Observation, now time.Time) authority.Input {
 		Clients:             s.clients,
 		Published:           map[string]authority.Data{},
 		Own:                 s.own,
+		Unreadable:          s.unreadable,
 		Now:                 now,
 		TrustBundleOutdated: s.trustBundleOutdated(),
 	}

@@ -296,3 +296,27 @@ func TestOperatorRenewsItsCertificate(t *testing.T) {
 		t.Errorf("the client was not replaced: %v", err)
 	}
 }
+
+// TestUnreadableSecretIsNotMissing: a throttled request says nothing about a user's Secret, or about the spec.
+func TestUnreadableSecretIsNotMissing(t *testing.T) {
+	for name, spec := range map[string]api.RaftClusterSpec{
+		"certificate":     {TLS: api.TLSSpec{ServerSecretName: "own"}},
+		"revocation list": {TLS: api.TLSSpec{RevocationListSecretName: "own"}},
+		"password": {
+			Access: []api.AccessEntry{{User: "shop", Password: &api.PasswordSource{SecretName: "own"}}},
+		},
+	} {
+		s, _, reconcile := start(t)
+		s.cluster.Spec = spec
+		if got := reconcile(0); !strings.Contains(got.Refusal, "does not exist") {
+			t.Errorf("a missing %s: %+v", name, got)
+		}
+
+		s.unreadable = "own"
+		got := reconcile(0)
+		const want = "read Secret shop/own: rejected; the operator tries again"
+		if got.Status.Problem != want || got.Pending != want || got.Refusal != "" {
+			t.Errorf("an unreadable %s: %+v", name, got)
+		}
+	}
+}

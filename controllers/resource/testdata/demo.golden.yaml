@@ -321,3 +321,56 @@ spec:
 status:
   availableReplicas: 0
   replicas: 0
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    raftsman.dev/applied: 8b7962111a3d5a7d
+  labels:
+    app.kubernetes.io/component: member
+    app.kubernetes.io/instance: demo
+    app.kubernetes.io/managed-by: raftsman-operator
+    app.kubernetes.io/name: raftsman
+    app.kubernetes.io/part-of: raftsman
+    raftsman.dev/cluster: demo
+  name: demo-member
+  namespace: default
+  ownerReferences:
+  - apiVersion: raftsman.dev/v1beta1
+    blockOwnerDeletion: true
+    controller: true
+    kind: RaftCluster
+    name: demo
+    uid: 00000000-0000-0000-0000-000000000001
+spec:
+  ingress:
+  - from:
+    - podSelector:
+        matchLabels:
+          raftsman.dev/cluster: demo
+    ports:
+    - port: 2380
+      protocol: TCP
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: raftsman-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/name: raftsman
+    ports:
+    - port: 2382
+      protocol: TCP
+  - ports:
+    - port: 2379
+      protocol: TCP
+  - ports:
+    - port: 2381
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      raftsman.dev/cluster: demo
+  policyTypes:
+  - Ingress

@@ -1,12 +1,8 @@
-{{- if .Values.enabled }}
+{{- if and .Values.enabled (or .Values.spec.image .Values.test.image) }}
 {{- $name := include "raftcluster.name" . }}
 {{- $spec := include "raftcluster.spec" . | fromYaml }}
 {{- $pod := ($spec.podTemplate).spec | default dict }}
-{{- $ask := "this chart names no image for helm test: set test.image to the operator's image (REGISTRY/REPOSITORY:TAG), or set spec.image" }}
-{{- $image := $spec.image }}
-{{- if not $image }}
-{{- $image = include "raftcluster.inRegistry" (list . (required $ask .Values.test.image)) }}
-{{- end }}
+{{- $image := $spec.image | default (include "raftcluster.inRegistry" (list . .Values.test.image)) }}
 # helm test: a quorum serves, and all members are healthy. The certificate gives no access to keys.
 apiVersion: v1
 kind: Pod
