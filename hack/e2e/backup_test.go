@@ -39,9 +39,8 @@ const exampleTime = "2026-12-24T14:05:00Z"
 // backedUp follows docs/guides/backup.md under load, deletes the namespace, and restores a second between two writes.
 func (s *suite) backedUp(t *testing.T) {
 	s.objectStore(t)
-	c := s.newCluster(t, "backed-up", name, "{networkPolicy: {clients: [{namespaceSelector: {}}]}}")
-	c.awaitReady(t, 3)
-	c.runDocs(t, docCredentials)
+	c := s.newDeployment(t, "backed-up", name).withoutBackups(t)
+	c.install(t)
 	key := c.runDocs(t, docPublicKey)
 	r := c.load(t)
 	c.runDocs(t, docArchive)
@@ -58,7 +57,8 @@ func (s *suite) backedUp(t *testing.T) {
 	c.put(t, "after", "1")
 	c.archivedUntil(t, time.Now())
 	result := r.stopAndCheckHistory()
-	c.undoMistakes(t, key, second)
+	c.undoFromHistory(t)
+	c.failNightlyBackup(t)
 	c.say("  deleting namespace %s, and restoring %s", c.namespace, second.UTC().Format(time.RFC3339))
 	c.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
 
@@ -80,6 +80,24 @@ func (s *suite) backedUp(t *testing.T) {
 	if status.Time == nil || status.Time.After(second.Add(time.Second)) || len(status.Unused) == 0 {
 		t.Errorf("the status lacks the time of the state, or the newer data: %+v", status)
 	}
+}
+
+// failNightlyBackup adds a schedule to the release, whose backup fails because its key for the bucket is wrong. That
+// is an alarm, and must block no deployment.
+func (d *deployment) failNightlyBackup(t *testing.T) {
+	t.Helper()
+	d.addSecret("wrong-key", "AWS_ACCESS_KEY_ID: wrong, AWS_SECRET_ACCESS_KEY: wrong")
+	d.set(t, fmt.Sprintf("{spec: {bootstrap: {empty: {}}}, "+
+		"schedules: {offsite: {schedule: '@every 15s', backup: {timeout: 10s, target: %s}}}}",
+		strings.Replace(s3Target, "SecretName: s3", "SecretName: wrong-key", 1)))
+	d.upgrade(t)
+	d.kubectl(t, "wait", "-n", d.namespace, "raftbackupschedule/"+d.name+"-offsite",
+		"--for=jsonpath={.status.lastFailedBackup}", "--timeout=3m")
+
+	d.set(t, "schedules: {offsite: {schedule: '@yearly'}}")
+	d.checkAfterGuide(t)
+	d.scheduleReports(t, d.name+"-offsite", api.BackupReasonFailed, "has failed")
+	d.helm(t, "rollback", d.name, "--wait")
 }
 
 // restoredUnderSameName follows all steps of docs/guides/restore.md.
@@ -119,6 +137,8 @@ func (s *suite) restoredUnderSameName(t *testing.T) {
 	if live := c.get(t); !live.ContinuesBackups() || live.Status.Archive.ReplaySize == nil {
 		t.Errorf("the bootstrap is %+v, and the archive %+v", live.Spec.Bootstrap, live.Status.Archive)
 	}
+
+	c.undoFromCopy(t, key)
 }
 
 // verifiedRestore returns the status of a restore, which must have verified its signatures.
@@ -237,8 +257,7 @@ func (c cluster) beginBackup(t *testing.T, name, fields string) {
 // finishedBackup waits until a RaftBackup is complete, and returns its status.
 func (c cluster) finishedBackup(t *testing.T, name string) api.RaftBackupStatus {
 	t.Helper()
-	c.kubectl(t, "wait", "-n", c.namespace, "--for=jsonpath={.status.conditions[?(@.status==\"True\")]}",
-		"raftbackup/"+name, "--timeout=4m")
+	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Complete", "raftbackup/"+name, "--timeout=4m")
 	b := &api.RaftBackup{}
 	err := c.k.API.Get(t.Context(), client.ObjectKey{Namespace: c.namespace, Name: name}, b)
 	if err != nil || !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) {

@@ -142,18 +142,20 @@ func (s *suite) blockedSchedule(t *testing.T) {
 	c := s.inNamespace(t, "blocked-backup", name)
 	c.apply(t, fmt.Sprintf(strictQuota, c.namespace))
 	c.apply(t, fmt.Sprintf(frequentSchedule, c.namespace, "{limits: {cpu: 100m, memory: 4Gi}}"))
-	c.scheduleReports(t, api.ScheduleReasonClusterUnavailable, "does not exist")
+	c.scheduleReports(t, "frequent", api.ScheduleReasonClusterUnavailable, "does not exist")
 
 	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name,
 		"{replicas: 1, resources: {requests: {cpu: 100m}, limits: {cpu: 2, memory: 1Gi}}}"))
 	key := c.awaitReady(t, 1).Status.Signing.PublicKey
-	c.scheduleReports(t, api.ScheduleReasonBlocked, "exceeded quota: strict")
+	c.scheduleReports(t, "frequent", api.ScheduleReasonBlocked, "exceeded quota: strict")
 
 	c.apply(t, fmt.Sprintf(frequentSchedule, c.namespace, "{}"))
-	c.scheduleReports(t, api.ScheduleReasonBlocked, `Unschedulable: 0/3 nodes are available: persistentvolumeclaim`)
+	c.scheduleReports(t, "frequent", api.ScheduleReasonBlocked,
+		`Unschedulable: 0/3 nodes are available: persistentvolumeclaim`)
 
 	c.apply(t, fmt.Sprintf(backupClaim, c.namespace))
-	if status := c.scheduleReports(t, api.ScheduleReasonScheduled, "is complete"); status.FailedBackups == 0 {
+	status := c.scheduleReports(t, "frequent", api.ScheduleReasonScheduled, "is complete")
+	if status.FailedBackups == 0 {
 		t.Errorf("no blocked backup was replaced: %+v", status)
 	}
 
@@ -162,24 +164,24 @@ func (s *suite) blockedSchedule(t *testing.T) {
 	c.awaitEvent(t, events, api.EventSigningKeyChanged, string(key))
 
 	c.patchSpec(t, "{replicas: 0}")
-	c.scheduleReports(t, api.ScheduleReasonClusterUnavailable, "is hibernated")
+	c.scheduleReports(t, "frequent", api.ScheduleReasonClusterUnavailable, "is hibernated")
 }
 
-// scheduleReports waits until the condition Ready of frequentSchedule has a reason, and a message that contains a text.
-func (c cluster) scheduleReports(t *testing.T, reason, text string) api.RaftBackupScheduleStatus {
+// scheduleReports waits until the condition BackingUp of a schedule has a reason, and a message that contains a text.
+func (c cluster) scheduleReports(t *testing.T, name, reason, text string) api.RaftBackupScheduleStatus {
 	t.Helper()
 	s := &api.RaftBackupSchedule{}
 	c.until(t, "the schedule has the reason "+reason, func(ctx context.Context) error {
-		if err := c.k.API.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: "frequent"}, s); err != nil {
+		if err := c.k.API.Get(ctx, client.ObjectKey{Namespace: c.namespace, Name: name}, s); err != nil {
 			return err
 		}
 
-		is := meta.FindStatusCondition(s.Status.Conditions, api.ConditionReady)
+		is := meta.FindStatusCondition(s.Status.Conditions, api.ScheduleBackingUp)
 		if is == nil || is.Reason != reason || !strings.Contains(is.Message, text) {
-			return fmt.Errorf("Ready is %+v", is)
+			return fmt.Errorf("BackingUp is %+v", is)
 		}
 		if (is.Status == metav1.ConditionTrue) != (reason == api.ScheduleReasonScheduled) {
-			t.Errorf("Ready is %+v", is)
+			t.Errorf("BackingUp is %+v", is)
 		}
 		c.say("  %s: %s", reason, is.Message)
 		return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -160,7 +161,9 @@ func (c cluster) awaitReadyMessage(t *testing.T, reason, words string) {
 		}
 		return nil
 	})
-	c.say("  the status contains: %s", words)
+	if reason == api.ReasonPodBlocked {
+		c.awaitCause(t, regexp.QuoteMeta(words))
+	}
 }
 
 // resetEventLimit makes the operator create the StatefulSet again. Kubernetes records 25 warnings about an object, and
@@ -172,4 +175,24 @@ func (s *suite) resetEventLimit(t *testing.T, c cluster) {
 	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name,
 		"--for=jsonpath={.status.readyReplicas}=3", "--timeout=1m")
 	c.awaitReady(t, 3)
+}
+
+// awaitCause waits until the first message that a user reads names the cause of a fault. That is the message of Ready,
+// or of Degraded while the cluster is ready. The pattern must match before the first semicolon.
+func (c cluster) awaitCause(t *testing.T, pattern string) {
+	t.Helper()
+	var first string
+	c.awaitState(t, "the status begins with "+pattern, func(live *api.RaftCluster) error {
+		is := condition(live, api.ConditionReady)
+		if is.Status == "True" {
+			is = condition(live, api.ConditionDegraded)
+		}
+
+		first, _, _ = strings.Cut(is.Message, "; ")
+		if !regexp.MustCompile(pattern).MatchString(first) {
+			return errors.New(is.Message)
+		}
+		return nil
+	})
+	c.say("  the status begins with: %s", first)
 }

@@ -21,19 +21,25 @@ const storeService = "{apiVersion: v1, kind: Service, metadata: {namespace: %s, 
 // may lose a write.
 func (s *suite) dataSafety(t *testing.T) {
 	s.objectStore(t)
-	c := s.inNamespace(t, "data-safety", name).inPlainText()
+	c := s.newDeployment(t, "data-safety", name).withoutBackups(t)
+	c.plainClients = true
+	c.set(t, "spec: {tls: {clients: Disable}, access: null}")
+	c.apply(t, egressToSource, "-n", c.namespace)
 	c.runDocs(t, docCredentials)
 	c.apply(t, fmt.Sprintf(etcdManifest, c.namespace))
 	c.apply(t, fmt.Sprintf(storeService, c.namespace, "app: etcd"))
 	c.kubectl(t, "wait", "-n", c.namespace, "--for=condition=Ready", "pod/etcd-0", "--timeout=2m")
-	store := c
+	store := c.cluster
 	store.name = "store"
 	r := store.load(t)
 	c.migrateWithFaults(t, r)
+	c.set(t, "spec: {bootstrap: null}")
+	c.checkAfterGuide(t)
 	c.backUpWithFaults(t, r)
 	first := c.get(t).Status.ClusterID
 	c.recoverWithFaults(t, r)
 	c.restoreWithFaults(t, r, first)
+	c.checkAfterGuide(t)
 	r.awaitWrites(300)
 	r.stop()
 }
@@ -54,26 +60,26 @@ func (c cluster) patchSpec(t *testing.T, spec string) {
 	c.kubectl(t, "patch", "-n", c.namespace, "raftcluster/"+c.name, "--type=merge", "-p", "spec: "+spec)
 }
 
-func (c cluster) migrateWithFaults(t *testing.T, r runningLoad) {
-	c.runDocs(t, docCopy, "spec:\n", "spec:\n  tls: {clients: Disable}\n")
-	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:1"]}}}`)
-	c.awaitCondition(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
-	c.patchSpec(t, `{bootstrap: {migration: {endpoints: ["http://etcd-0.etcd:2379"]}}}`)
-	c.awaitCondition(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
-	c.kill(t, c.pod(0).Name)
-	if err := c.killOperator(t.Context(), "while the copy begins again"); err != nil {
+func (d *deployment) migrateWithFaults(t *testing.T, r runningLoad) {
+	d.installFromDocs(t, docCopy)
+	d.upgrade(t, "--set=spec.bootstrap.migration.endpoints[0]=http://etcd-0.etcd:1")
+	d.awaitCondition(t, api.ConditionProgressing, api.ReasonMigrationFailing, "check the endpoints")
+	d.upgrade(t)
+	d.awaitCondition(t, api.ConditionProgressing, api.ReasonReadyForCutOver, "")
+	d.kill(t, d.pod(0).Name)
+	if err := d.killOperator(t.Context(), "while the copy begins again"); err != nil {
 		t.Fatal(err)
 	}
 
-	c.until(t, "the copy follows again", c.checkFollowing)
+	d.until(t, "the copy follows again", d.checkFollowing)
 	r.during(outage, "cut-over from etcd", func() {
-		c.runDocs(t, docCutOver)
-		c.kubectl(t, "delete", "pod", "-n", c.namespace, "etcd-0")
-		c.apply(t, fmt.Sprintf(storeService, c.namespace, api.LabelCluster+": "+c.name))
+		d.runDocs(t, docCutOver)
+		d.kubectl(t, "delete", "pod", "-n", d.namespace, "etcd-0")
+		d.apply(t, fmt.Sprintf(storeService, d.namespace, api.LabelCluster+": "+d.name))
 		r.awaitWrites(200)
 	})
 
-	if live := c.awaitReady(t, 3); live.Status.Migration.Phase != "Complete" {
+	if live := d.awaitReady(t, 3); live.Status.Migration.Phase != "Complete" {
 		t.Errorf("status.migration is %+v", live.Status.Migration)
 	}
 }
@@ -125,28 +131,29 @@ func (c cluster) recoverWithFaults(t *testing.T, r runningLoad) {
 
 // restoreWithFaults pauses the load, because the writes after the last upload would be lost. It names the cluster from
 // before the recovery, and must get the newest state of its successor.
-func (c cluster) restoreWithFaults(t *testing.T, r runningLoad, id string) {
+func (d *deployment) restoreWithFaults(t *testing.T, r runningLoad, id string) {
 	const unknown = "00000000000000ab"
-	key := c.awaitReady(t, 3).Status.Signing.PublicKey
+	key := d.awaitReady(t, 3).Status.Signing.PublicKey
 	r.pause(true)
-	c.archivedUntil(t, time.Now().Add(retryUntilDone+opLimit))
-	c.kubectl(t, "delete", "-n", c.namespace, "raftcluster/"+c.name, "--cascade=foreground")
-	c.kubectl(t, "delete", "pvc", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name)
+	d.archivedUntil(t, time.Now().Add(retryUntilDone+opLimit))
+	d.kubectl(t, "delete", "-n", d.namespace, "raftcluster/"+d.name, "--cascade=foreground")
+	d.kubectl(t, "delete", "pvc", "-n", d.namespace, "-l", api.LabelCluster+"="+d.name)
 	r.pause(false)
-	spec := fmt.Sprintf("{tls: {clients: Disable}, bootstrap: {restore: {from: %s, clusterID: %q, publicKeys: [%q]}}}",
-		s3Directory(c), unknown, key)
-	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, spec))
-	c.awaitCondition(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
+	d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {from: %s, clusterID: %q, publicKeys: [%q]}}}",
+		s3Directory(d.cluster), unknown, key))
+	d.upgrade(t)
+	d.awaitCondition(t, api.ConditionStalled, api.ReasonRestoreFailed, "branch "+id) // one of the choices
 
-	c.killingOperator(t, func() {
-		c.patchSpec(t, fmt.Sprintf("{bootstrap: {restore: {clusterID: %q}}}", id))
-		if err := c.killObjectStore(t.Context(), "during a restore"); err != nil {
+	d.killingOperator(t, func() {
+		d.set(t, fmt.Sprintf("spec: {bootstrap: {restore: {clusterID: %q}}}", id))
+		d.upgrade(t)
+		if err := d.killObjectStore(t.Context(), "during a restore"); err != nil {
 			t.Fatal(err)
 		}
-		c.killLeader(t) // as soon as the restored member leads
-		c.awaitReady(t, 3)
+		d.killLeader(t) // as soon as the restored member leads
+		d.awaitReady(t, 3)
 	}, api.ReasonRestoring)
-	c.verifiedRestore(t)
+	d.verifiedRestore(t)
 }
 
 // pause stops or resumes new operations of the load.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -13,14 +12,9 @@ import (
 // namespace with all volumes. The object store is down at the first install and after the second loss.
 func (s *suite) disasters(t *testing.T) {
 	s.objectStore(t)
-	s.client(t)
-	c := s.inNamespace(t, "disasters", name)
-	signingKey, _, err := pki.NewSigningKey()
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := s.newDeployment(t, "disasters", name)
 
-	c.installFromGit(t, signingKey, true)
+	c.installFromGit(t, true)
 	if status := c.get(t).Status.Restore; !status.StartedEmpty {
 		t.Errorf("the first install has restored %+v", status)
 	}
@@ -33,8 +27,8 @@ func (s *suite) disasters(t *testing.T) {
 		c.putArchived(t, keys[loss])
 
 		c.kubectl(t, "delete", "namespace", c.namespace, "--timeout=3m")
-		s.restrict(t, c.namespace)
-		c.installFromGit(t, signingKey, loss == 1)
+		c.prepareNamespace(t)
+		c.installFromGit(t, loss == 1)
 
 		c.say("  after loss %d: %+v", loss+1, c.verifiedRestore(t))
 		c.checkKeys(t, keys...)
@@ -46,20 +40,20 @@ func (s *suite) disasters(t *testing.T) {
 
 // installFromGit applies the Secrets and the documented manifest, and waits until the cluster is ready. With outage,
 // the object store is down until the cluster has reported that.
-func (c cluster) installFromGit(t *testing.T, signingKey []byte, outage bool) {
+func (d *deployment) installFromGit(t *testing.T, outage bool) {
 	t.Helper()
 	if outage {
-		c.objectStoreReplicas(t, 0)
+		d.objectStoreReplicas(t, 0)
 	}
 
-	c.runDocs(t, docCredentials)
-	c.apply(t, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {namespace: %s, name: backup-signing}, "+
-		"stringData: {signing.key: %q}}", c.namespace, signingKey))
-	c.runDocs(t, docDisaster)
+	d.runDocs(t, docCredentials)
+	d.installFromDocs(t, docDisaster)
 
 	if outage {
-		c.awaitCondition(t, api.ConditionReady, api.ReasonBackupsUnreachable, "cannot list the backups")
-		c.objectStoreReplicas(t, 1)
+		d.awaitCondition(t, api.ConditionReady, api.ReasonBackupsUnreachable, "cannot list the backups")
+		d.objectStoreReplicas(t, 1)
 	}
-	c.awaitReady(t, 3)
+	d.awaitReady(t, 3)
+	d.restartApplication(t)
+	d.checkAfterGuide(t)
 }

@@ -17,6 +17,10 @@
 //	RECOVERIES=50      with RUN=recovery: number of recoveries (default 3), 40 s each
 //	P99=1.2            with RUN=backup.latency: the factor by which a backup may raise the p99 latency
 //
+// The scenarios that follow a guide install the production manifest with Helm, into a namespace with a quota and with
+// network policies that deny all traffic: see deployment_test.go. Their first run builds the controller of network
+// policies, and the scenario "certificates" builds cert-manager. None of them is among the short scenarios.
+//
 // # Scenarios for a change
 //
 //	backups                                  RUN='backup:|same.name|data.safety'
@@ -24,6 +28,7 @@
 //	ports, certificates, permissions         RUN='scan|access|rotation'; add a new HTTP path to internal/scan/http.go
 //	users of spec.access, the shared CA      RUN=chart.with
 //	production.yaml, labels, cluster chart   RUN=production
+//	conditions, network policies, Helm       RUN='backup:|monitoring|production|certificates'
 //	metrics, alerts, dashboards              RUN=monitoring
 //	the kubectl plugin                       RUN=plugin
 package e2e

@@ -44,6 +44,15 @@ var (
 	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
 )
 
+// The sections of the guides to network policies and certificates.
+var (
+	docEgress              = section{"guides/network-policies.md", "If you have a default-deny policy"}
+	docRequestCertificates = section{"guides/certificates.md", "Request certificates from cert-manager"}
+	docUseCertificates     = section{"guides/certificates.md", "Use them"}
+	docRenewCA             = section{"guides/certificates.md", "1. Trust both CAs"}
+	docReissue             = section{"guides/certificates.md", "2. Issue the certificates again"}
+)
+
 // The sections of the guide that undoes a mistake.
 var (
 	docUndoFind     = section{"guides/undo.md", "Find the revision"}
@@ -75,7 +84,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	}
 	run = append(run,
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
-		docMoveBack)
+		docMoveBack, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue)
 
 	pages := map[string]bool{}
 	for _, s := range run {
@@ -102,6 +111,12 @@ func TestDocumentedCommandsRun(t *testing.T) {
 // a text of the example and its replacement; each text must occur.
 func (c cluster) runDocs(t *testing.T, s section, replace ...string) string {
 	t.Helper()
+	return c.runScript(t, documentedCommands(t, s, replace...))
+}
+
+// documentedCommands returns the commands that runDocs runs.
+func documentedCommands(t *testing.T, s section, replace ...string) string {
+	t.Helper()
 	commands := commandsOf(t, s.page)[s.heading]
 	for pair := range slices.Chunk(append(replace, "kubectl", "kubectl"), 2) {
 		if !strings.Contains(commands, pair[0]) {
@@ -109,7 +124,13 @@ func (c cluster) runDocs(t *testing.T, s section, replace ...string) string {
 		}
 	}
 
-	commands = strings.NewReplacer(append(replace, "https://s3.example.com", s3URL)...).Replace(commands)
+	return strings.NewReplacer(append(replace, "https://s3.example.com", s3URL)...).Replace(commands)
+}
+
+// runScript runs commands of the documentation in the cluster's namespace, and returns their output.
+func (c cluster) runScript(t *testing.T, commands string) string {
+	t.Helper()
+
 	// The limit is for kubectl wait, whose own one is meant for real amounts of data.
 	setup := fmt.Sprintf(
 		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",

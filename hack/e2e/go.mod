@@ -31,6 +31,7 @@ require (
 	k8s.io/klog/v2 v2.140.0
 	raftsman.dev v0.0.0-00010101000000-000000000000
 	raftsman.dev/hack/stress v0.0.0-00010101000000-000000000000
+	sigs.k8s.io/cli-utils v0.37.2
 	sigs.k8s.io/controller-runtime v0.25.2
 	sigs.k8s.io/yaml v1.6.0
 )

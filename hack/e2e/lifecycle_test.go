@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,22 +20,7 @@ func (s *suite) badImage(t *testing.T) {
 
 	r.during(planned, "bad image, and its revert", func() {
 		c.patch(t, `{"spec":{"image":"localhost/no-such-image:1"}}`)
-		c.until(t, "a Pod waits for the image", func(ctx context.Context) error {
-			all, err := c.k.Pods(ctx, home, api.LabelCluster+"="+name)
-			for _, p := range all {
-				for _, x := range p.Status.ContainerStatuses {
-					if x.State.Waiting != nil &&
-						slices.Contains([]string{"ErrImagePull", "ImagePullBackOff"}, x.State.Waiting.Reason) {
-						return nil
-					}
-				}
-			}
-
-			if err == nil {
-				err = fmt.Errorf("none of %d Pods does", len(all))
-			}
-			return err
-		})
+		c.awaitCause(t, "localhost/no-such-image:1")
 
 		r.awaitWrites(1500)
 		left := slices.DeleteFunc(c.uids(t), func(uid string) bool { return !slices.Contains(pods, uid) })

@@ -28,9 +28,11 @@ func (s *suite) monitored(t *testing.T) {
 	s.awaitOperatorLease(t)
 
 	s.objectStore(t)
-	c := s.newCluster(t, "monitored", name, "{}")
-	c.awaitReady(t, 3)
-	c.runDocs(t, docCredentials)
+	c := s.newDeployment(t, "monitored", name).withoutBackups(t)
+	c.set(t, "spec: {networkPolicy: null}") // everyone who has a certificate may connect, as by default
+	c.install(t)
+	authenticated := []int{clientPort, resource.MetricsPort}
+	c.checkOpenPorts(t, authenticated, authenticated)
 	c.runDocs(t, docArchive)
 	c.runDocs(t, docBackup)
 	c.runDocs(t, docSchedule)
@@ -71,6 +73,7 @@ func (s *suite) monitored(t *testing.T) {
 	fires("the schedule is suspended", "RaftsmanBackupsFailing")
 	suspend("false")
 	fires("the schedule is resumed")
+	c.checkAfterGuide(t)
 
 	s.upgrade(t)
 	s.awaitOperatorLease(t)

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -12,19 +11,30 @@ import (
 	"raftsman.dev/hack/stress/load"
 )
 
+// egressToSource lets the members of a new cluster reach the cluster that they copy.
+const egressToSource = `apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: to-source}
+spec:
+  podSelector: {matchLabels: {raftsman.dev/cluster: demo}}
+  policyTypes: [Egress]
+  egress: [{ports: [{port: 2379}]}]
+`
+
 // moved runs docs/guides/move.md twice: the first attempt goes back after the cut-over, and the second cleans up.
 func (s *suite) moved(t *testing.T) {
 	s.objectStore(t)
-	from := s.inNamespace(t, "old", name)
-	to := s.inNamespace(t, "new", name)
-	from.runDocs(t, docCredentials)
-	s.apply(t, fmt.Sprintf(fresh, from.namespace, name, "{bootstrap: {empty: {}}, backup: {target: "+s3Target+"}}"))
+	from := s.newDeployment(t, "old", name)
+	from.set(t, `spec: {networkPolicy: {clients: [{namespaceSelector: {matchExpressions: [
+  {key: kubernetes.io/metadata.name, operator: In, values: [`+elsewhere+`, new]}]}}]}}`)
+	from.install(t)
+	to := s.newDeployment(t, "new", name)
+	to.apply(t, egressToSource, "-n", to.namespace)
 	plugin := from.plugin(t)
-	from.awaitReady(t, 3)
 	from.putArchived(t, "1-before")
 
 	to.runDocs(t, docMoveSecrets)
-	to.runDocs(t, docMoveCopy)
+	to.installFromDocs(t, docMoveCopy)
 	both := from.prepareClientsForMove(t)
 	from.awaitPut(t, both, "2-first-copy")
 	to.runDocs(t, docMoveCutOver)
@@ -43,8 +53,9 @@ func (s *suite) moved(t *testing.T) {
 		t.Errorf("the old cluster had no alarm after its restart: %s", out)
 	}
 	from.awaitPut(t, both, "3-back")
+	from.checkAfterGuide(t)
 
-	to.runDocs(t, docMoveCopy, "move-1", "move-2")
+	to.installFromDocs(t, docMoveCopy, "move-1", "move-2")
 	both = from.prepareClientsForMove(t)
 	from.awaitPut(t, both, "4-second-copy")
 
@@ -56,7 +67,9 @@ func (s *suite) moved(t *testing.T) {
 
 	to.runDocs(t, docMoveCheck)
 	to.runDocs(t, docMoveCleanUp)
-	to.awaitReady(t, 3)
+	to.set(t, "spec: {bootstrap: null, tls: null}")
+	to.restartApplication(t)
+	to.checkAfterGuide(t)
 	to.checkKeys(t, "1-before", "2-first-copy", "3-back", "4-second-copy", "5-moved")
 }
 
@@ -64,14 +77,7 @@ func (s *suite) moved(t *testing.T) {
 func (c cluster) prepareClientsForMove(t *testing.T) *load.Credentials {
 	t.Helper()
 	c.runDocs(t, docMoveClients)
-	secret := c.secret(t, "both")
-
-	paths := &load.Credentials{CA: "/certs/both.ca.crt", Cert: "/certs/both.crt", Key: "/certs/both.key"}
-	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}
-	if _, err := c.callClientPod(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
-		t.Fatal(err)
-	}
-	return paths
+	return c.mountInClient(t, "both", c.secret(t, "both"))
 }
 
 // awaitPut writes a key through the Service, which may have no endpoints yet.

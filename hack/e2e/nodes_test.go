@@ -192,12 +192,7 @@ func (s *suite) off(t *testing.T, leads bool) {
 			t.Fatal(err)
 		}
 		r.awaitWrites(600)
-		c.awaitState(t, "the lost member is reported", func(live *api.RaftCluster) error {
-			if is := condition(live, api.ConditionReady); is.Status != "False" {
-				return fmt.Errorf("Ready is %s", is.Status)
-			}
-			return nil
-		})
+		c.awaitCause(t, nodeName(node)+".* not ready")
 		r.awaitWrites(600)
 	})
 
@@ -301,10 +296,16 @@ func (s *suite) withoutDNS(t *testing.T) {
 		r.awaitWrites(600)
 	})
 
-	back()
-	s.kubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m")
-	c.awaitReady(t, 3)
-	r.awaitWrites(300)
+	// New Pods have new addresses, so only DNS can bring their members together.
+	r.during(outage, "all Pods deleted while DNS is down", func() {
+		c.kubectl(t, "delete", "pods", "-n", c.namespace, "-l", api.LabelCluster+"="+c.name)
+		c.awaitCause(t, "DNS lookups fail")
+
+		back()
+		s.kubectl(t, "rollout", "status", "-n", "kube-system", "deployment/coredns", "--timeout=2m")
+		c.awaitReady(t, 3)
+		r.awaitWrites(300)
+	})
 	r.stop()
 	kept()
 }

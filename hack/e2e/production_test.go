@@ -6,15 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
-	"filippo.io/age"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/yaml"
+	kubeversion "k8s.io/apimachinery/pkg/util/version"
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
@@ -52,156 +50,68 @@ metadata: {name: e2e-team}
 spec: {policyName: e2e-team, validationActions: [Deny]}
 `
 
-// productionQuota has room for the three members, the dry run of a rollout, one backup and one test.
-const productionQuota = `
-apiVersion: v1
-kind: ResourceQuota
-metadata: {name: team}
-spec:
-  hard: {pods: 6, requests.cpu: 4200m, requests.memory: 4324Mi, limits.memory: 5324Mi, requests.storage: 90Gi}
-`
-
-// productionRelease is config/samples/production.yaml as a release of the chart raftcluster.
-type productionRelease struct {
-	cluster
-	// values is the path of the file with the values. secrets are the manifests of the user's Secrets.
-	values  string
-	secrets []string
-	// serverRoot has signed the server certificate, which has only the name of the Service.
-	serverRoot []byte
-}
-
-// production installs the sample for production where Pod Security, a quota and a policy on labels apply, with its own
-// server certificate. It takes backups, enlarges the volumes, rolls back a bad image together with their size, and
-// restores the data after the loss of the namespace.
+// production installs the sample for production with its own server certificate, where a policy on labels applies
+// beside the rules of every deployment. It takes backups, enlarges the volumes, rolls back a bad image together with
+// their size, and survives a lower memory limit.
 func (s *suite) production(t *testing.T) {
 	s.objectStore(t)
-	s.client(t)
 	s.kubectl(t, "apply", "-f", filepath.Join(s.repo, "controllers/integration/testdata/monitoring-crds.yaml"))
 	s.applyForScenario(t, labelPolicy)
 
-	p := s.inNamespace(t, productionNamespace, "production").productionRelease(t)
-	p.install(t)
-	p.putArchived(t, "installed")
-	p.checkClients(t)
-	p.checkAccess(t)
-	p.backUp(t)
+	d := s.newDeployment(t, productionNamespace, "production")
+	d.set(t, "{spec: {tls: {serverSecretName: server}}, podMonitor: {enabled: true}}")
+	serverRoot := d.addServerCertificate(t)
+	d.addSecret("s3", fmt.Sprintf("AWS_ACCESS_KEY_ID: %s, AWS_SECRET_ACCESS_KEY: %s", s3User, s3Password))
+	d.awaitLabelPolicy(t)
+	d.upgrade(t, "--wait")
+	d.restartApplication(t)
 
-	p.upgrade(t, "spec.storage.size=30Gi")
-	p.awaitReady(t, 3)
-	p.upgrade(t, "spec.image=localhost/no-such-image:1")
-	p.awaitReadyMessage(t, api.ReasonPodBlocked, "no-such-image")
-
-	p.helm(t, "rollback", p.name, "1")
-	if live := p.awaitReady(t, 3); live.Spec.Storage.Size.String() != "20Gi" ||
-		live.Status.VolumeSize.String() != "30Gi" {
-		t.Errorf("after the rollback the spec asks for %s, and the volumes have %s, want 20Gi and 30Gi",
-			&live.Spec.Storage.Size, live.Status.VolumeSize)
-	}
-	p.putArchived(t, "rolled-back")
-
-	s.kubectl(t, "delete", "namespace", p.namespace, "--timeout=3m")
-	s.restrict(t, p.namespace)
-	p.install(t)
-	p.verifiedRestore(t)
-	p.checkKeys(t, "installed", "rolled-back")
-	p.checkAccess(t)
+	d.kubectl(t, "apply", "-n", d.namespace, "--dry-run=server", "-f",
+		filepath.Join(s.repo, "config/samples/podmonitor.yaml"))
+	d.checkNodes(t)
+	d.putArchived(t, "installed")
+	d.checkClients(t, serverRoot)
+	d.checkAccess(t)
+	d.checkOpenPorts(t, []int{clientPort}, nil)
+	d.backUp(t)
+	d.rollBack(t)
+	d.lowerMemoryLimit(t)
+	d.checkAfterGuide(t)
 }
 
-// productionRelease creates the keys, and turns the sample into values. It changes only what the sample leaves to the
-// user: image, bucket, recipient, server certificate and the clients' namespace.
-func (c cluster) productionRelease(t *testing.T) productionRelease {
+// addServerCertificate adds the Secret "server", with only the name of the Service, and returns its CA.
+func (d *deployment) addServerCertificate(t *testing.T) []byte {
 	t.Helper()
-	text, readErr := os.ReadFile(filepath.Join(c.repo, "config/samples/production.yaml"))
-	identity, identityErr := age.GenerateX25519Identity()
-	signingKey, _, signingErr := pki.NewSigningKey()
-	root, rootErr := pki.NewCA("company", time.Now(), 24*time.Hour)
-	if err := errors.Join(readErr, identityErr, signingErr, rootErr); err != nil {
+	root, err := pki.NewCA("company", time.Now(), 24*time.Hour)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, err := root.Issue(pki.Leaf{Hosts: []string{d.serviceHost()}, Server: true}, time.Now(), 12*time.Hour)
+	if err != nil {
 		t.Fatal(err)
 	}
 
-	sample := strings.NewReplacer(
-		"registry.example/raftsman:"+c.version, c.image,
-		"region: eu-central-1", "endpoint: "+s3URL+"\n        pathStyle: true",
-		"age1"+strings.Repeat("q", 58), identity.Recipient().String(),
-		"# tls:", "tls:",
-		"metadata.name: shop", "metadata.name: "+elsewhere,
-	).Replace(string(text))
-
-	specs := map[string]map[string]any{}
-	for document := range strings.SplitSeq(sample, "\n---\n") {
-		var o struct {
-			Kind string
-			Spec map[string]any
-		}
-		if err := yaml.Unmarshal([]byte(document), &o); err != nil {
-			t.Fatal(err)
-		}
-		specs[o.Kind] = o.Spec
-	}
-	unstructured.RemoveNestedField(specs[api.KindBackupSchedule], "backup", "clusterName")
-
-	values, encodeErr := yaml.Marshal(map[string]any{
-		"name":       c.name,
-		"spec":       specs[api.Kind],
-		"schedules":  map[string]any{"nightly": specs[api.KindBackupSchedule]},
-		"podMonitor": map[string]any{"enabled": specs["PodMonitor"] != nil},
-	})
-	server, issueErr := root.Issue(pki.Leaf{Hosts: []string{c.serviceHost()}, Server: true}, time.Now(), 12*time.Hour)
-	file := filepath.Join(c.dir, "production.values.yaml") // Helm would split a t.TempDir at the commas of its name
-	if err := errors.Join(encodeErr, issueErr, os.WriteFile(file, values, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-
-	const secret = "{apiVersion: v1, kind: Secret, metadata: {labels: {team: platform}, name: "
-	return productionRelease{
-		cluster:    c,
-		values:     file,
-		serverRoot: root.Cert,
-		secrets: []string{
-			fmt.Sprintf(secret+"s3}, stringData: {AWS_ACCESS_KEY_ID: %s, AWS_SECRET_ACCESS_KEY: %s}}",
-				s3User, s3Password),
-			fmt.Sprintf(secret+"backup-identity}, stringData: {identity: %q}}", identity),
-			fmt.Sprintf(secret+"backup-signing}, stringData: {signing.key: %q}}", signingKey),
-			fmt.Sprintf(secret+"production-server}, stringData: {ca.crt: %q, tls.crt: %q, tls.key: %q}}",
-				root.Cert, server.Cert, server.Key),
-		},
-	}
+	d.addSecret("server", fmt.Sprintf("ca.crt: %q, tls.crt: %q, tls.key: %q", root.Cert, server.Cert, server.Key))
+	return root.Cert
 }
 
 func (c cluster) serviceHost() string { return c.name + "." + c.namespace + ".svc" }
 
-func (p productionRelease) chartPath() string { return filepath.Join(p.repo, "charts/raftcluster") }
-
-func (p productionRelease) helm(t *testing.T, args ...string) {
+func (d *deployment) awaitLabelPolicy(t *testing.T) {
 	t.Helper()
-	p.say("  helm %s", strings.Join(args, " "))
-	args = append(args, "--namespace", p.namespace, "--timeout=4m")
-	if _, err := p.k.Run(t.Context(), p.k.Helm, args...); err != nil {
-		t.Fatalf("%v\n%s", err, p.describeData(t))
-	}
-}
-
-// install installs the release into the empty namespace, once quota and policy are in force.
-func (p productionRelease) install(t *testing.T) {
-	t.Helper()
-	p.apply(t, productionQuota, "-n", p.namespace)
-	p.kubectl(t, "wait", "-n", p.namespace, "resourcequota/team", "--for=jsonpath={.status.used.pods}=0")
-	p.until(t, "the policy is in force", func(ctx context.Context) error {
-		_, err := p.k.Run(ctx, p.k.Kubectl, "create", "serviceaccount", "trial", "-n", p.namespace, "--dry-run=server")
+	d.until(t, "the policy is in force", func(ctx context.Context) error {
+		_, err := d.k.Run(ctx, d.k.Kubectl, "create", "serviceaccount", "trial", "-n", d.namespace, "--dry-run=server")
 		if !strings.Contains(fmt.Sprint(err), "the label team is missing") {
 			return fmt.Errorf("an object without the label gets the answer %v", err)
 		}
 		return nil
 	})
+}
 
-	for _, secret := range p.secrets {
-		p.apply(t, secret, "-n", p.namespace)
-	}
-	p.helm(t, "install", p.name, p.chartPath(), "--values", p.values, "--wait")
-
+func (d *deployment) checkNodes(t *testing.T) {
+	t.Helper()
 	nodes := map[string]bool{}
-	for _, m := range p.awaitReady(t, 3).Status.Members {
+	for _, m := range d.awaitReady(t, 3).Status.Members {
 		nodes[m.Node] = true
 	}
 	if len(nodes) != 3 {
@@ -209,23 +119,97 @@ func (p productionRelease) install(t *testing.T) {
 	}
 }
 
+// rollBack enlarges the volumes, rolls out a bad image, and returns to the first revision of the release while the
+// quota has room for no further Pod.
+func (d *deployment) rollBack(t *testing.T) {
+	t.Helper()
+	setPodQuota := func(pods int) {
+		d.kubectl(t, "patch", "-n", d.namespace, "resourcequota/team", "--type=merge", "-p",
+			fmt.Sprintf("spec: {hard: {pods: %d}}", pods))
+		d.kubectl(t, "wait", "-n", d.namespace, "resourcequota/team",
+			fmt.Sprint("--for=jsonpath={.status.hard.pods}=", pods))
+	}
+
+	d.upgrade(t, "--set=spec.storage.size=30Gi", "--wait")
+	d.upgrade(t, "--set=spec.storage.size=30Gi", "--set=spec.image=localhost/no-such-image:1")
+	d.awaitCause(t, "no-such-image")
+
+	setPodQuota(3)
+	d.helm(t, "rollback", d.name, "1", "--wait")
+	if live := d.awaitReady(t, 3); live.Spec.Storage.Size.String() != "20Gi" ||
+		live.Status.VolumeSize.String() != "30Gi" {
+		t.Errorf("after the rollback the spec asks for %s, and the volumes have %s, want 20Gi and 30Gi",
+			&live.Spec.Storage.Size, live.Status.VolumeSize)
+	}
+
+	// A running member is not stopped without room for its successor. That is no fault of the spec.
+	d.upgrade(t, "--set=spec.logLevel=Debug")
+	d.awaitCause(t, "exceeded quota: team")
+	if live := d.get(t); live.Status.Reason != api.ReasonRequestRefused {
+		t.Errorf("a full quota has the reason %s", live.Status.Reason)
+	}
+	d.upgrade(t, "--wait")
+	setPodQuota(6)
+}
+
+// lowerMemoryLimit resizes the Pod of a member in place, as the Vertical Pod Autoscaler does. The member must then
+// answer large lists within its new limit.
+func (d *deployment) lowerMemoryLimit(t *testing.T) {
+	t.Helper()
+	if !d.kubernetes.AtLeast(kubeversion.MustParse("1.34.0")) {
+		d.say("  NOT RUN: a memory limit can be lowered in place since Kubernetes 1.34")
+		return
+	}
+
+	fill := load.Job{
+		Endpoints:  []string{d.service()},
+		TLS:        d.credentials(t),
+		Prefix:     "large",
+		Keys:       55 * 16,
+		ValueBytes: 64 << 10,
+	}
+	if _, err := d.callClientPod(t.Context(), clientPod(), http.MethodPost, "/fill", fill); err != nil {
+		t.Fatal(err)
+	}
+
+	member := d.follower(t)
+	pod := "pod/" + d.pod(member).Name
+	d.kubectl(t, "patch", "-n", d.namespace, pod, "--subresource=resize", "-p",
+		"spec: {containers: [{name: member, resources: {requests: {memory: 160Mi}, limits: {memory: 160Mi}}}]}")
+	d.kubectl(t, "wait", "-n", d.namespace, pod, "--timeout=2m",
+		"--for=jsonpath={.status.containerStatuses[0].resources.limits.memory}=160Mi")
+	d.awaitReady(t, 3)
+	boots := d.boots(t, 3)
+
+	var lists sync.WaitGroup
+	for range 2 {
+		lists.Go(func() {
+			// A member with so little memory may refuse the list. It must not die of it.
+			out, err := d.etcdctlIn(t.Context(), clientPod(), fill.TLS, d.memberURL(member), "get", "--prefix", "large")
+			d.say("  a list at the smaller member: %d bytes, error %.300v", len(out), err)
+		})
+	}
+	lists.Wait()
+	d.sameBoots(t, boots)
+}
+
 // checkClients runs helm test and the plugin, and scrapes a member. It does so by the name in the chart's PodMonitor,
 // for which the user's root must be enough, and by the name in the sample's, which the user's certificate lacks.
-func (p productionRelease) checkClients(t *testing.T) {
+func (d *deployment) checkClients(t *testing.T, serverRoot []byte) {
 	t.Helper()
-	p.helm(t, "test", p.name)
-	raft := p.plugin(t)
+	d.helm(t, "test", d.name)
+	raft := d.plugin(t)
 	raft.expect(t, raft.command(t.Context(), "etcdctl", "--", "get", "installed"), 0, "^installed$")
 	raft.expect(t, raft.command(t.Context(), "backup"), 0)
 
-	address, stop, err := p.k.Forward(p.pod(0), resource.MetricsPort)
+	address, stop, err := d.k.Forward(d.pod(0), resource.MetricsPort)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stop()
 
-	files := p.secret(t, "metrics")
-	for host, roots := range map[string][]byte{p.serviceHost(): p.serverRoot, p.name: files["ca.crt"]} {
+	files := d.secret(t, "metrics")
+	for host, roots := range map[string][]byte{d.serviceHost(): serverRoot, d.name: files["ca.crt"]} {
 		config, err := etcdclient.Config{CA: roots, Cert: files["tls.crt"], Key: files["tls.key"]}.TLS()
 		if err != nil {
 			t.Fatal(err)
@@ -233,28 +217,18 @@ func (p productionRelease) checkClients(t *testing.T) {
 
 		config.ServerName = host
 		if err := scrapeOnce(address, config); err != nil {
-			t.Errorf("scrape %s as %s: %v", p.pod(0).Name, host, err)
+			t.Errorf("scrape %s as %s: %v", d.pod(0).Name, host, err)
 		}
 	}
 }
 
 // checkAccess checks that the sample's application can read its own keys, and no others.
-func (p productionRelease) checkAccess(t *testing.T) {
+func (d *deployment) checkAccess(t *testing.T) {
 	t.Helper()
-	p.kubectl(t, "wait", "-n", p.namespace, "raftcluster/"+p.name, "--for=condition=AccessControlled", "--timeout=1m")
-
-	const base = "/certs/production-shop"
-	secret := p.secret(t, "shop")
-	paths := &load.Credentials{CA: base + ".ca.crt", Cert: base + ".crt", Key: base + ".key"}
-	files := load.Files{paths.CA: secret["ca.crt"], paths.Cert: secret["tls.crt"], paths.Key: secret["tls.key"]}
-	if _, err := p.callClientPod(t.Context(), clientPod(), http.MethodPost, "/files", files); err != nil {
-		t.Fatal(err)
-	}
-
-	if _, err := p.etcdctlIn(t.Context(), clientPod(), paths, p.service(), "get", "shop/a"); err != nil {
+	if _, err := d.etcdctlIn(t.Context(), clientPod(), d.application, d.service(), "get", "shop/a"); err != nil {
 		t.Errorf("the user shop cannot read its own key: %v", err)
 	}
-	out, err := p.etcdctlIn(t.Context(), clientPod(), paths, p.service(), "get", "installed")
+	out, err := d.etcdctlIn(t.Context(), clientPod(), d.application, d.service(), "get", "installed")
 	if !strings.Contains(out, "permission denied") {
 		t.Errorf("the user shop reads another key: got %q and %v, want permission denied", out, err)
 	}
@@ -278,16 +252,18 @@ func scrapeOnce(address string, config *tls.Config) error {
 }
 
 // backUp lets the schedule take a backup now, although every node has a member with anti-affinity.
-func (p productionRelease) backUp(t *testing.T) {
+func (d *deployment) backUp(t *testing.T) {
 	t.Helper()
-	p.upgrade(t, "schedules.nightly.schedule=@every 15s")
-	p.kubectl(t, "wait", "-n", p.namespace, "raftbackupschedule/"+p.name+"-nightly",
+	d.upgrade(t, "--set=schedules.nightly.schedule=@every 15s")
+	d.kubectl(t, "wait", "-n", d.namespace, "raftbackupschedule/"+d.name+"-nightly",
 		"--for=jsonpath={.status.lastSuccessfulBackup}", "--timeout=3m")
-	p.upgrade(t, "schedules.nightly.suspend=true")
-}
+	d.set(t, "schedules: {nightly: {suspend: true}}")
+	d.checkAfterGuide(t)
 
-// upgrade changes one value, and does not wait for the operator.
-func (p productionRelease) upgrade(t *testing.T, value string) {
-	t.Helper()
-	p.helm(t, "upgrade", p.name, p.chartPath(), "--reuse-values", "--set", value)
+	// Neither a suspended schedule nor a hibernated or paused cluster blocks a deployment.
+	d.upgrade(t, "--set=spec.replicas=0", "--wait")
+	d.checkKstatus(t)
+	d.upgrade(t, "--wait")
+	d.upgrade(t, "--set=spec.paused=true", "--wait")
+	d.upgrade(t, "--wait")
 }

@@ -27,7 +27,9 @@ func (s *suite) recovered(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	c := s.newCluster(t, "recovered", name, "{}")
+	s.objectStore(t)
+	c := s.newDeployment(t, "recovered", name)
+	c.install(t)
 	removed := filepath.Join(s.dir, "removed-disks")
 	survivor := 0
 	kept := map[string]bool{}
@@ -53,6 +55,7 @@ func (s *suite) recovered(t *testing.T) {
 		h, l := checkRecovered(t, result.History, result.Final, onDisk)
 		held, lost = held+h, lost+l
 		c.checkEarlierRounds(t, kept, result.Final)
+		c.checkAfterGuide(t)
 		c.say("  recovery %d of %d from cluster %s: %d acknowledged writes on the disk of %s are kept, "+
 			"%d were only on the others", round+1, rounds, old, h, c.pod(survivor).Name, l)
 		if t.Failed() {

@@ -14,9 +14,9 @@ import (
 // docs/guides/damaged-data.md.
 func (s *suite) salvaged(t *testing.T) {
 	s.objectStore(t)
-	c := s.newCluster(t, "salvaged", name, "{replicas: 1, networkPolicy: {clients: [{namespaceSelector: {}}]}}")
-	c.awaitReady(t, 1)
-	c.runDocs(t, docCredentials)
+	c := s.newDeployment(t, "salvaged", name)
+	c.set(t, "spec: {replicas: 1}")
+	c.install(t)
 	c.put(t, "kept", "1")
 
 	c.alterVolumes(t, func(_ int, dir string) {
@@ -33,11 +33,10 @@ func (s *suite) salvaged(t *testing.T) {
 	})
 	c.say("  %s", c.runDocs(t, docSalvage))
 
-	restored := c
-	restored.name = "restored"
-	spec := "{replicas: 1, bootstrap: {restore: {from: {s3: {" + s3Bucket + ", prefix: salvaged/export}}}}}"
-	c.apply(t, fmt.Sprintf(fresh, c.namespace, restored.name, spec))
-	restored.awaitReady(t, 1)
+	restored := s.newDeployment(t, "salvaged-export", name)
+	restored.set(t, "spec: {replicas: 1, bootstrap: {restore: {from: {s3: {"+s3Bucket+", prefix: salvaged/export}}}}}")
+	restored.install(t)
+	restored.checkAfterGuide(t)
 	if !restored.keys(t, "kept")["kept"] {
 		t.Error("the export lacks the key")
 	}

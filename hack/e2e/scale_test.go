@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"raftsman.dev/api/admin"
@@ -17,6 +18,7 @@ func (s *suite) scale(t *testing.T) {
 	c := s.demo()
 	id := c.awaitReady(t, 3).Status.ClusterID
 	before := c.members(t, 3, admin.StatusOptions{})
+	events := len(s.seen.Events(0))
 	r := c.load(t)
 	r.during(planned, "grow 3 to 5", func() { c.resize(t, 5) })
 	r.awaitWrites(300)
@@ -36,6 +38,13 @@ func (s *suite) scale(t *testing.T) {
 	r.requireSteadyWrites(r.stop())
 	c.oneCluster(t, 3, id)
 	c.awaitVolumes(t, 3)
+
+	recorded := lines(s.seen.Events(events))
+	for _, reason := range []string{api.EventScaleUp, api.EventScaleDown} {
+		if n := strings.Count(recorded, reason+": "); n != 1 {
+			t.Errorf("the event %s was recorded %d times", reason, n)
+		}
+	}
 }
 
 // resize scales with kubectl scale and waits with kubectl wait. When that returns, the cluster must have the new size:

@@ -51,8 +51,14 @@ spec:
         volumeMounts: [{name: data, mountPath: /buckets/backups, subPath: backups}]
 `
 
-// etcdManifest is one member of etcd, as in docs/guides/migration.md. Its parameter is the namespace.
-const etcdManifest = `apiVersion: v1
+// etcdManifest is one member of etcd, as in docs/guides/migration.md, and open to all clients. Its parameter is the
+// namespace.
+const etcdManifest = `apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {namespace: %[1]s, name: etcd}
+spec: {podSelector: {matchLabels: {app: etcd}}, ingress: [{}]}
+---
+apiVersion: v1
 kind: Service
 metadata: {namespace: %[1]s, name: etcd}
 spec: {clusterIP: None, publishNotReadyAddresses: true, selector: {app: etcd}}
@@ -75,6 +81,7 @@ spec:
     - --listen-client-urls=http://0.0.0.0:2379
     - --advertise-client-urls=http://etcd-0.etcd:2379
     - --log-level=error
+    resources: {requests: {cpu: 100m}, limits: {memory: 512Mi}}
     securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
     readinessProbe: {httpGet: {path: /livez, port: 2379}, periodSeconds: 1}
     volumeMounts: [{name: data, mountPath: /data}]

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"sync"
 	"testing"
@@ -81,6 +82,7 @@ func (c cluster) rollWhileUnhealthy(t *testing.T, cause admin.Cause, fault nodeF
 
 	c.awaitCondition(t, api.ConditionDegraded, api.ReasonMemberUnhealthy,
 		fmt.Sprintf("%s is unhealthy (%s)", victim, cause))
+	c.awaitCause(t, regexp.QuoteMeta(fmt.Sprintf("%s is unhealthy (%s)", victim, cause)))
 
 	c.patchSpec(t, fmt.Sprintf(`{podTemplate: {metadata: {annotations: {e2e.raftsman.dev/roll: "%d"}}}}`,
 		time.Now().Unix()))

@@ -203,6 +203,19 @@ func (s *suite) diskFull(t *testing.T) {
 		t.Errorf("a put before writes are rejected: %s", e)
 	}
 
+	// A follower without space stops no writes, and falls behind.
+	follower := c.followerNode(t)
+	s.leaveFree(t, follower, 1)
+	c.until(t, "the follower is unhealthy", func(context.Context) error {
+		filler := load.One{Endpoints: []string{c.service()}, Key: "filler", Value: strings.Repeat("v", 100<<10)}
+		c.doAsRoot(t, filler) // it fails if the Service has chosen that follower
+		if condition(c.get(t), api.ConditionReady).Status == "True" {
+			return errors.New("the cluster is ready")
+		}
+		return nil
+	})
+	c.awaitCause(t, "disk is full")
+
 	leave(6)
 	degraded("writes are rejected", "and writes are refused")
 	if e := put("while/full"); !strings.Contains(e, "space") {
