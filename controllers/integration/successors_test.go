@@ -79,7 +79,9 @@ func TestQuotaAndSuccessors(t *testing.T) {
 	})
 
 	c.kubectl(t, "annotate", "raft/demo", api.AnnotationRestartedAt+"=now")
-	c.waitRefusedTemplate(t, "raise the quota")
+	if r := c.waitReason(t, api.ReasonRequestRefused, "raise the quota"); r.Status.Reason != api.ReasonRequestRefused {
+		t.Errorf("a full quota is no fault of the spec, but the reasons are %s", r.Status.Reason)
+	}
 	if c.pod(t, "demo-0").UID != before {
 		t.Fatal("the member was stopped although the quota has no room for its successor")
 	}

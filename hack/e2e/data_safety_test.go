@@ -33,6 +33,7 @@ func (s *suite) dataSafety(t *testing.T) {
 	store.name = "store"
 	r := store.load(t)
 	c.migrateWithFaults(t, r)
+	c.runDocs(t, docMigrated)
 	c.set(t, "spec: {bootstrap: null}")
 	c.checkAfterGuide(t)
 	c.backUpWithFaults(t, r)

@@ -30,6 +30,7 @@ var (
 	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
 	docCopy        = section{"guides/migration.md", "Begin the copy"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
+	docMigrated    = section{"guides/migration.md", "Clean up"}
 	docMoveSecrets = section{"guides/move.md", "Copy the credentials"}
 	docMoveCopy    = section{"guides/move.md", "Begin the copy"}
 	docMoveClients = section{"guides/move.md", "Prepare the clients"}
@@ -84,7 +85,7 @@ func TestDocumentedCommandsRun(t *testing.T) {
 	}
 	run = append(run,
 		docMoveSecrets, docMoveCopy, docMoveClients, docMoveCutOver, docMoveSwitch, docMoveCheck, docMoveCleanUp,
-		docMoveBack, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue)
+		docMoveBack, docMigrated, docEgress, docRequestCertificates, docUseCertificates, docRenewCA, docReissue)
 
 	pages := map[string]bool{}
 	for _, s := range run {

@@ -134,7 +134,7 @@ func namesField(err error) bool {
 func tryCreate(ctx context.Context, objects client.Writer, o client.Object) error {
 	err := objects.Create(ctx, o, client.DryRunAll, client.FieldOwner(resource.FieldOwner))
 	if ExceedsQuota(err) {
-		return fmt.Errorf("%w; raise the quota to hold all of them at their new size, and one more", err)
+		return fmt.Errorf("%w; raise the quota to hold all members at their new size, and one more", err)
 	}
 	return client.IgnoreAlreadyExists(err)
 }
