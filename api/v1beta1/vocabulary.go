@@ -3,7 +3,7 @@ package v1beta1
 // Condition types. Reconciling and Stalled are present only when they are True.
 const (
 	ConditionReady       = "Ready"       // the spec is in effect: all members are healthy, and no step is due
-	ConditionAvailable   = "Available"   // a quorum answered a linearizable read during the last observation
+	ConditionAvailable   = "Available"   // the cluster is open to clients, and a quorum has just answered a read
 	ConditionProgressing = "Progressing" // an operation is in progress
 	ConditionDegraded    = "Degraded"    // the cluster tolerates fewer failures than it should, or refuses writes
 	ConditionInitialized = "Initialized" // the cluster once had the desired number of voters; stays True from then on

@@ -4,8 +4,8 @@
 # and backup-signing. Keep copies of the last two outside Kubernetes. Applied to an empty
 # namespace, this file restores the newest data.
 #
-# With the chart raftcluster, the first spec is the value spec, and the second spec is
-# schedules.nightly without its clusterName. For metrics, see podmonitor.yaml beside this file.
+# With the chart raftcluster, set the value name to production, as in the selectors below. The first
+# spec is the value spec, and the second spec is schedules.nightly without its clusterName.
 apiVersion: raftsman.dev/v1beta1
 kind: RaftCluster
 metadata:

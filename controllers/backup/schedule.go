@@ -165,7 +165,36 @@ func (c *Controller) run(
 	if _, err := c.usableCluster(ctx, s.Namespace, s.Spec.Backup); err != nil {
 		return notBackingUp(api.ScheduleReasonClusterUnavailable, "no backup can be taken: "+err.Error())
 	}
-	return outcome(newestFirst)
+
+	is := outcome(newestFirst)
+	if is.Reason == api.BackupReasonFailed {
+		if name := c.repeatedByHand(ctx, s); name != "" {
+			return scheduled(fmt.Sprintf("RaftBackup %s has failed, and RaftBackup %s with the same spec is complete",
+				s.Status.LastFailedBackup, name))
+		}
+	}
+	return is
+}
+
+// repeatedByHand returns the name of a complete RaftBackup that has the spec of a schedule's backups, and is newer than
+// the last failed backup; empty if there is none. It proves that the cause of the failure is gone.
+func (c *Controller) repeatedByHand(ctx context.Context, s *api.RaftBackupSchedule) string {
+	list := &api.RaftBackupList{}
+	if err := c.Objects.List(ctx, list, client.InNamespace(s.Namespace)); err != nil {
+		return "" // the alarm stays until the next reconcile
+	}
+
+	var names []string
+	for _, b := range list.Items {
+		isNewer := s.Status.LastFailedTime.Before(b.Status.StartedAt)
+		if isComplete(&b) && isNewer && equality.Semantic.DeepEqual(b.Spec, s.Spec.Backup) {
+			names = append(names, b.Name)
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return slices.Min(names) // the order of the list varies
 }
 
 // needsNewSpec reports whether a backup is pending with an earlier spec of its schedule, which may be what blocks it.

@@ -85,11 +85,6 @@ func clientsAuthenticated(c *api.RaftCluster) bool {
 	return wanted == api.TLSRequire && cmp.Or(c.Status.TLS.Clients, wanted) == api.TLSRequire
 }
 
-// PodLabels returns the labels that all Pods of the members have.
-func PodLabels(c *api.RaftCluster) map[string]string {
-	return labels(c, c.Spec.PodTemplate.Metadata.Labels)
-}
-
 func tcpPorts(numbers ...int32) []networkingv1.NetworkPolicyPort {
 	var ports []networkingv1.NetworkPolicyPort
 	for _, n := range numbers {

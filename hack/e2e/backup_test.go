@@ -95,9 +95,17 @@ func (d *deployment) failNightlyBackup(t *testing.T) {
 		"--for=jsonpath={.status.lastFailedBackup}", "--timeout=3m")
 
 	d.set(t, "schedules: {offsite: {schedule: '@yearly'}}")
+	d.upgrade(t, "--wait") // the rollback below returns to this revision
 	d.checkAfterGuide(t)
 	d.scheduleReports(t, d.name+"-offsite", api.BackupReasonFailed, "has failed")
 	d.helm(t, "rollback", d.name, "--wait")
+
+	// The runbook ends the alarm with the right key and a backup by hand.
+	d.apply(t, fmt.Sprintf("{apiVersion: v1, kind: Secret, metadata: {name: wrong-key}, "+
+		"stringData: {AWS_ACCESS_KEY_ID: %s, AWS_SECRET_ACCESS_KEY: %s}}", s3User, s3Password), "-n", d.namespace)
+	raft := d.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "backup", "--schedule", d.name+"-offsite"), 0)
+	d.scheduleReports(t, d.name+"-offsite", api.ScheduleReasonScheduled, "is complete")
 }
 
 // restoredUnderSameName follows all steps of docs/guides/restore.md.

@@ -101,7 +101,6 @@ func (s *suite) blocked(t *testing.T) {
 		"{podTemplate: {spec: {securityContext: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}}}}")
 	kept := c.rememberIDs(t, 3)
 
-	s.resetEventLimit(t, c)
 	s.apply(t, fmt.Sprintf(smallQuota, 2))
 	c.until(t, "the quota is counted", func(ctx context.Context) error {
 		used, err := s.k.Run(ctx, s.k.Kubectl, "get", "quota", "-n", c.namespace, "small", "-o",
@@ -117,14 +116,12 @@ func (s *suite) blocked(t *testing.T) {
 	s.apply(t, fmt.Sprintf(smallQuota, 3))
 	c.awaitReady(t, 3)
 
-	s.resetEventLimit(t, c)
 	s.apply(t, largePods)
 	c.deleteFollower(t)
 	c.awaitReadyMessage(t, api.ReasonPodBlocked, "minimum memory usage per Container is 1Gi")
 	s.kubectl(t, "delete", "limitrange", "-n", c.namespace, "large")
 	c.awaitReady(t, 3)
 
-	s.resetEventLimit(t, c)
 	s.kubectl(t, "delete", "priorityclass", "e2e-members")
 	c.deleteFollower(t)
 	c.awaitReadyMessage(t, api.ReasonPodBlocked, "no PriorityClass with name e2e-members was found")
@@ -164,17 +161,6 @@ func (c cluster) awaitReadyMessage(t *testing.T, reason, words string) {
 	if reason == api.ReasonPodBlocked {
 		c.awaitCause(t, regexp.QuoteMeta(words))
 	}
-}
-
-// resetEventLimit makes the operator create the StatefulSet again. Kubernetes records 25 warnings about an object, and
-// then only one in five minutes. Each refused Pod causes about ten, so a later obstacle would not be reported in time.
-func (s *suite) resetEventLimit(t *testing.T, c cluster) {
-	t.Helper()
-	s.kubectl(t, "delete", "statefulset", "-n", c.namespace, c.name, "--cascade=orphan")
-	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name, "--for=create", "--timeout=1m")
-	s.kubectl(t, "wait", "-n", c.namespace, "statefulset/"+c.name,
-		"--for=jsonpath={.status.readyReplicas}=3", "--timeout=1m")
-	c.awaitReady(t, 3)
 }
 
 // awaitCause waits until the first message that a user reads names the cause of a fault. That is the message of Ready,

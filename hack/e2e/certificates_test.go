@@ -41,8 +41,7 @@ func (s *suite) certManager(t *testing.T) {
 		t.Fatalf("the cluster is Ready, but a client with its own Secret fails: %v", err)
 	}
 
-	bundleFile := filepath.Join(t.TempDir(), "bundle.crt")
-	d.runDocs(t, docRenewCA, "bundle.crt", "'"+bundleFile+"'")
+	d.runDocs(t, docRenewCA, "bundle.crt", filepath.Join(s.dir, "bundle.crt"))
 	bundle := s.kubectl(t, "get", "-n", d.namespace, "configmap/my-ca-bundle", "-o", `jsonpath={.data.ca\.crt}`)
 	before := credentials("before", bundle)
 

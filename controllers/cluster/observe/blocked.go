@@ -13,6 +13,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/api/admin"
@@ -112,10 +113,16 @@ func terminatingReason(p *corev1.Pod) string {
 		p.Spec.NodeName, p.Spec.NodeName)
 }
 
-// notStartedReason returns why a Pod has not started: from the events of the StatefulSet if the Pod does not exist (i
+// notStartedReason returns why a Pod has not started: from a dry run if the Pod does not exist (i
 // is -1), from the events of its claim if that has no volume, from the Pod's status, or from the events of the Pod.
 func (o Observer) notStartedReason(ctx context.Context, s *Observation, name string, i int) string {
 	if i < 0 {
+		// Kubernetes records 25 warnings about an object, and then one in five minutes, so a dry run is more reliable.
+		// The events add what only the StatefulSet's controller is refused, such as a claim.
+		err := o.DryRun.Create(ctx, resource.Pod(s.set, name), client.DryRunAll)
+		if apierrors.IsForbidden(err) || apierrors.IsInvalid(err) {
+			return Truncate(err.Error(), maxQuote)
+		}
 		return lastWarning(ctx, o.Live, s.Cluster.Namespace, s.Seen.StatefulSet.UID, " Pod "+name+" ")
 	}
 

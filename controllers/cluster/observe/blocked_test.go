@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -78,6 +80,7 @@ func TestBlocked(t *testing.T) {
 	for name, c := range map[string]struct {
 		pods   []corev1.Pod
 		bound  bool
+		dryRun error
 		events map[string][]corev1.Event
 		want   string
 	}{
@@ -88,6 +91,10 @@ func TestBlocked(t *testing.T) {
 					"create Claim data-demo-0 Pod demo-0 in StatefulSet demo success"),
 				event(1, "Warning", "FailedCreate", failed+`pods "demo-0" is forbidden: exceeded quota: q`),
 			}},
+		},
+		"quota, without an event": {
+			want:   `pods "demo-0" is forbidden: exceeded quota: q`,
+			dryRun: apierrors.NewForbidden(corev1.Resource("pods"), "demo-0", errors.New("exceeded quota: q")),
 		},
 		"created since": {
 			want: "",
@@ -179,7 +186,9 @@ func TestBlocked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			reader := &eventReader{byUID: c.events}
 			s := observationOf(c.pods, c.bound)
-			Observer{Live: reader}.blockedPods(t.Context(), s)
+			dryRun := answering(t, func(client.Object) error { return c.dryRun })
+			Observer{Live: reader, DryRun: dryRun}.blockedPods(t.Context(), s)
+
 			got := ""
 			if b := s.Seen.Blocked; len(b) > 0 {
 				got = b[0].Reason
@@ -198,6 +207,7 @@ func TestBlocked(t *testing.T) {
 // observationOf returns the observation of a StatefulSet with one Pod, which may be missing, and its claim.
 func observationOf(pods []corev1.Pod, bound bool) *Observation {
 	s := &Observation{Cluster: &api.RaftCluster{}, Want: plan.Spec{Name: "demo", Replicas: 1}, pods: pods}
+	s.set = &appsv1.StatefulSet{}
 	s.Seen.StatefulSet = &plan.StatefulSet{Replicas: 1, UID: "set"}
 	s.Seen.Claims = []plan.Claim{{Name: "data-demo-0", Pod: "demo-0", UID: "claim", Bound: bound}}
 	for i := range pods {

@@ -33,9 +33,10 @@ func WithIsolation(
 		return d, fmt.Errorf("list the NetworkPolicies of namespace %s: %w", c.Namespace, err)
 	}
 
+	member := resource.Pod(resource.StatefulSet(c, d, resource.Sizes{}), c.Name+"-0")
 	d.Isolated = slices.ContainsFunc(policies.Items, func(p networkingv1.NetworkPolicy) bool {
 		selector, err := metav1.LabelSelectorAsSelector(&p.Spec.PodSelector)
-		selectsMembers := err == nil && selector.Matches(labels.Set(resource.PodLabels(c)))
+		selectsMembers := err == nil && selector.Matches(labels.Set(member.Labels))
 		restrictsIngress := slices.Contains(p.Spec.PolicyTypes, networkingv1.PolicyTypeIngress)
 		return selectsMembers && restrictsIngress && !resource.BelongsTo(c, &p)
 	})

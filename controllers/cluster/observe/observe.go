@@ -58,15 +58,25 @@ type Observer struct {
 	Absences *Absences
 }
 
-// memberImage returns the image of the member's container; empty if there is none. Admission may add other
-// containers before and after it.
-func memberImage(spec *corev1.PodSpec) string {
+// memberContainer returns the member's container; an empty one if there is none. Admission may add other containers
+// before and after it.
+func memberContainer(spec *corev1.PodSpec) corev1.Container {
 	for _, c := range spec.Containers {
 		if c.Name == api.MemberContainer {
-			return c.Image
+			return c
 		}
 	}
-	return ""
+	return corev1.Container{}
+}
+
+// exceeds reports whether a list has more of some resource than another list.
+func exceeds(list, other corev1.ResourceList) bool {
+	for name, amount := range list {
+		if amount.Cmp(other[name]) > 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // Observation is the observation of one RaftCluster: the object, its desired state and its actual state.
@@ -204,7 +214,7 @@ func (o Observer) statefulSet(ctx context.Context, s *Observation) error {
 		return nil
 	}
 
-	image := memberImage(&set.Spec.Template.Spec)
+	image := memberContainer(&set.Spec.Template.Spec).Image
 	seen := &plan.StatefulSet{
 		Replicas:          ptr.Deref(set.Spec.Replicas, 1),
 		UID:               string(set.UID),
@@ -261,7 +271,7 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 		PeerAddress:   resource.PeerAddress(c, p.Name),
 		ClientURL:     resource.ClientURL(c, p.Name),
 		DataDir:       resource.DataDir,
-		Image:         memberImage(&p.Spec),
+		Image:         memberContainer(&p.Spec).Image,
 		TLSAnnotation: p.Annotations[api.AnnotationTLSDigest],
 	}
 	seen.Version = resource.Tag(seen.Image)
@@ -275,6 +285,10 @@ func (s *Observation) pod(ctx context.Context, p *corev1.Pod) plan.Pod {
 	}
 	seen.Running = containerState(p, api.MemberContainer).Running != nil
 	seen.CrashedAt = crashedAt(p)
+	if s.set != nil {
+		has, next := memberContainer(&p.Spec).Resources, memberContainer(&s.set.Spec.Template.Spec).Resources
+		seen.SuccessorIsLarger = exceeds(next.Requests, has.Requests) || exceeds(next.Limits, has.Limits)
+	}
 
 	seen.Report, seen.UnreachableReason = s.requestStatus(ctx, p, AdminURL(seen))
 	return seen

@@ -297,8 +297,8 @@ func restorePods(want Spec, seen Observation) (Step, bool) {
 // reverted. If the container runs, the member may only be unreachable for the operator and still be part of the
 // quorum, so a missing report alone is not enough. Before a cluster exists there is no quorum to protect.
 //
-// The step asks for no dry run of the new Pod. Nothing that runs is lost, and a full quota would refuse the new Pod for
-// as long as the dead one takes its place.
+// A full quota refuses the dry run of a new Pod for as long as the dead Pod takes its place, so the step asks for none.
+// The exception is a member that may only be restarting, if its successor needs more than its deletion frees.
 func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	// After the status was lost, only claims and ready Pods may show that a cluster exists.
 	hasMember := func(c Claim) bool { return c.MemberID != "" }
@@ -310,7 +310,11 @@ func deleteDeadPods(_ Spec, seen Observation) (Step, bool) {
 	for _, p := range seen.Pods {
 		dead := !p.Ready && p.Report == nil && (!p.Running || !clusterExists)
 		if dead && seen.outdated(p) && !p.Terminating {
-			return deleteOutdatedPod(seen, p, "and no running member"), true
+			s := deleteOutdatedPod(seen, p, "and no running member")
+			if p.SuccessorIsLarger && !p.CrashedAt.IsZero() {
+				s.Recreates = newPod(p.Name)
+			}
+			return s, true
 		}
 	}
 	return Step{}, false

@@ -213,6 +213,8 @@ type Pod struct {
 	AwaitedFor time.Duration
 	// Revision is the controller-revision-hash of the template from which it was created.
 	Revision string
+	// SuccessorIsLarger reports that the StatefulSet's template asks for more of some resource for the member.
+	SuccessorIsLarger bool
 	// Image is the member's image. Version is its tag; empty if it has none.
 	Image, Version string
 	// TLSAnnotation is its annotation api.AnnotationTLSDigest.

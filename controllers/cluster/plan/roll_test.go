@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"raftsman.dev/api/admin"
 )
@@ -46,6 +47,35 @@ func TestSidecarIsNamed(t *testing.T) {
 
 		if step := w.next(at); step.Acts() || !strings.Contains(step.Message, "container proxy stopped") {
 			t.Errorf("updating %t: the step is %s", updating, step)
+		}
+	}
+}
+
+// TestDeadPodUnderFullQuota: the deletion of a dead Pod makes room for its successor, unless that is larger. A member
+// that has only crashed must then get the chance to restart.
+func TestDeadPodUnderFullQuota(t *testing.T) {
+	crashedAt := time.Unix(1, 0)
+	for name, x := range map[string]struct {
+		pod     Pod
+		deleted bool
+	}{
+		"its image is missing":                         {Pod{}, true},
+		"it has never run, and the template is larger": {Pod{SuccessorIsLarger: true}, true},
+		"its image crashes":                            {Pod{CrashedAt: crashedAt}, true},
+		"it is out of memory, and the limit is raised": {Pod{CrashedAt: crashedAt, SuccessorIsLarger: true}, false},
+	} {
+		x.pod.Name = "db-0"
+		seen := Observation{
+			Persisted:   PersistedState{ClusterID: "c", Initialized: true},
+			StatefulSet: &StatefulSet{Replicas: 1, Revision: "new"},
+			Pods:        []Pod{x.pod},
+			Claims:      []Claim{{Pod: "db-0"}},
+			Refused:     map[Recreation]string{newPod("db-0"): "exceeded quota"},
+		}
+
+		step := Next(Spec{Name: "db", Replicas: 1}, seen, crashedAt)
+		if _, deleted := step.Action.(DeletePod); deleted != x.deleted {
+			t.Errorf("%s: got %s", name, step)
 		}
 	}
 }

@@ -219,16 +219,18 @@ func conditions(
 		setStatus(kind, value, reason, message)
 	}
 
-	available := seen.Available()
-	ready := isInEffect(want, seen, step, now)
-	set(api.ConditionReady, ready, step.Reason, step.Message)
+	ready, message := isInEffect(want, seen, step, now)
+	set(api.ConditionReady, ready, step.Reason, message)
 
 	// Members that the operator cannot reach may still serve clients. Available is Unknown then: QuorumLost could lead
 	// a person to recover a cluster that works.
 	unknown := seen.verdict().Quorum == admin.QuorumUnknown
 	shouldServe := seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated
+	isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
 	switch {
-	case available:
+	case seen.Available() && !isOpen:
+		set(api.ConditionAvailable, false, step.Reason, step.Message)
+	case seen.Available():
 		set(api.ConditionAvailable, true, api.ReasonQuorumHealthy, "a quorum answered a linearizable read")
 	case unknown && shouldServe:
 		reason, why := leaderless(seen)
@@ -272,16 +274,20 @@ func conditions(
 	setOrRemove(api.ConditionReconciling, reconciling, step.Reason, step.Message)
 }
 
-// isInEffect returns the status of the condition Ready: the cluster is as its spec says. A pause is part of the spec,
-// so it counts only if it holds back a step.
-func isInEffect(want Spec, seen Observation, step Step, now time.Time) bool {
+// isInEffect returns the status and the message of the condition Ready: the cluster is as its spec says. A pause is
+// part of the spec, so it counts only if the cluster would not be ready without it.
+func isInEffect(want Spec, seen Observation, step Step, now time.Time) (ready bool, message string) {
 	if want.Paused && !want.Deleting {
 		want.Paused = false
-		step = Next(want, seen, now)
+		ready, pending := isInEffect(want, seen, Next(want, seen, now), now)
+		if ready {
+			return true, step.Message
+		}
+		return false, step.Message + "; without the pause: " + pending
 	}
 
 	resting := step.Done() && step.Stalled == "" && !want.Deleting
-	return resting && (seen.Available() || step.Reason == api.ReasonHibernated)
+	return resting && (seen.Available() || step.Reason == api.ReasonHibernated), step.Message
 }
 
 // degradedCondition combines all problems into the condition Degraded. It has room for only one reason, which is the

@@ -237,8 +237,8 @@ func (s *Store) Get(name string) (Record, error) {
 	return r, json.Unmarshal(data, &r)
 }
 
-// Forget removes a record. The end of that process is then no failure.
+// Forget removes a record, if there is one. The end of that process is then no failure.
 func (s *Store) Forget(name string) error {
 	s.started = slices.DeleteFunc(s.started, func(p *Process) bool { return p.Name == name })
-	return os.Remove(filepath.Join(s.Records, name+".json"))
+	return os.RemoveAll(filepath.Join(s.Records, name+".json"))
 }
