@@ -24,7 +24,8 @@ func (s *encryptionRecorder) handle(w http.ResponseWriter, r *http.Request) {
 	defer s.mu.Unlock()
 
 	kind := "put"
-	switch query := r.URL.Query(); {
+	query := r.URL.Query()
+	switch {
 	case r.Method == http.MethodGet:
 		kind = "get"
 		reject(w, http.StatusNotFound, "NoSuchKey")

@@ -253,7 +253,12 @@ func TestFullDiskThatBlocksTheLog(t *testing.T) {
 }
 
 func TestMessageNamesObstacles(t *testing.T) {
-	const none, dns, refused = transport.ObstacleNone, transport.ObstacleDNS, transport.ObstacleRefused
+	const (
+		none    = transport.ObstacleNone
+		dns     = transport.ObstacleDNS
+		refused = transport.ObstacleRefused
+	)
+
 	for _, c := range []struct {
 		leader raft.MemberID
 		b, c   transport.Obstacle
