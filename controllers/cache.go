@@ -36,11 +36,20 @@ func clusterObjects() map[client.Object]cache.ByObject {
 		&corev1.Service{}:               applied,
 		&corev1.ServiceAccount{}:        applied,
 		&policyv1.PodDisruptionBudget{}: applied,
-		&networkingv1.NetworkPolicy{}:   applied,
+		&networkingv1.NetworkPolicy{}:   {Transform: stripOtherPolicy},
 		&corev1.Pod{}:                   stripped,
 		&corev1.PersistentVolumeClaim{}: stripped,
 		&corev1.Secret{}:                stripped,
 	}
+}
+
+// stripOtherPolicy keeps of a NetworkPolicy that is not the operator's only which Pods it isolates.
+func stripOtherPolicy(object any) (any, error) {
+	if p, ok := object.(*networkingv1.NetworkPolicy); ok && p.Labels[api.LabelCluster] == "" {
+		p.Annotations, p.ManagedFields = nil, nil
+		p.Spec.Ingress, p.Spec.Egress = nil, nil
+	}
+	return object, nil
 }
 
 func hasClusterLabel() labels.Selector {
@@ -48,8 +57,8 @@ func hasClusterLabel() labels.Selector {
 	return selector
 }
 
-// cacheOptions limits the manager's cache to the watched namespaces, and there to the custom resources and their
-// objects. So the operator's memory does not grow with the Pods and Secrets of other applications.
+// cacheOptions limits the manager's cache to the watched namespaces, and there to the custom resources, their objects
+// and the NetworkPolicies. So the operator's memory does not grow with the Pods and Secrets of other applications.
 func cacheOptions(o Options) cache.Options {
 	options := cache.Options{ByObject: clusterObjects(), DefaultNamespaces: map[string]cache.Config{}}
 	for _, namespace := range o.WatchNamespaces {

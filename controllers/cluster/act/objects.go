@@ -27,7 +27,7 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 	if _, err := a.unchangedSize(ctx, c, step.StatefulSet); err != nil {
 		return err
 	}
-	if a.Defaults, err = observe.WithIsolation(ctx, a.Live, c, a.Defaults); err != nil {
+	if a.Defaults, err = observe.WithIsolation(ctx, a.Objects, c, a.Defaults); err != nil {
 		return err
 	}
 
@@ -48,7 +48,7 @@ func (a Actor) applyObjects(ctx context.Context, c *api.RaftCluster, step plan.A
 
 // ApplyNetworkPolicy applies or deletes only the NetworkPolicy. It returns the same errors as Perform.
 func (a Actor) ApplyNetworkPolicy(ctx context.Context, c *api.RaftCluster) (err error) {
-	if a.Defaults, err = observe.WithIsolation(ctx, a.Live, c, a.Defaults); err != nil {
+	if a.Defaults, err = observe.WithIsolation(ctx, a.Objects, c, a.Defaults); err != nil {
 		return err
 	}
 

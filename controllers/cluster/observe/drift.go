@@ -45,7 +45,7 @@ func (o Observer) objects(ctx context.Context, s *Observation) error {
 	desired := s.Cluster.DeepCopy()
 	desired.Spec.Image = s.Seen.Image(s.Want)
 	var err error
-	if o.Defaults, err = WithIsolation(ctx, o.Live, desired, o.Defaults); err != nil {
+	if o.Defaults, err = WithIsolation(ctx, o.Objects, desired, o.Defaults); err != nil {
 		return err
 	}
 	objects, err := resource.All(desired, o.Defaults, sizes)

@@ -16,11 +16,10 @@ import (
 )
 
 // WithIsolation returns the defaults with the field Isolated for a cluster. It lists the NetworkPolicies of the
-// namespace only if the cluster's own policy depends on them, and returns an error if that fails. live must read from
-// the API server, because the cache has only the operator's policies.
+// namespace only if the cluster's own policy depends on them, and returns an error if that fails.
 func WithIsolation(
 	ctx context.Context,
-	live client.Reader,
+	from client.Reader,
 	c *api.RaftCluster,
 	d resource.Defaults,
 ) (resource.Defaults, error) {
@@ -29,7 +28,7 @@ func WithIsolation(
 	}
 
 	policies := &networkingv1.NetworkPolicyList{}
-	if err := live.List(ctx, policies, client.InNamespace(c.Namespace)); err != nil {
+	if err := from.List(ctx, policies, client.InNamespace(c.Namespace)); err != nil {
 		return d, fmt.Errorf("list the NetworkPolicies of namespace %s: %w", c.Namespace, err)
 	}
 
