@@ -88,6 +88,7 @@ func (m *Member) clientPortConfig(guard *intercept.Guard, pages http.Handler) cl
 		Metrics:        m.metrics,
 
 		CertificatesNameUsers: m.cfg.CertificatesNameUsers(),
+		AuditWrites:           m.cfg.AuditWrites,
 	}
 }
 

@@ -138,6 +138,12 @@ type RaftClusterSpec struct {
 	// +kubebuilder:validation:Enum=Debug;Info;Warn;Error
 	LogLevel string `json:"logLevel,omitempty"`
 
+	// AuditWrites adds a line to the members' audit log for every put, delete and transaction that writes: with the
+	// caller and the keys, never the values. By default only deletions of several keys are logged. The lines have no
+	// rate limit, and slow down writes. A change replaces the Pods one by one.
+	// +optional
+	AuditWrites bool `json:"auditWrites,omitempty"`
+
 	// DisruptionBudget protects the members when nodes are drained.
 	// +optional
 	DisruptionBudget DisruptionBudgetSpec `json:"disruptionBudget,omitzero"`

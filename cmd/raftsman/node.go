@@ -94,6 +94,8 @@ func (o *nodeOptions) register(cmd *cobra.Command) {
 	f.StringVar(&o.cfg.DataDir, "data-dir", "", "directory of the member's log and store (default NAME.raftsman)")
 	f.BoolVar(&o.cfg.Pprof, "enable-pprof", false, "serve runtime profiles under /debug/pprof/ on the metrics port")
 	f.StringVar(&o.level, "log-level", "info", process.LogLevelUsage)
+	f.BoolVar(&o.cfg.AuditWrites, "audit-writes", false,
+		"log the caller and the keys of every write, never its values (default: only deletions of several keys)")
 }
 
 func (o *nodeOptions) registerAddresses(cmd *cobra.Command) {

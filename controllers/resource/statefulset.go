@@ -226,6 +226,9 @@ func args(c *api.RaftCluster) []string {
 	if level := c.Spec.LogLevel; level != "" {
 		all = append(all, "--log-level="+strings.ToLower(level))
 	}
+	if c.Spec.AuditWrites {
+		all = append(all, "--audit-writes")
+	}
 
 	return all
 }

@@ -50,7 +50,9 @@ func (s *suite) backedUp(t *testing.T) {
 	c.kubectl(t, "patch", "-n", c.namespace, "raftbackupschedule/nightly", "--type=merge", "-p",
 		`{"spec":{"suspend":true}}`)
 
-	c.put(t, undoneKey, "1")
+	for _, key := range undoneKeys {
+		c.put(t, key, "1")
+	}
 	c.put(t, "before", "1")
 	second := time.Now().Truncate(time.Second).Add(time.Second)
 	<-time.After(time.Until(second.Add(format.MarkTolerance)))

@@ -56,6 +56,7 @@ var (
 
 // The sections of the guide that undoes a mistake.
 var (
+	docUndoWho      = section{"guides/undo.md", "Find who did it"}
 	docUndoFind     = section{"guides/undo.md", "Find the revision"}
 	docUndo         = section{"guides/undo.md", "Revert"}
 	docUndoCheck    = section{"guides/undo.md", "Check the result"}
@@ -79,7 +80,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
 		docPrepare, docReplace, docEndRestore,
-		docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
+		docUndoWho, docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
 	}

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// undoneKey is below the prefix of the examples in docs/guides/undo.md.
-const undoneKey = "/shop/prices/1"
+// undoneKeys are below the prefix of the examples in docs/guides/undo.md.
+var undoneKeys = []string{"/shop/prices/1", "/shop/prices/2"}
 
 // revertByDocs runs a section of docs/guides/undo.md, whose output must contain a text.
 func (c cluster) revertByDocs(t *testing.T, s section, want string, replace ...string) string {
@@ -26,27 +26,42 @@ func (c cluster) revertByDocs(t *testing.T, s section, want string, replace ...s
 	return out
 }
 
-// makeMistake deletes undoneKey, and returns the revision that the guide finds for that.
+// makeMistake deletes undoneKeys, and returns the revision that the guide finds for that.
 func (c cluster) makeMistake(t *testing.T) (revision int) {
 	t.Helper()
 	if _, err := c.etcdctl(t.Context(), c.service(), "del", "--prefix", "/shop/"); err != nil {
 		t.Fatal(err)
 	}
-	listed := c.revertByDocs(t, docUndoFind, "deleted 1 key")
+	listed := c.revertByDocs(t, docUndoFind, "deleted 2 keys")
 	revision, _ = strconv.Atoi(regexp.MustCompile(`revision (\d+) deleted`).FindStringSubmatch(listed)[1])
+
+	c.findCallerByDocs(t, revision)
 	return revision
 }
 
-// undoFromHistory follows docs/guides/undo.md: it deletes undoneKey, and brings it back from the history.
+// findCallerByDocs requires that the guide's command finds the audit line of the deletion at a revision.
+func (c cluster) findCallerByDocs(t *testing.T, revision int) {
+	t.Helper()
+	command := fmt.Sprintf("%q logs -n %s", c.plugin(t).path+"/kubectl-raft", c.namespace)
+	out := c.runDocs(t, docUndoWho, "kubectl raft logs", command)
+	c.say("%s", out)
+
+	want := fmt.Sprintf(`"target":"delete \"/shop/\" to \"/shop0\"","deleted":2,"revision":%d}`, revision)
+	if !strings.Contains(out, want) {
+		t.Errorf("the output of %q lacks %s", docUndoWho.heading, want)
+	}
+}
+
+// undoFromHistory follows docs/guides/undo.md: it deletes undoneKeys, and brings them back from the history.
 func (c cluster) undoFromHistory(t *testing.T) {
 	before := strconv.Itoa(c.makeMistake(t) - 1)
-	c.revertByDocs(t, docUndo, "Reverted 1 key", "8811", before)
+	c.revertByDocs(t, docUndo, "Reverted 2 keys", "8811", before)
 	c.revertByDocs(t, docUndoCheck, "There is nothing to revert.", "8811", before)
 }
 
-// undoFromCopy follows docs/guides/undo.md: it deletes undoneKey, and brings it back from a restored copy.
+// undoFromCopy follows docs/guides/undo.md: it deletes undoneKeys, and brings them back from a restored copy.
 func (c cluster) undoFromCopy(t *testing.T, publicKey string) {
-	c.putArchived(t, undoneKey)
+	c.putArchived(t, undoneKeys...)
 	second := time.Now()
 	c.archivedUntil(t, second)
 
@@ -55,12 +70,15 @@ func (c cluster) undoFromCopy(t *testing.T, publicKey string) {
 	}
 	c.runDocs(t, docUndoCopy,
 		exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", publicKey, "default/demo", c.namespace+"/"+c.name)
-	if out := c.revertByDocs(t, docUndoFromCopy, "Reverted 1 key"); strings.Contains(out, "not an earlier state") {
+	if out := c.revertByDocs(t, docUndoFromCopy, "Reverted 2 keys"); strings.Contains(out, "not an earlier state") {
 		t.Error("the copy was taken for an unrelated cluster")
 	}
 	c.runDocs(t, docUndoCleanUp)
 
-	if !c.keys(t, "/shop/")[undoneKey] {
-		t.Errorf("%s is not back", undoneKey)
+	present := c.keys(t, "/shop/")
+	for _, key := range undoneKeys {
+		if !present[key] {
+			t.Errorf("%s is not back", key)
+		}
 	}
 }

@@ -101,6 +101,8 @@ type Config struct {
 	// WatchProgressInterval is the time without events after which a watcher that requested progress notifications
 	// receives one. Default 10 minutes, as in etcd, at least 1 s.
 	WatchProgressInterval time.Duration
+	// AuditWrites adds every write to the audit log. Otherwise it has only the deletions of several keys.
+	AuditWrites bool
 	// StoreCheckInterval is the pause between two checks of the whole store. Default 6 hours, at least 1 s. Damage
 	// is repaired unless all copies decay within about that time.
 	StoreCheckInterval time.Duration

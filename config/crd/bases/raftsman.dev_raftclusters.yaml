@@ -234,6 +234,12 @@ spec:
               allowEvenReplicas:
                 description: AllowEvenReplicas permits an even number of replicas.
                 type: boolean
+              auditWrites:
+                description: |-
+                  AuditWrites adds a line to the members' audit log for every put, delete and transaction that writes: with the
+                  caller and the keys, never the values. By default only deletions of several keys are logged. The lines have no
+                  rate limit, and slow down writes. A change replaces the Pods one by one.
+                type: boolean
               autoCompaction:
                 description: |-
                   AutoCompaction limits the history of old revisions that the members keep. By default they keep one hour. Older

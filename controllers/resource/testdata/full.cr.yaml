@@ -58,6 +58,7 @@ spec:
   tls: {minVersion: TLS1.2}
   watchProgressNotifyInterval: 5s
   logLevel: Debug
+  auditWrites: true
   disruptionBudget: {enabled: false}
   serviceTemplate:
     metadata:

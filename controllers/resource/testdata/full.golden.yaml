@@ -143,7 +143,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   annotations:
-    raftsman.dev/applied: 2a5e8a7c133bf954
+    raftsman.dev/applied: 5c792aca7bef9325
   labels:
     app.kubernetes.io/component: member
     app.kubernetes.io/instance: full
@@ -219,6 +219,7 @@ spec:
         - --max-leases=500000
         - --tls-min-version=TLS1.2
         - --log-level=debug
+        - --audit-writes
         - --tls-dir=/etc/raftsman/tls
         env:
         - name: POD_NAME

@@ -100,6 +100,8 @@ type Config struct {
 	AdvertisedURLs []string
 	// Log receives the audit log, and the lines about slow requests.
 	Log logr.Logger
+	// AuditWrites is intercept.Audit.AllWrites.
+	AuditWrites bool
 	// Metrics receives the metrics of the port, before the port serves.
 	Metrics *metrics.Registry
 	// DrainTimeout is how long running requests may continue after Backend.Readiness was disabled.
@@ -187,6 +189,7 @@ func (p *Port) createGRPCServers() {
 	services := cfg.Backend.services()
 	services.LeaderLost = p.gate.LeaderLost
 	services.Audit = intercept.NewAudit(cfg.Log)
+	services.Audit.AllWrites = cfg.AuditWrites
 	p.observer = intercept.NewObserver(cfg.Log, cfg.Backend.work)
 	traffic := &grpclimit.Traffic{}
 	p.authorizer = &intercept.Authorizer{

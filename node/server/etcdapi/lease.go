@@ -71,6 +71,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		return nil, err
 	}
 	res, err := s.services.propose(ctx, command.Command{Revoke: &command.Revocation{Leases: []int64{r.GetID()}}})
+	s.services.Audit.RecordRevoke(ctx, r.GetID(), res.RevokedKeys, int64(res.Revision), err)
 	return &pb.LeaseRevokeResponse{Header: header(s.services, res.Revision)}, err
 }
 

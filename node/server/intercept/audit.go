@@ -15,6 +15,9 @@ import (
 
 // Audit writes the audit log, and counts denied calls. It is safe for concurrent use.
 type Audit struct {
+	// AllWrites logs every write, not only the deletions of several keys. Set it before the first call.
+	AllWrites bool
+
 	log     logr.Logger
 	denials *reasonCounter
 	// Anyone who can connect can cause denials, so their lines have a bounded rate. Administrative calls have a limit
@@ -24,6 +27,7 @@ type Audit struct {
 	// unauthenticatedLogs bound the other lines that need no credentials. Each audited method has its own limit, so
 	// that a flood of AuthStatus does not hide AuthEnable.
 	unauthenticatedLogs map[string]*logging.Limit
+	deletionLogs        map[deletionClass]*logging.Limit
 }
 
 // NewAudit returns an Audit that writes to log.
@@ -41,6 +45,7 @@ func NewAudit(log logr.Logger) *Audit {
 		deniedAdminLogs:     logging.NewLimit(),
 		deniedDataLogs:      logging.NewLimit(),
 		unauthenticatedLogs: byMethod,
+		deletionLogs:        newDeletionLimits(),
 	}
 }
 

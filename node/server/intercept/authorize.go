@@ -45,6 +45,7 @@ func (a *Authorizer) Unary(
 
 	response, err = handle(ctx, request)
 	a.Audit.record(ctx, info.FullMethod, rule, request, err)
+	a.Audit.recordWrites(ctx, info.FullMethod, request, response, err)
 	return response, err
 }
 

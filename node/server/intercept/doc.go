@@ -3,7 +3,7 @@
 //	Observer    counts and times the call, and logs it if it is slow            observer.go, slow.go
 //	gate.Gate   ends the call if this member sends its clients elsewhere        package gate
 //	Guard       checks for a leader if the client asks; converts all errors     guard.go, rejections.go
-//	Authorizer  identifies the caller, applies the method's rule, and audits    authorize.go, rules.go, audit.go
+//	Authorizer  identifies the caller, applies the method's rule, and audits    authorize.go, rules.go, audit*.go
 //
 // A call that another member has forwarded passes only the last two (forwarded.go).
 //

@@ -21,7 +21,8 @@ const (
 	probes    // like anyCaller, but a token is not even read
 )
 
-// rule says who may call a method, and whether its calls are written to the audit log.
+// rule says who may call a method, and whether its calls are written to the audit log. Writes are logged
+// by their effect instead: see Audit.logWrites.
 type rule struct {
 	callers callers
 	audited bool

@@ -119,7 +119,7 @@ func (b *batch) execute(c *command.Command, e *Entry) (res Result, err error) {
 	case command.KindGrant:
 		err = b.grant(c.Grant, c.Caller, c.Limits)
 	case command.KindRevoke:
-		err = b.revoke(c.Revoke)
+		res.RevokedKeys, err = b.revoke(c.Revoke)
 	case command.KindCheckpoint:
 		err = b.checkpoint(c.Checkpoint)
 	case command.KindAuth:

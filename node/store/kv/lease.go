@@ -101,39 +101,43 @@ func (b *batch) grant(l *Lease, caller auth.Caller, limits command.Limits) error
 	return nil
 }
 
-func (b *batch) revoke(r *command.Revocation) error {
+func (b *batch) revoke(r *command.Revocation) (deletedKeys int64, err error) {
 	if r.Term != 0 && r.Term != b.meta.Term {
-		return fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
+		return 0, fmt.Errorf("revoke leases that expired in term %d: %w", r.Term, ErrFenced)
 	}
 
 	b.leases.changes = slices.Grow(b.leases.changes, len(r.Leases))
 	for _, id := range r.Leases {
 		l, exists := b.lease(id)
 		if !exists && len(r.Leases) == 1 {
-			return fmt.Errorf("lease %016x: %w", uint64(id), ErrLeaseNotFound)
+			return 0, fmt.Errorf("lease %016x: %w", uint64(id), ErrLeaseNotFound)
 		}
 
 		grantedAgain := r.Term != 0 && l.Granted > r.AppliedIndex // after the leader had found it expired
 		if !exists || grantedAgain {
 			continue
 		}
-		if err := b.revokeOne(id); err != nil {
-			return err
+
+		deleted, err := b.revokeOne(id)
+		if err != nil {
+			return 0, err
 		}
+		deletedKeys += deleted
 	}
 
-	return nil
+	return deletedKeys, nil
 }
 
 // revokeOne deletes a lease and all its keys at one revision.
-func (b *batch) revokeOne(id int64) error {
+func (b *batch) revokeOne(id int64) (deletedKeys int64, err error) {
 	w := &txnExecution{batch: b, nextRevision: b.meta.Revision + 1}
-	if err := w.deleteAttached(id); err != nil {
-		return err
+	deletedKeys, err = w.deleteAttached(id)
+	if err != nil {
+		return 0, err
 	}
 
 	b.setLease(Lease{ID: id}, true)
-	return nil
+	return deletedKeys, nil
 }
 
 func (b *batch) checkpoint(c *command.Checkpoint) error {

@@ -92,10 +92,9 @@ func (e *txnExecution) delete(d *command.DeleteRequest, spans []mvcc.Span) (dele
 	return deleted, nil
 }
 
-// deleteAttached deletes the keys that are attached to a lease.
-func (e *txnExecution) deleteAttached(id int64) error {
-	_, err := e.removeAll(nil, func(from []byte, p *portion) error {
+// deleteAttached deletes the keys that are attached to a lease, and returns their number.
+func (e *txnExecution) deleteAttached(id int64) (deleted int64, err error) {
+	return e.removeAll(nil, func(from []byte, p *portion) error {
 		return e.keys.ScanAttached(id, from, p.add)
 	})
-	return err
 }

@@ -32,6 +32,7 @@ type Result struct {
 	Revision        Revision
 	Succeeded       bool
 	Responses       []OpResult
+	RevokedKeys     int64 // the number of keys that a revocation has deleted
 	Duplicate       bool
 	ResponseDamaged bool
 	Err             error

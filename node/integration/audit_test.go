@@ -1,0 +1,234 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/go-logr/logr/funcr"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"raftsman.dev/node"
+	"raftsman.dev/node/logging"
+	"raftsman.dev/node/nodetest"
+)
+
+// auditedValue is the value of all keys in these tests.
+const auditedValue = "confidential-value"
+
+// auditedCluster has an etcd client that is logged in as root at the member a, and the members' lines about writes.
+type auditedCluster struct {
+	*nodetest.AuthCluster
+	t      *testing.T
+	client *clientv3.Client
+
+	mu    sync.Mutex
+	lines []string
+}
+
+func startAuditedCluster(t *testing.T, allWrites bool, names ...string) *auditedCluster {
+	c := &auditedCluster{t: t}
+	log := funcr.New(func(_, line string) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		aboutKeys := strings.Contains(line, "etcdserverpb.KV/") || strings.Contains(line, "etcdserverpb.Lease/")
+		if aboutKeys && strings.Contains(line, `"msg"="audit"`) {
+			c.lines = append(c.lines, line)
+		}
+	}, funcr.Options{})
+	c.AuthCluster = nodetest.StartAuthCluster(t, func(cfg *node.Config) {
+		cfg.Log = log
+		cfg.AuditWrites = allWrites
+	}, names...)
+
+	var err error
+	c.client, err = clientv3.New(clientv3.Config{
+		Endpoints: []string{c.Member("a").ClientAddress()},
+		Username:  "root",
+		Password:  nodetest.Password,
+		Logger:    zap.NewNop(),
+	})
+	nodetest.NoError(t, err)
+	t.Cleanup(func() { _ = c.client.Close() })
+	return c
+}
+
+// commit executes operations in one transaction, and returns its revision.
+func (c *auditedCluster) commit(ops ...clientv3.Op) int64 {
+	c.t.Helper()
+	r, err := c.client.Txn(nodetest.Context(c.t)).Then(ops...).Commit()
+	nodetest.NoError(c.t, err)
+	return r.Header.Revision
+}
+
+// fill writes n keys below a prefix.
+func (c *auditedCluster) fill(prefix string, n int, options ...clientv3.OpOption) {
+	c.t.Helper()
+	var puts []clientv3.Op
+	for i := range n {
+		puts = append(puts, clientv3.OpPut(fmt.Sprint(prefix, i), auditedValue, options...))
+	}
+	for batch := range slices.Chunk(puts, 100) {
+		c.commit(batch...)
+	}
+}
+
+// deletePrefix calls DeleteRange, and returns its revision.
+func (c *auditedCluster) deletePrefix(prefix string) int64 {
+	c.t.Helper()
+	r, err := c.client.Delete(nodetest.Context(c.t), prefix, clientv3.WithPrefix(), clientv3.WithPrevKV())
+	nodetest.NoError(c.t, err)
+	return r.Header.Revision
+}
+
+// takeLines returns the lines since its last call.
+func (c *auditedCluster) takeLines() []string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	lines := c.lines
+	c.lines = nil
+	return lines
+}
+
+// requireLine waits for exactly one new line. It must name the caller, have the target and the ending, and no value.
+func (c *auditedCluster) requireLine(target, ending string) {
+	c.t.Helper()
+	var lines []string
+	nodetest.Eventually(c.t, "the request is logged", func() error {
+		lines = c.takeLines()
+		if len(lines) == 0 {
+			return fmt.Errorf("no line for %s", target)
+		}
+		return nil
+	})
+
+	want := fmt.Sprintf(`"target"=%q %s`, target, ending)
+	hasCaller := strings.Contains(lines[0], `"caller"="root" "remote"="127.0.0.1:`)
+	if len(lines) != 1 || !hasCaller || !strings.HasSuffix(lines[0], want) || strings.Contains(lines[0], auditedValue) {
+		c.t.Errorf("want one line of root that ends in %s, got:\n%s", want, strings.Join(lines, "\n"))
+	}
+}
+
+func (c *auditedCluster) requireNoLine() {
+	c.t.Helper()
+	if lines := c.takeLines(); len(lines) > 0 {
+		c.t.Errorf("unexpected lines: %q", lines)
+	}
+}
+
+func deletedAt(keys int, revision int64) string {
+	return fmt.Sprintf(`"deleted"=%d "revision"=%d`, keys, revision)
+}
+
+func TestAuditOfDeletions(t *testing.T) {
+	t.Parallel()
+	c := startAuditedCluster(t, false, "a")
+	ctx := nodetest.Context(t)
+
+	// Puts, deletions of at most one key, and failed requests are not logged.
+	c.fill("a/", 3)
+	c.fill("one/", 1)
+	c.deletePrefix("one/")
+	c.deletePrefix("none/")
+	_, err := c.client.Revoke(ctx, 99)
+	if err == nil {
+		t.Fatal("an unknown lease was revoked")
+	}
+	c.requireNoLine()
+
+	revision := c.deletePrefix("a/")
+	c.requireLine(`delete "a/" to "a0"`, deletedAt(3, revision))
+
+	// Single deletes add up. Only the branch that was executed is listed.
+	c.fill("b/", 2)
+	never := []clientv3.Cmp{clientv3.Compare(clientv3.Version("none"), "=", 1)}
+	skipped := []clientv3.Op{clientv3.OpDelete("skipped")}
+	nested := clientv3.OpTxn(never, skipped, []clientv3.Op{clientv3.OpDelete("b/1")})
+	revision = c.commit(clientv3.OpPut("put", auditedValue), clientv3.OpDelete("b/0"), nested)
+	c.requireLine(`delete "b/0", delete "b/1"`, deletedAt(2, revision))
+
+	// The line is bounded, and begins with the largest deletion.
+	long := "\n" + strings.Repeat("x", 1000)
+	c.fill(long, 4)
+	var ops []clientv3.Op
+	for i := range 7 {
+		ops = append(ops, clientv3.OpDelete(fmt.Sprint(i)))
+	}
+	revision = c.commit(append(ops, clientv3.OpDelete(long, clientv3.WithRange("\x0b")))...)
+	target := fmt.Sprintf(`delete %q to "\v", delete "0", delete "1", delete "2", delete "3", and 3 more`, long[:200])
+	c.requireLine(target, deletedAt(4, revision))
+
+	lease, err := c.client.Grant(ctx, 600)
+	nodetest.NoError(t, err)
+	c.fill("l/", 5, clientv3.WithLease(lease.ID))
+	revoked, err := c.client.Revoke(ctx, lease.ID)
+	nodetest.NoError(t, err)
+	c.requireLine(fmt.Sprintf("revoke lease %016x", lease.ID), deletedAt(5, revoked.Header.Revision))
+
+	c.fill("j", 2)
+	login, err := c.client.Authenticate(ctx, "root", nodetest.Password)
+	nodetest.NoError(t, err)
+	url := "http://" + c.Member("a").ClientAddress() + "/v3/kv/deleterange"
+	nodetest.Fetch(t, http.DefaultClient, url, `{"key":"ag==","range_end":"aw=="}`, "Authorization", login.Token)
+	c.requireLine(`delete "j" to "k"`, deletedAt(2, revoked.Header.Revision+2))
+}
+
+// TestAuditOfAbandonedDeletion: the client gives up while the cluster has no quorum. The entry can be committed later.
+func TestAuditOfAbandonedDeletion(t *testing.T) {
+	t.Parallel()
+	c := startAuditedCluster(t, false, "a", "b")
+	c.fill("a/", 3)
+	c.Crash("b")
+
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	if _, err := c.client.Delete(ctx, "a/", clientv3.WithPrefix()); err == nil {
+		t.Fatal("the deletion has succeeded without a quorum")
+	}
+	c.requireLine(`delete "a/" to "a0"`, `"outcome"="unknown"`)
+}
+
+func TestSmallDeletionsHideNoLargerDeletion(t *testing.T) {
+	t.Parallel()
+	c := startAuditedCluster(t, false, "a")
+	c.fill("medium/", 30)
+	c.fill("large/", 1000)
+
+	began := time.Now()
+	for range 3 * logging.BurstLines {
+		c.fill("small/", 2)
+		c.deletePrefix("small/")
+	}
+	allowed := logging.BurstLines + int(time.Since(began).Seconds()) + 1
+	if lines := len(c.takeLines()); lines < logging.BurstLines || lines > allowed {
+		t.Errorf("%d lines, want %d to %d", lines, logging.BurstLines, allowed)
+	}
+
+	revision := c.deletePrefix("medium/")
+	c.requireLine(`delete "medium/" to "medium0"`, deletedAt(30, revision))
+	revision = c.deletePrefix("large/")
+	c.requireLine(`delete "large/" to "large0"`, deletedAt(1000, revision))
+}
+
+func TestAuditOfAllWrites(t *testing.T) {
+	t.Parallel()
+	c := startAuditedCluster(t, true, "a")
+
+	for range 2 * logging.BurstLines {
+		r, err := c.client.Put(nodetest.Context(t), "k", auditedValue)
+		nodetest.NoError(t, err)
+		c.requireLine(`put "k"`, fmt.Sprintf(`"revision"=%d`, r.Header.Revision))
+	}
+
+	revision := c.commit(clientv3.OpPut("l", auditedValue), clientv3.OpDelete("k"))
+	c.requireLine(`delete "k", put "l"`, deletedAt(1, revision))
+
+	c.commit(clientv3.OpGet("l"))
+	c.requireNoLine()
+}
