@@ -197,13 +197,17 @@ func (m *revertModel) recordingWrites(txn *pb.TxnRequest, send func() error) fun
 	}
 }
 
-func (m *revertModel) planned(key string) bool {
-	old, base := m.old[key], m.base[key]
-	leftAlone := old.lease != 0 || base.lease != 0 || (m.deletedOnly && base.exists)
-	return strings.HasPrefix(key, m.prefix) && old != base && !leftAlone
+// differs reports whether the command must either revert a key or name it.
+func (m *revertModel) differs(key string) bool {
+	excluded := m.deletedOnly && m.base[key].exists
+	return strings.HasPrefix(key, m.prefix) && m.old[key] != m.base[key] && !excluded
 }
 
-// check requires that each write after the plan has survived, and that each planned key was reverted or named.
+func (m *revertModel) planned(key string) bool {
+	return m.differs(key) && m.old[key].lease == 0 && m.base[key].lease == 0
+}
+
+// check requires that each write after the plan has survived, and that each differing key was reverted or named.
 func (m *revertModel) check(code int) {
 	want := maps.Clone(m.written)
 	wantCode := 0
@@ -214,12 +218,13 @@ func (m *revertModel) check(code int) {
 		}
 
 		named := strings.Contains(m.out.String(), fmt.Sprintf("skipped %q", key))
+		maySkip := m.touched[key] || !m.planned(key)
 		switch {
-		case named && m.planned(key) && m.touched[key]:
+		case named && m.differs(key) && maySkip:
 			wantCode = 2
 		case named:
 			m.Errorf("%q was skipped without a reason", key)
-		case m.planned(key) && !m.reached[key]:
+		case m.differs(key) && !m.reached[key]:
 			m.Errorf("%q was neither reverted nor named", key)
 		}
 	}

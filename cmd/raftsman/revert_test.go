@@ -2,9 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -12,6 +18,7 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
 	"raftsman.dev/cmd/internal/output"
@@ -32,6 +39,9 @@ var revertCases = []struct {
 	{"Kubernetes objects", revertKubernetesObjects},
 	{"large values", revertLargeValues},
 	{"compaction", revertDuringCompaction},
+	{"leases", revertLeasedKeys},
+	{"temporary directory", revertWithoutTemporaryDirectory},
+	{"temporary file", revertWithFullTemporaryFile},
 	{"no space", revertWithoutSpace},
 	{"rejected writes", revertWithRejectedWrites},
 }
@@ -58,6 +68,8 @@ type revertStore struct {
 	intercept func(request any, send func() error) error
 	// input is the standard input of the command.
 	input string
+	// beforeAnswer, if not nil, is called when the command reads its input.
+	beforeAnswer func()
 }
 
 func (s revertStore) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
@@ -77,6 +89,14 @@ func (s revertStore) NewStream(
 	return s.conn.NewStream(ctx, desc, method, options...)
 }
 
+// Read is the standard input of the command.
+func (s revertStore) Read(p []byte) (int, error) {
+	if s.beforeAnswer != nil {
+		s.beforeAnswer()
+	}
+	return copy(p, s.input), io.EOF
+}
+
 // revert runs the command, and returns its exit code.
 func (s revertStore) revert(out *strings.Builder, flags string) int {
 	var o revert.Options
@@ -84,7 +104,7 @@ func (s revertStore) revert(out *strings.Builder, flags string) int {
 	cmd.RunE = func(*cobra.Command, []string) error { return o.Run(cmd, revert.Cluster{Name: "demo", Conn: s}, nil) }
 	o.Register(cmd)
 
-	cmd.SetIn(strings.NewReader(s.input))
+	cmd.SetIn(s)
 	cmd.SetOut(out)
 	cmd.SetErr(out)
 	cmd.SetArgs(strings.Fields(flags))
@@ -265,23 +285,131 @@ func revertLargeValues(s revertStore) {
 	s.requireContents(want)
 }
 
-// revertDuringCompaction: an old state that can no longer be read must not count as empty.
+// revertDuringCompaction: a compaction after the plan changes nothing, also for a key whose compare fails. Before the
+// plan, an old state that can no longer be read must not count as empty.
 func revertDuringCompaction(s revertStore) {
 	good := s.fill("p/", 300, "good")
-	bad := s.fill("p/", 300, "bad")
-	flags := fmt.Sprint("--prefix p/ -y --to-revision ", good)
+	want := s.contents()
+	s.fill("p/", 310, "bad")
+	s.write(nodetest.OpDelete("p/000100", "p/000200"))
+	flags := fmt.Sprint("--prefix p/ --to-revision ", good)
 	s.compact(good) // harmless
 
-	s.intercept = func(request any, send func() error) error {
-		if _, writes := request.(*pb.TxnRequest); writes {
-			s.compact(bad)
+	s.input = "y\n"
+	s.beforeAnswer = func() { s.compact(s.write(nodetest.OpPut("p/000250", "later"))) }
+	want["p/000250"] = keyContent{exists: true, value: "later"}
+	s.requireRevert(flags, 2, `skipped "p/000250": it has changed after`, "Reverted 309 keys, skipped 1.")
+	s.requireContents(want)
+
+	s.requireRevert(flags, 1, "nothing was changed", "is compacted", "--from")
+	s.requireContents(want)
+}
+
+// revertLeasedKeys: each key that differs because of a lease is named, with every flag, and no other key is named.
+func revertLeasedKeys(s revertStore) {
+	putLeased := func(key, value string, lease int64) *pb.RequestOp {
+		op := nodetest.OpPut(key, value)
+		op.GetRequestPut().Lease = lease
+		return op
+	}
+	for _, id := range []int64{1, 2} {
+		grant := &pb.LeaseGrantRequest{ID: id, TTL: 3600}
+		nodetest.Expect(s, nil)(pb.NewLeaseClient(s.conn).LeaseGrant(s.Context(), grant))
+	}
+
+	good := s.write(
+		putLeased("p/same", "secret", 1),
+		putLeased("p/missing", "secret", 1),
+		putLeased("p/value", "secret", 1),
+		putLeased("p/owner", "secret", 1),
+		putLeased("p/detached", "secret", 1),
+		nodetest.OpPut("p/attached", "secret"),
+		nodetest.OpPut("p/plain", "secret"),
+	)
+	s.write(
+		putLeased("p/same", "secret", 1),
+		nodetest.OpDelete("p/missing", ""),
+		putLeased("p/value", "", 1),
+		putLeased("p/owner", "secret", 2),
+		nodetest.OpPut("p/detached", "secret"),
+		putLeased("p/attached", "secret", 1),
+		putLeased("p/new", "secret", 1),
+	)
+	want := s.contents()
+
+	const missing = `skipped "p/missing": it is missing, but had a lease`
+	all := []string{
+		missing,
+		`skipped "p/value": it has changed, but has a lease`,
+		`skipped "p/owner": it has changed, but has a lease`,
+		`skipped "p/detached": it has changed, but had a lease`,
+		`skipped "p/attached": it has changed, but has a lease`,
+		`skipped "p/new": it is not in the old state, but has a lease`,
+		"skip 6 keys with a lease",
+	}
+	for _, mode := range []string{"--dry-run", "--yes"} {
+		flags := fmt.Sprint(mode, " --to-revision ", good)
+		s.requireRevert(flags+" --prefix p/missing", 2, missing, "Nothing can be reverted")
+		s.requireRevert(flags+" --prefix p/same", 0, "There is nothing to revert.")
+		s.requireRevert(flags+" --prefix p/new --deleted-only", 0, "There is nothing to revert.")
+		s.requireRevert(flags+" --prefix p/ --deleted-only", 2, missing, "skip 1 key with a lease")
+		s.requireRevert(flags+" --prefix p/", 2, all...)
+
+		s.write(nodetest.OpDelete("p/plain", ""))
+		s.requireRevert(flags+" --prefix p/", 2, append(all, "create 1 key")...)
+	}
+	s.requireContents(want)
+}
+
+// revertWithoutTemporaryDirectory: only a run that has something to write needs the directory.
+func revertWithoutTemporaryDirectory(s revertStore) {
+	s.Setenv("TMPDIR", filepath.Join(s.TempDir(), "missing"))
+	flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", 3, "secret"))
+	s.requireRevert(flags, 0, "nothing to revert")
+
+	s.deleteAll()
+	s.requireRevert(flags+" --dry-run", 0, "create 3 keys")
+	s.requireRevert(flags, 1, "nothing was changed", "no such file or directory", "set TMPDIR")
+	s.requireContents(nil)
+}
+
+// revertWithFullTemporaryFile: the file is unlinked and private, and no key is written unless all values fit into it.
+func revertWithFullTemporaryFile(s revertStore) {
+	if runtime.GOOS != "linux" {
+		s.Skip("needs /proc and /dev/full")
+	}
+	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
+	nodetest.NoError(s, err)
+	defer full.Close()
+
+	dir := s.TempDir()
+	s.Setenv("TMPDIR", dir)
+	s.intercept = func(_ any, send func() error) error {
+		descriptors, _ := filepath.Glob("/proc/self/fd/*")
+		for _, path := range descriptors {
+			name, _ := os.Readlink(path)
+			if !strings.HasPrefix(name, dir) {
+				continue
+			}
+
+			info, err := os.Stat(path)
+			nodetest.NoError(s, err)
+			if info.Mode() != 0o600 || !strings.HasSuffix(name, "(deleted)") {
+				s.Errorf("%s has the mode %v, want an unlinked file with 0600", name, info.Mode())
+			}
+
+			descriptor, _ := strconv.Atoi(filepath.Base(path))
+			nodetest.NoError(s, unix.Dup2(int(full.Fd()), descriptor))
 		}
 		return send()
 	}
-	s.requireRevert(flags, 1, "incomplete, after at least 128 of 300 keys", "is compacted", "--from")
-	s.requireRevert(flags, 1, "nothing was changed", "is compacted", "--from")
-	if left := len(s.contents()); left != 300 {
-		s.Errorf("%d keys are left", left)
+
+	// Three keys fit into the write buffer, so only its last flush fails.
+	for _, keys := range []int{3, 1000} {
+		flags := fmt.Sprint("--prefix p/ -y --to-revision ", s.fill("p/", keys, "secret"))
+		s.deleteAll()
+		s.requireRevert(flags, 1, "nothing was changed", "no space left on device", "set TMPDIR")
+		s.requireContents(nil)
 	}
 }
 
@@ -406,9 +534,12 @@ func TestRevertFromACopy(t *testing.T) {
 		cfg.ListenClient, cfg.ClientTLS.CA, cfg.ClientTLS.Cert, cfg.ClientTLS.Key)
 	wantError(t, line+address, "the same cluster ID")
 	wantError(t, line+cfg.ListenClient, "--from", "the certificates")
-	wantOutput(t, fromCopy, "leave 1 key with a lease alone")
+	out, err := execute(t.Context(), fromCopy)
+	if !errors.Is(err, output.ExitCode(2)) || !strings.Contains(out, `skipped "p/lock"`) {
+		t.Fatalf("%v; want exit code 2 for the lock in:\n%s", err, out)
+	}
 	s.requireContents(want)
-	wantOutput(t, fromCopy, "nothing to revert")
+	wantOutput(t, fromCopy+" --deleted-only", "nothing to revert")
 
 	unrelated := nodetest.StartCluster(t, nil, "c")
 	fromUnrelated := line + unrelated.Member("c").ClientAddress()

@@ -20,12 +20,15 @@ const (
 --from, list the latest changes below the prefix.
 
 The command prints a plan, and asks for a confirmation. It is not atomic: clients see the keys change in several
-transactions. Keys with a lease are left alone. A key that has changed since the plan is skipped and named, and the
-exit code is then 2. Values are never printed.`
+transactions. A key that differs is skipped and named if it has a lease, had one in the earlier state, or has changed
+since the plan. The exit code is then 2, also with --dry-run.
+
+The old values wait in a private temporary file in TMPDIR, so a compaction after the plan does not stop the revert.
+Values are never printed.`
 )
 
 const (
-	// exitSkipped ends a run that has reverted all keys except those that it has named.
+	// exitSkipped ends a run that has skipped and named keys, or a dry run whose plan skips keys.
 	exitSkipped = output.ExitCode(2)
 	// progressInterval is the time between two lines of progress.
 	progressInterval = 2 * time.Second
@@ -108,8 +111,11 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 		oldRevision:  o.toRevision,
 		baseRevision: cmp.Or(o.keepAfter, target.revision),
 		deletedOnly:  o.deletedOnly,
+		dryRun:       o.dryRun,
 		out:          out,
 	}
+	defer p.spool.close()
+
 	if from != nil {
 		if p.source, err = openCopy(ctx, *from, target); err != nil {
 			return err
@@ -117,15 +123,20 @@ func (o *Options) Run(cmd *cobra.Command, cluster Cluster, from *Cluster) error 
 		p.oldRevision = p.source.revision
 	}
 
-	if err := p.count(ctx); err != nil {
+	if err := p.compare(ctx); err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
 	p.print()
 
 	switch {
-	case p.writes()+p.counts[skipKey] == 0:
+	case p.writes()+p.skips() == 0:
 		fmt.Fprintln(out, "There is nothing to revert.")
 		return nil
+	case p.writes() == 0:
+		fmt.Fprintln(out, "Nothing can be reverted: each key that differs is skipped.")
+		return exitSkipped
+	case o.dryRun && p.skips() > 0:
+		return exitSkipped
 	case o.dryRun:
 		return nil
 	case !o.confirmed && !output.Confirm(cmd, "Revert "+output.Count(p.writes(), "key")+"?"):

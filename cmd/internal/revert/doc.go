@@ -19,9 +19,12 @@
 // and to repeat a whole run with the same base. A missing key has no revision, so a compare cannot detect that another
 // client has created a and deleted it again.
 //
-// # Memory
+// # Compaction and memory
 //
-// Old and base never change. The plan is therefore not stored: one pass over the states counts, and a second pass
-// writes. Memory holds a page of each state and one batch of writes, and no value reaches the local disk. In return,
-// a compaction of the old state stops the run.
+// An API server compacts every five minutes, and a confirmation alone may take longer. So the states are read only
+// once, and the writes of the plan wait in a temporary file (see spool). After the plan is printed, the command reads
+// only the newest state of the target, and a compare needs no history: no compaction can change the outcome. A
+// repeated run makes a new plan, and needs old and base again.
+//
+// Memory holds a page of each state while the plan is made, and then one batch of writes.
 package revert

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/cmd/internal/output"
 )
 
-// maxExamples is the number of keys that a plan names for each action.
+// maxExamples is the number of keys that a plan names for each kind of write.
 const maxExamples = 3
 
 // action is what a revert does with one key.
@@ -21,8 +21,8 @@ const (
 	createKey action = iota
 	changeKey
 	deleteKey
-	skipKey
-	leaveLeased
+	skipChanged
+	skipLeased
 	noAction
 )
 
@@ -46,10 +46,12 @@ type plan struct {
 	oldRevision    int64 // of source
 	baseRevision   int64 // of target
 	deletedOnly    bool
+	dryRun         bool
 	out            *printer
 
 	counts   [noAction + 1]int
 	examples [noAction + 1][][]byte
+	spool    spool // empty in a dry run
 }
 
 // rows returns the keys of all three states in their order. It ends after an error.
@@ -82,9 +84,9 @@ func (p *plan) decide(r row) action {
 		return noAction
 	case r.old.GetLease() != 0 || r.base.GetLease() != 0:
 		// Such a key says that its owner is alive. Bringing it back or deleting it could give a lock two holders.
-		return leaveLeased
+		return skipLeased
 	case r.live.GetModRevision() != r.base.GetModRevision():
-		return skipKey
+		return skipChanged
 	case r.base == nil:
 		return createKey
 	case r.old == nil:
@@ -93,12 +95,65 @@ func (p *plan) decide(r row) action {
 	return changeKey
 }
 
-// count is the first pass. It also rejects a source that cannot be an earlier state of the target.
+// record adds a key to the plan. A skipped key is named at once: a dry run has no file to keep the names in, and the
+// plan stays next to the question even after thousands of names.
+func (p *plan) record(r row) error {
+	a := p.decide(r)
+	p.counts[a]++
+
+	switch a {
+	case noAction:
+		return nil
+	case skipChanged:
+		p.printSkipped(r.key, p.changedReason())
+		return nil
+	case skipLeased:
+		p.printSkipped(r.key, leaseReason(r))
+		return nil
+	}
+
+	if len(p.examples[a]) < maxExamples {
+		p.examples[a] = append(p.examples[a], r.key)
+	}
+	if p.dryRun {
+		return nil
+	}
+	return p.spool.add(write{
+		Key:        r.key,
+		Value:      r.old.GetValue(),
+		Delete:     r.old == nil,
+		IfRevision: r.base.GetModRevision(),
+		Alone:      isKubernetesObject(r.old) || isKubernetesObject(r.base),
+	})
+}
+
+func (p *plan) printSkipped(key []byte, reason string) {
+	fmt.Fprintf(p.out, "skipped %q: %s\n", key, reason)
+}
+
+func (p *plan) changedReason() string {
+	return fmt.Sprint("it has changed after revision ", p.baseRevision)
+}
+
+// leaseReason says how a key differs that is skipped because of a lease.
+func leaseReason(r row) string {
+	switch {
+	case r.base == nil:
+		return "it is missing, but had a lease: its owner must create it again"
+	case r.old == nil:
+		return "it is not in the old state, but has a lease"
+	case r.base.Lease == 0:
+		return "it has changed, but had a lease"
+	}
+	return "it has changed, but has a lease"
+}
+
+// compare reads the states and makes the plan. It rejects a source that cannot be an earlier state of the target.
 //
 // A restore keeps the revisions of keys. If a true copy has a key of revision 70, it has all writes up to 70. So the
 // target has reached 70, and each version that the copy lacks is newer than 70. Keys with a lease prove nothing,
 // because they expire in the copy. An unrelated source passes if all its keys are older than those in the target.
-func (p *plan) count(ctx context.Context) error {
+func (p *plan) compare(ctx context.Context) error {
 	var compared, newestInSource int64
 	oldestLacking := p.baseRevision + 1
 
@@ -107,10 +162,8 @@ func (p *plan) count(ctx context.Context) error {
 			return err
 		}
 
-		a := p.decide(r)
-		p.counts[a]++
-		if len(p.examples[a]) < maxExamples {
-			p.examples[a] = append(p.examples[a], r.key)
+		if err := p.record(r); err != nil {
+			return err
 		}
 
 		newestInSource = max(newestInSource, r.old.GetModRevision())
@@ -122,6 +175,9 @@ func (p *plan) count(ctx context.Context) error {
 		p.out.progressf("compared %d keys so far", compared)
 	}
 
+	if err := p.spool.rewind(); err != nil {
+		return err
+	}
 	if newestInSource < oldestLacking {
 		return nil
 	}
@@ -138,6 +194,8 @@ func (p *plan) count(ctx context.Context) error {
 
 func (p *plan) writes() int { return p.counts[createKey] + p.counts[changeKey] + p.counts[deleteKey] }
 
+func (p *plan) skips() int { return p.counts[skipChanged] + p.counts[skipLeased] }
+
 func (p *plan) print() {
 	goal := fmt.Sprint("revision ", p.oldRevision)
 	if p.source != p.target {
@@ -150,8 +208,8 @@ func (p *plan) print() {
 		createKey:   "  create %s\n",
 		changeKey:   "  change %s\n",
 		deleteKey:   "  delete %s\n",
-		skipKey:     "  skip %s with a later change\n",
-		leaveLeased: "  leave %s with a lease alone\n",
+		skipChanged: "  skip %s with a later change, named above\n",
+		skipLeased:  "  skip %s with a lease, named above\n",
 	}
 	for a := range noAction {
 		if a > deleteKey && p.counts[a] == 0 {
@@ -162,7 +220,7 @@ func (p *plan) print() {
 		for _, key := range p.examples[a] {
 			fmt.Fprintf(p.out, "    %q\n", key)
 		}
-		if p.counts[a] > maxExamples {
+		if a <= deleteKey && p.counts[a] > maxExamples {
 			fmt.Fprintln(p.out, "    ...")
 		}
 	}

@@ -38,17 +38,26 @@ func isKubernetesObject(version *mvccpb.KeyValue) bool {
 	})
 }
 
-// write sets a key back to its old version, or deletes it if that is nil.
+// write sets a key back to its old value, or deletes it. The fields are exported for the encoder of the spool.
 type write struct {
-	key []byte
-	old *mvccpb.KeyValue
-	// ifRevision is the modification revision that the key must still have: 0 for a missing key.
-	ifRevision int64
-	// alone gives the key its own revision; see writer.flush.
-	alone bool
+	Key    []byte
+	Value  []byte
+	Delete bool
+	// IfRevision is the modification revision that the key must still have: 0 for a missing key.
+	IfRevision int64
+	// Alone gives the key its own revision; see writer.flush.
+	Alone bool
 }
 
-// writer is the second pass of a plan.
+// result is the content that the key has after the write.
+func (w write) result() *mvccpb.KeyValue {
+	if w.Delete {
+		return nil
+	}
+	return &mvccpb.KeyValue{Value: w.Value}
+}
+
+// writer carries out the writes of a plan. It must read no history: that may be compacted by now.
 type writer struct {
 	plan     *plan
 	reverted atomic.Int64
@@ -72,7 +81,7 @@ func (p *plan) apply(ctx context.Context) error {
 	fmt.Fprintf(p.out, "Revision %d is the state before this revert.\n", before)
 	fmt.Fprintf(p.out, "If it is interrupted, run it again with --keep-after %d.\n", p.baseRevision)
 
-	w := writer{plan: p}
+	w := writer{plan: p, skipped: p.skips()}
 	if err := w.writeAll(ctx); err != nil {
 		return fmt.Errorf("the revert is incomplete, after at least %d of %s: %w",
 			w.reverted.Load(), output.Count(p.writes(), "key"), cmp.Or(context.Cause(ctx), err))
@@ -93,33 +102,21 @@ func (w *writer) writeAll(ctx context.Context) error {
 	var batch []write
 	batchBytes := 0
 
-	for r, err := range w.plan.rows(ctx) {
+	for range w.plan.writes() {
+		next, err := w.plan.spool.next()
 		if err != nil {
 			return err
 		}
 		w.plan.out.progressf("reverted %d of %d keys so far", w.reverted.Load(), w.plan.writes())
 
-		switch w.plan.decide(r) {
-		case noAction, leaveLeased:
-			continue
-		case skipKey:
-			w.skipChanged(r.key)
-			continue
-		}
-
-		size := 2*len(r.key) + len(r.old.GetValue()) // the compare has the key too
+		size := 2*len(next.Key) + len(next.Value) // the compare has the key too
 		if len(batch) == maxBatchKeys || batchBytes+size > maxBatchBytes {
 			if err := w.flush(ctx, batch); err != nil {
 				return err
 			}
 			batch, batchBytes = nil, 0
 		}
-		batch = append(batch, write{
-			key:        r.key,
-			old:        r.old,
-			ifRevision: r.base.GetModRevision(),
-			alone:      isKubernetesObject(r.old) || isKubernetesObject(r.base),
-		})
+		batch = append(batch, next)
 		batchBytes += size
 	}
 
@@ -130,12 +127,12 @@ func (w *writer) writeAll(ctx context.Context) error {
 //
 // Kubernetes assumes that a revision changes one object. An API server ends a watch that falls behind in a burst. If
 // the informer has then received 50 of the 128 objects of revision 9, it resumes after 9 and never gets the other 78.
-// Other keys share revisions, so that a cluster that keeps a number of revisions does not compact the old state.
+// Other keys share revisions, so that a cluster that keeps a number of revisions keeps the history for an undo.
 func (w *writer) flush(ctx context.Context, batch []write) error {
 	var transactions errgroup.Group
 	var shared []write
 	for _, next := range batch {
-		if next.alone {
+		if next.Alone {
 			transactions.Go(func() error { return w.commit(ctx, []write{next}) })
 		} else {
 			shared = append(shared, next)
@@ -180,7 +177,7 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 		return w.commit(ctx, batch[half:])
 
 	case err != nil: // a value that just fits into a put does not fit together with a compare
-		w.skip(batch[0].key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
+		w.skip(batch[0].Key, status.Convert(err).Message()+": raise the cluster's limit, or put this key yourself")
 		return nil
 	}
 	return w.checkConflict(ctx, batch[0])
@@ -188,7 +185,7 @@ func (w *writer) commit(ctx context.Context, batch []write) error {
 
 // checkConflict reads a key whose compare has failed. The cause may be an earlier attempt whose response was lost.
 func (w *writer) checkConflict(ctx context.Context, failed write) error {
-	r, err := w.plan.target.read(ctx, &pb.RangeRequest{Key: failed.key})
+	r, err := w.plan.target.read(ctx, &pb.RangeRequest{Key: failed.Key})
 	if err != nil {
 		return fmt.Errorf("read from %s: %w", w.plan.target.name, withRemedy(err))
 	}
@@ -197,16 +194,12 @@ func (w *writer) checkConflict(ctx context.Context, failed write) error {
 	if len(r.Kvs) > 0 {
 		live = r.Kvs[0]
 	}
-	if sameContent(live, failed.old) {
+	if sameContent(live, failed.result()) {
 		w.reverted.Add(1)
 	} else {
-		w.skipChanged(failed.key)
+		w.skip(failed.Key, w.plan.changedReason())
 	}
 	return nil
-}
-
-func (w *writer) skipChanged(key []byte) {
-	w.skip(key, fmt.Sprint("it has changed after revision ", w.plan.baseRevision))
 }
 
 func (w *writer) skip(key []byte, reason string) {
@@ -214,7 +207,7 @@ func (w *writer) skip(key []byte, reason string) {
 	defer w.mu.Unlock()
 
 	w.skipped++
-	fmt.Fprintf(w.plan.out, "skipped %q: %s\n", key, reason)
+	w.plan.printSkipped(key, reason)
 }
 
 // exceedsLimit reports whether a request was rejected for its size. The codes do not tell: a failed authentication has
@@ -233,18 +226,18 @@ func transaction(batch []write) *pb.TxnRequest {
 	txn := &pb.TxnRequest{}
 	for _, w := range batch {
 		unchanged := &pb.Compare{
-			Key:         w.key,
+			Key:         w.Key,
 			Target:      pb.Compare_MOD,
 			Result:      pb.Compare_EQUAL,
-			TargetUnion: &pb.Compare_ModRevision{ModRevision: w.ifRevision},
+			TargetUnion: &pb.Compare_ModRevision{ModRevision: w.IfRevision},
 		}
 		txn.Compare = append(txn.Compare, unchanged)
 
 		op := &pb.RequestOp{}
-		if w.old == nil {
-			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: w.key}}
+		if w.Delete {
+			op.Request = &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: w.Key}}
 		} else {
-			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: w.key, Value: w.old.Value}}
+			op.Request = &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: w.Key, Value: w.Value}}
 		}
 		txn.Success = append(txn.Success, op)
 	}
