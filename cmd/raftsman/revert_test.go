@@ -35,6 +35,8 @@ var revertCases = []struct {
 	{"plan", revertPlanAndUndo},
 	{"model", revertRandomHistories},
 	{"list", revertList},
+	{"runs", revertListOfRuns},
+	{"no runs", revertListWithoutRuns},
 	{"all keys", revertAllKeys},
 	{"Kubernetes objects", revertKubernetesObjects},
 	{"large values", revertLargeValues},

@@ -17,7 +17,7 @@ import (
 const (
 	Summary = "Undo a mistake: set the keys below a prefix back to an earlier state"
 	Help    = `Set the keys below a prefix back to an earlier state, while the cluster serves. Without --to-revision or
---from, list the latest changes below the prefix.
+--from, list the latest changes below the prefix; a run of single deletions is one line.
 
 The command prints a plan, and asks for a confirmation. It is not atomic: clients see the keys change in several
 transactions. A key that differs is skipped and named if it has a lease, had one in the earlier state, or has changed

@@ -26,16 +26,22 @@ const (
 	progressRequestInterval = 100 * time.Millisecond
 )
 
-// change is what one revision has done below the prefix.
+// change is what one revision, or a run of single deletions, has done below the prefix.
 type change struct {
-	revision                  int64
+	revision, lastRevision    int64 // they differ only for a run
 	firstKey                  []byte
 	created, changed, deleted int
+	// interleaved counts the other changes below the prefix during a run.
+	interleaved int
 }
 
 func (c change) keys() int { return c.created + c.changed + c.deleted }
 
 func (c change) String() string {
+	if c.lastRevision > c.revision {
+		return c.describeRun()
+	}
+
 	var parts []string
 	verbs := []string{"created ", "changed ", "deleted "}
 	for i, count := range []int{c.created, c.changed, c.deleted} {
@@ -51,32 +57,76 @@ func (c change) String() string {
 	return text
 }
 
+func (c change) describeRun() string {
+	text := fmt.Sprintf("revisions %d to %d deleted %d keys one by one", c.revision, c.lastRevision, c.deleted)
+	if c.interleaved > 0 {
+		text += ", among " + output.Count(c.interleaved, "other change")
+	}
+	return fmt.Sprintf("%s: %q, ... (undo with --to-revision %d)", text, c.firstKey, c.revision-1)
+}
+
 // history selects the changes to list. Below a busy prefix a mistake is among the latest changes only for seconds, so
 // it also keeps the largest of the earlier changes.
 type history struct {
 	limit   int64
-	latest  []change // by revision
+	latest  []change // by last revision
 	largest []change // by size; no puts of a single key
+
+	// These are not in the lists yet, because they may still grow.
+	current change
+	run     deletionRun
 }
 
 func (h *history) add(e *mvccpb.Event) {
-	if len(h.latest) == 0 || h.latest[len(h.latest)-1].revision != e.Kv.ModRevision {
-		h.latest = append(h.latest, change{revision: e.Kv.ModRevision, firstKey: e.Kv.Key})
+	if revision := e.Kv.ModRevision; revision != h.current.revision {
+		h.endRevision()
+		h.current = change{revision: revision, lastRevision: revision, firstKey: e.Kv.Key}
 	}
 
-	c := &h.latest[len(h.latest)-1]
 	switch {
 	case e.Type == mvccpb.Event_DELETE:
-		c.deleted++
+		h.current.deleted++
 	case e.Kv.Version == 1:
-		c.created++
+		h.current.created++
 	default:
-		c.changed++
+		h.current.changed++
+	}
+}
+
+// endRevision moves the current change to the run or to the lists.
+func (h *history) endRevision() {
+	c := h.current
+	if h.run.endsBefore(c.revision) {
+		h.keep(h.run.end()...)
 	}
 
-	if int64(len(h.latest)) > h.limit {
-		h.keepIfLarge(h.latest[0])
-		h.latest = h.latest[1:]
+	switch {
+	case c.keys() == 1 && c.deleted == 1:
+		h.run.addDeletion(c)
+	case c.keys() > 0:
+		h.run.addOther(c)
+		h.keep(c)
+	}
+}
+
+// finish completes the lists after the last event.
+func (h *history) finish() {
+	h.endRevision()
+	h.keep(h.run.end()...)
+}
+
+func (h *history) keep(changes ...change) {
+	for _, c := range changes {
+		// The end of a run is known only after later changes were kept.
+		i, _ := slices.BinarySearchFunc(h.latest, c, func(a, b change) int {
+			return cmp.Compare(a.lastRevision, b.lastRevision)
+		})
+		h.latest = slices.Insert(h.latest, i, c)
+
+		if int64(len(h.latest)) > h.limit {
+			h.keepIfLarge(h.latest[0])
+			h.latest = h.latest[1:]
+		}
 	}
 }
 
@@ -164,6 +214,7 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 		earlier = "are compacted: to undo them, restore a copy and set --from"
 		h = history{limit: o.limit}
 	}
+	h.finish()
 
 	fmt.Fprintf(out, "%s is at revision %d, and has %s below %q.\n",
 		s.name, s.revision, output.Count(s.keys, "key"), s.prefix)
