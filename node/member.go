@@ -22,6 +22,7 @@ import (
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/replication/transport"
+	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/certs"
 	"raftsman.dev/node/server/health"
@@ -223,10 +224,18 @@ func (m *Member) open() (err error) {
 	return nil
 }
 
-// openDataDir opens the data directory. It first moves the data of an abandoned cluster aside. Under an operator it
-// also discards an unfinished import, which the operator repeats.
+// openDataDir opens the data directory. It first exchanges the data of an abandoned cluster for a standby, or else
+// moves it aside. Under an operator it also discards an unfinished import, which the operator repeats.
 func (m *Member) openDataDir() (*datadir.Dir, error) {
 	fs, cfg := vfs.OS(), m.cfg
+	activated, err := datadir.ActivateStandby(fs, cfg.DataDir, cfg.AbandonedClusters)
+	if err != nil {
+		return nil, err
+	}
+	if activated {
+		cfg.Log.Info("restore in place: the member has exchanged its data for the standby on its volume")
+	}
+
 	if len(cfg.AbandonedClusters) > 0 {
 		retired, err := datadir.Retire(fs, cfg.DataDir, cfg.AbandonedClusters)
 		if err != nil {
@@ -438,6 +447,7 @@ func (m *Member) run() error {
 	})
 	m.background.Go(func() { m.sampleActivity(m.running) })
 	m.background.Go(m.warmStore)
+	m.background.Go(m.deleteStandbys)
 	m.cfg.Log.Info("member is up",
 		"member", m.identity.Member.String(),
 		"cluster", m.membership.Local.Cluster().String(),
@@ -465,6 +475,18 @@ func (m *Member) warmStore() {
 			m.cfg.Log.Error(err, "cannot read the store ahead")
 		}
 	case <-m.running.Done():
+	}
+}
+
+// deleteStandbys frees the space of the data that a restore in place has replaced, or that a canceled one has written.
+func (m *Member) deleteStandbys() {
+	for !m.disk.Store.OpenToClients() {
+		if wait.Sleep(m.running, m.cfg.ElectionTimeout) != nil {
+			return
+		}
+	}
+	if err := m.dir.DeleteStandbys(); err != nil {
+		m.cfg.Log.Error(err, "cannot delete the data that a restore in place has left: the next start tries again")
 	}
 }
 

@@ -123,6 +123,10 @@ func (m Migration) Describe() string {
 	return text
 }
 
+// StandbyPrefix begins the name of a data directory inside a member's own, to which a restore in place writes. The
+// member switches to it at its next start, unless its own data belongs to a cluster that is not abandoned.
+const StandbyPrefix = "standby-"
+
 // JobResult is what a command reports to the operator in the termination message of its Job's container, which has at
 // most 4 KiB.
 type JobResult struct {
@@ -130,6 +134,8 @@ type JobResult struct {
 	Error string `json:"error,omitempty"`
 	// Unreachable says that a restore has failed because it could not list the backups, and has changed nothing.
 	Unreachable bool `json:"unreachable,omitempty"`
+	// Permanent says that a restore has failed because the backups do not have exactly one such state.
+	Permanent bool `json:"permanent,omitempty"`
 	// FullVolumeBytes is the size of the member's file system, if a restore has failed because that is too small.
 	FullVolumeBytes int64 `json:"fullVolumeBytes,omitempty"`
 	// Empty says that a restore has found no backups, and has created an empty cluster as requested.

@@ -238,6 +238,8 @@ type TransferRequest struct {
 // OpenRequest opens the cluster to clients, permanently and for all members. It is replicated through the log.
 type OpenRequest struct {
 	ClusterID string `json:"clusterID"`
+	// KeepVersion keeps the cluster version. Otherwise it is raised to the members' release, as for a new cluster.
+	KeepVersion bool `json:"keepVersion,omitempty"`
 }
 
 // Reason says why a request was rejected, so that the operator can decide what to do next.

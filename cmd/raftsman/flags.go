@@ -345,7 +345,10 @@ func asJob(cmd *cobra.Command, run func(context.Context) (admin.JobResult, error
 				cmd.CommandPath(), err)
 		}
 		if err != nil {
-			result = admin.JobResult{Unreachable: errors.Is(err, catalog.ErrUnreachable)}
+			result = admin.JobResult{
+				Unreachable: errors.Is(err, catalog.ErrUnreachable),
+				Permanent:   errors.As(err, &catalog.NoStateError{}),
+			}
 			if full, ok := errors.AsType[*newcluster.SpaceError](err); ok {
 				result.FullVolumeBytes = full.SizeBytes
 			}

@@ -60,6 +60,8 @@ Start the member with ` + "`raftsman node`" + `, and add further members with em
 		"directory to which a --file of etcd is downloaded (default: --data-dir)")
 	f.Var(&o.cluster, "cluster-id",
 		"ID of the new cluster (default: a random one); with it a finished restore can be repeated without effect")
+	f.Func("cluster-version", "cluster version of the new cluster, such as 0.2 (default: that of this release)",
+		func(text string) error { return o.target.Version.UnmarshalText([]byte(text)) })
 	f.BoolVar(&o.target.Closed, "managed", false,
 		"leave it to the operator to open the cluster to clients, and replace an earlier restore of --cluster-id "+
 			"that never ran")

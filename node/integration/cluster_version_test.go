@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/replication/membership"
 	"raftsman.dev/node/store/command"
@@ -21,6 +22,26 @@ func checkClusterVersion(t *testing.T, cluster *nodetest.Cluster, want version.V
 		if got := cluster.Status(name).ClusterVersion; got != want.String() {
 			t.Fatalf("%s has the cluster version %s, want %v", name, got, want)
 		}
+	}
+}
+
+// TestOpenKeepsVersion: a restore in place during an upgrade must leave the way back to the previous release.
+func TestOpenKeepsVersion(t *testing.T) {
+	const id = "00000000000000aa"
+	for keep, want := range map[bool]version.Version{true: version.Highest, false: nextVersion} {
+		cluster := nodetest.NewCluster(t)
+		cfg := cluster.NewConfig("a")
+		cfg.Managed = true
+		nodetest.Release(nextVersion)(&cfg)
+		cluster.Start(cfg)
+
+		ctx, url := nodetest.Context(t), "http://"+cluster.Member("a").AdminAddress()
+		bootstrap := admin.BootstrapRequest{ClusterID: id, MemberID: cluster.Status("a").MemberID}
+		nodetest.NoError(t, admin.Client{}.Bootstrap(ctx, url, bootstrap))
+		cluster.Leader()
+
+		nodetest.NoError(t, admin.Client{}.Open(ctx, url, admin.OpenRequest{ClusterID: id, KeepVersion: keep}))
+		checkClusterVersion(t, cluster, want)
 	}
 }
 

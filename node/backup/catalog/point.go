@@ -37,6 +37,12 @@ func (p Point) check() error {
 // isNewest reports whether the point is the end of a branch.
 func (p Point) isNewest() bool { return p.Backup == "" && p.Time.IsZero() && p.Revision == 0 }
 
+// NoStateError says that no branch has a point, or that several have it. Its text lists the choices.
+type NoStateError struct{ error }
+
+// Unwrap returns the cause.
+func (e NoStateError) Unwrap() error { return e.error }
+
 // How a person chooses, in both the command and the RaftCluster.
 const (
 	chooseCluster = "set the cluster ID (--from-cluster, or restore.clusterID)"

@@ -61,7 +61,7 @@ func (r Repository) FindRouteIn(ctx context.Context, p Point, earlierSegments in
 	}
 	b, err := r.choose(all, p)
 	if err != nil {
-		return Route{}, withLaterRelease(err, all)
+		return Route{}, NoStateError{withLaterRelease(err, all)}
 	}
 
 	way := Route{point: p, all: all, Branch: b}

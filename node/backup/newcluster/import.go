@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // Target describes the only member of a new cluster.
@@ -23,6 +24,8 @@ type Target struct {
 	Cluster raft.ClusterID
 	// Closed leaves the cluster closed to clients. The operator opens it.
 	Closed bool
+	// Version is the highest cluster version that the new cluster may get; 0 means that of this release.
+	Version version.Version
 }
 
 // smallStore returns the options of a store that serves no clients, and must fit into the memory of any member. Up to
@@ -125,7 +128,7 @@ func importInto(dir *datadir.Dir, t Target, fill func(*Importer) error) error {
 
 // fillStore keeps the store open while fill runs.
 func fillStore(dir *datadir.Dir, in *Importer, fill func(*Importer) error) error {
-	volume, err := openVolume(in.target.DataDir, dir.Store())
+	volume, err := openVolume(in.target, dir.Store())
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"raftsman.dev/node/replication/storage/ondisk"
 	"raftsman.dev/node/replication/wait"
 	"raftsman.dev/node/store/kv"
+	"raftsman.dev/node/version"
 )
 
 // volume is the store of an import, within the free space of its volume.
@@ -38,8 +39,8 @@ type volume struct {
 }
 
 // openVolume creates the store in a directory below the data directory.
-func openVolume(dataDir, storeDir string) (*volume, error) {
-	v := &volume{dataDir: dataDir, space: storage.NewSpace(storage.Config{FS: vfs.OS(), Path: dataDir})}
+func openVolume(t Target, storeDir string) (*volume, error) {
+	v := &volume{dataDir: t.DataDir, space: storage.NewSpace(storage.Config{FS: vfs.OS(), Path: t.DataDir})}
 	if _, err := v.space.Measure(); err != nil {
 		return nil, err
 	}
@@ -47,6 +48,9 @@ func openVolume(dataDir, storeDir string) (*volume, error) {
 	v.running, v.stop = context.WithCancelCause(context.Background())
 	pebble := ondisk.Pebble{Options: smallStore(), Running: v.running, Failed: v.stop}
 	pebble.Options.MakeRoom = func(bytes int) error { return v.makeRoom(int64(bytes)) }
+	if t.Version != 0 {
+		pebble.Options.Versions = version.Range{Lowest: version.First, Highest: min(t.Version, version.Highest)}
+	}
 
 	var err error
 	if v.store, err = pebble.Open(storeDir, v.space); err != nil {

@@ -36,6 +36,7 @@
 //     cluster. "import" holds the temporary files of an import.
 //   - "aside-" and a member ID is a directory with the data of a member that was removed, or whose cluster was
 //     abandoned.
+//   - "standby-" and any suffix is another data directory, during a restore in place. See ActivateStandby.
 package datadir
 
 import (
@@ -48,6 +49,7 @@ import (
 	"strings"
 	"syscall"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
@@ -195,7 +197,7 @@ func hasIdentity(fsys vfs.FS, path string) (exists bool, err error) {
 			return false, foreignError("%s looks like a data directory of etcd, which has another format: "+
 				"copy its data into an empty directory with `raftsman migrate` or `raftsman snapshot import`", path)
 		}
-		if !strings.HasPrefix(name, asidePrefix) {
+		if !strings.HasPrefix(name, asidePrefix) && !strings.HasPrefix(name, admin.StandbyPrefix) {
 			return false, foreignError("%s is not a Raftsman data directory, because it contains %q: "+
 				"use an empty directory", path, name)
 		}
@@ -235,8 +237,10 @@ func (d *Dir) loadOrCreate(name string, minBoot raft.Boot, draw func() uint64) e
 // HasJoined reports whether a directory holds the readable identity of a member of a cluster. It changes nothing.
 func HasJoined(fsys vfs.FS, path string) bool {
 	d := Dir{fs: fsys, path: path}
-	return d.readIdentity() == nil && d.id.Cluster != 0 && !d.id.Removed
+	return d.hasJoined()
 }
+
+func (d *Dir) hasJoined() bool { return d.readIdentity() == nil && d.id.Cluster != 0 && !d.id.Removed }
 
 // readIdentity reads the identity from disk.
 func (d *Dir) readIdentity() error {
@@ -292,10 +296,7 @@ func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
 
-	parts := []string{
-		logDir, storeDir, damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile,
-	}
-	for _, part := range parts {
+	for _, part := range memberParts() {
 		if err := d.rename(part, filepath.Join(aside, part)); err != nil {
 			return fmt.Errorf("move %s of removed member %v aside: %w", part, d.id.Member, err)
 		}
@@ -305,6 +306,13 @@ func (d *Dir) quarantineRemoved(name string, minBoot raft.Boot, draw func() uint
 		return fmt.Errorf("move the data of removed member %v aside: %w", d.id.Member, err)
 	}
 	return d.createIdentity(name, minBoot, draw)
+}
+
+// memberParts returns the names of the files and directories that belong to a member's identity.
+func memberParts() []string {
+	return []string{
+		logDir, storeDir, damagedFile, quarantinedStore, rolledBackFile, bootGapsFile, homeFile, unfinishedFile,
+	}
 }
 
 // FormerData returns the path of a directory to which the data of an earlier member was moved, or "" if there is none.

@@ -14,11 +14,16 @@ import (
 	"raftsman.dev/node/store/command"
 )
 
-// OpenToClients opens the cluster to clients, on every member. Errors as for runner.Runner.Propose.
+// OpenToClients gives a new cluster the version of this release, and opens it. Errors as for runner.Runner.Propose.
 func (s *Service) OpenToClients(ctx context.Context) error {
 	if err := s.finalizeNew(ctx); err != nil {
 		return err
 	}
+	return s.OpenWithSameVersion(ctx)
+}
+
+// OpenWithSameVersion opens the cluster to clients, on every member. Errors as for runner.Runner.Propose.
+func (s *Service) OpenWithSameVersion(ctx context.Context) error {
 	s.publishVersions(ctx, s.Members())
 
 	_, err := s.Runner.Propose(ctx, command.Command{Open: true})

@@ -302,7 +302,12 @@ func (m Member) Open(ctx context.Context, request admin.OpenRequest) error {
 	if m.Disk.Store.OpenToClients() {
 		return nil
 	}
-	err := m.Membership.OpenToClients(ctx)
+
+	open := m.Membership.OpenToClients
+	if request.KeepVersion {
+		open = m.Membership.OpenWithSameVersion
+	}
+	err := open(ctx)
 	if errors.Is(err, outcome.ErrNoLeader) {
 		return m.notLeader()
 	}

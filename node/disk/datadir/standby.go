@@ -1,0 +1,131 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"raftsman.dev/api/admin"
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// A standby is a complete data directory inside the member's own. A restore in place writes one, so that the old data
+// stays on the volume as the way back. The member exchanges the two at its start, in steps that the names record:
+//
+//	step  standby-A           standby-leaving     the member's directory
+//	      cluster A                               cluster B
+//	1     is standby-chosen                       cluster B
+//	2                         gets cluster B      is empty
+//	3                         is standby-RANDOM
+//	4     is standby-entering
+//	5     is removed                              gets cluster A
+//
+// Each step can be repeated, and none deletes data. To go back, the operator abandons cluster A instead of B.
+const (
+	chosenStandby   = admin.StandbyPrefix + "chosen"
+	leavingStandby  = admin.StandbyPrefix + "leaving"
+	enteringStandby = admin.StandbyPrefix + "entering"
+)
+
+// ActivateStandby exchanges the data of a stopped member for a standby, if only the standby belongs to a cluster that
+// is not abandoned. It also completes an interrupted exchange. It returns vfs.ErrLocked or an error of the file system.
+func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (activated bool, err error) {
+	if names, _ := standbys(fsys, path); len(names) == 0 { // Open reports the error
+		return false, nil
+	}
+
+	d, err := lock(fsys, path)
+	if err != nil {
+		return false, err
+	}
+	if activated, err = d.activateStandby(abandoned); err != nil {
+		err = fmt.Errorf("exchange the data in %s for its standby: %w", path, err)
+	}
+	return activated, errors.Join(err, d.Close())
+}
+
+func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err error) {
+	names, err := standbys(d.fs, d.path)
+	if err != nil {
+		return false, err
+	}
+
+	isCurrent := func(name string) bool {
+		other := Dir{fs: d.fs, path: filepath.Join(d.path, name)}
+		return other.hasJoined() && !slices.Contains(abandoned, other.id.Cluster)
+	}
+	next := slices.IndexFunc(names, isCurrent)
+
+	switch {
+	case slices.Contains(names, enteringStandby):
+		err = d.enter()
+	case slices.Contains(names, chosenStandby):
+		err = d.leave()
+	case next >= 0 && !isCurrent("."):
+		err = d.renameDurably(names[next], chosenStandby)
+	default:
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+
+	// The next step follows from the new names. The abandoned clusters may also have changed since an interruption.
+	_, err = d.activateStandby(abandoned)
+	return true, err
+}
+
+// leave performs steps 2 to 4.
+func (d *Dir) leave() error {
+	if err := errors.Join(d.fs.MkdirAll(filepath.Join(d.path, leavingStandby)), d.fs.SyncDir(d.path)); err != nil {
+		return err
+	}
+	if err := d.moveMember(".", leavingStandby); err != nil {
+		return err
+	}
+	if err := d.renameDurably(leavingStandby, fmt.Sprintf("%s%016x", admin.StandbyPrefix, Random64())); err != nil {
+		return err
+	}
+	return d.renameDurably(chosenStandby, enteringStandby)
+}
+
+// enter performs step 5.
+func (d *Dir) enter() error {
+	if err := d.moveMember(enteringStandby, "."); err != nil {
+		return err
+	}
+	return d.remove(enteringStandby)
+}
+
+// moveMember durably moves all files of a member between two directories. It leaves files that it does not know.
+func (d *Dir) moveMember(from, to string) error {
+	for _, part := range append(memberParts(), importFile, scratchDir, identityFile) {
+		if err := d.rename(filepath.Join(from, part), filepath.Join(to, part)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(d.fs.SyncDir(filepath.Join(d.path, to)), d.fs.SyncDir(filepath.Join(d.path, from)))
+}
+
+func (d *Dir) renameDurably(from, to string) error {
+	return errors.Join(d.rename(from, to), d.fs.SyncDir(d.path))
+}
+
+// DeleteStandbys deletes all standbys. Call it once the member's cluster is open to clients: there is no way back then.
+func (d *Dir) DeleteStandbys() error {
+	names, err := standbys(d.fs, d.path)
+	for _, name := range names {
+		err = errors.Join(err, d.remove(name))
+	}
+	return err
+}
+
+// standbys returns the names of the standbys in a data directory.
+func standbys(fsys vfs.FS, path string) ([]string, error) {
+	names, err := fsys.List(path)
+	isOther := func(name string) bool { return !strings.HasPrefix(name, admin.StandbyPrefix) }
+	return slices.DeleteFunc(names, isOther), err
+}

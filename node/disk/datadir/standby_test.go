@@ -1,0 +1,96 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/raft"
+)
+
+// withStandby returns a disk with a member of cluster 1, and a standby of cluster 2. Their logs name their clusters.
+func withStandby(t *testing.T) *vfs.Mem {
+	t.Helper()
+	disk := vfs.NewMem()
+	for i, path := range []string{"data", "data/standby-2"} {
+		d, err := Open(disk, path, "a", 0, Random64)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		err = errors.Join(d.Join(raft.ClusterID(i+1)), disk.MkdirAll(d.Log()), disk.SyncDir(path),
+			vfs.WriteFile(disk, d.Log(), fmt.Sprint(i+1), nil), d.Close())
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return disk
+}
+
+// startAs starts the member while a cluster is abandoned, and checks that it has all the data of another one.
+func startAs(disk vfs.FS, want raft.ClusterID, abandoned ...raft.ClusterID) error {
+	if _, err := ActivateStandby(disk, "data", abandoned); err != nil {
+		return err
+	}
+	d, err := Open(disk, "data", "a", 0, Random64)
+	if err != nil {
+		return err
+	}
+
+	log, err := disk.List(d.Log())
+	if got := d.Identity().Cluster; got != want || !slices.Equal(log, []string{fmt.Sprint(int(want))}) {
+		err = errors.Join(err, fmt.Errorf("found cluster %v with the log %v, want cluster %v", got, log, want))
+	}
+	return errors.Join(err, d.Close())
+}
+
+// TestStandbySurvivesPowerLoss: after a power loss at any operation of the exchange, the member can start with either
+// cluster, and then with the other one.
+func TestStandbySurvivesPowerLoss(t *testing.T) {
+	powerLoss := errors.New("simulated power loss")
+	for cut := 0; ; cut++ {
+		disk := withStandby(t)
+		failingDisk := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss})
+		_, err := ActivateStandby(failingDisk, "data", []raft.ClusterID{1})
+		if err != nil && !errors.Is(err, powerLoss) {
+			t.Fatalf("cut at %d: %v", cut, err)
+		}
+
+		for coin := range uint64(20) {
+			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
+			first, second := raft.ClusterID(1+coin%2), raft.ClusterID(2-coin%2)
+			if err := errors.Join(startAs(after, first, second), startAs(after, second, first)); err != nil {
+				t.Fatalf("cut at %d, coin %d: %v", cut, coin, err)
+			}
+		}
+
+		if err == nil {
+			if cut < 10 {
+				t.Fatalf("power was lost at %d operations only", cut)
+			}
+			return
+		}
+	}
+}
+
+// TestStandbyWaits: a standby replaces no cluster that is still wanted, and its deletion leaves other files alone.
+func TestStandbyWaits(t *testing.T) {
+	disk := withStandby(t)
+	createFile(t, disk, "data/notes/mine")
+	if err := errors.Join(startAs(disk, 1), startAs(disk, 2, 1)); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := open(t, disk, "a").DeleteStandbys(); err != nil {
+		t.Fatal(err)
+	}
+	left, _ := standbys(disk, "data")
+	notes, _ := disk.List(filepath.Join("data", "notes"))
+	if len(left) > 0 || len(notes) != 1 {
+		t.Errorf("the standbys %v and the notes %v are left", left, notes)
+	}
+}
