@@ -298,7 +298,8 @@ func (p Phase) AwaitsJob() bool { return p == PhaseRunning || p == PhaseFailed }
 
 // RestoreStatus is the state of a restore. The operator relies on its phase.
 type RestoreStatus struct {
-	// Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster.
+	// Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
+	// place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
 	Phase Phase `json:"phase"`
 	// Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
 	// corrected.

@@ -19,6 +19,9 @@ func (s *RaftClusterStatus) FullMessage(message string) string {
 	return text
 }
 
+// RetryMarker follows the cause in the message of a failed restore, and precedes what to do.
+const RetryMarker = "; to try again, "
+
 // RunbookMarker precedes the name of a runbook at the end of a message. The name is a heading in
 // docs/guides/runbooks.md.
 const RunbookMarker = "; runbook: "

@@ -29,9 +29,9 @@ import (
 // +kubebuilder:printcolumn:name=Updated,type=integer,JSONPath=`.status.updatedReplicas`,priority=1
 // +kubebuilder:validation:XValidation:rule="self.metadata.name.size() <= 45 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')",message="metadata.name must be at most 45 characters: a lower case letter first, then letters, digits and dashes; choose another name, Services and Pods are named after it"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.restore) || !has(oldSelf.spec.bootstrap.restore) || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped'])",message="bootstrap.restore cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore) && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time) ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time)) && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision) && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName) ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName)) && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file) && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file : !has(oldSelf.status.requestedRestore.file)))",message="bootstrap.restore cannot select another state, because the cluster already has data: create a new RaftCluster for that, or remove bootstrap.restore"
+// +kubebuilder:validation:XValidation:rule="!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore) && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.file)) || !(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Complete', 'Skipped']) || (has(oldSelf.status.requestedRestore) && (has(self.spec.bootstrap.restore.time) ? has(oldSelf.status.requestedRestore.time) && self.spec.bootstrap.restore.time == oldSelf.status.requestedRestore.time : !has(oldSelf.status.requestedRestore.time)) && (has(self.spec.bootstrap.restore.revision) ? has(oldSelf.status.requestedRestore.revision) && self.spec.bootstrap.restore.revision == oldSelf.status.requestedRestore.revision : !has(oldSelf.status.requestedRestore.revision)) && (has(self.spec.bootstrap.restore.backupName) ? has(oldSelf.status.requestedRestore.backupName) && self.spec.bootstrap.restore.backupName == oldSelf.status.requestedRestore.backupName : !has(oldSelf.status.requestedRestore.backupName)) && (has(self.spec.bootstrap.restore.file) ? has(oldSelf.status.requestedRestore.file) && self.spec.bootstrap.restore.file == oldSelf.status.requestedRestore.file : !has(oldSelf.status.requestedRestore.file)))",message="bootstrap.restore cannot select another state, because the cluster already has data: use kubectl raft restore for that, or remove bootstrap.restore"
 // +kubebuilder:validation:XValidation:rule="has(self.spec.bootstrap.migration) || !has(oldSelf.spec.bootstrap.migration) || (has(oldSelf.status) && has(oldSelf.status.migration) && oldSelf.status.migration.phase in ['Complete', 'Skipped'])",message="bootstrap.migration cannot be removed before it is complete, because the cluster would start empty: correct it, or delete the RaftCluster"
-// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them"
+// +kubebuilder:validation:XValidation:rule="has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration) || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration)) || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore) && (oldSelf.status.restore.phase in ['Running', 'Failed'] || !(has(self.spec.bootstrap.restore.from) || has(self.spec.bootstrap.restore.backupName) || has(self.spec.bootstrap.restore.branch) || has(self.spec.bootstrap.restore.time) || has(self.spec.bootstrap.restore.revision)))) || (has(oldSelf.status) && (has(self.spec.bootstrap.restore) ? has(oldSelf.status.requestedRestore) : has(oldSelf.status.migration)))",message="bootstrap.restore and bootstrap.migration cannot be added to an existing RaftCluster, because they never replace data: create a new RaftCluster with them, or use kubectl raft restore"
 // +kubebuilder:validation:XValidation:rule="!(has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase in ['Running', 'Failed']) || has(self.spec.bootstrap.restore) || (has(self.spec.backup) && !has(self.spec.bootstrap.empty))",message="a restore has begun: correct spec.backup or set bootstrap.restore; to start empty, delete the RaftCluster and its volume claims, and apply it with bootstrap.empty"
 // +kubebuilder:validation:XValidation:rule="[self.metadata.name + '-client', self.metadata.name + '-member', self.metadata.name + '-metrics', self.metadata.name + '-backup-signing'].all(own, !(has(self.spec.tls) && has(self.spec.tls.sharedRootSecretName) && self.spec.tls.sharedRootSecretName == own) && !(has(self.spec.access) && self.spec.access.exists(e, has(e.certificate) && e.certificate.secretName == own)))",message="the operator already writes the Secrets NAME-client, NAME-member, NAME-metrics and NAME-backup-signing: choose another name in certificate.secretName or tls.sharedRootSecretName"
 type RaftCluster struct {
@@ -229,6 +229,10 @@ type RaftClusterSpec struct {
 	// Acknowledged writes may be lost. It has no effect while the cluster has a quorum.
 	// +optional
 	Recovery *RecoverySpec `json:"recovery,omitempty"`
+	// RestoreInPlace replaces the data by an earlier state, and keeps the RaftCluster, its Services and its CAs. All
+	// later writes are lost. kubectl raft restore sets it.
+	// +optional
+	RestoreInPlace RestoreInPlaceSpec `json:"restoreInPlace,omitzero"`
 }
 
 // Duration is a length of time with the units ms, s, m and h, for example 100ms, 1h30m or 720h.
@@ -364,9 +368,9 @@ type RetentionSpec struct {
 }
 
 // RaftClusterStatus is the observed state of the cluster. The operator also relies on clusterID, hibernatedReplicas,
-// operation, restore, requestedRestore, recovery, abandonedClusterIDs, version, clusterVersion, upgrade, image,
-// rollout, operatorNamespace and the condition Initialized as persisted state. It computes all other fields from
-// scratch.
+// operation, restore, requestedRestore, restoreInPlace, recovery, abandonedClusterIDs, version, clusterVersion,
+// upgrade, image, rollout, operatorNamespace and the condition Initialized as persisted state. It computes all other
+// fields from scratch.
 type RaftClusterStatus struct {
 	// ObservedGeneration is the generation of the spec that this status refers to. It is 0 before the first
 	// observation, and never absent: Helm and Flux would take the cluster for ready.
@@ -398,7 +402,7 @@ type RaftClusterStatus struct {
 	// +optional
 	Leader string `json:"leader,omitempty"`
 	// ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
-	// changes it.
+	// or a restore in place changes it.
 	// +optional
 	ClusterID string `json:"clusterID,omitempty"`
 	// Endpoint is the URL of the cluster for clients inside Kubernetes.
@@ -466,8 +470,11 @@ type RaftClusterStatus struct {
 	// Recovery is the plan for spec.recovery, and its progress.
 	// +optional
 	Recovery *RecoveryStatus `json:"recovery,omitempty"`
-	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves
-	// its data aside when it starts.
+	// RestoreInPlace is the plan for spec.restoreInPlace, and its progress.
+	// +optional
+	RestoreInPlace *RestoreInPlaceStatus `json:"restoreInPlace,omitempty"`
+	// AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and restores in place. A member
+	// of one of them moves its data aside when it starts.
 	// +optional
 	// +listType=atomic
 	AbandonedClusterIDs []string `json:"abandonedClusterIDs,omitempty"`

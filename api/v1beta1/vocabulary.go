@@ -196,9 +196,12 @@ const (
 	LabelPartOf    = "app.kubernetes.io/part-of"
 	LabelVersion   = "app.kubernetes.io/version"
 
-	// LabelAuxiliary is on every Pod of Raftsman that is not a member: job, test or operator. The anti-affinity and the
+	// LabelAuxiliary is on the Pods of a job, a test, a clone and the operator. The anti-affinity and the
 	// spread constraints of the members ignore such Pods.
 	LabelAuxiliary = "raftsman.dev/auxiliary"
+	// LabelCloneOf on a RaftCluster names the cluster from whose backups kubectl raft clone has made it. Its Pods are
+	// auxiliary, and its signing key is deleted with it.
+	LabelCloneOf = "raftsman.dev/clone-of"
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.
 	AnnotationRestartedAt = "raftsman.dev/restartedAt"

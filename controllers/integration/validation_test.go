@@ -157,6 +157,20 @@ func refusals() []refusal {
 			"{}",
 			"migration cannot be removed",
 		},
+		{"in place, no ID", "", "{restoreInPlace: {to: {branch: 00000000000000ab-1, revision: 5}}}", "needs both"},
+		{
+			"in place, to a state that may change",
+			"",
+			"{restoreInPlace: {clusterID: 00000000000000ab, to: {branch: 00000000000000ab-1}}}",
+			"must select exactly one state",
+		},
+		{
+			"in place, with the old revisions",
+			"",
+			"{restoreInPlace: {clusterID: 00000000000000ab, to: {branch: 00000000000000ab-1, revision: 5, " +
+				"keepRevision: true}}}",
+			"always raises the revision",
+		},
 		{"a restore from nowhere", "", "{bootstrap: {restore: {revision: 5}}}", "bootstrap.restore has no source"},
 		{
 			"time and revision",

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
+	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
 
@@ -153,9 +155,10 @@ func job(c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name string,
 	return j
 }
 
-// memberJob returns a Job on the volume of a stopped member, which creates the cluster with an ID.
+// memberJob returns a Job on the volume of a stopped member, which creates the cluster with an ID. It writes to a
+// subdirectory, unless that is empty.
 func memberJob(
-	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID string,
+	c *api.RaftCluster, d Defaults, inherited *corev1.PodSpec, name, command, member, clusterID, subdirectory string,
 ) *batchv1.Job {
 	j := job(c, d, inherited, name, command,
 		"--initial-advertise-peer-urls=https://"+PeerAddress(c, member), "--cluster-id="+clusterID)
@@ -169,11 +172,12 @@ func memberJob(
 	pod.Tolerations = inherited.Tolerations
 
 	dir := mount(pod, volume, corev1.VolumeSource{PersistentVolumeClaim: claim}, false)
-	addArgs(pod, "--data-dir="+dir)
+	addArgs(pod, "--data-dir="+path.Join(dir, subdirectory))
 	return j
 }
 
-// RestoreJob performs a restore, whose field From must be set, onto the volume of a member.
+// RestoreJob performs a restore, whose field From must be set, onto the volume of a member. During a restore in place
+// it writes a standby beside the member's data.
 func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpec) *batchv1.Job {
 	inherited := inheritedByJobs(c)
 	if a := c.Spec.PodTemplate.Spec.Affinity; a != nil {
@@ -181,7 +185,12 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 		inherited.Affinity.PodAntiAffinity = a.PodAntiAffinity
 	}
 
-	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, c.Status.ClusterID)
+	clusterID, standby := c.Status.ClusterID, ""
+	if inPlace := c.Status.RestoreInPlace; inPlace.InProgress() {
+		clusterID, standby = inPlace.NewClusterID, admin.StandbyPrefix+inPlace.NewClusterID
+	}
+
+	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, clusterID, standby)
 	pod := &j.Spec.Template.Spec
 	from := mountLocation(pod, r.From, true)
 	if timeout := r.Timeout.Or(0); timeout > 0 {
@@ -202,8 +211,11 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 		fmt.Sprint("--keep-revision=", r.KeepRevision),
 		fmt.Sprint("--skip-hash-check=", r.SkipHashCheck),
 	)
-	if c.RestoresByDefault() {
+	if standby == "" && c.RestoresByDefault() {
 		addArgs(pod, "--or-empty")
+	}
+	if standby != "" && c.Status.ClusterVersion != "" { // an upgrade can still be taken back afterwards
+		addArgs(pod, "--cluster-version="+c.Status.ClusterVersion)
 	}
 
 	addIdentity(pod, r.IdentitySecretName)
@@ -214,7 +226,7 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 // RecoveryJob makes the survivor of status.recovery the only member of the new cluster.
 func RecoveryJob(c *api.RaftCluster, d Defaults) *batchv1.Job {
 	r := c.Status.Recovery
-	j := memberJob(c, d, inheritedByJobs(c), RecoveryJobName(c), "new-cluster", r.Survivor, r.NewClusterID)
+	j := memberJob(c, d, inheritedByJobs(c), RecoveryJobName(c), "new-cluster", r.Survivor, r.NewClusterID, "")
 	addArgs(&j.Spec.Template.Spec, "--member-id="+r.SurvivorID)
 	return j
 }

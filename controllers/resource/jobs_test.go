@@ -113,6 +113,28 @@ func TestRestoreAvoidsWhatMembersAvoid(t *testing.T) {
 	}
 }
 
+// TestRestoreInPlace: the Job neither touches the member's data, nor begins empty, nor finalizes an upgrade.
+func TestRestoreInPlace(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	source := c.InitialRestore()
+	c.Spec.Bootstrap = api.BootstrapSpec{}
+	c.Status.ClusterVersion = "0.2"
+	c.Status.RestoreInPlace = &api.RestoreInPlaceStatus{NewClusterID: "ab"}
+	c.Status.RestoreInPlace.Phase = api.PhaseRunning
+
+	args := strings.Join(RestoreJob(c, Defaults{}, "archive-0", source).Spec.Template.Spec.Containers[0].Args, " ")
+	for text, want := range map[string]bool{
+		"--cluster-id=ab ":      true,
+		"/standby-ab ":          true,
+		"--cluster-version=0.2": true,
+		"--or-empty":            false,
+	} {
+		if strings.Contains(args, text) != want {
+			t.Errorf("the arguments should have %q: %v; they are %s", text, want, args)
+		}
+	}
+}
+
 // TestJobTemplate: jobPodTemplate adds to the inherited volumes, and moves only Jobs without a member's volume.
 func TestJobTemplate(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")

@@ -17,7 +17,7 @@ const userID = 65532
 // first one. The result shares no memory with the template.
 func pod(c *api.RaftCluster, d Defaults, template *corev1.PodSpec, container string) corev1.PodSpec {
 	spec := *template.DeepCopy()
-	spec.ServiceAccountName = serviceAccountName(c)
+	spec.ServiceAccountName = ServiceAccountName(c)
 	spec.AutomountServiceAccountToken = cmp.Or(spec.AutomountServiceAccountToken, new(false))
 	spec.EnableServiceLinks = cmp.Or(spec.EnableServiceLinks, new(false))
 	spec.TerminationGracePeriodSeconds = cmp.Or(spec.TerminationGracePeriodSeconds, new(int64(30)))

@@ -45,12 +45,20 @@ func HasOwnSigningKey(c *api.RaftCluster) bool {
 }
 
 // SigningSecret returns the Secret with the signing key. It must outlive the RaftCluster, as the backups do. Like a
-// volume claim that is kept, it therefore has neither an owner nor the instance label, see WithRetention.
+// volume claim that is kept, it therefore has neither an owner nor the instance label, see WithRetention. A clone has
+// no backups.
 func SigningSecret(c *api.RaftCluster, privatePEM, publicPEM []byte) *corev1.Secret {
 	s := Secret(c, SigningSecretName(c), map[string][]byte{SigningKeyFile: privatePEM, PublicKeyFile: publicPEM})
-	s.OwnerReferences = nil
-	delete(s.Labels, api.LabelInstance)
+	if !isClone(c) {
+		s.OwnerReferences = nil
+		delete(s.Labels, api.LabelInstance)
+	}
 	return s
+}
+
+// isClone reports whether a cluster is a temporary copy of another one. It no longer is once it has its own backups.
+func isClone(c *api.RaftCluster) bool {
+	return c.Labels[api.LabelCloneOf] != "" && c.Spec.Backup == nil
 }
 
 // Hosts returns the names and addresses at which clients reach the members; the loopback addresses are for port

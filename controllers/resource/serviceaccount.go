@@ -10,8 +10,8 @@ import (
 	api "raftsman.dev/api/v1beta1"
 )
 
-// serviceAccountName returns the name of the ServiceAccount of members and Jobs.
-func serviceAccountName(c *api.RaftCluster) string {
+// ServiceAccountName returns the name of the ServiceAccount of members and Jobs.
+func ServiceAccountName(c *api.RaftCluster) string {
 	return cmp.Or(string(c.Spec.ServiceAccountName), c.Name+"-member")
 }
 
@@ -25,7 +25,7 @@ func ServiceAccount(c *api.RaftCluster, d Defaults) *corev1.ServiceAccount {
 	}
 	return &corev1.ServiceAccount{
 		TypeMeta:                     metav1.TypeMeta{APIVersion: "v1", Kind: "ServiceAccount"},
-		ObjectMeta:                   metaWith(c, serviceAccountName(c), c.Spec.ServiceAccountTemplate.Metadata),
+		ObjectMeta:                   metaWith(c, ServiceAccountName(c), c.Spec.ServiceAccountTemplate.Metadata),
 		AutomountServiceAccountToken: new(false),
 		ImagePullSecrets:             secrets,
 	}

@@ -177,6 +177,9 @@ func podMeta(c *api.RaftCluster, d Defaults) metav1.ObjectMeta {
 	if tag := Tag(Image(c, d)); tag != "" && len(validation.IsValidLabelValue(tag)) == 0 {
 		m.Labels[api.LabelVersion] = tag
 	}
+	if isClone(c) {
+		m.Labels[api.LabelAuxiliary] = "clone"
+	}
 	if at, ok := c.Annotations[api.AnnotationRestartedAt]; ok {
 		metav1.SetMetaDataAnnotation(&m, api.AnnotationRestartedAt, at)
 	}

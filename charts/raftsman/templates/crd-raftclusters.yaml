@@ -8081,6 +8081,286 @@ spec:
                 - message: 'a member needs a memory limit of at least 96Mi: write
                     for example 512Mi or 2Gi'
                   rule: '!has(self.limits) || !(''memory'' in self.limits) || !quantity(string(self.limits[''memory''])).isLessThan(quantity(''96Mi''))'
+              restoreInPlace:
+                description: |-
+                  RestoreInPlace replaces the data by an earlier state, and keeps the RaftCluster, its Services and its CAs. All
+                  later writes are lost. kubectl raft restore sets it.
+                properties:
+                  cancel:
+                    description: |-
+                      Cancel is status.restoreInPlace.plan. It stops that restore and starts the old members again, unless the restored
+                      member has already started.
+                    maxLength: 64
+                    type: string
+                  clusterID:
+                    description: ClusterID is status.clusterID. The restored cluster
+                      gets a new ID, so the request has no effect afterwards.
+                    maxLength: 16
+                    pattern: ^[0-9a-f]{16}$
+                    type: string
+                  confirm:
+                    description: Confirm is status.restoreInPlace.plan. The restore
+                      begins when both are equal.
+                    maxLength: 64
+                    type: string
+                  to:
+                    description: |-
+                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. A clone reports
+                      its branch in status.restore.
+                    properties:
+                      backupName:
+                        description: BackupName names a backup. With time or revision,
+                          the archive is replayed on it.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      branch:
+                        description: 'Branch selects exactly one history. It is needed
+                          only if several fit: status.restore.message then lists them.'
+                        maxLength: 64
+                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
+                        type: string
+                      clusterID:
+                        description: |-
+                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
+                          needed only if the location also has other clusters.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
+                      file:
+                        description: |-
+                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      from:
+                        description: |-
+                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
+                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
+                          own.
+                        properties:
+                          s3:
+                            description: S3 is a bucket of Amazon S3, or of another
+                              server with its API.
+                            properties:
+                              bucket:
+                                description: Bucket must exist.
+                                maxLength: 222
+                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'bucket is only a name: remove s3://, and
+                                    write the rest of the path as prefix'
+                                  rule: '!self.contains(''/'')'
+                              caSecretName:
+                                description: CASecretName names a Secret whose ca.crt
+                                  holds the CAs of the server. Empty means the public
+                                  CAs.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: Endpoint is the URL of the server. Empty
+                                  means Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://[^/@?#\s]+/?$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'endpoint is a URL: write for example https://minio:9000'
+                                  rule: self.startsWith('http://') || self.startsWith('https://')
+                              objectLock:
+                                description: ObjectLock protects new objects from
+                                  deletion. The bucket must have Object Lock enabled.
+                                properties:
+                                  mode:
+                                    description: Mode is Governance, which privileged
+                                      users can override, or Compliance.
+                                    enum:
+                                    - Governance
+                                    - Compliance
+                                    type: string
+                                  retention:
+                                    description: Retention is how long an object is
+                                      protected, in whole days, such as 720h.
+                                    maxLength: 32
+                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: objectLock.retention must be a multiple
+                                        of 24h, such as 720h, and at most 876000h
+                                      rule: duration(self) >= duration('24h') && duration(self)
+                                        <= duration('876000h') && duration(self).getSeconds()
+                                        % 86400 == 0
+                                    - message: 'a duration has the units ms, s, m
+                                        and h: write 24h for a day'
+                                      rule: '!self.contains(''d'')'
+                                required:
+                                - mode
+                                - retention
+                                type: object
+                              pathStyle:
+                                description: PathStyle puts the bucket into the path
+                                  of requests instead of the host name.
+                                type: boolean
+                              prefix:
+                                description: Prefix of all objects.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                              region:
+                                description: Region of the bucket. Empty means that
+                                  the server is asked.
+                                maxLength: 64
+                                type: string
+                              serverSideEncryption:
+                                description: |-
+                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
+                                  need it.
+                                properties:
+                                  algorithm:
+                                    description: Algorithm is AES256 for SSE-S3, or
+                                      aws:kms for SSE-KMS.
+                                    enum:
+                                    - AES256
+                                    - aws:kms
+                                    type: string
+                                  kmsKeyID:
+                                    description: KMSKeyID is the ID or ARN of the
+                                      key for aws:kms. Empty means that the server
+                                      chooses the key.
+                                    maxLength: 2048
+                                    pattern: ^[!-~]+$
+                                    type: string
+                                required:
+                                - algorithm
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'kmsKeyID is only for SSE-KMS: set algorithm
+                                    to aws:kms, or remove kmsKeyID'
+                                  rule: '!has(self.kmsKeyID) || self.algorithm ==
+                                    ''aws:kms'''
+                            required:
+                            - bucket
+                            type: object
+                          volume:
+                            description: Volume is a directory on a volume.
+                            properties:
+                              claimName:
+                                description: |-
+                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                                  then.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              path:
+                                description: Path of the directory within the volume.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either s3 or volume
+                          rule: has(self.s3) != has(self.volume)
+                      identitySecretName:
+                        description: |-
+                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
+                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      keepRevision:
+                        description: |-
+                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+                          state.
+                        type: boolean
+                      publicKeys:
+                        description: |-
+                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
+                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+                        items:
+                          description: |-
+                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                            key's PEM file.
+                          maxLength: 60
+                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                          type: string
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      revision:
+                        description: Revision restores the state at this revision.
+                        format: int64
+                        minimum: 1
+                        type: integer
+                        x-kubernetes-validations:
+                        - rule: self == self
+                      skipHashCheck:
+                        description: SkipHashCheck accepts a file without a checksum,
+                          such as etcd's member/snap/db. It may lack the last writes.
+                        type: boolean
+                      time:
+                        description: Time restores the state at the beginning of this
+                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                        maxLength: 25
+                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
+                        type: string
+                      timeout:
+                        default: 12h
+                        description: Timeout is how long the Job of the restore may
+                          take, from its creation, before it fails.
+                        maxLength: 32
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                        type: string
+                        x-kubernetes-validations:
+                        - message: restore.timeout must be a duration between 1s and
+                            720h
+                          rule: duration(self) >= duration('1s') && duration(self)
+                            <= duration('720h')
+                        - message: 'a duration has the units ms, s, m and h: write
+                            24h for a day'
+                          rule: '!self.contains(''d'')'
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'restoreInPlace.to must select exactly one state: set
+                        branch, and time, revision or backupName; kubectl raft restore
+                        does that'
+                      rule: has(self.file) || (has(self.branch) && (has(self.time)
+                        || has(self.revision) || has(self.backupName)))
+                    - message: 'a restore in place always raises the revision, because
+                        clients have seen later ones: remove keepRevision'
+                      rule: '!has(self.keepRevision) || !self.keepRevision'
+                    - message: 'restore.time and restore.revision exclude each other:
+                        remove one'
+                      rule: '!(has(self.time) && has(self.revision))'
+                    - message: 'restore.file has only one state: remove backupName,
+                        time, revision, clusterID and branch'
+                      rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
+                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
+                    - message: 'restore.file has no signature that could be verified:
+                        remove publicKeys'
+                      rule: '!(has(self.file) && has(self.publicKeys))'
+                    - message: 'restore.file needs a location: set restore.from'
+                      rule: '!has(self.file) || has(self.from)'
+                    - message: 'restore.skipHashCheck applies only to restore.file:
+                        remove it'
+                      rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
+                type: object
+                x-kubernetes-validations:
+                - message: restoreInPlace needs both clusterID and to
+                  rule: has(self.clusterID) == has(self.to)
               serviceAccountName:
                 description: |-
                   ServiceAccountName names an existing ServiceAccount for members and Jobs, instead of NAME-member. The operator
@@ -8613,8 +8893,8 @@ spec:
             properties:
               abandonedClusterIDs:
                 description: |-
-                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries. A member of one of them moves
-                  its data aside when it starts.
+                  AbandonedClusterIDs are the IDs that the cluster had before its last recoveries and restores in place. A member
+                  of one of them moves its data aside when it starts.
                 items:
                   type: string
                 type: array
@@ -8673,7 +8953,7 @@ spec:
               clusterID:
                 description: |-
                   ClusterID is the ID of the cluster, 16 hex digits. It is set when the cluster is bootstrapped. Only a recovery
-                  changes it.
+                  or a restore in place changes it.
                 type: string
               clusterVersion:
                 description: |-
@@ -9060,8 +9340,9 @@ spec:
                     format: int64
                     type: integer
                   phase:
-                    description: Phase is Running, Failed, Starting or Complete; or
-                      Skipped, if the volumes already held a cluster.
+                    description: |-
+                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
+                      place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
                     type: string
                   revision:
                     description: Revision is the revision of the restored state.
@@ -9101,6 +9382,329 @@ spec:
                     x-kubernetes-list-type: atomic
                 required:
                 - phase
+                type: object
+              restoreInPlace:
+                description: RestoreInPlace is the plan for spec.restoreInPlace, and
+                  its progress.
+                properties:
+                  branch:
+                    description: Branch is the ID of the history to which the restored
+                      state belongs.
+                    type: string
+                  message:
+                    description: |-
+                      Message says why the restore has failed, cannot run or was skipped. A failed restore continues once it is
+                      corrected.
+                    type: string
+                  newClusterID:
+                    description: NewClusterID is the ID of the restored cluster.
+                    type: string
+                  newRevision:
+                    description: NewRevision is the first revision of this cluster.
+                    format: int64
+                    type: integer
+                  oldClusterID:
+                    description: OldClusterID is the ID of the cluster that is replaced.
+                    type: string
+                  oldVoters:
+                    description: |-
+                      OldVoters is the number of voters when the restore began, if all were healthy. A majority of their volumes stays
+                      until the restored member has started.
+                    format: int32
+                    type: integer
+                  phase:
+                    description: |-
+                      Phase is Running, Failed, Starting or Complete; or Skipped, if the volumes already held a cluster. A restore in
+                      place also has Planned and Refused before it begins, CleaningUp before Complete, and Canceling and Canceled.
+                    type: string
+                  plan:
+                    description: Plan is the hash to quote in confirm or cancel. It
+                      is valid for one attempt on one RaftCluster.
+                    type: string
+                  revision:
+                    description: Revision is the revision of the restored state.
+                    format: int64
+                    type: integer
+                  signaturesVerified:
+                    description: SignaturesVerified is true if the restore has used
+                      only objects that its public keys verify.
+                    type: boolean
+                  source:
+                    description: Source is the snapshot with which the restore has
+                      begun.
+                    type: string
+                  startedEmpty:
+                    description: StartedEmpty is true if the cluster's directory in
+                      spec.backup.target had no backups, so nothing was restored.
+                    type: boolean
+                  time:
+                    description: Time is the time of the restored state. It is absent
+                      if the source does not record it.
+                    format: date-time
+                    pattern: ^[0-9-]+T[0-9:]{8}(\.[0-9]+)?(Z|[+-]([01][0-9]|2[0-3]):[0-5][0-9])$
+                    type: string
+                  to:
+                    description: To is the confirmed state, with its location and
+                      its keys. It is set when the restore begins.
+                    properties:
+                      backupName:
+                        description: BackupName names a backup. With time or revision,
+                          the archive is replayed on it.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      branch:
+                        description: 'Branch selects exactly one history. It is needed
+                          only if several fit: status.restore.message then lists them.'
+                        maxLength: 64
+                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
+                        type: string
+                      clusterID:
+                        description: |-
+                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
+                          needed only if the location also has other clusters.
+                        maxLength: 16
+                        pattern: ^[0-9a-f]{16}$
+                        type: string
+                      file:
+                        description: |-
+                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
+                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
+                        maxLength: 512
+                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                        type: string
+                      from:
+                        description: |-
+                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
+                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
+                          own.
+                        properties:
+                          s3:
+                            description: S3 is a bucket of Amazon S3, or of another
+                              server with its API.
+                            properties:
+                              bucket:
+                                description: Bucket must exist.
+                                maxLength: 222
+                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'bucket is only a name: remove s3://, and
+                                    write the rest of the path as prefix'
+                                  rule: '!self.contains(''/'')'
+                              caSecretName:
+                                description: CASecretName names a Secret whose ca.crt
+                                  holds the CAs of the server. Empty means the public
+                                  CAs.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              credentialsSecretName:
+                                description: |-
+                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
+                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              endpoint:
+                                description: Endpoint is the URL of the server. Empty
+                                  means Amazon S3.
+                                maxLength: 512
+                                pattern: ^https?://[^/@?#\s]+/?$
+                                type: string
+                                x-kubernetes-validations:
+                                - message: 'endpoint is a URL: write for example https://minio:9000'
+                                  rule: self.startsWith('http://') || self.startsWith('https://')
+                              objectLock:
+                                description: ObjectLock protects new objects from
+                                  deletion. The bucket must have Object Lock enabled.
+                                properties:
+                                  mode:
+                                    description: Mode is Governance, which privileged
+                                      users can override, or Compliance.
+                                    enum:
+                                    - Governance
+                                    - Compliance
+                                    type: string
+                                  retention:
+                                    description: Retention is how long an object is
+                                      protected, in whole days, such as 720h.
+                                    maxLength: 32
+                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                                    type: string
+                                    x-kubernetes-validations:
+                                    - message: objectLock.retention must be a multiple
+                                        of 24h, such as 720h, and at most 876000h
+                                      rule: duration(self) >= duration('24h') && duration(self)
+                                        <= duration('876000h') && duration(self).getSeconds()
+                                        % 86400 == 0
+                                    - message: 'a duration has the units ms, s, m
+                                        and h: write 24h for a day'
+                                      rule: '!self.contains(''d'')'
+                                required:
+                                - mode
+                                - retention
+                                type: object
+                              pathStyle:
+                                description: PathStyle puts the bucket into the path
+                                  of requests instead of the host name.
+                                type: boolean
+                              prefix:
+                                description: Prefix of all objects.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                              region:
+                                description: Region of the bucket. Empty means that
+                                  the server is asked.
+                                maxLength: 64
+                                type: string
+                              serverSideEncryption:
+                                description: |-
+                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
+                                  need it.
+                                properties:
+                                  algorithm:
+                                    description: Algorithm is AES256 for SSE-S3, or
+                                      aws:kms for SSE-KMS.
+                                    enum:
+                                    - AES256
+                                    - aws:kms
+                                    type: string
+                                  kmsKeyID:
+                                    description: KMSKeyID is the ID or ARN of the
+                                      key for aws:kms. Empty means that the server
+                                      chooses the key.
+                                    maxLength: 2048
+                                    pattern: ^[!-~]+$
+                                    type: string
+                                required:
+                                - algorithm
+                                type: object
+                                x-kubernetes-validations:
+                                - message: 'kmsKeyID is only for SSE-KMS: set algorithm
+                                    to aws:kms, or remove kmsKeyID'
+                                  rule: '!has(self.kmsKeyID) || self.algorithm ==
+                                    ''aws:kms'''
+                            required:
+                            - bucket
+                            type: object
+                          volume:
+                            description: Volume is a directory on a volume.
+                            properties:
+                              claimName:
+                                description: |-
+                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
+                                  then.
+                                maxLength: 253
+                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                                type: string
+                              path:
+                                description: Path of the directory within the volume.
+                                maxLength: 512
+                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
+                                type: string
+                            required:
+                            - claimName
+                            type: object
+                        type: object
+                        x-kubernetes-validations:
+                        - message: set either s3 or volume
+                          rule: has(self.s3) != has(self.volume)
+                      identitySecretName:
+                        description: |-
+                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
+                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
+                        maxLength: 253
+                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
+                        type: string
+                      keepRevision:
+                        description: |-
+                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
+                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
+                          state.
+                        type: boolean
+                      publicKeys:
+                        description: |-
+                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
+                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
+                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
+                        items:
+                          description: |-
+                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
+                            key's PEM file.
+                          maxLength: 60
+                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
+                          type: string
+                        maxItems: 16
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      revision:
+                        description: Revision restores the state at this revision.
+                        format: int64
+                        minimum: 1
+                        type: integer
+                      skipHashCheck:
+                        description: SkipHashCheck accepts a file without a checksum,
+                          such as etcd's member/snap/db. It may lack the last writes.
+                        type: boolean
+                      time:
+                        description: Time restores the state at the beginning of this
+                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
+                        maxLength: 25
+                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
+                        type: string
+                      timeout:
+                        default: 12h
+                        description: Timeout is how long the Job of the restore may
+                          take, from its creation, before it fails.
+                        maxLength: 32
+                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
+                        type: string
+                        x-kubernetes-validations:
+                        - message: restore.timeout must be a duration between 1s and
+                            720h
+                          rule: duration(self) >= duration('1s') && duration(self)
+                            <= duration('720h')
+                        - message: 'a duration has the units ms, s, m and h: write
+                            24h for a day'
+                          rule: '!self.contains(''d'')'
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'restore.time and restore.revision exclude each other:
+                        remove one'
+                      rule: '!(has(self.time) && has(self.revision))'
+                    - message: 'restore.file has only one state: remove backupName,
+                        time, revision, clusterID and branch'
+                      rule: '!has(self.file) || !(has(self.backupName) || has(self.time)
+                        || has(self.revision) || has(self.clusterID) || has(self.branch))'
+                    - message: 'restore.file has no signature that could be verified:
+                        remove publicKeys'
+                      rule: '!(has(self.file) && has(self.publicKeys))'
+                    - message: 'restore.file needs a location: set restore.from'
+                      rule: '!has(self.file) || has(self.from)'
+                    - message: 'restore.skipHashCheck applies only to restore.file:
+                        remove it'
+                      rule: has(self.file) || !has(self.skipHashCheck) || !self.skipHashCheck
+                  unused:
+                    description: Unused describes newer data at the location that
+                      the restored state does not have.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                  warnings:
+                    description: Warnings are about things that did not make the restore
+                      fail, such as a damaged backup that it has skipped.
+                    items:
+                      type: string
+                    type: array
+                    x-kubernetes-list-type: atomic
+                required:
+                - newClusterID
+                - oldClusterID
+                - phase
+                - plan
                 type: object
               rollout:
                 description: Rollout is set while a cluster without spec.image changes
@@ -9253,7 +9857,7 @@ spec:
             || (has(oldSelf.status) && has(oldSelf.status.restore) && oldSelf.status.restore.phase
             in ['Complete', 'Skipped'])
         - message: 'bootstrap.restore cannot select another state, because the cluster
-            already has data: create a new RaftCluster for that, or remove bootstrap.restore'
+            already has data: use kubectl raft restore for that, or remove bootstrap.restore'
           rule: '!has(self.spec.bootstrap.restore) || (has(oldSelf.spec.bootstrap.restore)
             && self.spec.bootstrap.restore == oldSelf.spec.bootstrap.restore) || !(has(self.spec.bootstrap.restore.time)
             || has(self.spec.bootstrap.restore.revision) || has(self.spec.bootstrap.restore.backupName)
@@ -9277,7 +9881,7 @@ spec:
             in ['Complete', 'Skipped'])
         - message: 'bootstrap.restore and bootstrap.migration cannot be added to an
             existing RaftCluster, because they never replace data: create a new RaftCluster
-            with them'
+            with them, or use kubectl raft restore'
           rule: 'has(oldSelf.spec.bootstrap.restore) || has(oldSelf.spec.bootstrap.migration)
             || !(has(self.spec.bootstrap.restore) || has(self.spec.bootstrap.migration))
             || (has(self.spec.bootstrap.restore) && has(oldSelf.status) && has(oldSelf.status.restore)

@@ -218,7 +218,10 @@ func (a Actor) request(ctx context.Context, c *api.RaftCluster, step plan.Step) 
 		})
 	case plan.OpenToClients:
 		to = s.Leader
-		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{ClusterID: id})
+		err = members.Open(ctx, observe.AdminURL(to), admin.OpenRequest{
+			ClusterID:   id,
+			KeepVersion: c.Status.ClusterVersion != "", // it was restored in place
+		})
 	case plan.FinalizeUpgrade:
 		to = s.Leader
 		err = members.Finalize(ctx, observe.AdminURL(to), admin.FinalizeRequest{ClusterID: id, Version: s.Version})

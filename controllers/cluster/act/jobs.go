@@ -73,8 +73,8 @@ func SuspendJob(ctx context.Context, objects client.Writer, namespace string, j 
 // rejected by their peers.
 const maxAbandoned = 8
 
-// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends the
-// recovery's Job.
+// patchJobs records the progress of a restore or a recovery. The cluster ID changes in the same write that ends
+// their Job.
 func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	if p.AbandonedClusters != nil {
 		s.AbandonedClusterIDs = p.AbandonedClusters
@@ -83,6 +83,12 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 		s.Restore = p.Restore.DeepCopy()
 		if s.Restore.Phase == "" {
 			s.Restore = nil
+		}
+	}
+	if p.InPlace != nil {
+		s.RestoreInPlace = p.InPlace.DeepCopy()
+		if current, abandoned := p.InPlace.Clusters(); current != "" {
+			switchCluster(s, current, abandoned)
 		}
 	}
 	if p.Recovery == nil {
@@ -96,10 +102,17 @@ func (a Actor) patchJobs(s *api.RaftClusterStatus, p plan.PatchStatus) {
 	case api.PhaseStopping:
 		s.Recovery.NewClusterID = a.NewClusterID()
 	case api.PhaseStarting:
-		all := append(s.AbandonedClusterIDs, s.ClusterID)
-		s.AbandonedClusterIDs = all[max(len(all)-maxAbandoned, 0):]
-		s.ClusterID = s.Recovery.NewClusterID
-		s.Members = nil
-		s.Archive = nil
+		switchCluster(s, s.Recovery.NewClusterID, s.ClusterID)
 	}
+}
+
+// switchCluster makes one cluster the current one, and abandons another.
+func switchCluster(s *api.RaftClusterStatus, current, abandoned string) {
+	all := slices.DeleteFunc(s.AbandonedClusterIDs, func(id string) bool { return id == current || id == abandoned })
+	all = append(all, abandoned)
+
+	s.AbandonedClusterIDs = all[max(len(all)-maxAbandoned, 0):]
+	s.ClusterID = current
+	s.Members = nil
+	s.Archive = nil
 }

@@ -23,14 +23,18 @@ import (
 	"raftsman.dev/controllers/resource"
 )
 
-// dataSources reads what spec.bootstrap refers to, and the Job of a restore or a recovery in progress.
+// dataSources reads what restores and the migration refer to, and the Job of a restore or a recovery in progress.
 func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	c := s.Cluster
 	if c.InitialRestore() != nil && !s.Seen.Persisted.Initialized {
-		if s.Want.Restore, err = o.restore(ctx, c); err != nil {
+		if s.Want.Restore, err = o.restore(ctx, c, c.InitialRestore()); err != nil {
 			return err
 		}
 	}
+	if s.Want.InPlace, err = o.restoreInPlace(ctx, c); err != nil {
+		return err
+	}
+
 	skipped := c.Status.Migration != nil && c.Status.Migration.Phase == api.PhaseSkipped
 	if c.Spec.Bootstrap.Migration != nil && !s.Seen.Persisted.Initialized && !skipped {
 		s.Want.Migration = o.migration(ctx, c)
@@ -39,16 +43,35 @@ func (o Observer) dataSources(ctx context.Context, s *Observation) (err error) {
 	switch {
 	case c.Status.Recovery.InProgress():
 		s.Seen.Job, err = Job(ctx, o.Live, c, resource.RecoveryJobName(c))
-	case c.Status.Restore.InProgress():
+	case c.Status.Restore.InProgress(), c.Status.RestoreInPlace.InProgress():
 		s.Seen.Job, err = Job(ctx, o.Live, c, resource.RestoreJobName(c))
 	}
 	return err
 }
 
-// restore returns the restore of the spec, with its location, its private keys and all public keys that it trusts.
+// restoreInPlace returns the request of the spec. Errors come from the API server.
+func (o Observer) restoreInPlace(ctx context.Context, c *api.RaftCluster) (plan.RestoreInPlace, error) {
+	want := plan.RestoreInPlace{Request: c.Spec.RestoreInPlace}
+	to := want.Request.To
+	if status := c.Status.RestoreInPlace; status.InProgress() {
+		to = status.To
+	}
+	if to == nil {
+		return want, nil
+	}
+
+	r, err := o.restore(ctx, c, to.DeepCopy())
+	if err != nil {
+		return want, err
+	}
+	want.Restore = *r
+	return want, nil
+}
+
+// restore returns a restore of the spec, with its location, its private keys and all public keys that it trusts.
 // Errors come from the API server.
-func (o Observer) restore(ctx context.Context, c *api.RaftCluster) (_ *plan.Restore, err error) {
-	r := &plan.Restore{Spec: *c.InitialRestore()}
+func (o Observer) restore(ctx context.Context, c *api.RaftCluster, spec *api.RestoreSpec) (_ *plan.Restore, err error) {
+	r := &plan.Restore{Spec: *spec}
 	if r.Spec.From == nil && r.Spec.BackupName == "" {
 		if r.Problem, err = o.addOwnTarget(ctx, c, &r.Spec); err != nil {
 			return nil, err
@@ -87,6 +110,10 @@ func ownIdentity(c *api.RaftCluster) api.ObjectName {
 // addOwnTarget completes a restore from spec.backup, or returns why it must wait.
 func (o Observer) addOwnTarget(ctx context.Context, c *api.RaftCluster, r *api.RestoreSpec) (problem string, _ error) {
 	b, key := c.Spec.Backup, c.Status.Signing
+	if b == nil {
+		return "the restore has no source: set its from or backupName, or spec.backup", nil
+	}
+
 	r.From = b.Target.DirectoryOf(c.Namespace, c.Name)
 	if b.Signing == nil {
 		return o.addSurvivingKey(ctx, c, r)
@@ -119,7 +146,7 @@ func (o Observer) addSurvivingKey(
 func (o Observer) addBackup(ctx context.Context, namespace string, r *api.RestoreSpec) (problem string) {
 	b := &api.RaftBackup{}
 	if err := o.Live.Get(ctx, types.NamespacedName{Namespace: namespace, Name: string(r.BackupName)}, b); err != nil {
-		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct spec.bootstrap.restore.backupName, "+
+		return fmt.Sprintf("cannot read RaftBackup %s: %v; correct the restore's backupName, "+
 			"or set its field from to the location of the backup", r.BackupName, err)
 	}
 	if !meta.IsStatusConditionTrue(b.Status.Conditions, api.BackupComplete) || b.Status.Target == nil {

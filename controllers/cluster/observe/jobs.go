@@ -131,13 +131,14 @@ func readAttempt(p *corev1.Pod, seen *plan.Job) {
 	}
 	if end.ExitCode == 0 {
 		_ = json.Unmarshal([]byte(end.Message), &seen.Result) // without it, only the details are missing
-		seen.Succeeded = true
+		seen.Succeeded, seen.Failed = true, false
 		return
 	}
 
 	var result admin.JobResult
 	err := json.Unmarshal([]byte(end.Message), &result)
 	seen.Unreachable = result.Unreachable
+	seen.Failed = result.Permanent
 	seen.FullVolumeBytes = result.FullVolumeBytes
 	if err == nil && result.Error != "" {
 		seen.Problem = result.Error

@@ -141,6 +141,7 @@ func desired(c *api.RaftCluster, image string) plan.Spec {
 		ContinuesBackups:     c.ContinuesBackups(),
 		Recovery:             c.Spec.Recovery,
 		ProgressDeadline:     c.Spec.ProgressDeadline.Or(0),
+		UID:                  string(c.UID),
 		Name:                 c.Name,
 		Namespace:            c.Namespace,
 		Replicas:             c.DesiredReplicas(),
@@ -172,6 +173,7 @@ func persisted(c *api.RaftCluster) plan.PersistedState {
 		HibernatedReplicas: c.Status.HibernatedReplicas,
 		Operation:          c.Status.Operation,
 		Restore:            c.Status.Restore,
+		InPlace:            c.Status.RestoreInPlace,
 		Recovery:           c.Status.Recovery,
 		AbandonedClusters:  c.Status.AbandonedClusterIDs,
 		Counts: plan.Counts{

@@ -84,6 +84,7 @@ func hasSource(claim *corev1.PersistentVolumeClaim) bool {
 func addSizes(claim *plan.Claim, c *corev1.PersistentVolumeClaim) {
 	claim.Size, claim.Capacity = RequestedSize(c), c.Status.Capacity[corev1.ResourceStorage]
 	claim.Bound = c.Status.Phase == corev1.ClaimBound
+	claim.Static = claim.Bound && c.Annotations[annotationProvisioner] == ""
 	for _, cond := range c.Status.Conditions {
 		if cond.Type == corev1.PersistentVolumeClaimFileSystemResizePending && cond.Status == corev1.ConditionTrue {
 			claim.FileSystemResizePending = true

@@ -131,10 +131,15 @@ func (o Observation) deferredAccess() (DeferredStep, bool) {
 	})
 }
 
-// lacksAuthentication reports whether opening the cluster would give every client full access against the spec.
-func lacksAuthentication(want Spec, seen Observation, leader Pod) bool {
+// exceedsAccess reports whether opening the cluster could give a client more access than the spec does: authentication
+// is disabled, or a restore has brought back the users of an earlier spec.
+func exceedsAccess(want Spec, seen Observation, leader Pod) bool {
 	enabled := leader.Report.Access != nil && leader.Report.Access.Enabled
-	return !enabled && needsAuthentication(want, seen)
+	if !enabled {
+		return needsAuthentication(want, seen)
+	}
+	action, known := wantedAccess(want, seen)
+	return !known || !action.inForce()
 }
 
 // accessControl returns the condition AccessControlled.

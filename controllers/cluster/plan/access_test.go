@@ -155,6 +155,13 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 
 	check("authentication is enabled", w.observeAccess(true), true)
 	check("enabling it has failed", w.failAccess(t, w.observeAccess(false)), false)
+
+	restored := w.observeAccess(true)
+	for _, p := range restored.Pods {
+		p.Report.Access = &admin.AccessStatus{Enabled: true, UsersDigest: "of an earlier spec"}
+	}
+	check("replacing the restored users has failed", w.failAccess(t, restored), false)
+
 	seen := w.observeAccess(false)
 	seen.TLS.WantedClients, seen.TLS.PublishedClients = api.TLSAllow, api.TLSAllow
 	check("the mode is Allow", seen, true)

@@ -25,7 +25,8 @@ func awaitGarbageCollection(_ Spec, seen Observation) (Step, bool) {
 // foreignMembers stops all changes if a member belongs to another cluster than the one in status, or if two Pods
 // report the same member. Only a person can decide which data is the right one.
 func foreignMembers(_ Spec, seen Observation) (Step, bool) {
-	if seen.Persisted.ClusterID == "" || seen.Persisted.Recovery.InProgress() { // a recovery stops all Pods
+	replacing := seen.Persisted.Recovery.InProgress() || seen.Persisted.InPlace.InProgress() // they stop all Pods
+	if seen.Persisted.ClusterID == "" || replacing {
 		return Step{}, false
 	}
 
@@ -326,7 +327,7 @@ func awaitQuorum(want Spec, seen Observation) Step {
 		s.Reason = api.ReasonAllMembersLost
 		s.Stalled = api.ReasonAllMembersLost
 		s.Message = fmt.Sprintf("no Pod holds data of cluster %s: restore the volumes, "+
-			"or delete and recreate the RaftCluster; members: %s",
+			"restore a backup with kubectl raft restore, or delete and recreate the RaftCluster; members: %s",
 			seen.Persisted.ClusterID, describeVolumes(want, seen))
 		if p, found := find(seen.Pods, isCorrupt); found {
 			s.Message = fmt.Sprintf("the data of %s is damaged, and no other member has any: keep the volumes, "+

@@ -48,7 +48,7 @@ func (s Step) RetryKey() string {
 	case SetClaimOwner:
 		return fmt.Sprint(s.Kind(), a.Claim.UID)
 	case CreateClaim:
-		if !a.Size.IsZero() { // a Job cannot do without its claim
+		if !a.ForJob { // a Job cannot do without its claim
 			return fmt.Sprint(s.Kind(), a.Member)
 		}
 	}

@@ -64,6 +64,7 @@ var checks = []func(*situation) finding{
 	checkQueue,
 	checkNewerMembers,
 	checkUnfinalizedUpgrade,
+	checkWayBack,
 }
 
 // add makes the step report a finding.

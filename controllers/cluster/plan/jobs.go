@@ -19,7 +19,7 @@ type Job struct {
 	Foreign, Terminating bool
 	// Suspended reports that Kubernetes starts no Pod for it.
 	Suspended bool
-	// Failed is true once Kubernetes has given up.
+	// Failed is true once Kubernetes has given up, or the last attempt says that another one would fail too.
 	Succeeded, Failed bool
 	// Running reports that the container of an attempt runs now.
 	Running bool
@@ -67,6 +67,9 @@ func blockedRemedy(seen Observation, run RunJob) string {
 	switch {
 	case run.Restore == nil:
 		return "if you correct the spec, also delete the Job"
+	case seen.Persisted.InPlace.InProgress():
+		return fmt.Sprintf("if the volume of %s is lost or on the wrong node, delete the claim %s with its old data, "+
+			"and the operator creates a new one", run.Member, claim.Name)
 	case restoresFromVolume(run.Restore) && boundElsewhere:
 		return fmt.Sprintf("one node must reach both the volume of the backups and the volume of %s: if they are on "+
 			"different nodes or in different zones, delete the claim %s, which holds no data yet, "+

@@ -68,15 +68,15 @@ func openToClients(want Spec, seen Observation, leader Pod, _ *Membership) (Step
 	if !seen.Persisted.Initialized || leader.Report.Open {
 		return Step{}, false
 	}
-	// updateAccess enables it; until then the later rules still replace lost members
-	if lacksAuthentication(want, seen, leader) {
+	// updateAccess corrects that; until then the later rules still replace lost members
+	if exceedsAccess(want, seen, leader) {
 		return Step{}, false
 	}
 	return Step{
 		Action:    OpenToClients{leader},
 		Reason:    api.ReasonOpeningToClients,
 		Operation: api.OperationBootstrap,
-		Message:   "all members have joined: opening the cluster to clients",
+		Message:   "opening the cluster to clients",
 	}, true
 }
 

@@ -24,9 +24,10 @@ type quorumRule func(want Spec, seen Observation, leader Pod, m *Membership) (St
 // what restores members without a quorum.
 var rules = []rule{
 	deleting, paused, awaitGarbageCollection, adoptAbandonedClusters, updateAccess, foreignMembers, adoptCluster,
-	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, hibernate, resume, continueRecovery,
-	changeTemplateClass, deleteEmptyClaims, continueRestore, restoreBeforePods, deleteDeadPods, deletePodsWithoutClaim,
-	createClaims, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap, requestBootstrap, restorePods,
+	applyObjects, awaitStatefulSet, setClaimOwners, expandVolumes, continueRestoreInPlace, hibernate, resume,
+	continueRecovery, beginRestoreInPlace, changeTemplateClass, deleteEmptyClaims, continueRestore, restoreBeforePods,
+	deleteDeadPods, deletePodsWithoutClaim, createClaims, scaleBeforeBootstrap, onlyCopies, abandonCluster, bootstrap,
+	requestBootstrap, restorePods,
 }
 
 // quorumRules follow the rules above in order of priority: pending membership changes before new changes, replacement
@@ -159,7 +160,7 @@ func appliedReplicas(want Spec, seen Observation) int32 {
 	switch {
 	case seen.StatefulSet != nil:
 		return seen.StatefulSet.Replicas
-	case seen.Persisted.Recovery.InProgress() || seen.Persisted.Restore.InProgress() || restoreGoesFirst(want, seen):
+	case seen.Persisted.stoppedForJob() || restoreGoesFirst(want, seen):
 		return 0
 	case seen.Persisted.ClusterID != "":
 		return podsBeforeDeletion(want, seen)

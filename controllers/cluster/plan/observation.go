@@ -18,6 +18,7 @@ type Spec struct {
 	// Name of the RaftCluster; members are Name-0, Name-1 and so on.
 	Name      string
 	Namespace string
+	UID       string
 	// Replicas is the number of voters; 0 hibernates.
 	Replicas int32
 	// Paused forbids all steps.
@@ -64,6 +65,7 @@ type Spec struct {
 	Restore   *Restore
 	Migration *Migration
 	Recovery  *api.RecoverySpec
+	InPlace   RestoreInPlace
 }
 
 // Ordinal returns the ordinal in the name of a member; -1 for a name that this cluster does not use.
@@ -162,9 +164,15 @@ type PersistedState struct {
 	// Counts come from the status that has Operation.
 	Counts   Counts
 	Restore  *api.RestoreStatus
+	InPlace  *api.RestoreInPlaceStatus
 	Recovery *api.RecoveryStatus
-	// AbandonedClusters are the IDs of the clusters that recoveries have replaced.
+	// AbandonedClusters are the IDs of the clusters that recoveries and restores in place have replaced.
 	AbandonedClusters []string
+}
+
+// stoppedForJob reports whether a restore or a recovery decides which Pods run.
+func (p PersistedState) stoppedForJob() bool {
+	return p.Restore.InProgress() || p.InPlace.InProgress() || p.Recovery.InProgress()
 }
 
 // StatefulSet is the relevant state of the StatefulSet.
@@ -266,6 +274,8 @@ type Claim struct {
 	// this later, or when the volume is mounted again.
 	Size, Capacity                 resource.Quantity
 	Bound, FileSystemResizePending bool
+	// Static reports that a person has provided its volume, so a new claim may get none.
+	Static bool
 	// OtherClass reports that it was not created for the StorageClass of the spec.
 	OtherClass bool
 	// Empty reports that it cannot have data: it has no volume, and names neither a volume nor a source.

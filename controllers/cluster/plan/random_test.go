@@ -39,6 +39,7 @@ func (w *world) runUntilDone() error {
 		if len(w.violations) > 0 {
 			break
 		}
+		w.restoreLostData()
 		if s.Waiting() && s.Operation == api.OperationScaleIn {
 			w.slowRevision = "" // scaling in goes before the rollout, and rightly waits for healthy members
 		}
@@ -262,7 +263,7 @@ func TestRandomWorlds(t *testing.T) {
 		return // too few worlds to cover every fault and step
 	}
 
-	for _, f := range faults() {
+	for _, f := range append(faults(), faultsOfRestore()...) {
 		if sum.faults[f.name] == 0 {
 			t.Errorf("no world had the fault: %s", f.name)
 		}
@@ -272,7 +273,7 @@ func TestRandomWorlds(t *testing.T) {
 		None{}, Wait{}, ApplyObjects{}, ScaleStatefulSet{}, SetMinAvailable{}, PatchStatus{}, BootstrapCluster{},
 		ChangeMembership{}, TransferLeadership{},
 		OpenToClients{}, AnnotateClaim{}, SetClaimOwner{}, EvictPod{}, DeletePod{}, DeleteClaim{}, ExpandClaim{},
-		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{},
+		RecreateStatefulSet{}, DeleteEmptyClaim{}, FinalizeUpgrade{}, RunJob{}, DeleteJob{}, CreateClaim{},
 	} {
 		if k := (Step{Action: a}).Kind(); sum.kinds[k] == 0 {
 			t.Errorf("no world needed the step %s; there were %v", k, slices.Sorted(maps.Keys(sum.kinds)))
@@ -282,6 +283,7 @@ func TestRandomWorlds(t *testing.T) {
 	for _, e := range []string{
 		api.EventMemberAdded, api.EventMemberPromoted, api.EventMemberRemoved, api.EventMemberReplaced,
 		api.EventLeadershipTransferred, api.EventPodRolled, api.EventVolumeExpanded,
+		api.EventRestored, "restore Canceled", "restore on a new volume",
 	} {
 		if sum.events[e] == 0 {
 			t.Errorf("no world recorded the event %s", e)
@@ -339,7 +341,7 @@ func TestEarlierFailuresOfHealth(t *testing.T) {
 
 // TestEarlierFailuresOfUpgrades is TestEarlierFailures for worlds that also need upgradeFaults.
 func TestEarlierFailuresOfUpgrades(t *testing.T) {
-	checkSeeds(t, faults(), map[string]uint64{
+	checkSeeds(t, faultsWithoutRestores(), map[string]uint64{
 		"new members cannot join, and the corrected image is queued": 166413732,
 		"the same after a hibernation":                               166582537,
 		"a finalization ends while the next one is requested":        166812199,

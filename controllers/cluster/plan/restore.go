@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"k8s.io/apimachinery/pkg/api/resource"
+
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 )
@@ -118,7 +120,7 @@ func restoredMessage(r api.RestoreStatus) string {
 		parts = append(parts, "signatures were not verified")
 	}
 	if len(r.Unused) > 0 {
-		parts = append(parts, "newer data was not used: see status.restore.unused")
+		parts = append(parts, "newer data was not used: see unused in the status of the restore")
 	}
 	return strings.Join(append(parts, r.Warnings...), "; ")
 }
@@ -138,22 +140,45 @@ func runRestore(want Spec, seen Observation, s Step) Step {
 		Key:     seen.Persisted.ClusterID + "-" + want.Restore.Digest,
 		Restore: &want.Restore.Spec,
 	}
+	if s, ok := runRestoreJob(want, seen, s, run); ok {
+		return s
+	}
+	s.Action = PatchStatus{Restore: restoredStatus(seen.Job.Result)}
+	return s
+}
+
+// runRestoreJob returns the steps that stop all Pods, prepare a member's volume and run a restore on it, as changes of
+// s. It returns false once that Job has succeeded.
+func runRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
 	claim, hasClaim := seen.claim(run.Member)
 	if stopped && !hasClaim {
-		s.Action = CreateClaim{Member: run.Member}
+		s.Action = CreateClaim{Member: run.Member, Size: seen.restoredSize(want), ForJob: true}
 		s.Message = fmt.Sprintf("%s: creating the volume claim of %s", s.Message, run.Member)
-		return s
+		return s, true
+	}
+	if !want.MaxStorage.IsZero() && stopped && seen.Job == nil && claim.awaitsExpansion() {
+		return s.wait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
 	}
 
-	if !want.MaxStorage.IsZero() { // a volume that has grown gets a new Job
-		run.Key += "-" + claim.Size.String()
-		if stopped && seen.Job == nil && claim.awaitsExpansion() {
-			s, _ = s.wait("%s: waiting for the expansion of volume %s to %s", s.Message, claim.Name, &claim.Size)
-			return s
-		}
-	}
+	run.Key = run.key(want, claim)
 	return followRestoreJob(want, seen, s, run)
+}
+
+// key returns the key of the Job on a claim. A volume that has grown gets a new Job.
+func (r RunJob) key(want Spec, claim Claim) string {
+	if want.MaxStorage.IsZero() {
+		return r.Key
+	}
+	return r.Key + "-" + claim.Size.String()
+}
+
+// restoredSize returns the size of a new volume for a restore. The volumes of an initialized cluster may have grown.
+func (o Observation) restoredSize(want Spec) resource.Quantity {
+	if !o.Persisted.Initialized {
+		return want.Storage
+	}
+	return larger(want.Storage, o.StatefulSet.Storage)
 }
 
 // awaitsExpansion reports whether a Pod that starts now would get less than the requested size.
@@ -161,32 +186,30 @@ func (c Claim) awaitsExpansion() bool {
 	return c.Bound && c.Capacity.Cmp(c.Size) < 0 && !c.FileSystemResizePending
 }
 
-// followRestoreJob is runRestore once the volume is ready.
-func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) Step {
+// followRestoreJob is runRestoreJob once the volume is ready.
+func followRestoreJob(want Spec, seen Observation, s Step, run RunJob) (Step, bool) {
 	j := seen.Job
 	unreachable := j != nil && j.Key == run.Key && j.Unreachable && !j.Succeeded
 	if unreachable {
 		s.Reason, s.Message = api.ReasonBackupsUnreachable, "waiting for the backups"
 	}
 	if s, ok := stopForJob(seen, s, run); ok {
-		return s
+		return s, true
 	}
 
 	if unreachable { // the next Job tries again; the delays between a Job's attempts limit the rate
 		s.Message += ": " + j.Problem
-		return deleteJob(j, s)
+		return deleteJob(j, s), true
 	}
 	if c, refused := seen.rejectedExpansion(want); refused && j.Failed && j.FullVolumeBytes > 0 {
 		return failedRestore(s, fmt.Sprintf("%s; %s cannot be expanded (%s): "+
 			"delete the RaftCluster and its volume claims, and apply it with a larger storage.size",
-			j.Problem, c.Name, c.Refusal))
+			j.Problem, c.Name, c.Refusal)), true
 	}
 	if j.Failed {
-		return failedRestore(s, fmt.Sprintf("%s; to try again, correct the spec or delete Job %s",
-			j.Problem, j.Name))
+		return failedRestore(s, j.Problem+api.RetryMarker+"correct the spec or delete Job "+j.Name), true
 	}
-	s.Action = PatchStatus{Restore: restoredStatus(j.Result)}
-	return s
+	return s, false
 }
 
 // restoredStatus returns the status after a Job has succeeded. The result is empty if its Pod was deleted before it was
@@ -246,7 +269,7 @@ func describeRestore(status *api.RestoreStatus, job *Job, step Step) {
 	switch {
 	case status.Phase == api.PhaseSkipped:
 		status.Message = "nothing was restored, because the volumes already hold a cluster: " +
-			"to give up its data, delete the RaftCluster and its volume claims, and apply it again"
+			"to replace its data, use kubectl raft restore"
 	case step.Reason == api.ReasonRestoreFailed, status.InProgress() && held:
 		status.Message = step.Message
 	case status.Phase != api.PhaseFailed:

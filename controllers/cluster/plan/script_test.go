@@ -55,6 +55,8 @@ import (
 //	volumes fixed|expandable         whether volumes can be expanded
 //	copy disk=N from=N               copy the data of one disk to another
 //	replace disk=N                   request the replacement of the member of a disk
+//	restore-in-place [HOW]           request and confirm a restore; HOW is unconfirmed, failing or crowded
+//	cancel-restore                   cancel it
 //	clear-status                     clear the status
 //	orphan                           another client deletes the StatefulSet with --cascade=orphan
 //	recreate                         delete the RaftCluster with its volumes and recreate it at once
@@ -235,6 +237,15 @@ func (w *world) script(t *testing.T, d *datadriven.TestData) string {
 		from := 0
 		d.ScanArgs(t, "from", &from)
 		w.claims[at].member, w.claims[at].cluster = w.claims[from].member, w.claims[from].cluster
+	case "restore-in-place":
+		w.jobsFail = d.HasArg("failing")
+		w.claims[0].crowded = d.HasArg("crowded")
+		w.confirmRestore()
+		if d.HasArg("unconfirmed") {
+			w.requestRestore()
+		}
+	case "cancel-restore":
+		w.cancelRestore(0)
 	case "clear-status":
 		w.persisted = PersistedState{}
 	case "orphan":

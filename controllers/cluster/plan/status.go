@@ -45,6 +45,7 @@ func Describe(status *api.RaftClusterStatus, generation int64, want Spec, seen O
 	status.Operation = operation(seen, step, now)
 	status.Migration = migrationStatus(want, seen, status.Migration)
 	describeRestore(status.Restore, seen.Job, step)
+	status.RestoreInPlace = restoreInPlaceStatus(want, seen, step)
 	describeRecovery(status.Recovery, step)
 	describeArchive(status, generation, want, seen, now)
 
@@ -225,7 +226,8 @@ func conditions(
 	// Members that the operator cannot reach may still serve clients. Available is Unknown then: QuorumLost could lead
 	// a person to recover a cluster that works.
 	unknown := seen.verdict().Quorum == admin.QuorumUnknown
-	shouldServe := seen.Persisted.Initialized && !want.Deleting && step.Reason != api.ReasonHibernated
+	stopped := want.Deleting || step.Reason == api.ReasonHibernated || seen.Persisted.InPlace.InProgress()
+	shouldServe := seen.Persisted.Initialized && !stopped
 	isOpen := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return seen.isMember(p) && p.Report.Open })
 	switch {
 	case seen.Available() && !isOpen:
@@ -352,6 +354,8 @@ func degradation(want Spec, seen Observation) (bool, string, string) {
 		return false, api.ReasonDeleting, "the RaftCluster is being deleted: no members are expected"
 	case want.Replicas == 0:
 		return false, api.ReasonHibernated, "replicas is 0: no members are expected"
+	case !ok && seen.Persisted.InPlace.InProgress():
+		return true, api.ReasonRestoring, "the members are stopped for a restore in place"
 	case !ok && !seen.Persisted.Initialized:
 		return false, api.ReasonForming, "the cluster is still being bootstrapped"
 	case !ok:

@@ -80,6 +80,8 @@ type PatchStatus struct {
 	// enters the phase Stopping gets a new random cluster ID, which replaces the old ID when it enters Starting.
 	Restore  *api.RestoreStatus
 	Recovery *api.RecoveryStatus
+	// InPlace replaces status.restoreInPlace. The cluster ID follows it, see api.RestoreInPlaceStatus.Clusters.
+	InPlace *api.RestoreInPlaceStatus
 	// AbandonedClusters are the IDs that a lost status had.
 	AbandonedClusters []string
 	// Image, Upgrade and Rollout replace these parts of the status.
@@ -173,8 +175,9 @@ type DeleteEmptyClaim struct{ Claim Claim }
 // CreateClaim creates the claim of a member that has no Pod.
 type CreateClaim struct {
 	Member string
-	// Size is that in the StatefulSet's template. It is zero for the claim of a Job, which gets storage.size.
-	Size resource.Quantity
+	Size   resource.Quantity
+	// ForJob reports that a Job needs the claim. Otherwise the StatefulSet would create it, too.
+	ForJob bool
 }
 
 // ExpandClaim raises the requested size of a claim.
@@ -320,6 +323,9 @@ func (p PatchStatus) describe() string {
 	}
 	if p.Restore != nil {
 		fmt.Fprintf(&b, " restore=%s", p.Restore.Phase)
+	}
+	if p.InPlace != nil {
+		fmt.Fprintf(&b, " restoreInPlace=%s", p.InPlace.Phase)
 	}
 	if p.Recovery != nil {
 		fmt.Fprintf(&b, " recovery=%s", p.Recovery.Phase)

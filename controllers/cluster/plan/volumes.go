@@ -17,7 +17,7 @@ func (o Observation) claimsInUse(want Spec) []Claim {
 
 func (o Observation) isInUse(want Spec, c Claim) bool {
 	stopped := o.Persisted.HibernatedReplicas
-	if o.Persisted.Restore.InProgress() || o.Persisted.Recovery.InProgress() {
+	if o.Persisted.stoppedForJob() {
 		stopped = max(stopped, want.Replicas)
 	}
 	return o.StatefulSet != nil && !c.Terminating && want.Ordinal(c.Pod) < max(o.StatefulSet.Replicas, stopped)
@@ -133,11 +133,15 @@ func recreateStatefulSet(want Spec, seen Observation, _ Pod, _ *Membership) (Ste
 // canApplyStatefulSet reports whether a StatefulSet from the spec could take the place of the present one. Only the
 // present one has a usable template while the version, the StorageClass or an object of the spec is refused.
 func (o Observation) canApplyStatefulSet(want Spec) bool {
-	rejected := slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool {
+	return !o.objectsRejected() && o.ClassProblem == "" && UnsupportedUpgrade(want.Version, o) == ""
+}
+
+// objectsRejected reports whether the last attempt to apply the objects was rejected.
+func (o Observation) objectsRejected() bool {
+	return slices.ContainsFunc(o.Deferred, func(d DeferredStep) bool {
 		_, applies := d.Step.Action.(ApplyObjects)
 		return applies && d.Refusal != ""
 	})
-	return !rejected && o.ClassProblem == "" && UnsupportedUpgrade(want.Version, o) == ""
 }
 
 // appliedStorage returns the volume size with which the StatefulSet is applied. It is immutable in an existing one.

@@ -16,7 +16,11 @@ type fault struct {
 }
 
 // faults are drawn with equal probability. Those that are listed twice are more frequent.
-func faults() []fault { return slices.Concat(basicFaults(), healthFaults(), upgradeFaults()) }
+func faults() []fault { return append(faultsWithoutRestores(), restoreFaults()...) }
+
+func faultsWithoutRestores() []fault {
+	return slices.Concat(basicFaults(), healthFaults(), upgradeFaults())
+}
 
 // basicFaults are the faults for which the seeds of TestEarlierFailures hold.
 func basicFaults() []fault {
@@ -161,10 +165,12 @@ func (w *world) hibernate(int) bool {
 
 // loseStatus clears the status, as if the RaftCluster was restored from its manifest while the members kept running.
 func (w *world) loseStatus(int) bool {
-	if w.serving == nil {
+	if w.serving == nil || w.needsStatus() {
 		return false
 	}
 	w.persisted = PersistedState{}
+	w.want.UID += "+"
+	w.job = nil
 	w.resourceVersion++
 	return true
 }
@@ -183,7 +189,7 @@ func (w *world) deleteObject(int) bool {
 }
 
 func (w *world) deleteRaftCluster(int) bool {
-	if w.serving == nil || w.rng.IntN(3) > 0 {
+	if w.serving == nil || w.needsStatus() || w.rng.IntN(3) > 0 {
 		return false
 	}
 	w.want.Deleting, w.deletionIterations = true, 4
@@ -238,6 +244,7 @@ func (w *world) revertVersion() {
 
 // heal ends all faults.
 func (w *world) heal() {
+	w.healRestore()
 	w.blocking = BlockingCluster{}
 	w.want.OperatorVersion = "" // it supports every version
 	w.rejected = nil

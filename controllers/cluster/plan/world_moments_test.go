@@ -27,7 +27,7 @@ func TestPrintMoments(t *testing.T) {
 		w := newRandomWorld(*seed+i, newTally(), false)
 		rng := rand.New(rand.NewPCG(*seed+i, 8))
 
-		_ = w.runWithFaults(faults(), func() { // TestRandomWorlds judges the planner's steps
+		_ = w.runWithFaults(faultsWithoutRestores(), func() { // TestRandomWorlds judges the planner's steps
 			if rng.IntN(4) > 0 { // neighbouring moments differ little
 				return
 			}

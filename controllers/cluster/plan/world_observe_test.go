@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"slices"
+
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"raftsman.dev/api/admin"
@@ -71,11 +73,18 @@ func (w *world) observe() *snapshot {
 			s.revision = w.statefulSet.Revision
 		}
 	}
+	if set := w.statefulSet; set != nil && set.Revision == s.revision &&
+		!slices.Equal(set.AbandonedClusters, w.persisted.AbandonedClusters) {
+		s.revision += " with other abandoned clusters"
+	}
 	if w.stale || w.statefulSet == nil || w.minAvailable == nil ||
 		(w.statefulSet.Revision != s.revision || w.statefulSet.Image != s.image) {
 		s.seen.Outdated = []OutdatedObject{{Kind: "StatefulSet", Name: "db", Reason: "outdated"}}
 	}
 
+	if w.job != nil && w.persisted.InPlace.InProgress() {
+		s.seen.Job = new(w.job.Job)
+	}
 	w.observeVolumes(s)
 	w.observeNodes(s)
 

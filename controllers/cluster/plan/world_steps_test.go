@@ -26,6 +26,7 @@ func (w *world) operate(half bool) Step {
 
 	w.persistOperation(operation(s.seen, step, w.now))
 	w.persisted.Counts = s.seen.counts()
+	w.persisted.InPlace = restoreInPlaceStatus(s.want, s.seen, step)
 	w.persistVersions(s)
 	if w.rng.IntN(16) == 0 {
 		w.checkStatus(s, step)
@@ -122,6 +123,7 @@ func (w *world) perform(at *snapshot, s Step) {
 	case AnnotateClaim:
 		if c := w.claim(a.Claim); c != nil {
 			c.annotated = a.MemberID
+			c.abandoned = w.persisted.AbandonedClusters
 		}
 	case SetClaimOwner:
 		if c := w.claim(a.Claim); c != nil {
@@ -144,6 +146,17 @@ func (w *world) perform(at *snapshot, s Step) {
 		}
 	case DeleteClaim:
 		w.deleteClaim(s, a)
+	case CreateClaim:
+		if n := w.ordinal(a.Member); w.claims[n] == nil && w.refusedKind != kindClaim {
+			w.claims[n] = &claimState{uid: w.id("claim"), class: at.want.Class, size: a.Size, capacity: a.Size}
+			w.claims[n].createdEmpty = true
+		}
+	case RunJob:
+		w.createJob(s, a)
+	case DeleteJob:
+		if w.job != nil && w.job.UID == a.Job.UID {
+			w.deleteJob()
+		}
 	case BootstrapCluster:
 		if c := w.receiver(a.Pod); c != nil {
 			w.bootstrap(at, s, a.Pod, c)
@@ -203,7 +216,8 @@ func (w *world) resize(at *snapshot, s Step, planned *StatefulSet, replicas int3
 		return false // it is being deleted, or was replaced since
 	}
 
-	if g := w.serving; g != nil && replicas > 0 && replicas < w.statefulSet.Replicas {
+	restores := w.persisted.InPlace.InProgress()
+	if g := w.serving; g != nil && replicas > 0 && replicas < w.statefulSet.Replicas && !restores {
 		for n, p := range w.pods {
 			if p == nil || int32(n) < replicas {
 				continue
@@ -232,6 +246,7 @@ func (w *world) apply(at *snapshot, s Step, minAvailable int32) {
 		w.violation("%s makes a budget below the %d that are needed", s, requiredAvailable(leader.membership()))
 	}
 	w.stale, w.minAvailable = false, &minAvailable
+	w.statefulSet.AbandonedClusters = at.seen.Persisted.AbandonedClusters
 }
 
 // setMinAvailable sets the PodDisruptionBudget. It must never keep fewer than the current voters need.
@@ -286,6 +301,12 @@ func (w *world) patch(p PatchStatus) {
 		w.persisted.ClusterID, w.persisted.BootstrapMember = "", ""
 	}
 
+	if p.InPlace != nil {
+		w.patchRestore(p.InPlace)
+	}
+	if p.AbandonedClusters != nil {
+		w.persisted.AbandonedClusters = p.AbandonedClusters
+	}
 	if p.Initialized {
 		w.persisted.Initialized = true
 	}
@@ -356,7 +377,9 @@ func (w *world) deleteClaim(s Step, a DeleteClaim) {
 		(a.Pod != nil && (p == nil || p.uid != a.Pod.UID || p.terminating != a.Pod.Terminating)) {
 		return // package act rejects this, too
 	}
-	if g := w.serving; g != nil {
+	if w.persisted.InPlace.Cancelable() {
+		w.checkWayBack(s, c)
+	} else if g := w.serving; g != nil {
 		if _, member := g.membership.Find(c.member); member {
 			w.violation("%s deletes the data of a member", s)
 		}
@@ -393,7 +416,7 @@ func (w *world) open(g *group) {
 	if w.serving != nil && w.serving != g {
 		w.violation("a second group is opened to clients")
 	}
-	if !g.openToClients {
+	if !g.openToClients && w.persisted.ClusterVersion == "" {
 		g.minor, _ = w.supportedMinor(g)
 	}
 	g.openToClients, w.serving = true, g

@@ -83,6 +83,7 @@ type world struct {
 	// garbageIterations counts the iterations until the objects of a deleted RaftCluster are deleted, whose name is
 	// already in use again.
 	garbageIterations int
+	restoreState
 	// violations are the violated invariants.
 	violations []string
 	tally      *tally
@@ -123,6 +124,7 @@ type podState struct {
 	forceDeleted  bool
 	untagged      bool
 	crashedAt     time.Time
+	abandoned     []string
 }
 
 // claimState is a claim and the disk behind it.
@@ -150,6 +152,11 @@ type claimState struct {
 	removed bool
 	// caughtUp is true if the member has caught up; staleMembership, if it does not have the newest membership yet.
 	caughtUp, staleMembership bool
+	// standbys are beside the member's data. crowded is true if there is no room for one.
+	standbys []standby
+	crowded  bool
+	// abandoned are the clusters in its annotation.
+	abandoned []string
 }
 
 // group is a Raft group with a single consistent state. Memberships are replaced, never modified.
@@ -239,6 +246,7 @@ func (w *world) tick() {
 	w.tally.iterations++
 	w.runCollector()
 	w.runStatefulSet()
+	w.runJob()
 
 	for n, p := range w.pods {
 		if p != nil {
@@ -249,6 +257,7 @@ func (w *world) tick() {
 	for _, g := range w.groups {
 		w.runGroup(g)
 	}
+	w.checkOneCluster()
 }
 
 // runCollector deletes the objects of a deleted RaftCluster, and then creates a new one with the same name.
@@ -290,6 +299,8 @@ func (w *world) runCollector() {
 	}
 
 	w.persisted = PersistedState{}
+	w.want.UID += "+"
+	w.job = nil
 	w.stale = true
 	w.resourceVersion = w.resourceVersion + 1
 	w.unreachable = [slots]bool{}
@@ -346,10 +357,11 @@ func (w *world) runStatefulSet() {
 		}
 		if w.pods[n] == nil && !w.claims[n].terminating && !w.blocked[n] && w.refusedKind != kindPod {
 			w.pods[n] = &podState{
-				uid:      w.id("pod"),
-				revision: w.statefulSet.Revision,
-				minor:    minorIn(w.statefulSet.Image),
-				untagged: w.statefulSet.Version == "",
+				uid:       w.id("pod"),
+				revision:  w.statefulSet.Revision,
+				minor:     minorIn(w.statefulSet.Image),
+				untagged:  w.statefulSet.Version == "",
+				abandoned: w.statefulSet.AbandonedClusters,
 			}
 		}
 	}
@@ -364,6 +376,10 @@ func (w *world) runStatefulSet() {
 // runMember starts the member of a Pod. It chooses an ID if it has none.
 func (w *world) runMember(n int32) {
 	p, c := w.pods[n], w.claims[n]
+	if !p.running && !p.terminating && !c.isLost() && !slices.Contains(w.badRevisions, p.revision) {
+		c.chooseData(p.abandoned)
+	}
+
 	noVolume := c.isLost() || c.isEmpty() || c.class == unmountableClass
 	if p.terminating || slices.Contains(w.badRevisions, p.revision) || noVolume || w.isTooOld(p, c.cluster) {
 		p.running = false
@@ -383,6 +399,9 @@ func (w *world) runMember(n int32) {
 	}
 
 	g := w.group(c.cluster)
+	if g != nil && g.openToClients && !c.corrupt {
+		c.standbys = nil
+	}
 	if g == nil || c.corrupt || g.leader == "" {
 		return
 	}

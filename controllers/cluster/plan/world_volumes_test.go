@@ -43,18 +43,19 @@ func (w *world) observeVolumes(s *snapshot) {
 			continue
 		}
 		s.seen.Claims = append(s.seen.Claims, Claim{
-			Name:          "data-" + w.names[n],
-			UID:           c.uid,
-			Pod:           w.names[n],
-			MemberID:      c.annotated,
-			Terminating:   c.terminating,
-			WrongMetadata: c.wrongMetadata,
-			Size:          c.size,
-			Capacity:      c.capacity,
-			Bound:         !c.isEmpty(),
-			Empty:         c.isEmpty(),
-			CreatedEmpty:  c.createdEmpty,
-			OtherClass:    c.class != w.want.Class,
+			Name:              "data-" + w.names[n],
+			UID:               c.uid,
+			Pod:               w.names[n],
+			MemberID:          c.annotated,
+			AbandonedClusters: c.abandoned,
+			Terminating:       c.terminating,
+			WrongMetadata:     c.wrongMetadata,
+			Size:              c.size,
+			Capacity:          c.capacity,
+			Bound:             !c.isEmpty(),
+			Empty:             c.isEmpty(),
+			CreatedEmpty:      c.createdEmpty,
+			OtherClass:        c.class != w.want.Class,
 		})
 	}
 

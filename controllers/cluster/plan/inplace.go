@@ -1,0 +1,308 @@
+package plan
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"raftsman.dev/api/admin"
+	api "raftsman.dev/api/v1beta1"
+)
+
+// A restore in place replaces the data of an initialized cluster. The Job writes a standby beside the old data on the
+// first member's volume. A member uses whichever of the two is not abandoned in its Pod's template:
+//
+//	phase        cluster ID  abandoned  Pods             the old data
+//	Running      old                    none             stays
+//	Starting     new         old        the first        stays; the restored member is closed to clients
+//	CleaningUp   new         old        the first        is deleted
+//	Complete     new         old        the other rules open the cluster, and add the members
+//	Canceling    old         new        none             stays; follows Running or Starting
+//	Canceled     old         new        the other rules start the old members
+//
+// Invariants:
+//
+//   - All old Pods are gone before the Job runs, and the restored cluster is opened only after Complete. So there are
+//     never two clusters that accept writes.
+//   - A confirmation acts once. The plan covers the RaftCluster's UID and the abandoned clusters, and every attempt
+//     ends with another abandoned cluster.
+//   - From Running on, the steps follow from the status alone. Of the request, only cancel is read.
+
+// RestoreInPlace is spec.restoreInPlace.
+type RestoreInPlace struct {
+	Request api.RestoreInPlaceSpec
+	// Restore is the state that the request selects or, while a restore is in progress, the state in the status.
+	Restore Restore
+}
+
+// requestedRestore returns the plan for the request in the spec; nil if there is none, or if it has been performed.
+func requestedRestore(want Spec, seen Observation) *api.RestoreInPlaceStatus {
+	request := want.InPlace.Request
+	if request.To == nil || slices.Contains(seen.Persisted.AbandonedClusters, string(request.ClusterID)) {
+		return nil
+	}
+
+	// API types can always be encoded.
+	facts, _ := json.Marshal([]any{want.UID, request.ClusterID, request.To, seen.Persisted.AbandonedClusters})
+	hash := sha256.Sum256(facts)
+	p := &api.RestoreInPlaceStatus{
+		Plan:         fmt.Sprintf("plan-%x", hash[:6]),
+		OldClusterID: string(request.ClusterID),
+		NewClusterID: fmt.Sprintf("%x", hash[6:14]),
+	}
+
+	p.Phase = api.PhasePlanned
+	p.Message = fmt.Sprintf("set spec.restoreInPlace.confirm to %q to stop all members and replace their data", p.Plan)
+	if refusal := checkRestoreInPlace(want, seen); refusal != "" {
+		p.Phase, p.Message = api.PhaseRefused, refusal
+	}
+	return p
+}
+
+// checkRestoreInPlace returns why the request must not be performed now; empty if it may.
+func checkRestoreInPlace(want Spec, seen Observation) string {
+	named := string(want.InPlace.Request.ClusterID)
+	switch {
+	case !seen.Persisted.Initialized || seen.StatefulSet == nil:
+		return "the cluster is still being created: a new cluster is restored with spec.bootstrap.restore"
+	case named != seen.Persisted.ClusterID:
+		return fmt.Sprintf("the request names cluster %s, but status.clusterID is %s", named, seen.Persisted.ClusterID)
+	case want.InPlace.Restore.Problem != "":
+		return want.InPlace.Restore.Problem
+	case seen.Persisted.Recovery.InProgress():
+		return "a recovery is in progress"
+	case seen.objectsRejected():
+		return "the restore must change the StatefulSet, but the spec cannot be applied: see the condition Ready"
+	case seen.Refused[newPod(want.Pod(0))] != "":
+		return "the members would not start again, because " + seen.Refused[newPod(want.Pod(0))]
+	}
+
+	for _, r := range []rule{deleting, paused, foreignMembers, hibernate} {
+		if s, applies := r(want, seen); applies {
+			return s.Message
+		}
+	}
+	return ""
+}
+
+// beginRestoreInPlace begins a confirmed restore.
+func beginRestoreInPlace(want Spec, seen Observation) (Step, bool) {
+	p, request := requestedRestore(want, seen), want.InPlace.Request
+	if p == nil || p.Phase != api.PhasePlanned || request.Confirm != p.Plan || request.Cancel == p.Plan {
+		return Step{}, false
+	}
+
+	p.Phase, p.Message = api.PhaseRunning, ""
+	p.To = &want.InPlace.Restore.Spec
+	if leader, ok := seen.Leader(); ok {
+		m := leader.membership()
+		if n := countKeepingUp(leader, m.Voters(), nil); !m.Joint && n == m.requiredPods(want) {
+			p.OldVoters = n
+		}
+	}
+
+	return Step{
+		Action:    PatchStatus{InPlace: p},
+		Recreates: newPod(want.Pod(0)),
+		Reason:    api.ReasonRestoring,
+		Operation: api.OperationRestore,
+		Message:   "beginning the confirmed restore " + p.Plan,
+	}, true
+}
+
+// continueRestoreInPlace performs a restore that has begun.
+func continueRestoreInPlace(want Spec, seen Observation) (Step, bool) {
+	status := seen.Persisted.InPlace
+	if !status.InProgress() {
+		return Step{}, false
+	}
+
+	s := Step{Reason: api.ReasonRestoring, Operation: api.OperationRestore, Message: "restoring in place"}
+	switch {
+	case status.Cancelable() && want.InPlace.Request.Cancel == status.Plan:
+		return enterPhase(s, status, api.PhaseCanceling, "going back to the old data"), true
+	case status.Phase == api.PhaseCanceling:
+		return cancelRestore(seen, s), true
+	case status.Phase == api.PhaseStarting:
+		return startRestoredMember(want, seen, s), true
+	case status.Phase == api.PhaseCleaningUp:
+		return deleteOldVolumes(want, seen, s), true
+	}
+	return writeStandby(want, seen, s), true
+}
+
+// enterPhase turns s into the step that records the next phase.
+func enterPhase(s Step, status *api.RestoreInPlaceStatus, phase api.Phase, message string) Step {
+	next := *status
+	next.Phase, next.Message = phase, message
+	s.Action, s.Message = PatchStatus{InPlace: &next}, message
+	return s
+}
+
+// writeStandby stops the Pods, runs the Job, and records its result.
+func writeStandby(want Spec, seen Observation, s Step) Step {
+	status, j := seen.Persisted.InPlace, seen.Job
+	claim, _ := seen.claim(want.Pod(0))
+	run := RunJob{
+		Member:  want.Pod(0),
+		Image:   seen.Image(want),
+		Key:     status.NewClusterID + "-" + want.InPlace.Restore.Digest + "-" + claim.UID,
+		Restore: status.To,
+	}
+
+	// A Pod that another client has started may have changed the volume, and a Job's Pod keeps a deleted claim.
+	stopped := seen.StatefulSet.Replicas == 0 && len(seen.Pods) == 0
+	tooSmall := j != nil && j.Key == run.key(want, claim) && !j.Succeeded && j.FullVolumeBytes > 0
+	switch {
+	case j != nil && !j.Terminating && (!stopped || claim.Terminating):
+		return deleteJob(j, s)
+	case stopped && claim.Terminating:
+		s, _ = s.wait("%s: waiting until claim %s is gone", s.Message, claim.Name)
+		return s
+	case stopped && claim.Empty && claim.OtherClass:
+		s.Action = DeleteEmptyClaim{claim}
+		return s
+	case stopped && tooSmall && othersHoldQuorum(want, seen) && isReplaceable(seen, claim):
+		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
+		s.Message = fmt.Sprintf("volume %s has no room for the old and the restored data: replacing it", claim.Name)
+		return s
+	case tooSmall:
+		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to give up the old data of %s, delete claim %s",
+			j.Problem, claim.Pod, claim.Name))
+	}
+
+	if s, ok := runRestoreJob(want, seen, s, run); ok {
+		return s
+	}
+
+	restored := *status
+	restored.RestoreStatus = *restoredStatus(j.Result)
+	return enterPhase(s, &restored, api.PhaseStarting,
+		fmt.Sprintf("cluster %s replaces cluster %s", status.NewClusterID, status.OldClusterID))
+}
+
+// othersHoldQuorum reports whether the old cluster could start again without the volume of its first member.
+func othersHoldQuorum(want Spec, seen Observation) bool {
+	voters := seen.Persisted.InPlace.OldVoters
+	var others int32
+	for n := int32(1); n < voters; n++ {
+		if c, _ := seen.claim(want.Pod(n)); c.MemberID != "" && !c.Terminating {
+			others++
+		}
+	}
+	return others >= quorum(int(voters))
+}
+
+// isReplaceable reports whether a claim holds an old member, and Kubernetes would provide another volume in its place.
+func isReplaceable(seen Observation, c Claim) bool {
+	return c.MemberID != "" && !c.Terminating && !c.Static && seen.Refused[newMember(c.Pod)] == ""
+}
+
+// startRestoredMember starts the first Pod alone. Any other would move its old data aside, and end the way back.
+func startRestoredMember(want Spec, seen Observation, s Step) Step {
+	status, set := seen.Persisted.InPlace, seen.StatefulSet
+	first, _ := seen.pod(want.Pod(0))
+	claim, hasClaim := seen.claim(want.Pod(0))
+	_, hasLeader := seen.Leader()
+
+	var replicas int32
+	if seen.templateAbandons(status.OldClusterID) {
+		replicas = 1
+	}
+	isCurrent := first.Name != "" && !first.Terminating && !seen.outdated(first)
+	isEmpty := isCurrent && first.Report != nil && first.Report.State == admin.StateUnjoined
+
+	switch {
+	case seen.Job != nil:
+		return deleteJob(seen.Job, s)
+	case !hasClaim || claim.Terminating || (isEmpty && replicas == 1):
+		return enterPhase(s, status, api.PhaseRunning, "the restored volume was lost before it served clients")
+	case set.Replicas != replicas:
+		s.Action = ScaleStatefulSet{StatefulSet: set, Replicas: replicas}
+		s.Message += ": starting only the restored member"
+	case replicas == 0:
+		s, _ = s.wait("%s: waiting until the StatefulSet's template names the old cluster as abandoned", s.Message)
+	case seen.outdated(first) && first.Name != "" && !first.Terminating:
+		s.Action = DeletePod{Pod: first, StatefulSet: set}
+	case !hasLeader || len(seen.Pods) > 1:
+		s, _ = s.wait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
+	default:
+		return enterPhase(s, status, api.PhaseCleaningUp, "the restored member has started")
+	}
+	return s
+}
+
+// templateAbandons reports whether new Pods get a template that names a cluster as abandoned.
+func (o Observation) templateAbandons(cluster string) bool {
+	return o.StatefulSet.Revision != "" && slices.Contains(o.StatefulSet.AbandonedClusters, cluster)
+}
+
+// deleteOldVolumes deletes the claims of the other old members. The member on a claim that stays moves its data aside.
+func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
+	for _, c := range seen.Claims {
+		_, hasPod := seen.pod(c.Pod)
+		unused := !hasPod && want.Ordinal(c.Pod) >= max(1, seen.StatefulSet.Replicas)
+		if unused && want.isDesired(c.Pod) && isReplaceable(seen, c) {
+			s.Action, s.Recreates = DeleteClaim{Claim: c}, newMember(c.Pod)
+			s.Message = fmt.Sprintf("%s: deleting the old volume %s", s.Message, c.Name)
+			return s
+		}
+	}
+
+	status := seen.Persisted.InPlace
+	s.Event = api.EventRestored
+	return enterPhase(s, status, api.PhaseComplete, restoredMessage(status.RestoreStatus))
+}
+
+// cancelRestore stops the Job and the restored member. It does not wait for old Pods, whose node may be lost.
+func cancelRestore(seen Observation, s Step) Step {
+	status, set := seen.Persisted.InPlace, seen.StatefulSet
+	stopping := slices.ContainsFunc(seen.Pods, func(p Pod) bool { return !p.Terminating || p.Report != nil })
+
+	s.Message = "canceling the restore"
+	switch {
+	case seen.Job != nil:
+		return deleteJob(seen.Job, s)
+	case set.Replicas > 0:
+		s.Action = ScaleStatefulSet{StatefulSet: set}
+	case !seen.templateAbandons(status.NewClusterID):
+		s, _ = s.wait("%s: waiting until the StatefulSet's template names the new cluster as abandoned", s.Message)
+	case stopping:
+		s, _ = s.wait("%s: waiting for the Pods to stop", s.Message)
+	default:
+		return enterPhase(s, status, api.PhaseCanceled, "the restore is canceled, and the old members start again")
+	}
+	return s
+}
+
+// checkWayBack says how to cancel a restore in place that waits.
+func checkWayBack(s *situation) finding {
+	status := s.seen.Persisted.InPlace
+	retries := s.seen.Job != nil && s.seen.Job.Problem != ""
+	inTrouble := retries || s.step.Reason != api.ReasonRestoring || s.step.Stalled != ""
+	if !status.Cancelable() || s.step.Acts() || !inTrouble {
+		return finding{}
+	}
+	return finding{
+		detail: fmt.Sprintf("to go back to the old data, run kubectl raft restore %s --cancel, "+
+			"or set spec.restoreInPlace.cancel to %q", s.want.Name, status.Plan),
+	}
+}
+
+// restoreInPlaceStatus returns status.restoreInPlace: the restore in progress, or else the plan for the request, or
+// else the result of the last restore.
+func restoreInPlaceStatus(want Spec, seen Observation, step Step) *api.RestoreInPlaceStatus {
+	status := seen.Persisted.InPlace.DeepCopy()
+	if status.InProgress() {
+		status.Phase = jobPhase(status.Phase, step, step.Reason == api.ReasonRestoreFailed)
+		status.Message = step.Message
+		return status
+	}
+
+	p := requestedRestore(want, seen)
+	if p == nil && status != nil && status.To != nil {
+		return status
+	}
+	return p
+}
