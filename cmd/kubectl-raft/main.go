@@ -30,7 +30,7 @@ func main() {
 	klog.SetLogger(logr.Discard())
 	log.SetLogger(logr.Discard())
 
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 
 	root := newRootCommand(connect)
@@ -101,6 +101,8 @@ Commands that only read need no NAME if the namespace has one RaftCluster.`
 		p.newEtcdctlCommand(),
 		p.newBackupCommand(),
 		p.newRevertCommand(),
+		p.newCloneCommand(),
+		p.newRestoreCommand(),
 		p.newRestartCommand(),
 		p.newPauseCommand(),
 		p.newResumeCommand(),

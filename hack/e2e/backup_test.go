@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,47 +107,6 @@ func (d *deployment) failNightlyBackup(t *testing.T) {
 	raft := d.plugin(t)
 	raft.expect(t, raft.command(t.Context(), "backup", "--schedule", d.name+"-offsite"), 0)
 	d.scheduleReports(t, d.name+"-offsite", api.ScheduleReasonScheduled, "is complete")
-}
-
-// restoredUnderSameName follows all steps of docs/guides/restore.md.
-func (s *suite) restoredUnderSameName(t *testing.T) {
-	s.objectStore(t)
-	c := s.inNamespace(t, "same-name", name)
-	c.runDocs(t, docCredentials)
-	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
-	key := string(c.awaitReady(t, 3).Status.Signing.PublicKey)
-
-	c.putArchived(t, "before")
-	second := time.Now().Truncate(time.Second).Add(time.Second)
-	<-time.After(time.Until(second.Add(time.Second + format.MarkTolerance))) // one of the two marks is enough
-	c.putArchived(t, "mistake")
-	at := second.UTC().Format(time.RFC3339)
-
-	c.runDocs(t, docRestore, exampleTime, at, "PUBLIC-KEY", key, "default/demo", c.namespace+"/"+c.name)
-	trial := cluster{suite: s, namespace: c.namespace, name: "restored"}
-	trial.awaitReady(t, 3)
-	trial.checkKeys(t, "before")
-	c.checkKeys(t, "before", "mistake")
-
-	const exampleFile = "demo-restore.yaml"
-	file := filepath.Join(t.TempDir(), exampleFile)
-	c.runDocs(t, docPrepare, exampleFile, file)
-	began := time.Now()
-	c.runDocs(t, docReplace, exampleFile, file)
-	c.say("  replaced in %v", time.Since(began).Round(time.Second))
-	if got, want := c.verifiedRestore(t).Revision, trial.verifiedRestore(t).Revision; got != want {
-		t.Errorf("restored revision %d, but the trial has revision %d", got, want)
-	}
-
-	c.runDocs(t, docEndRestore, exampleFile, file)
-	c.awaitReady(t, 3)
-	c.putArchived(t, "later")
-	c.checkKeys(t, "before", "later")
-	if live := c.get(t); !live.ContinuesBackups() || live.Status.Archive.ReplaySize == nil {
-		t.Errorf("the bootstrap is %+v, and the archive %+v", live.Spec.Bootstrap, live.Status.Archive)
-	}
-
-	c.undoFromCopy(t, key)
 }
 
 // verifiedRestore returns the status of a restore, which must have verified its signatures.

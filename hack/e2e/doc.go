@@ -23,7 +23,7 @@
 //
 // # Scenarios for a change
 //
-//	backups                                  RUN='backup:|same.name|data.safety'
+//	backups                                  RUN='backup:|restore.in|data.safety'
 //	recovery from a lost quorum              RUN=recovery RECOVERIES=10
 //	ports, certificates, permissions         RUN='scan|access|rotation'; add a new HTTP path to internal/scan/http.go
 //	users of spec.access, the shared CA      RUN=chart.with

@@ -23,10 +23,6 @@ var (
 	docBackup      = section{"guides/backup.md", "Take a backup"}
 	docSchedule    = section{"guides/backup.md", "Schedule backups"}
 	docArchive     = section{"guides/backup.md", "Name the target"}
-	docRestore     = section{"guides/restore.md", "1. Try the restore"}
-	docPrepare     = section{"guides/restore.md", "2. Prepare the replacement"}
-	docReplace     = section{"guides/restore.md", "3. Replace the cluster"}
-	docEndRestore  = section{"guides/restore.md", "4. Clean up"}
 	docDisaster    = section{"guides/disaster-recovery.md", "Use one manifest"}
 	docCopy        = section{"guides/migration.md", "Begin the copy"}
 	docCutOver     = section{"guides/migration.md", "Cut over"}
@@ -43,6 +39,16 @@ var (
 	docPlan        = section{"guides/recovery.md", "2. Request a plan"}
 	docConfirm     = section{"guides/recovery.md", "3. Confirm the plan"}
 	docSalvage     = section{"guides/damaged-data.md", "On Kubernetes"}
+)
+
+// The sections of the guide to restores.
+var (
+	docRestoreInPlace = section{"guides/restore.md", "Restore the cluster"}
+	docUndoRestore    = section{"guides/restore.md", "Undo the restore"}
+	docRehearse       = section{"guides/restore.md", "Rehearse with a clone"}
+	docCancelRestore  = section{"guides/restore.md", "Go back to the old data"}
+	docRestoreByHand  = section{"guides/restore.md", "With kubectl alone"}
+	docRestore        = section{"guides/restore.md", "Restore into a new cluster"}
 )
 
 // The sections of the guides to network policies and certificates.
@@ -79,7 +85,7 @@ func commandsOf(t *testing.T, page string) map[string]string {
 // block with a kubectl command.
 func TestDocumentedCommandsRun(t *testing.T) {
 	run := []section{
-		docPrepare, docReplace, docEndRestore,
+		docRestoreInPlace, docUndoRestore, docRehearse, docCancelRestore, docRestoreByHand,
 		docUndoWho, docUndoFind, docUndo, docUndoCheck, docUndoCopy, docUndoFromCopy, docUndoCleanUp,
 		docCredentials, docPublicKey, docBackup, docSchedule, docArchive, docRestore, docCopy, docCutOver, docLook,
 		docPlan, docConfirm, docDisaster, docSalvage, docInstall, docCreate, docWrite,
@@ -137,6 +143,14 @@ func (c cluster) runScript(t *testing.T, commands string) string {
 	setup := fmt.Sprintf(
 		"kubectl() { timeout %.0f %q -n %s \"$@\"; }; AWS_ACCESS_KEY_ID=%s; AWS_SECRET_ACCESS_KEY=%s\n",
 		waitLimit.Seconds(), c.k.Kubectl, c.namespace, s3User, s3Password)
+
+	// kubectl accepts no namespace before the name of a plugin. The user answers every question with yes.
+	if strings.Contains(commands, "kubectl raft ") {
+		setup += fmt.Sprintf("raft() { echo y | timeout %.0f %q -n %s \"$@\" 2>&1; }\n",
+			waitLimit.Seconds(), c.plugin(t).path+"/kubectl-raft", c.namespace)
+		commands = strings.ReplaceAll(commands, "kubectl raft ", "raft ")
+	}
+
 	out, err := c.k.Run(t.Context(), "bash", "-euc", setup+commands)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, c.describeData(t))

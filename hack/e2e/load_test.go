@@ -50,6 +50,12 @@ type runningLoad struct {
 // load starts a recorded load through the client Service of a cluster, with 200 writes and 200 reads per second.
 func (c cluster) load(t *testing.T) runningLoad {
 	t.Helper()
+	return c.loadWith(t, redial)
+}
+
+// loadWith is load with a value for load.Plan.Redial.
+func (c cluster) loadWith(t *testing.T, redial time.Duration) runningLoad {
+	t.Helper()
 	c.client(t)
 	c.runs++
 

@@ -15,10 +15,7 @@ var undoneKeys = []string{"/shop/prices/1", "/shop/prices/2"}
 // revertByDocs runs a section of docs/guides/undo.md, whose output must contain a text.
 func (c cluster) revertByDocs(t *testing.T, s section, want string, replace ...string) string {
 	t.Helper()
-
-	// kubectl accepts no namespace before the name of a plugin.
-	command := fmt.Sprintf("echo y | %q revert -n %s", c.plugin(t).path+"/kubectl-raft", c.namespace)
-	out := c.runDocs(t, s, append(replace, "kubectl raft revert", command)...)
+	out := c.runDocs(t, s, replace...)
 	c.say("%s", out)
 	if !strings.Contains(out, want) {
 		t.Fatalf("the output of %q lacks %q", s.heading, want)
@@ -42,8 +39,7 @@ func (c cluster) makeMistake(t *testing.T) (revision int) {
 // findCallerByDocs requires that the guide's command finds the audit line of the deletion at a revision.
 func (c cluster) findCallerByDocs(t *testing.T, revision int) {
 	t.Helper()
-	command := fmt.Sprintf("%q logs -n %s", c.plugin(t).path+"/kubectl-raft", c.namespace)
-	out := c.runDocs(t, docUndoWho, "kubectl raft logs", command)
+	out := c.runDocs(t, docUndoWho)
 	c.say("%s", out)
 
 	want := fmt.Sprintf(`"target":"delete \"/shop/\" to \"/shop0\"","deleted":2,"revision":%d}`, revision)
@@ -60,7 +56,7 @@ func (c cluster) undoFromHistory(t *testing.T) {
 }
 
 // undoFromCopy follows docs/guides/undo.md: it deletes undoneKeys, and brings them back from a restored copy.
-func (c cluster) undoFromCopy(t *testing.T, publicKey string) {
+func (c cluster) undoFromCopy(t *testing.T) {
 	c.putArchived(t, undoneKeys...)
 	second := time.Now()
 	c.archivedUntil(t, second)
@@ -68,8 +64,7 @@ func (c cluster) undoFromCopy(t *testing.T, publicKey string) {
 	if _, err := c.etcdctl(t.Context(), c.service(), "compaction", strconv.Itoa(c.makeMistake(t))); err != nil {
 		t.Fatal(err)
 	}
-	c.runDocs(t, docUndoCopy,
-		exampleTime, second.UTC().Format(time.RFC3339), "PUBLIC-KEY", publicKey, "default/demo", c.namespace+"/"+c.name)
+	c.runDocs(t, docUndoCopy, exampleTime, second.UTC().Format(time.RFC3339))
 	if out := c.revertByDocs(t, docUndoFromCopy, "Reverted 2 keys"); strings.Contains(out, "not an earlier state") {
 		t.Error("the copy was taken for an unrelated cluster")
 	}

@@ -96,8 +96,10 @@ type BackupOptions struct {
 	// Schedule is the RaftBackupSchedule whose settings are used.
 	Schedule string
 	// Claim is the PersistentVolumeClaim to which the backup is written.
-	Claim  string
-	Verify bool
+	Claim string
+	// IgnoreSchedules uses spec.backup, if the cluster has one.
+	IgnoreSchedules bool
+	Verify          bool
 }
 
 // CreateBackup creates a RaftBackup. No schedule deletes it. It returns an error if the target is missing or ambiguous,
@@ -124,6 +126,10 @@ func (c Cluster) CreateBackup(ctx context.Context, o BackupOptions, now time.Tim
 func (c Cluster) backupSpec(ctx context.Context, o BackupOptions) (spec api.RaftBackupSpec, err error) {
 	if o.Claim != "" {
 		spec.Target = &api.Location{Volume: &api.VolumeLocation{ClaimName: api.ObjectName(o.Claim)}}
+		return spec, nil
+	}
+
+	if o.IgnoreSchedules && c.Spec.Backup != nil {
 		return spec, nil
 	}
 

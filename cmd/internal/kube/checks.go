@@ -143,6 +143,10 @@ func (c Cluster) prunesArchive(schedule api.RaftBackupSchedule) bool {
 // clear a warning.
 func (c Cluster) checkRestore(s *status.Cluster) {
 	r := c.Status.Restore
+	if inPlace := c.Status.RestoreInPlace; inPlace != nil && inPlace.Phase == api.PhaseComplete {
+		r = &inPlace.RestoreStatus
+	}
+
 	switch {
 	case r == nil || r.Phase != api.PhaseComplete || r.StartedEmpty:
 	case r.SignaturesVerified == nil:

@@ -58,7 +58,8 @@ type plan struct {
 func (p *plan) rows(ctx context.Context) iter.Seq2[row, error] {
 	return func(yield func(row, error) bool) {
 		old := p.source.cursor(p.oldRevision,
-			"restore that state as a second cluster, and name it with --from; see docs/guides/undo.md")
+			"restore that state as a second cluster (kubectl raft clone), and name it with --from; "+
+				"see docs/guides/undo.md")
 		base := p.target.cursor(p.baseRevision,
 			"make a new plan without --keep-after; it also undoes the later writes, unless you set --deleted-only")
 		live := p.target.cursor(0, "run the command again")

@@ -1,0 +1,105 @@
+package kube
+
+import (
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/yaml"
+
+	api "raftsman.dev/api/v1beta1"
+)
+
+// released is a RaftCluster with everything that a clone must keep, change or leave out.
+const released = `
+metadata:
+  namespace: default
+  name: demo
+  labels: {team: shop, app.kubernetes.io/managed-by: Helm, helm.toolkit.fluxcd.io/name: demo}
+  annotations: {meta.helm.sh/release-name: demo}
+spec:
+  replicas: 5
+  paused: true
+  image: raftsman:9.0.0
+  commonMetadata:
+    labels: {team: shop, app.kubernetes.io/instance: demo}
+    annotations: {argocd.argoproj.io/tracking-id: demo}
+  storage: {size: 1Gi, maxSize: 2Gi, storageClassName: fast}
+  serviceAccountTemplate: {metadata: {annotations: {role: backups}}}
+  serviceTemplate: {spec: {type: LoadBalancer}}
+  tls: {serverSecretName: server, minVersion: "1.3"}
+  access: [{user: shop, prefixes: [shop/], certificate: {secretName: shop}}]
+  backup:
+    target: {s3: {bucket: backups}}
+    encryption: {recipients: [age1], identitySecretName: identity}
+    signing: {secretName: signing, previousPublicKeys: [older]}
+status:
+  image: raftsman:0.2.0
+  volumeSize: 3Gi
+  signing: {publicKey: current}
+`
+
+const cloned = `
+apiVersion: raftsman.dev/v1beta1
+kind: RaftCluster
+metadata:
+  namespace: default
+  name: copy
+  labels: {team: shop, raftsman.dev/clone-of: demo}
+spec:
+  replicas: 1
+  image: raftsman:0.2.0
+  commonMetadata: {labels: {team: shop}}
+  storage: {size: 3Gi, storageClassName: fast, retention: {whenDeleted: Delete}}
+  disruptionBudget: {enabled: false}
+  serviceAccountName: demo-member
+  tls: {minVersion: "1.3"}
+  bootstrap:
+    restore:
+      from: {s3: {bucket: backups, prefix: default/demo}}
+      revision: 7
+      identitySecretName: identity
+      publicKeys: [older, current]
+`
+
+func parseCluster(t *testing.T, text string) *api.RaftCluster {
+	t.Helper()
+	c := &api.RaftCluster{}
+	if err := yaml.UnmarshalStrict([]byte(text), c); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func TestNewClone(t *testing.T) {
+	c := Cluster{RaftCluster: parseCluster(t, released)}
+	source, err := c.Source(t.Context(), api.RestoreSpec{Revision: 7})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	got, _ := yaml.Marshal(c.NewClone("copy", source))
+	want, _ := yaml.Marshal(parseCluster(t, cloned))
+	if string(got) != string(want) {
+		t.Errorf("the clone is\n%s\nwant\n%s", got, want)
+	}
+}
+
+// TestCloneLeavesKeptVolumes: a clone would adopt the volumes of a deleted cluster of its name, and delete them later.
+func TestCloneLeavesKeptVolumes(t *testing.T) {
+	scheme, err := newScheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept := &corev1.PersistentVolumeClaim{ObjectMeta: object("data-copy-2")}
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(kept).Build()
+	c := Cluster{parseCluster(t, released), &Client{Objects: objects}}
+	c.Namespace = kept.Namespace
+
+	clone := c.NewClone("copy", &api.RestoreSpec{})
+	_, err = c.CreateClone(t.Context(), clone, func(string) { t.Fatal("it is created") })
+	if err == nil || !strings.Contains(err.Error(), kept.Name) {
+		t.Errorf("the error is %v", err)
+	}
+}

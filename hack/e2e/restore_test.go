@@ -1,0 +1,208 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/node/backup/format"
+)
+
+// maxRestoreOutage is how long a restore in place of 100 MB may interrupt the writes of a client.
+const maxRestoreOutage = time.Minute
+
+// The values in the examples of docs/guides/restore.md.
+const (
+	exampleBackup = "demo-before-restore-20261224141712"
+	exampleBranch = "5f0c9a17d2e4b863-1"
+)
+
+// restoredInPlace follows docs/guides/restore.md on a release with encrypted backups and 100 MB of data.
+func (s *suite) restoredInPlace(t *testing.T) {
+	s.objectStore(t)
+	d := s.newDeployment(t, "in-place", name)
+	d.addUser(t, "former", true)
+	d.install(t)
+	former := d.mountInClient(t, d.certifiedName()+"-former", d.secret(t, "former"))
+
+	fill := load.Job{
+		Endpoints:  []string{d.service()},
+		TLS:        d.credentials(t),
+		Prefix:     "fill",
+		Keys:       12_800,
+		ValueBytes: 8 << 10,
+	}
+	if _, err := d.callClientPod(t.Context(), clientPod(), http.MethodPost, "/fill", fill); err != nil {
+		t.Fatal(err)
+	}
+
+	r := d.loadWith(t, 0) // the clients reconnect with gRPC's own delays
+	at := d.secondBetween(t, "state/before", "state/mistake")
+	objects := d.objectsOf(t)
+
+	raft := d.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "restore", "--yes", "--to-time", "2020-01-01T00:00:00Z"), 1,
+		`demo is unchanged: .*choose one of these: .*`+time.Now().UTC().Format(time.DateOnly))
+
+	out := d.runDocs(t, docRestoreInPlace, exampleTime, at)
+	d.say("%s", out)
+	r.awaitWrites(200)
+	result := r.end() // the history is not linearizable, because the restore has undone writes
+	outage := result.History.Figures(result.Length).Gap
+	d.say("  the clients could not write for %v", outage)
+	if outage.Length() > maxRestoreOutage {
+		t.Errorf("the outage has lasted longer than %v", maxRestoreOutage)
+	}
+
+	d.checkState(t, "state/before")
+	if n := len(d.keys(t, fill.Prefix)); n != fill.Keys {
+		t.Errorf("%d of %d keys are restored", n, fill.Keys)
+	}
+	d.awaitObjects(t, objects)
+
+	// Helm still owns the fields of the RaftCluster.
+	d.checkWrites(t, former, true)
+	d.addUser(t, "former", false)
+	d.upgrade(t, "--wait")
+	d.checkWrites(t, former, false)
+
+	// The backup has the user that was just withdrawn.
+	d.put(t, "state/later", "1")
+	wayBack := regexp.MustCompile(`--backup (\S+)`).FindStringSubmatch(out)[1]
+	d.say("%s", d.runDocs(t, docUndoRestore, exampleBackup, wayBack))
+	d.checkState(t, "state/before", "state/mistake")
+	d.checkWrites(t, former, false)
+
+	d.undoFromCopy(t)
+	d.awaitObjects(t, d.withoutSecret(objects, "demo-former"))
+	d.checkAfterGuide(t)
+}
+
+// addUser makes the user shop the only one of the values, or adds another one to it.
+func (d *deployment) addUser(t *testing.T, user string, add bool) {
+	users := []string{"shop"}
+	if add {
+		users = append(users, user)
+	}
+
+	const entry = "{user: %s, prefixes: [shop/], certificate: {secretName: demo-%[1]s}}"
+	var entries []string
+	for _, u := range users {
+		entries = append(entries, fmt.Sprintf(entry, u))
+	}
+	d.set(t, "spec: {access: ["+strings.Join(entries, ", ")+"]}")
+}
+
+// checkWrites checks whether a user may write.
+func (c cluster) checkWrites(t *testing.T, user *load.Credentials, want bool) {
+	t.Helper()
+	_, err := c.etcdctlIn(t.Context(), clientPod(), user, c.service(), "put", "shop/key", "1")
+	if (err == nil) != want {
+		t.Errorf("the write with %s should succeed: %v; its error is %v", user.Cert, want, err)
+	}
+}
+
+// secondBetween writes and archives two keys, and returns a second between them.
+func (c cluster) secondBetween(t *testing.T, first, second string) string {
+	t.Helper()
+	c.put(t, first, "1")
+	at := time.Now().Truncate(time.Second).Add(time.Second)
+	<-time.After(time.Until(at.Add(time.Second + format.MarkTolerance))) // one of the two marks is enough
+	c.putArchived(t, second)
+	return at.UTC().Format(time.RFC3339)
+}
+
+// checkState checks the keys below state/.
+func (c cluster) checkState(t *testing.T, keys ...string) {
+	t.Helper()
+	want := map[string]bool{}
+	for _, key := range keys {
+		want[key] = true
+	}
+	if got := c.keys(t, "state/"); !maps.Equal(got, want) {
+		t.Errorf("%s has the keys %v, want %v", c.name, got, keys)
+	}
+}
+
+// objectsOf returns the names of the objects in the namespace that a clone or a restore could leave behind.
+func (c cluster) objectsOf(t *testing.T) string {
+	t.Helper()
+	return c.kubectl(t, "get", "-n", c.namespace, "-o", "name", "--selector", "owner!=helm",
+		"raftclusters,statefulsets,services,secrets,pvc,serviceaccounts,networkpolicies,poddisruptionbudgets")
+}
+
+func (cluster) withoutSecret(objects, name string) string {
+	return strings.Replace(objects, "secret/"+name+"\n", "", 1)
+}
+
+// awaitObjects waits until objectsOf has an earlier result.
+func (c cluster) awaitObjects(t *testing.T, want string) {
+	t.Helper()
+	c.until(t, "nothing is left behind", func(context.Context) error {
+		if got := c.objectsOf(t); got != want {
+			return fmt.Errorf("the namespace has\n%s\nwant\n%s", got, want)
+		}
+		return nil
+	})
+}
+
+// restoreInTrouble cancels a restore in place that has failed, and restores a cluster that has lost all volumes.
+func (s *suite) restoreInTrouble(t *testing.T) {
+	s.objectStore(t)
+	c := s.inNamespace(t, "restore-trouble", name)
+	c.runDocs(t, docCredentials)
+	c.apply(t, fmt.Sprintf(fresh, c.namespace, c.name, "{backup: {archive: {interval: 1s}, target: "+s3Target+"}}"))
+	c.awaitReady(t, 3)
+	at := c.secondBetween(t, "state/before", "state/mistake")
+	before := c.get(t).Status
+
+	objects := c.objectsOf(t)
+	c.say("%s", c.runDocs(t, docRehearse))
+	c.awaitObjects(t, objects)
+
+	// Nobody has tried this time, and the archive does not have it.
+	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, "2020-01-01T00:00:00Z")
+	c.awaitRestorePhase(t, api.PhaseFailed, "--cancel")
+	failed := c.kubectl(t, "get", "-n", c.namespace, "raft/demo", "-o", "jsonpath={.spec.restoreInPlace}")
+	c.say("%s", c.runDocs(t, docCancelRestore))
+	c.checkState(t, "state/before", "state/mistake")
+	if id := c.get(t).Status.ClusterID; id != before.ClusterID {
+		t.Errorf("after the cancellation the cluster has the ID %s, want %s", id, before.ClusterID)
+	}
+
+	// A sync from Git brings the confirmed request back.
+	c.patchSpec(t, "{restoreInPlace: "+failed+"}")
+	c.awaitRestorePhase(t, api.PhasePlanned, "set spec.restoreInPlace.confirm")
+
+	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, at)
+	c.awaitRestorePhase(t, api.PhaseComplete, "restored revision")
+	c.awaitReady(t, 3)
+	c.checkState(t, "state/before")
+
+	c.putArchived(t, "state/later")
+	c.kubectl(t, "delete", "-n", c.namespace, "pvc,pods", "--selector", api.LabelCluster+"="+c.name, "--wait=false")
+	c.kubectl(t, "wait", "-n", c.namespace, "raft/demo", "--timeout=3m",
+		`--for=jsonpath={.status.conditions[?(@.type=="Stalled")].reason}=`+api.ReasonAllMembersLost)
+	c.say("%s", c.runScript(t, "kubectl raft restore demo"))
+	c.checkState(t, "state/before", "state/later")
+}
+
+// awaitRestorePhase waits until a restore in place is in a phase, with a message that contains a text.
+func (c cluster) awaitRestorePhase(t *testing.T, phase api.Phase, text string) {
+	t.Helper()
+	c.awaitState(t, "the restore is "+string(phase), func(live *api.RaftCluster) error {
+		status := live.Status.RestoreInPlace
+		if status == nil || status.Phase != phase || !strings.Contains(status.Message, text) {
+			return fmt.Errorf("its status is %+v", status)
+		}
+		c.say("  %s", status.Message)
+		return nil
+	})
+}
