@@ -123,9 +123,13 @@ func (m Migration) Describe() string {
 	return text
 }
 
-// StandbyPrefix begins the name of a data directory inside a member's own, to which a restore in place writes. The
-// member switches to it at its next start, unless its own data belongs to a cluster that is not abandoned.
+// StandbyPrefix begins the name of a data directory inside a member's own, to which a restore in place writes.
 const StandbyPrefix = "standby-"
+
+// StandbyName returns the name of a standby that the member switches to once the cluster with an ID is abandoned.
+func StandbyName(replacedCluster, suffix string) string {
+	return StandbyPrefix + replacedCluster + "-" + suffix
+}
 
 // JobResult is what a command reports to the operator in the termination message of its Job's container, which has at
 // most 4 KiB.

@@ -88,7 +88,13 @@ neither the cluster nor its backups. kubectl delete raftcluster CLONE removes it
 
 		manifest := c.NewClone(args[0], source)
 		if dryRun {
-			return format.Write(cmd.OutOrStdout(), manifest, func(w io.Writer) {
+			fields := map[string]any{
+				"apiVersion": manifest.APIVersion,
+				"kind":       manifest.Kind,
+				"metadata":   manifest.ObjectMeta,
+				"spec":       manifest.Spec,
+			}
+			return format.Write(cmd.OutOrStdout(), fields, func(w io.Writer) {
 				fmt.Fprintf(w, "RaftCluster %s would be created: add -o yaml to see it.\n", manifest.Name)
 			})
 		}
@@ -152,6 +158,8 @@ type restoreOptions struct {
 	plugin
 	state                         stateFlags
 	confirmed, skipBackup, cancel bool
+	// wayBack says how to undo the restore, once the backup for that exists.
+	wayBack string
 }
 
 func (p plugin) newRestoreCommand() *cobra.Command {
@@ -203,7 +211,7 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	if result == nil || result.Phase != want {
 		return fmt.Errorf("the restore has not ended as %s: see status.restoreInPlace of RaftCluster %s", want, c.Name)
 	}
-	fmt.Fprintf(out, "%s is ready: %s\n", c.Name, result.Message)
+	fmt.Fprintf(out, "%s is ready: %s\n%s", c.Name, result.Message, o.wayBack)
 	return nil
 }
 
@@ -292,6 +300,9 @@ func (o *restoreOptions) backUp(cmd *cobra.Command, c kube.Cluster) error {
 	if err := now.AwaitBackup(ctx, backup, progressOf(cmd, "RaftBackup "+name)); err != nil {
 		return err
 	}
-	fmt.Fprintf(out, "To undo this restore: kubectl raft restore -n %s %s --backup %s\n", c.Namespace, c.Name, name)
+
+	o.wayBack = fmt.Sprintf("To undo this restore: kubectl raft restore -n %s %s --backup %s\n",
+		c.Namespace, c.Name, name)
+	fmt.Fprint(out, o.wayBack)
 	return nil
 }

@@ -187,7 +187,8 @@ func RestoreJob(c *api.RaftCluster, d Defaults, member string, r *api.RestoreSpe
 
 	clusterID, standby := c.Status.ClusterID, ""
 	if inPlace := c.Status.RestoreInPlace; inPlace.InProgress() {
-		clusterID, standby = inPlace.NewClusterID, admin.StandbyPrefix+inPlace.NewClusterID
+		clusterID = inPlace.NewClusterID
+		standby = admin.StandbyName(inPlace.OldClusterID, clusterID)
 	}
 
 	j := memberJob(c, d, inherited, RestoreJobName(c), "restore", member, clusterID, standby)

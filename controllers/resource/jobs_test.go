@@ -119,13 +119,13 @@ func TestRestoreInPlace(t *testing.T) {
 	source := c.InitialRestore()
 	c.Spec.Bootstrap = api.BootstrapSpec{}
 	c.Status.ClusterVersion = "0.2"
-	c.Status.RestoreInPlace = &api.RestoreInPlaceStatus{NewClusterID: "ab"}
+	c.Status.RestoreInPlace = &api.RestoreInPlaceStatus{OldClusterID: "0c", NewClusterID: "ab"}
 	c.Status.RestoreInPlace.Phase = api.PhaseRunning
 
 	args := strings.Join(RestoreJob(c, Defaults{}, "archive-0", source).Spec.Template.Spec.Containers[0].Args, " ")
 	for text, want := range map[string]bool{
 		"--cluster-id=ab ":      true,
-		"/standby-ab ":          true,
+		"/standby-0c-ab ":       true,
 		"--cluster-version=0.2": true,
 		"--or-empty":            false,
 	} {

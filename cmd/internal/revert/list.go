@@ -211,7 +211,7 @@ func (o *Options) list(ctx context.Context, s *store, out *printer) error {
 
 		// The change at the compacted revision cannot be undone either: that needs the state before it.
 		first = compacted + 1
-		earlier = "are compacted: to undo them, restore a copy and set --from"
+		earlier = "are compacted: to undo them, restore a copy (kubectl raft clone) and set --from"
 		h = history{limit: o.limit}
 	}
 	h.finish()

@@ -211,6 +211,7 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 		replicas = 1
 	}
 	isCurrent := first.Name != "" && !first.Terminating && !seen.outdated(first)
+	isOutdated := first.Name != "" && !first.Terminating && !isCurrent
 	isEmpty := isCurrent && first.Report != nil && first.Report.State == admin.StateUnjoined
 
 	switch {
@@ -223,8 +224,10 @@ func startRestoredMember(want Spec, seen Observation, s Step) Step {
 		s.Message += ": starting only the restored member"
 	case replicas == 0:
 		s, _ = s.wait("%s: waiting until the StatefulSet's template names the old cluster as abandoned", s.Message)
-	case seen.outdated(first) && first.Name != "" && !first.Terminating:
+	case isOutdated && !first.Running && first.Report == nil: // as in deleteDeadPods
 		s.Action = DeletePod{Pod: first, StatefulSet: set}
+	case isOutdated && !seen.isMember(first) && seen.Refused[newPod(first.Name)] == "":
+		s.Action, s.Recreates = DeletePod{Pod: first, StatefulSet: set}, newPod(first.Name)
 	case !hasLeader || len(seen.Pods) > 1:
 		s, _ = s.wait("%s: waiting for the restored member: %s", s.Message, describeVolumes(want, seen))
 	default:
@@ -251,8 +254,11 @@ func deleteOldVolumes(want Spec, seen Observation, s Step) Step {
 	}
 
 	status := seen.Persisted.InPlace
+	result := status.RestoreStatus
+	result.Unused = nil // giving up newer data is the purpose
+
 	s.Event = api.EventRestored
-	return enterPhase(s, status, api.PhaseComplete, restoredMessage(status.RestoreStatus))
+	return enterPhase(s, status, api.PhaseComplete, restoredMessage(result))
 }
 
 // cancelRestore stops the Job and the restored member. It does not wait for old Pods, whose node may be lost.
@@ -281,12 +287,12 @@ func checkWayBack(s *situation) finding {
 	status := s.seen.Persisted.InPlace
 	retries := s.seen.Job != nil && s.seen.Job.Problem != ""
 	inTrouble := retries || s.step.Reason != api.ReasonRestoring || s.step.Stalled != ""
-	if !status.Cancelable() || s.step.Acts() || !inTrouble {
+	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || !inTrouble {
 		return finding{}
 	}
 	return finding{
-		detail: fmt.Sprintf("to go back to the old data, run kubectl raft restore %s --cancel, "+
-			"or set spec.restoreInPlace.cancel to %q", s.want.Name, status.Plan),
+		detail: fmt.Sprintf("to go back to the old data, run kubectl raft restore -n %s %s --cancel, "+
+			"or set spec.restoreInPlace.cancel to %q", s.want.Namespace, s.want.Name, status.Plan),
 	}
 }
 

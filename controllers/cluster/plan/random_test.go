@@ -348,6 +348,15 @@ func TestEarlierFailuresOfUpgrades(t *testing.T) {
 	})
 }
 
+// TestEarlierFailuresOfRestores is TestEarlierFailures for worlds that also need restoreFaults.
+func TestEarlierFailuresOfRestores(t *testing.T) {
+	checkSeeds(t, faults(), map[string]uint64{
+		"an unfinished restore starts after the RaftCluster was applied again": 37353717,
+		"the same beside old members":                                          37383698,
+		"the restored member is restarted, and its new Pod is refused":         37437685,
+	})
+}
+
 func TestStalledAfterDeadline(t *testing.T) {
 	w := newWorld(rand.New(rand.NewPCG(1, 1)), Spec{Name: "db", Replicas: 3})
 	w.requireDone(t)

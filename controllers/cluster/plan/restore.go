@@ -120,7 +120,7 @@ func restoredMessage(r api.RestoreStatus) string {
 		parts = append(parts, "signatures were not verified")
 	}
 	if len(r.Unused) > 0 {
-		parts = append(parts, "newer data was not used: see unused in the status of the restore")
+		parts = append(parts, "newer data was not used: see status.restore.unused")
 	}
 	return strings.Join(append(parts, r.Warnings...), "; ")
 }

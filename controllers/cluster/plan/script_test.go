@@ -71,6 +71,7 @@ func TestScripts(t *testing.T) {
 				d.MaybeScanArgs(t, "replicas", &replicas)
 				w = newWorld(rand.New(rand.NewPCG(seed, seed)), Spec{
 					Name:        "db",
+					Namespace:   "shop",
 					Replicas:    int32(replicas),
 					KeepVolumes: d.HasArg("keep"),
 				})

@@ -32,6 +32,7 @@ type jobState struct {
 type standby struct {
 	member, cluster string
 	corrupt         bool
+	replaces        string
 }
 
 // restoreFaults request restores in place. Other faults occur while they run.
@@ -211,7 +212,7 @@ func (w *world) createJob(s Step, a RunJob) {
 func (w *world) runJob() {
 	j, c := w.job, w.claims[0]
 	switch {
-	case j == nil || w.rng.IntN(2) == 0:
+	case j == nil || w.persisted.InPlace == nil || w.rng.IntN(2) == 0:
 	case j.Terminating:
 		w.job = nil
 	case j.Succeeded || j.Failed:
@@ -236,7 +237,11 @@ func (w *world) writeStandby(c *claimState, cluster string) {
 
 	member := admin.Member{ID: w.id("m"), Name: w.names[0], Suffrage: admin.SuffrageVoter}
 	c.standbys = slices.DeleteFunc(c.standbys, func(s standby) bool { return s.cluster == cluster })
-	c.standbys = append(c.standbys, standby{member: member.ID, cluster: cluster})
+	c.standbys = append(c.standbys, standby{
+		member:   member.ID,
+		cluster:  cluster,
+		replaces: w.persisted.InPlace.OldClusterID,
+	})
 
 	w.groups = slices.DeleteFunc(w.groups, func(g *group) bool { return g.id == cluster })
 	w.groups = append(w.groups, &group{
@@ -250,13 +255,16 @@ func (w *world) writeStandby(c *claimState, cluster string) {
 // chooseData does what a member does with its volume at its start.
 func (c *claimState) chooseData(abandoned []string) {
 	isCurrent := func(s standby) bool { return s.cluster != "" && !slices.Contains(abandoned, s.cluster) }
-	own := standby{c.member, c.cluster, c.corrupt}
-	next := slices.IndexFunc(c.standbys, isCurrent)
+	own := standby{member: c.member, cluster: c.cluster, corrupt: c.corrupt}
+	next := slices.IndexFunc(c.standbys, func(s standby) bool {
+		return isCurrent(s) && slices.Contains(abandoned, s.replaces)
+	})
 
 	switch {
 	case isCurrent(own):
 		return
 	case next >= 0:
+		own.replaces = c.standbys[next].cluster
 		own, c.standbys[next] = c.standbys[next], own
 	case own.cluster != "":
 		own = standby{}

@@ -43,6 +43,9 @@ type NoStateError struct{ error }
 // Unwrap returns the cause.
 func (e NoStateError) Unwrap() error { return e.error }
 
+// idleDelay is how long it may take until the archive of a cluster without writes has a time.
+const idleDelay = 90 * time.Second
+
 // How a person chooses, in both the command and the RaftCluster.
 const (
 	chooseCluster = "set the cluster ID (--from-cluster, or restore.clusterID)"
@@ -71,6 +74,9 @@ func (r Repository) choose(all []*Catalog, p Point) (*Branch, error) {
 	case len(fitting) == 0 && p.Backup != "" && !slices.ContainsFunc(scope, hasBackup):
 		return nil, fmt.Errorf("%s has no backup %s that can be used: %w",
 			r.Store, p.Backup, whyUnusable(all, p.Backup))
+	case len(fitting) == 0 && r.Now().Sub(p.Time).Abs() < idleDelay:
+		return nil, fmt.Errorf("%s does not have the requested time yet, and an idle cluster uploads only once a "+
+			"minute: try again then, or choose one of these: %s", r.Store, describe(scope))
 	case len(fitting) == 0:
 		return nil, fmt.Errorf("%s does not have the requested time or revision: choose one of these: %s",
 			r.Store, describe(scope))

@@ -13,25 +13,27 @@ import (
 )
 
 // A standby is a complete data directory inside the member's own. A restore in place writes one, so that the old data
-// stays on the volume as the way back. The member exchanges the two at its start, in steps that the names record:
+// stays on the volume as the way back. Its name says which cluster it replaces, see admin.StandbyName. Once that one is
+// abandoned, the member exchanges the two at its start, in steps that the names record:
 //
-//	step  standby-A           standby-leaving     the member's directory
-//	      cluster A                               cluster B
-//	1     is standby-chosen                       cluster B
-//	2                         gets cluster B      is empty
-//	3                         is standby-RANDOM
+//	step  standby-OLD-…       standby-leaving     the member's directory
+//	      cluster NEW                             cluster OLD
+//	1     is standby-chosen                       cluster OLD
+//	2                         gets cluster OLD    is empty
+//	3                         is standby-NEW-…
 //	4     is standby-entering
-//	5     is removed                              gets cluster A
+//	5     is removed                              gets cluster NEW
 //
-// Each step can be repeated, and none deletes data. To go back, the operator abandons cluster A instead of B.
+// Each step can be repeated, and none deletes data. To go back, the operator abandons cluster NEW instead of OLD.
 const (
 	chosenStandby   = admin.StandbyPrefix + "chosen"
 	leavingStandby  = admin.StandbyPrefix + "leaving"
 	enteringStandby = admin.StandbyPrefix + "entering"
 )
 
-// ActivateStandby exchanges the data of a stopped member for a standby, if only the standby belongs to a cluster that
-// is not abandoned. It also completes an interrupted exchange. It returns vfs.ErrLocked or an error of the file system.
+// ActivateStandby exchanges the data of a stopped member for a standby that replaces an abandoned cluster, if only the
+// standby belongs to a cluster that is not abandoned. It also completes an interrupted exchange. It returns
+// vfs.ErrLocked or an error of the file system.
 func ActivateStandby(fsys vfs.FS, path string, abandoned []raft.ClusterID) (activated bool, err error) {
 	if names, _ := standbys(fsys, path); len(names) == 0 { // Open reports the error
 		return false, nil
@@ -57,7 +59,10 @@ func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err e
 		other := Dir{fs: d.fs, path: filepath.Join(d.path, name)}
 		return other.hasJoined() && !slices.Contains(abandoned, other.id.Cluster)
 	}
-	next := slices.IndexFunc(names, isCurrent)
+	next := slices.IndexFunc(names, func(name string) bool {
+		replaces := func(id raft.ClusterID) bool { return strings.HasPrefix(name, admin.StandbyName(id.String(), "")) }
+		return slices.ContainsFunc(abandoned, replaces) && isCurrent(name)
+	})
 
 	switch {
 	case slices.Contains(names, enteringStandby):
@@ -80,13 +85,19 @@ func (d *Dir) activateStandby(abandoned []raft.ClusterID) (activated bool, err e
 
 // leave performs steps 2 to 4.
 func (d *Dir) leave() error {
+	chosen := Dir{fs: d.fs, path: filepath.Join(d.path, chosenStandby)}
+	if err := chosen.readIdentity(); err != nil {
+		return err
+	}
+	wayBack := admin.StandbyName(chosen.id.Cluster.String(), fmt.Sprintf("%016x", Random64()))
+
 	if err := errors.Join(d.fs.MkdirAll(filepath.Join(d.path, leavingStandby)), d.fs.SyncDir(d.path)); err != nil {
 		return err
 	}
 	if err := d.moveMember(".", leavingStandby); err != nil {
 		return err
 	}
-	if err := d.renameDurably(leavingStandby, fmt.Sprintf("%s%016x", admin.StandbyPrefix, Random64())); err != nil {
+	if err := d.renameDurably(leavingStandby, wayBack); err != nil {
 		return err
 	}
 	return d.renameDurably(chosenStandby, enteringStandby)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/raft"
 )
@@ -16,7 +17,7 @@ import (
 func withStandby(t *testing.T) *vfs.Mem {
 	t.Helper()
 	disk := vfs.NewMem()
-	for i, path := range []string{"data", "data/standby-2"} {
+	for i, path := range []string{"data", "data/" + admin.StandbyName(raft.ClusterID(1).String(), "a")} {
 		d, err := Open(disk, path, "a", 0, Random64)
 		if err != nil {
 			t.Fatal(err)
@@ -92,5 +93,21 @@ func TestStandbyWaits(t *testing.T) {
 	notes, _ := disk.List(filepath.Join("data", "notes"))
 	if len(left) > 0 || len(notes) != 1 {
 		t.Errorf("the standbys %v and the notes %v are left", left, notes)
+	}
+}
+
+// TestStandbyNeedsAbandonedCluster: a restore that the operator has not completed does not start on an empty volume
+// either. Other volumes may still hold the old cluster.
+func TestStandbyNeedsAbandonedCluster(t *testing.T) {
+	disk := withStandby(t)
+	if err := errors.Join(disk.RemoveAll("data/identity"), disk.RemoveAll("data/log")); err != nil {
+		t.Fatal(err)
+	}
+
+	if activated, err := ActivateStandby(disk, "data", []raft.ClusterID{7}); activated || err != nil {
+		t.Errorf("activated: %v, error: %v", activated, err)
+	}
+	if err := startAs(disk, 2, 7, 1); err != nil {
+		t.Error(err)
 	}
 }
