@@ -200,7 +200,7 @@ const (
 	// spread constraints of the members ignore such Pods.
 	LabelAuxiliary = "raftsman.dev/auxiliary"
 	// LabelCloneOf on a RaftCluster names the cluster from whose backups kubectl raft clone has made it. Its Pods are
-	// auxiliary, and its signing key is deleted with it.
+	// auxiliary, its claims have this label too, and its signing key is deleted with it.
 	LabelCloneOf = "raftsman.dev/clone-of"
 
 	// AnnotationRestartedAt on a RaftCluster is copied to its Pods. Any new value triggers a rolling restart.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -128,7 +129,12 @@ func describeClone(ctx context.Context, w io.Writer, original, clone kube.Cluste
 	fmt.Fprintf(w, "  keys: %s; now in %s: %s\n", countKeys(ctx, clone), original.Name, countKeys(ctx, original))
 
 	for _, unused := range r.Unused {
-		fmt.Fprintln(w, "  not in it:", unused)
+		// Each earlier restore has left a branch that no longer matters.
+		ofAnother := strings.HasPrefix(unused, "branch ") && !strings.HasPrefix(unused, "branch "+r.Branch) &&
+			!strings.HasPrefix(unused, "branch "+original.Status.ClusterID)
+		if !ofAnother {
+			fmt.Fprintln(w, "  not in it:", unused)
+		}
 	}
 	for _, warning := range r.Warnings {
 		fmt.Fprintln(w, "  warning:", warning)
@@ -208,8 +214,11 @@ func (o *restoreOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) err
 	if o.cancel {
 		want = api.PhaseCanceled
 	}
-	if result == nil || result.Phase != want {
-		return fmt.Errorf("the restore has not ended as %s: see status.restoreInPlace of RaftCluster %s", want, c.Name)
+	switch {
+	case result == nil:
+		return fmt.Errorf("%s is ready, but its status no longer says how the restore has ended", c.Name)
+	case result.Phase != want:
+		return fmt.Errorf("the restore is %s and not %s: %s", result.Phase, want, result.Message)
 	}
 	fmt.Fprintf(out, "%s is ready: %s\n%s", c.Name, result.Message, o.wayBack)
 	return nil
@@ -232,8 +241,7 @@ func (o *restoreOptions) begin(cmd *cobra.Command, c kube.Cluster) error {
 		return fmt.Errorf("%s is unchanged: %w", c.Name, err)
 	}
 	if err := o.backUp(cmd, c); err != nil {
-		return fmt.Errorf("%s is unchanged: %w\nTo restore it without a backup as the way back, set --skip-backup",
-			c.Name, err)
+		return fmt.Errorf("this command has not changed %s: %w", c.Name, err)
 	}
 	if err := c.BeginRestore(cmd.Context(), to); err != nil {
 		return fmt.Errorf("%w\nTo see whether the restore has begun: kubectl raft status -n %s %s",
@@ -252,7 +260,7 @@ func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.Restore
 	fmt.Fprintf(out, "Trying the restore in the temporary cluster %s. %s keeps running.\n", manifest.Name, c.Name)
 	trial, err := c.CreateClone(ctx, manifest, progressOf(cmd, manifest.Name))
 	if trial.UID != "" {
-		defer func() { err = errors.Join(err, trial.Delete(context.WithoutCancel(ctx))) }()
+		defer func() { err = errors.Join(err, trial.DeleteClone(context.WithoutCancel(ctx))) }()
 	}
 	if apierrors.IsAlreadyExists(err) {
 		return fmt.Errorf("%w: another restore waits for its confirmation; if it was killed, delete that cluster", err)
@@ -270,11 +278,35 @@ func (o *restoreOptions) try(cmd *cobra.Command, c kube.Cluster, to *api.Restore
 	describeClone(ctx, out, c, trial)
 	fmt.Fprintf(out, "To read it, use another terminal: kubectl raft etcdctl -n %s %s -- get KEY\n",
 		c.Namespace, trial.Name)
+	if err := o.checkSurvivors(cmd, c, proven.Revision); err != nil {
+		return err
+	}
+
 	fmt.Fprintf(out, "%s loses all writes after that state, and is down until it is restored.\n", c.Name)
 	question := fmt.Sprintf("Replace the data of %s in namespace %s?", c.Name, c.Namespace)
 	if !o.confirmed && !output.Confirm(cmd, question) {
 		return errors.New("answer yes, or set --yes")
 	}
+	return nil
+}
+
+// checkSurvivors protects the writes that only the members of a cluster without a quorum have. No backup can save them.
+func (o *restoreOptions) checkSurvivors(cmd *cobra.Command, c kube.Cluster, restored int64) error {
+	now, err := o.cluster(cmd.Context(), c.Name)
+	if err != nil {
+		return err
+	}
+	member, revision := now.NewestSurvivor()
+	if revision <= restored {
+		return nil
+	}
+
+	newer := fmt.Sprintf("%s has the newer revision %d, which a recovery would keep (docs/guides/recovery.md)",
+		member, revision)
+	if o.state.selectsNewest() {
+		return fmt.Errorf("%s; to give it up, set --to-revision %d", newer, restored)
+	}
+	warn(cmd, newer+"; the restore deletes it, and no backup can be taken without a quorum")
 	return nil
 }
 
@@ -285,6 +317,8 @@ func (o *restoreOptions) backUp(cmd *cobra.Command, c kube.Cluster) error {
 	switch {
 	case err != nil:
 		return err
+	case now.Status.ClusterID != c.Status.ClusterID || now.Status.RestoreInPlace.InProgress():
+		return errors.New("another restore or a recovery has begun meanwhile: see kubectl raft status")
 	case now.MayServe() && o.state.selectsNewest():
 		return errors.New("it serves clients again")
 	case o.skipBackup || !now.MayServe():
@@ -294,11 +328,14 @@ func (o *restoreOptions) backUp(cmd *cobra.Command, c kube.Cluster) error {
 
 	name := c.Name + "-before-restore-" + time.Now().UTC().Format("20060102150405")
 	backup, err := now.CreateBackup(ctx, kube.BackupOptions{Name: name, IgnoreSchedules: true}, time.Now())
-	if err != nil {
-		return err
+	if err == nil {
+		err = now.AwaitBackup(ctx, backup, progressOf(cmd, "RaftBackup "+name))
 	}
-	if err := now.AwaitBackup(ctx, backup, progressOf(cmd, "RaftBackup "+name)); err != nil {
-		return err
+	if ctx.Err() != nil {
+		return errors.New("it was interrupted")
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nTo restore without a backup as the way back, set --skip-backup", err)
 	}
 
 	o.wayBack = fmt.Sprintf("To undo this restore: kubectl raft restore -n %s %s --backup %s\n",

@@ -135,6 +135,19 @@ func TestRestoreInPlace(t *testing.T) {
 	}
 }
 
+// TestClone: the claims of a clone are marked from their creation, and its signing key is deleted with it.
+func TestClone(t *testing.T) {
+	c := load(t, "testdata/archive.cr.yaml")
+	c.Labels = map[string]string{api.LabelCloneOf: "demo"}
+	c.Spec.Backup = nil
+
+	claim := StatefulSet(c, Defaults{}, Sizes{}).Spec.VolumeClaimTemplates[0]
+	owners := SigningSecret(c, nil, nil).OwnerReferences
+	if claim.Labels[api.LabelCloneOf] != "demo" || len(owners) != 1 {
+		t.Errorf("the claim has the labels %v, and the signing key the owners %v", claim.Labels, owners)
+	}
+}
+
 // TestJobTemplate: jobPodTemplate adds to the inherited volumes, and moves only Jobs without a member's volume.
 func TestJobTemplate(t *testing.T) {
 	c := load(t, "testdata/archive.cr.yaml")

@@ -54,10 +54,14 @@ func without(all map[string]string, keys []string) map[string]string {
 // ClaimMetadata returns what the spec adds to the volume claims.
 func ClaimMetadata(c *api.RaftCluster) api.Metadata {
 	common, own := c.Spec.CommonMetadata, c.Spec.Storage.ClaimTemplate.Metadata
-	return api.Metadata{
+	m := api.Metadata{
 		Labels:      merged(common.Labels, own.Labels),
 		Annotations: merged(common.Annotations, own.Annotations),
 	}
+	if isClone(c) { // a claim gets its owner only a moment after its creation, and the clone may be deleted before
+		m.Labels = merged(m.Labels, map[string]string{api.LabelCloneOf: c.Labels[api.LabelCloneOf]})
+	}
+	return m
 }
 
 // BackupMeta returns the metadata of a RaftBackup of the cluster. It has no owner. Like a volume claim that is kept, it

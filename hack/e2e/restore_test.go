@@ -186,12 +186,28 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.awaitReady(t, 3)
 	c.checkState(t, "state/before")
 
+	// The last write reaches no archive, and only one member survives.
 	c.putArchived(t, "state/later")
-	c.kubectl(t, "delete", "-n", c.namespace, "pvc,pods", "--selector", api.LabelCluster+"="+c.name, "--wait=false")
-	c.kubectl(t, "wait", "-n", c.namespace, "raft/demo", "--timeout=3m",
-		`--for=jsonpath={.status.conditions[?(@.type=="Stalled")].reason}=`+api.ReasonAllMembersLost)
+	s.objectStoreReplicas(t, 0)
+	c.put(t, "state/unarchived", "1")
+	c.loseVolumes(t, api.ReasonQuorumLost, "demo-1", "demo-2")
+	s.objectStoreReplicas(t, 1)
+	raft := c.plugin(t)
+	raft.expect(t, raft.command(t.Context(), "restore", "--yes"), 1, `demo-0 has the newer revision \d+`)
+
+	c.loseVolumes(t, api.ReasonAllMembersLost, "demo-0")
 	c.say("%s", c.runScript(t, "kubectl raft restore demo"))
 	c.checkState(t, "state/before", "state/later")
+}
+
+// loseVolumes deletes the volumes of members, and waits until the cluster is stalled for a reason.
+func (c cluster) loseVolumes(t *testing.T, reason string, members ...string) {
+	t.Helper()
+	for _, member := range members {
+		c.kubectl(t, "delete", "-n", c.namespace, "pvc/data-"+member, "pod/"+member, "--wait=false")
+	}
+	c.kubectl(t, "wait", "-n", c.namespace, "raft/"+c.name, "--timeout=3m",
+		`--for=jsonpath={.status.conditions[?(@.type=="Stalled")].reason}=`+reason)
 }
 
 // awaitRestorePhase waits until a restore in place is in a phase, with a message that contains a text.

@@ -155,7 +155,7 @@ func (c Cluster) CreateClone(ctx context.Context, object *api.RaftCluster, progr
 
 	// The advice in the message concerns objects that are about to be deleted.
 	cause, _, _ := strings.Cut(clone.stalledMessage(), api.RetryMarker)
-	return clone, errors.Join(errors.New(cause), clone.Delete(ctx))
+	return clone, errors.Join(errors.New(cause), clone.DeleteClone(ctx))
 }
 
 // checkNoVolumes returns an error if a new cluster would adopt volumes that were kept. A clone would delete them with
@@ -169,9 +169,10 @@ func (c Cluster) checkNoVolumes(ctx context.Context) error {
 	for _, claim := range claims.Items {
 		ordinal, _ := strings.CutPrefix(claim.Name, resource.ClaimName(c.Name+"-"))
 		_, err := strconv.ParseUint(ordinal, 10, 16)
-		isKept := claim.DeletionTimestamp == nil && len(claim.OwnerReferences) == 0
+		isKept := claim.DeletionTimestamp == nil && len(claim.OwnerReferences) == 0 && !isUnusedByClone(&claim)
 		if err == nil && ordinal != claim.Name && isKept {
-			return fmt.Errorf("the name %s is in use by the claim %s: choose another one", c.Name, claim.Name)
+			return fmt.Errorf("claim %s may hold the data of an earlier cluster %s: delete it, or use another name",
+				claim.Name, c.Name)
 		}
 	}
 	return nil
@@ -182,11 +183,27 @@ func (c Cluster) stalledMessage() string {
 	return c.Status.FullMessage(meta.FindStatusCondition(c.Status.Conditions, api.ConditionStalled).Message)
 }
 
-// Delete deletes the RaftCluster, if it still exists. It returns the error of the API server.
-func (c Cluster) Delete(ctx context.Context) error {
-	err := c.client.Objects.Delete(ctx, c.RaftCluster, client.Preconditions{UID: &c.UID})
+// isUnusedByClone reports whether a claim was created for a clone that has never served.
+func isUnusedByClone(claim *corev1.PersistentVolumeClaim) bool {
+	return claim.Labels[api.LabelCloneOf] != "" && claim.Annotations[api.AnnotationMember] == ""
+}
+
+// DeleteClone deletes a clone, also one that is so new that it does not own its claim yet. It returns the error of the
+// API server.
+func (c Cluster) DeleteClone(ctx context.Context) error {
+	objects := c.client.Objects
+	err := objects.Delete(ctx, c.RaftCluster, client.Preconditions{UID: &c.UID})
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("delete RaftCluster %s: %w", c.Name, err)
+	}
+
+	claim := &corev1.PersistentVolumeClaim{}
+	err = objects.Get(ctx, c.key(resource.ClaimName(c.Name+"-0")), claim)
+	if err == nil && len(claim.OwnerReferences) == 0 && isUnusedByClone(claim) {
+		err = objects.Delete(ctx, claim, client.Preconditions{UID: &claim.UID})
+	}
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("delete the claim of RaftCluster %s: %w", c.Name, err)
 	}
 	return nil
 }

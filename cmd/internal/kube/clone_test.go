@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -101,5 +102,25 @@ func TestCloneLeavesKeptVolumes(t *testing.T) {
 	_, err = c.CreateClone(t.Context(), clone, func(string) { t.Fatal("it is created") })
 	if err == nil || !strings.Contains(err.Error(), kept.Name) {
 		t.Errorf("the error is %v", err)
+	}
+}
+
+// TestCloneDeletedAtOnce: a claim that the operator has not given an owner yet blocks no other clone, and is deleted.
+func TestCloneDeletedAtOnce(t *testing.T) {
+	scheme, err := newScheme()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: object("data-copy-0")}
+	claim.Labels = map[string]string{api.LabelCloneOf: "demo"}
+	objects := fake.NewClientBuilder().WithScheme(scheme).WithObjects(claim).Build()
+	clone := Cluster{&api.RaftCluster{ObjectMeta: object("copy")}, &Client{Objects: objects}}
+
+	if err := errors.Join(clone.checkNoVolumes(t.Context()), clone.DeleteClone(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	if objects.Get(t.Context(), clone.key(claim.Name), claim) == nil {
+		t.Error("the claim is left")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
+	"raftsman.dev/cmd/internal/status"
 )
 
 // Restorable returns why the operator would not begin a restore in place now; nil if it would.
@@ -35,6 +36,18 @@ func (c Cluster) MayServe() bool {
 	return !meta.IsStatusConditionFalse(c.Status.Conditions, api.ConditionAvailable)
 }
 
+// NewestSurvivor returns the member with the highest revision among those that answer while there is no quorum. The
+// name is empty if there is none.
+func (c Cluster) NewestSurvivor() (name string, revision int64) {
+	for _, m := range c.Status.Members {
+		answers := m.Role == status.RoleVoter || m.Role == status.RoleLearner
+		if answers && m.LastKnownState != nil && m.LastKnownState.Revision > revision {
+			name, revision = m.Name, m.LastKnownState.Revision
+		}
+	}
+	return name, revision
+}
+
 // BeginRestore requests a restore in place of the cluster that c has read, confirms its plan, and waits until it has
 // begun. It then removes the request from the spec, as it does after a refusal: the operator no longer needs it. An
 // error is the operator's refusal, or comes from the API server.
@@ -49,31 +62,34 @@ func (c Cluster) BeginRestore(ctx context.Context, to *api.RestoreSpec) (err err
 
 	written := c.Spec.RestoreInPlace.DeepCopy() // with the defaults
 	return c.await(ctx, func(string) {}, func() (done bool, _ error) {
-		status := c.Status.RestoreInPlace
+		restore := c.Status.RestoreInPlace
 		switch {
-		case status != nil && status.Plan == request.Confirm && status.To != nil:
+		case restore != nil && restore.Plan == request.Confirm && restore.To != nil:
 			return true, nil
-		case status == nil || status.To != nil || !equality.Semantic.DeepEqual(c.Spec.RestoreInPlace.To, written.To):
+		case restore == nil || restore.To != nil || !equality.Semantic.DeepEqual(c.Spec.RestoreInPlace.To, written.To):
 			return false, errors.New("another client has changed spec.restoreInPlace: if a GitOps tool reverts it, " +
 				"suspend the tool; then check kubectl raft status, and try again")
-		case status.Phase == api.PhaseRefused:
-			return false, fmt.Errorf("the operator refuses the restore, and nothing was changed: %s", status.Message)
-		case request.Confirm == status.Plan:
+		case restore.Phase == api.PhaseRefused:
+			return false, fmt.Errorf("the operator refuses the restore, and nothing was changed: %s", restore.Message)
+		case request.Confirm == restore.Plan:
 			return false, nil
 		}
 
-		request.Confirm = status.Plan
+		request.Confirm = restore.Plan
 		return false, c.setRestoreRequest(ctx, request)
 	})
 }
 
 // CancelRestore requests that the restore in progress is canceled. It returns an error if there is none that can be.
 func (c Cluster) CancelRestore(ctx context.Context) error {
-	status := c.Status.RestoreInPlace
-	if !status.Cancelable() {
+	restore := c.Status.RestoreInPlace
+	switch {
+	case !restore.Cancelable():
 		return fmt.Errorf("%s has no restore that can be canceled: a finished one is undone by another restore", c.Name)
+	case c.Spec.Paused:
+		return fmt.Errorf("%s is paused: run kubectl raft resume %[1]s first", c.Name)
 	}
-	return c.setRestoreRequest(ctx, api.RestoreInPlaceSpec{Cancel: status.Plan})
+	return c.setRestoreRequest(ctx, api.RestoreInPlaceSpec{Cancel: restore.Plan})
 }
 
 // AwaitRestore waits until the restore in progress has ended, and the cluster is ready. It calls progress with each new

@@ -167,6 +167,8 @@ func writeStandby(want Spec, seen Observation, s Step) Step {
 		s.Action, s.Recreates = DeleteClaim{Claim: claim}, newMember(claim.Pod)
 		s.Message = fmt.Sprintf("volume %s has no room for the old and the restored data: replacing it", claim.Name)
 		return s
+	case tooSmall && claim.MemberID == "":
+		return failedRestore(s, j.Problem+"; raise storage.size")
 	case tooSmall:
 		return failedRestore(s, fmt.Sprintf("%s; raise storage.size or, to give up the old data of %s, delete claim %s",
 			j.Problem, claim.Pod, claim.Name))
@@ -287,7 +289,8 @@ func checkWayBack(s *situation) finding {
 	status := s.seen.Persisted.InPlace
 	retries := s.seen.Job != nil && s.seen.Job.Problem != ""
 	inTrouble := retries || s.step.Reason != api.ReasonRestoring || s.step.Stalled != ""
-	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || !inTrouble {
+	hasOldData := slices.ContainsFunc(s.seen.Claims, func(c Claim) bool { return c.MemberID != "" && !c.Terminating })
+	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || s.want.Paused || !inTrouble || !hasOldData {
 		return finding{}
 	}
 	return finding{
