@@ -28,7 +28,7 @@ const (
 func (s *suite) restoredInPlace(t *testing.T) {
 	s.objectStore(t)
 	d := s.newDeployment(t, "in-place", name)
-	d.addUser(t, "former", true)
+	d.setUsers(t, "shop", "former")
 	d.install(t)
 	former := d.mountInClient(t, d.certifiedName()+"-former", d.secret(t, "former"))
 
@@ -69,7 +69,7 @@ func (s *suite) restoredInPlace(t *testing.T) {
 
 	// Helm still owns the fields of the RaftCluster.
 	d.checkWrites(t, former, true)
-	d.addUser(t, "former", false)
+	d.setUsers(t, "shop")
 	d.upgrade(t, "--wait")
 	d.checkWrites(t, former, false)
 
@@ -81,17 +81,12 @@ func (s *suite) restoredInPlace(t *testing.T) {
 	d.checkWrites(t, former, false)
 
 	d.undoFromCopy(t)
-	d.awaitObjects(t, d.withoutSecret(objects, "demo-former"))
+	d.awaitObjects(t, strings.Replace(objects, "secret/demo-former\n", "", 1))
 	d.checkAfterGuide(t)
 }
 
-// addUser makes the user shop the only one of the values, or adds another one to it.
-func (d *deployment) addUser(t *testing.T, user string, add bool) {
-	users := []string{"shop"}
-	if add {
-		users = append(users, user)
-	}
-
+// setUsers gives exactly these users access to the prefix shop/, with the next upgrade.
+func (d *deployment) setUsers(t *testing.T, users ...string) {
 	const entry = "{user: %s, prefixes: [shop/], certificate: {secretName: demo-%[1]s}}"
 	var entries []string
 	for _, u := range users {
@@ -136,10 +131,6 @@ func (c cluster) objectsOf(t *testing.T) string {
 	t.Helper()
 	return c.kubectl(t, "get", "-n", c.namespace, "-o", "name", "--selector", "owner!=helm",
 		"raftclusters,statefulsets,services,secrets,pvc,serviceaccounts,networkpolicies,poddisruptionbudgets")
-}
-
-func (cluster) withoutSecret(objects, name string) string {
-	return strings.Replace(objects, "secret/"+name+"\n", "", 1)
 }
 
 // awaitObjects waits until objectsOf has an earlier result.

@@ -219,9 +219,13 @@ func (w *world) runJob() {
 	case c == nil || c.uid != j.claim || c.isLost() || c.isEmpty():
 		j.Blocked = "no volume"
 	case w.jobsFail:
-		j.Blocked, j.Problem, j.Failed = "", "the backup is damaged", true
+		j.Blocked = ""
+		j.Problem = "the backup is damaged"
+		j.Failed = true
 	case c.crowded:
-		j.Blocked, j.Problem, j.FullVolumeBytes = "", "no space left", c.capacity.Value()
+		j.Blocked = ""
+		j.Problem = "no space left"
+		j.FullVolumeBytes = c.capacity.Value()
 	default:
 		j.Job = Job{Name: j.Name, UID: j.UID, Key: j.Key, Succeeded: true}
 		if c.cluster != j.cluster {
@@ -271,8 +275,12 @@ func (c *claimState) chooseData(abandoned []string) {
 	default:
 		return
 	}
-	c.member, c.cluster, c.corrupt = own.member, own.cluster, own.corrupt
-	c.removed, c.caughtUp = false, own.cluster != ""
+
+	c.member = own.member
+	c.cluster = own.cluster
+	c.corrupt = own.corrupt
+	c.removed = false
+	c.caughtUp = own.cluster != ""
 }
 
 // patchRestore records the next phase of a restore, as package act does.
