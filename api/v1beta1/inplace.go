@@ -8,10 +8,10 @@ type RestoreInPlaceSpec struct {
 	// ClusterID is status.clusterID. The restored cluster gets a new ID, so the request has no effect afterwards.
 	// +optional
 	ClusterID ID `json:"clusterID,omitempty"`
-	// To selects exactly one state: by file, or by branch and one of time, revision and backupName. A clone reports
-	// its branch in status.restore.
+	// To selects exactly one state: by file, or by branch and one of time, revision and backupName. Its fields are
+	// those of bootstrap.restore.
 	// +optional
-	// +kubebuilder:validation:XValidation:rule="has(self.file) || (has(self.branch) && (has(self.time) || has(self.revision) || has(self.backupName)))",message="restoreInPlace.to must select exactly one state: set branch, and time, revision or backupName; kubectl raft restore does that"
+	// +kubebuilder:validation:XValidation:rule="has(self.file) || (has(self.branch) && (has(self.time) || has(self.revision) || has(self.backupName)))",message="restoreInPlace.to must select exactly one state: set branch, and time, revision or backupName"
 	// +kubebuilder:validation:XValidation:rule="!has(self.keepRevision) || !self.keepRevision",message="a restore in place always raises the revision, because clients have seen later ones: remove keepRevision"
 	To *RestoreSpec `json:"to,omitempty"`
 	// Confirm is status.restoreInPlace.plan. The restore begins when both are equal.
@@ -45,8 +45,7 @@ type RestoreInPlaceStatus struct {
 	// To is the confirmed state, with its location and its keys. It is set when the restore begins.
 	// +optional
 	To *RestoreSpec `json:"to,omitempty"`
-	// OldVoters is the number of voters when the restore began, if all were healthy. A majority of their volumes stays
-	// until the restored member has started.
+	// OldVoters is the number of voters when the restore began, if all were healthy.
 	// +optional
 	OldVoters int32 `json:"oldVoters,omitempty"`
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"regexp"
@@ -102,6 +103,12 @@ func adjust(path string, schema object) {
 		adjustEmbedded(schema)
 	case strings.Contains(path, ".networkPolicy.clients."), strings.Contains(path, ".networkPolicy.metrics."):
 		delete(schema, "description") // see adjustEmbedded
+	case strings.HasPrefix(path, ".spec.restoreInPlace.to."):
+		delete(schema, "description") // bootstrap.restore has the same fields
+	case strings.HasPrefix(path, ".status.restoreInPlace.to."): // the operator copies it from a valid spec
+		maps.DeleteFunc(schema, func(key string, _ any) bool {
+			return !slices.Contains([]string{"type", "properties", "items"}, key)
+		})
 	}
 }
 
@@ -158,6 +165,9 @@ func adjustEmbedded(schema object) {
 	// With descriptions, the CRD would exceed the 256 KiB that kubectl apply can store in its annotation.
 	delete(schema, "description")
 
+	if schema["x-kubernetes-list-type"] == "atomic" { // the default
+		delete(schema, "x-kubernetes-list-type")
+	}
 	if schema["type"] == "array" && schema["maxItems"] == nil {
 		schema["maxItems"] = maxItems
 	}

@@ -205,6 +205,10 @@ func (f *fieldTables) knownType(path string, field schema) string {
 		}
 	}
 
+	if path == "restoreInPlace.to" { // the CRD has no room for the descriptions of its fields
+		return "as [bootstrap.restore](api.md#begin-with-existing-data)"
+	}
+
 	for _, shared := range sharedTypes {
 		listed := f.kinds[shared.kind].Properties["spec"]
 		for name := range strings.FieldsFuncSeq(shared.path, func(r rune) bool { return r == '.' }) {

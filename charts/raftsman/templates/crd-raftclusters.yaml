@@ -977,14 +977,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -997,14 +995,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     weight:
@@ -1018,7 +1014,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 properties:
                                   nodeSelectorTerms:
@@ -1036,14 +1031,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -1056,19 +1049,16 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     maxItems: 256
                                     type: array
-                                    x-kubernetes-list-type: atomic
                                 required:
                                 - nodeSelectorTerms
                                 type: object
@@ -1095,14 +1085,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1114,13 +1102,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -1135,14 +1121,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1154,7 +1138,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -1171,7 +1154,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -1189,14 +1171,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1208,13 +1188,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -1229,14 +1207,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1248,7 +1224,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -1256,7 +1231,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                           podAntiAffinity:
                             properties:
@@ -1279,14 +1253,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1298,13 +1270,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -1319,14 +1289,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1338,7 +1306,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -1355,7 +1322,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -1373,14 +1339,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1392,13 +1356,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -1413,14 +1375,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1432,7 +1392,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -1440,7 +1399,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                         type: object
                       automountServiceAccountToken:
@@ -1453,13 +1411,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -1573,7 +1529,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -1589,7 +1544,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -1608,7 +1562,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -1657,7 +1610,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -1676,7 +1628,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -1769,7 +1720,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -1832,7 +1782,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -1853,13 +1802,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -1985,7 +1932,6 @@ spec:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           options:
                             items:
                               properties:
@@ -1996,13 +1942,11 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           searches:
                             items:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                         type: object
                       dnsPolicy:
                         type: string
@@ -2043,7 +1987,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             ip:
                               type: string
                           required:
@@ -2087,13 +2030,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -2207,7 +2148,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -2223,7 +2163,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -2242,7 +2181,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -2291,7 +2229,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -2310,7 +2247,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -2362,7 +2298,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2401,7 +2336,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2496,7 +2430,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2535,7 +2468,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2603,7 +2535,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -2666,7 +2597,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -2687,13 +2617,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -2750,7 +2678,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2789,7 +2716,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2953,7 +2879,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       resourceClaims:
                         items:
                           properties:
@@ -3081,7 +3006,6 @@ spec:
                               type: integer
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           supplementalGroupsPolicy:
                             type: string
                           sysctls:
@@ -3097,7 +3021,6 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           windowsOptions:
                             properties:
                               gmsaCredentialSpec:
@@ -3140,7 +3063,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       topologySpreadConstraints:
                         items:
                           properties:
@@ -3158,14 +3080,12 @@ spec:
                                           type: string
                                         maxItems: 256
                                         type: array
-                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 matchLabels:
                                   additionalProperties:
                                     type: string
@@ -3177,7 +3097,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             maxSkew:
                               format: int32
                               maximum: 2147483647
@@ -3265,7 +3184,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 path:
                                   type: string
                                 readOnly:
@@ -3333,7 +3251,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 name:
                                   default: ""
                                   type: string
@@ -3417,7 +3334,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             emptyDir:
                               properties:
@@ -3453,7 +3369,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         dataSource:
                                           properties:
                                             apiGroup:
@@ -3514,14 +3429,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -3557,13 +3470,11 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 wwids:
                                   items:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             flexVolume:
                               properties:
@@ -3674,7 +3585,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 readOnly:
                                   type: boolean
                                 secretRef:
@@ -3763,14 +3673,12 @@ spec:
                                                         type: string
                                                       maxItems: 256
                                                       type: array
-                                                      x-kubernetes-list-type: atomic
                                                   required:
                                                   - key
                                                   - operator
                                                   type: object
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                               matchLabels:
                                                 additionalProperties:
                                                   type: string
@@ -3814,7 +3722,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -3868,7 +3775,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                         type: object
                                       podCertificate:
                                         properties:
@@ -3921,7 +3827,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -3947,7 +3852,6 @@ spec:
                                     type: object
                                   maxItems: 32
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             quobyte:
                               properties:
@@ -3981,7 +3885,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 pool:
                                   default: rbd
                                   type: string
@@ -4066,7 +3969,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 optional:
                                   type: boolean
                                 secretName:
@@ -4402,14 +4304,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -4422,14 +4322,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     weight:
@@ -4443,7 +4341,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 properties:
                                   nodeSelectorTerms:
@@ -4461,14 +4358,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -4481,19 +4376,16 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     maxItems: 256
                                     type: array
-                                    x-kubernetes-list-type: atomic
                                 required:
                                 - nodeSelectorTerms
                                 type: object
@@ -4520,14 +4412,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4539,13 +4429,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -4560,14 +4448,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4579,7 +4465,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -4596,7 +4481,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -4614,14 +4498,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4633,13 +4515,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -4654,14 +4534,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4673,7 +4551,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -4681,7 +4558,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                           podAntiAffinity:
                             properties:
@@ -4704,14 +4580,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4723,13 +4597,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -4744,14 +4616,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4763,7 +4633,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -4780,7 +4649,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -4798,14 +4666,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4817,13 +4683,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -4838,14 +4702,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4857,7 +4719,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -4865,7 +4726,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                         type: object
                       automountServiceAccountToken:
@@ -4878,13 +4738,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -4998,7 +4856,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -5014,7 +4871,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5033,7 +4889,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -5082,7 +4937,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5101,7 +4955,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -5153,7 +5006,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5192,7 +5044,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5287,7 +5138,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5326,7 +5176,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5394,7 +5243,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -5457,7 +5305,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -5478,13 +5325,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -5541,7 +5386,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5580,7 +5424,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5710,7 +5553,6 @@ spec:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           options:
                             items:
                               properties:
@@ -5721,13 +5563,11 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           searches:
                             items:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                         type: object
                       dnsPolicy:
                         type: string
@@ -5768,7 +5608,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             ip:
                               type: string
                           required:
@@ -5812,13 +5651,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -5932,7 +5769,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -5948,7 +5784,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5967,7 +5802,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -6016,7 +5850,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -6035,7 +5868,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -6087,7 +5919,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6126,7 +5957,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6221,7 +6051,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6260,7 +6089,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6328,7 +6156,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -6391,7 +6218,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -6412,13 +6238,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -6475,7 +6299,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6514,7 +6337,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6678,7 +6500,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       resourceClaims:
                         items:
                           properties:
@@ -6806,7 +6627,6 @@ spec:
                               type: integer
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           supplementalGroupsPolicy:
                             type: string
                           sysctls:
@@ -6822,7 +6642,6 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           windowsOptions:
                             properties:
                               gmsaCredentialSpec:
@@ -6865,7 +6684,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       topologySpreadConstraints:
                         items:
                           properties:
@@ -6883,14 +6701,12 @@ spec:
                                           type: string
                                         maxItems: 256
                                         type: array
-                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 matchLabels:
                                   additionalProperties:
                                     type: string
@@ -6902,7 +6718,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             maxSkew:
                               format: int32
                               maximum: 2147483647
@@ -6990,7 +6805,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 path:
                                   type: string
                                 readOnly:
@@ -7058,7 +6872,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 name:
                                   default: ""
                                   type: string
@@ -7142,7 +6955,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             emptyDir:
                               properties:
@@ -7178,7 +6990,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         dataSource:
                                           properties:
                                             apiGroup:
@@ -7239,14 +7050,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -7282,13 +7091,11 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 wwids:
                                   items:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             flexVolume:
                               properties:
@@ -7399,7 +7206,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 readOnly:
                                   type: boolean
                                 secretRef:
@@ -7488,14 +7294,12 @@ spec:
                                                         type: string
                                                       maxItems: 256
                                                       type: array
-                                                      x-kubernetes-list-type: atomic
                                                   required:
                                                   - key
                                                   - operator
                                                   type: object
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                               matchLabels:
                                                 additionalProperties:
                                                   type: string
@@ -7539,7 +7343,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -7593,7 +7396,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                         type: object
                                       podCertificate:
                                         properties:
@@ -7646,7 +7448,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -7672,7 +7473,6 @@ spec:
                                     type: object
                                   maxItems: 32
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             quobyte:
                               properties:
@@ -7706,7 +7506,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 pool:
                                   default: rbd
                                   type: string
@@ -7791,7 +7590,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 optional:
                                   type: boolean
                                 secretName:
@@ -8105,47 +7903,30 @@ spec:
                     type: string
                   to:
                     description: |-
-                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. A clone reports
-                      its branch in status.restore.
+                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. Its fields are
+                      those of bootstrap.restore.
                     properties:
                       backupName:
-                        description: BackupName names a backup. With time or revision,
-                          the archive is replayed on it.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
-                        description: 'Branch selects exactly one history. It is needed
-                          only if several fit: status.restore.message then lists them.'
                         maxLength: 64
                         pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                         type: string
                       clusterID:
-                        description: |-
-                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                          needed only if the location also has other clusters.
                         maxLength: 16
                         pattern: ^[0-9a-f]{16}$
                         type: string
                       file:
-                        description: |-
-                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       from:
-                        description: |-
-                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                          own.
                         properties:
                           s3:
-                            description: S3 is a bucket of Amazon S3, or of another
-                              server with its API.
                             properties:
                               bucket:
-                                description: Bucket must exist.
                                 maxLength: 222
                                 pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
@@ -8154,22 +7935,14 @@ spec:
                                     write the rest of the path as prefix'
                                   rule: '!self.contains(''/'')'
                               caSecretName:
-                                description: CASecretName names a Secret whose ca.crt
-                                  holds the CAs of the server. Empty means the public
-                                  CAs.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
-                                description: |-
-                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               endpoint:
-                                description: Endpoint is the URL of the server. Empty
-                                  means Amazon S3.
                                 maxLength: 512
                                 pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
@@ -8177,19 +7950,13 @@ spec:
                                 - message: 'endpoint is a URL: write for example https://minio:9000'
                                   rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
-                                description: ObjectLock protects new objects from
-                                  deletion. The bucket must have Object Lock enabled.
                                 properties:
                                   mode:
-                                    description: Mode is Governance, which privileged
-                                      users can override, or Compliance.
                                     enum:
                                     - Governance
                                     - Compliance
                                     type: string
                                   retention:
-                                    description: Retention is how long an object is
-                                      protected, in whole days, such as 720h.
                                     maxLength: 32
                                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                     type: string
@@ -8207,35 +7974,22 @@ spec:
                                 - retention
                                 type: object
                               pathStyle:
-                                description: PathStyle puts the bucket into the path
-                                  of requests instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix of all objects.
                                 maxLength: 512
                                 pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
                               region:
-                                description: Region of the bucket. Empty means that
-                                  the server is asked.
                                 maxLength: 64
                                 type: string
                               serverSideEncryption:
-                                description: |-
-                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                                  need it.
                                 properties:
                                   algorithm:
-                                    description: Algorithm is AES256 for SSE-S3, or
-                                      aws:kms for SSE-KMS.
                                     enum:
                                     - AES256
                                     - aws:kms
                                     type: string
                                   kmsKeyID:
-                                    description: KMSKeyID is the ID or ARN of the
-                                      key for aws:kms. Empty means that the server
-                                      chooses the key.
                                     maxLength: 2048
                                     pattern: ^[!-~]+$
                                     type: string
@@ -8251,17 +8005,12 @@ spec:
                             - bucket
                             type: object
                           volume:
-                            description: Volume is a directory on a volume.
                             properties:
                               claimName:
-                                description: |-
-                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                                  then.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Path of the directory within the volume.
                                 maxLength: 512
                                 pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
@@ -8273,27 +8022,13 @@ spec:
                         - message: set either s3 or volume
                           rule: has(self.s3) != has(self.volume)
                       identitySecretName:
-                        description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       keepRevision:
-                        description: |-
-                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                          state.
                         type: boolean
                       publicKeys:
-                        description: |-
-                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
                         items:
-                          description: |-
-                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
-                            key's PEM file.
                           maxLength: 60
                           pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                           type: string
@@ -8301,26 +8036,19 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       revision:
-                        description: Revision restores the state at this revision.
                         format: int64
                         minimum: 1
                         type: integer
                         x-kubernetes-validations:
                         - rule: self == self
                       skipHashCheck:
-                        description: SkipHashCheck accepts a file without a checksum,
-                          such as etcd's member/snap/db. It may lack the last writes.
                         type: boolean
                       time:
-                        description: Time restores the state at the beginning of this
-                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
                         maxLength: 25
                         pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                         type: string
                       timeout:
                         default: 12h
-                        description: Timeout is how long the Job of the restore may
-                          take, from its creation, before it fails.
                         maxLength: 32
                         pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
@@ -8335,8 +8063,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: 'restoreInPlace.to must select exactly one state: set
-                        branch, and time, revision or backupName; kubectl raft restore
-                        does that'
+                        branch, and time, revision or backupName'
                       rule: has(self.file) || (has(self.branch) && (has(self.time)
                         || has(self.revision) || has(self.backupName)))
                     - message: 'a restore in place always raises the revision, because
@@ -8447,13 +8174,11 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       externalIPs:
                         items:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       externalName:
                         type: string
                       externalTrafficPolicy:
@@ -8470,7 +8195,6 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       ipFamilyPolicy:
                         type: string
                       loadBalancerClass:
@@ -8482,7 +8206,6 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       ports:
                         items:
                           properties:
@@ -9407,9 +9130,8 @@ spec:
                     description: OldClusterID is the ID of the cluster that is replaced.
                     type: string
                   oldVoters:
-                    description: |-
-                      OldVoters is the number of voters when the restore began, if all were healthy. A majority of their volumes stays
-                      until the restored member has started.
+                    description: OldVoters is the number of voters when the restore
+                      began, if all were healthy.
                     format: int32
                     type: integer
                   phase:
@@ -9448,227 +9170,70 @@ spec:
                       its keys. It is set when the restore begins.
                     properties:
                       backupName:
-                        description: BackupName names a backup. With time or revision,
-                          the archive is replayed on it.
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
-                        description: 'Branch selects exactly one history. It is needed
-                          only if several fit: status.restore.message then lists them.'
-                        maxLength: 64
-                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                         type: string
                       clusterID:
-                        description: |-
-                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                          needed only if the location also has other clusters.
-                        maxLength: 16
-                        pattern: ^[0-9a-f]{16}$
                         type: string
                       file:
-                        description: |-
-                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       from:
-                        description: |-
-                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                          own.
                         properties:
                           s3:
-                            description: S3 is a bucket of Amazon S3, or of another
-                              server with its API.
                             properties:
                               bucket:
-                                description: Bucket must exist.
-                                maxLength: 222
-                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
-                                x-kubernetes-validations:
-                                - message: 'bucket is only a name: remove s3://, and
-                                    write the rest of the path as prefix'
-                                  rule: '!self.contains(''/'')'
                               caSecretName:
-                                description: CASecretName names a Secret whose ca.crt
-                                  holds the CAs of the server. Empty means the public
-                                  CAs.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
-                                description: |-
-                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               endpoint:
-                                description: Endpoint is the URL of the server. Empty
-                                  means Amazon S3.
-                                maxLength: 512
-                                pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
-                                x-kubernetes-validations:
-                                - message: 'endpoint is a URL: write for example https://minio:9000'
-                                  rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
-                                description: ObjectLock protects new objects from
-                                  deletion. The bucket must have Object Lock enabled.
                                 properties:
                                   mode:
-                                    description: Mode is Governance, which privileged
-                                      users can override, or Compliance.
-                                    enum:
-                                    - Governance
-                                    - Compliance
                                     type: string
                                   retention:
-                                    description: Retention is how long an object is
-                                      protected, in whole days, such as 720h.
-                                    maxLength: 32
-                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                     type: string
-                                    x-kubernetes-validations:
-                                    - message: objectLock.retention must be a multiple
-                                        of 24h, such as 720h, and at most 876000h
-                                      rule: duration(self) >= duration('24h') && duration(self)
-                                        <= duration('876000h') && duration(self).getSeconds()
-                                        % 86400 == 0
-                                    - message: 'a duration has the units ms, s, m
-                                        and h: write 24h for a day'
-                                      rule: '!self.contains(''d'')'
-                                required:
-                                - mode
-                                - retention
                                 type: object
                               pathStyle:
-                                description: PathStyle puts the bucket into the path
-                                  of requests instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix of all objects.
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
                               region:
-                                description: Region of the bucket. Empty means that
-                                  the server is asked.
-                                maxLength: 64
                                 type: string
                               serverSideEncryption:
-                                description: |-
-                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                                  need it.
                                 properties:
                                   algorithm:
-                                    description: Algorithm is AES256 for SSE-S3, or
-                                      aws:kms for SSE-KMS.
-                                    enum:
-                                    - AES256
-                                    - aws:kms
                                     type: string
                                   kmsKeyID:
-                                    description: KMSKeyID is the ID or ARN of the
-                                      key for aws:kms. Empty means that the server
-                                      chooses the key.
-                                    maxLength: 2048
-                                    pattern: ^[!-~]+$
                                     type: string
-                                required:
-                                - algorithm
                                 type: object
-                                x-kubernetes-validations:
-                                - message: 'kmsKeyID is only for SSE-KMS: set algorithm
-                                    to aws:kms, or remove kmsKeyID'
-                                  rule: '!has(self.kmsKeyID) || self.algorithm ==
-                                    ''aws:kms'''
-                            required:
-                            - bucket
                             type: object
                           volume:
-                            description: Volume is a directory on a volume.
                             properties:
                               claimName:
-                                description: |-
-                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                                  then.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Path of the directory within the volume.
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
-                            required:
-                            - claimName
                             type: object
                         type: object
-                        x-kubernetes-validations:
-                        - message: set either s3 or volume
-                          rule: has(self.s3) != has(self.volume)
                       identitySecretName:
-                        description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
-                        maxLength: 253
-                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       keepRevision:
-                        description: |-
-                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                          state.
                         type: boolean
                       publicKeys:
-                        description: |-
-                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
                         items:
-                          description: |-
-                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
-                            key's PEM file.
-                          maxLength: 60
-                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                           type: string
-                        maxItems: 16
                         type: array
-                        x-kubernetes-list-type: atomic
                       revision:
-                        description: Revision restores the state at this revision.
-                        format: int64
-                        minimum: 1
                         type: integer
                       skipHashCheck:
-                        description: SkipHashCheck accepts a file without a checksum,
-                          such as etcd's member/snap/db. It may lack the last writes.
                         type: boolean
                       time:
-                        description: Time restores the state at the beginning of this
-                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
-                        maxLength: 25
-                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                         type: string
                       timeout:
-                        default: 12h
-                        description: Timeout is how long the Job of the restore may
-                          take, from its creation, before it fails.
-                        maxLength: 32
-                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
-                        x-kubernetes-validations:
-                        - message: restore.timeout must be a duration between 1s and
-                            720h
-                          rule: duration(self) >= duration('1s') && duration(self)
-                            <= duration('720h')
-                        - message: 'a duration has the units ms, s, m and h: write
-                            24h for a day'
-                          rule: '!self.contains(''d'')'
                     type: object
                     x-kubernetes-validations:
                     - message: 'restore.time and restore.revision exclude each other:

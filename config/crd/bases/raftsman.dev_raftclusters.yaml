@@ -963,14 +963,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -983,14 +981,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     weight:
@@ -1004,7 +1000,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 properties:
                                   nodeSelectorTerms:
@@ -1022,14 +1017,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -1042,19 +1035,16 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     maxItems: 256
                                     type: array
-                                    x-kubernetes-list-type: atomic
                                 required:
                                 - nodeSelectorTerms
                                 type: object
@@ -1081,14 +1071,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1100,13 +1088,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -1121,14 +1107,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1140,7 +1124,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -1157,7 +1140,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -1175,14 +1157,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1194,13 +1174,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -1215,14 +1193,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1234,7 +1210,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -1242,7 +1217,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                           podAntiAffinity:
                             properties:
@@ -1265,14 +1239,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1284,13 +1256,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -1305,14 +1275,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -1324,7 +1292,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -1341,7 +1308,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -1359,14 +1325,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1378,13 +1342,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -1399,14 +1361,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -1418,7 +1378,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -1426,7 +1385,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                         type: object
                       automountServiceAccountToken:
@@ -1439,13 +1397,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -1559,7 +1515,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -1575,7 +1530,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -1594,7 +1548,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -1643,7 +1596,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -1662,7 +1614,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -1755,7 +1706,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -1818,7 +1768,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -1839,13 +1788,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -1971,7 +1918,6 @@ spec:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           options:
                             items:
                               properties:
@@ -1982,13 +1928,11 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           searches:
                             items:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                         type: object
                       dnsPolicy:
                         type: string
@@ -2029,7 +1973,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             ip:
                               type: string
                           required:
@@ -2073,13 +2016,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -2193,7 +2134,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -2209,7 +2149,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -2228,7 +2167,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -2277,7 +2215,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -2296,7 +2233,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -2348,7 +2284,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2387,7 +2322,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2482,7 +2416,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2521,7 +2454,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2589,7 +2521,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -2652,7 +2583,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -2673,13 +2603,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -2736,7 +2664,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -2775,7 +2702,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -2939,7 +2865,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       resourceClaims:
                         items:
                           properties:
@@ -3067,7 +2992,6 @@ spec:
                               type: integer
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           supplementalGroupsPolicy:
                             type: string
                           sysctls:
@@ -3083,7 +3007,6 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           windowsOptions:
                             properties:
                               gmsaCredentialSpec:
@@ -3126,7 +3049,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       topologySpreadConstraints:
                         items:
                           properties:
@@ -3144,14 +3066,12 @@ spec:
                                           type: string
                                         maxItems: 256
                                         type: array
-                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 matchLabels:
                                   additionalProperties:
                                     type: string
@@ -3163,7 +3083,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             maxSkew:
                               format: int32
                               maximum: 2147483647
@@ -3251,7 +3170,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 path:
                                   type: string
                                 readOnly:
@@ -3319,7 +3237,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 name:
                                   default: ""
                                   type: string
@@ -3403,7 +3320,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             emptyDir:
                               properties:
@@ -3439,7 +3355,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         dataSource:
                                           properties:
                                             apiGroup:
@@ -3500,14 +3415,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -3543,13 +3456,11 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 wwids:
                                   items:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             flexVolume:
                               properties:
@@ -3660,7 +3571,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 readOnly:
                                   type: boolean
                                 secretRef:
@@ -3749,14 +3659,12 @@ spec:
                                                         type: string
                                                       maxItems: 256
                                                       type: array
-                                                      x-kubernetes-list-type: atomic
                                                   required:
                                                   - key
                                                   - operator
                                                   type: object
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                               matchLabels:
                                                 additionalProperties:
                                                   type: string
@@ -3800,7 +3708,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -3854,7 +3761,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                         type: object
                                       podCertificate:
                                         properties:
@@ -3907,7 +3813,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -3933,7 +3838,6 @@ spec:
                                     type: object
                                   maxItems: 32
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             quobyte:
                               properties:
@@ -3967,7 +3871,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 pool:
                                   default: rbd
                                   type: string
@@ -4052,7 +3955,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 optional:
                                   type: boolean
                                 secretName:
@@ -4388,14 +4290,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -4408,14 +4308,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     weight:
@@ -4429,7 +4327,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 properties:
                                   nodeSelectorTerms:
@@ -4447,14 +4344,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchFields:
                                           items:
                                             properties:
@@ -4467,19 +4362,16 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                       x-kubernetes-map-type: atomic
                                     maxItems: 256
                                     type: array
-                                    x-kubernetes-list-type: atomic
                                 required:
                                 - nodeSelectorTerms
                                 type: object
@@ -4506,14 +4398,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4525,13 +4415,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -4546,14 +4434,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4565,7 +4451,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -4582,7 +4467,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -4600,14 +4484,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4619,13 +4501,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -4640,14 +4520,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4659,7 +4537,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -4667,7 +4544,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                           podAntiAffinity:
                             properties:
@@ -4690,14 +4566,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4709,13 +4583,11 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         mismatchLabelKeys:
                                           items:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         namespaceSelector:
                                           properties:
                                             matchExpressions:
@@ -4730,14 +4602,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -4749,7 +4619,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         topologyKey:
                                           type: string
                                       required:
@@ -4766,7 +4635,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                               requiredDuringSchedulingIgnoredDuringExecution:
                                 items:
                                   properties:
@@ -4784,14 +4652,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4803,13 +4669,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     mismatchLabelKeys:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     namespaceSelector:
                                       properties:
                                         matchExpressions:
@@ -4824,14 +4688,12 @@ spec:
                                                   type: string
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                             required:
                                             - key
                                             - operator
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         matchLabels:
                                           additionalProperties:
                                             type: string
@@ -4843,7 +4705,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     topologyKey:
                                       type: string
                                   required:
@@ -4851,7 +4712,6 @@ spec:
                                   type: object
                                 maxItems: 256
                                 type: array
-                                x-kubernetes-list-type: atomic
                             type: object
                         type: object
                       automountServiceAccountToken:
@@ -4864,13 +4724,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -4984,7 +4842,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -5000,7 +4857,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5019,7 +4875,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -5068,7 +4923,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5087,7 +4941,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -5139,7 +4992,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5178,7 +5030,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5273,7 +5124,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5312,7 +5162,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5380,7 +5229,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -5443,7 +5291,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -5464,13 +5311,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -5527,7 +5372,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -5566,7 +5410,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -5696,7 +5539,6 @@ spec:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           options:
                             items:
                               properties:
@@ -5707,13 +5549,11 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           searches:
                             items:
                               type: string
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                         type: object
                       dnsPolicy:
                         type: string
@@ -5754,7 +5594,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             ip:
                               type: string
                           required:
@@ -5798,13 +5637,11 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             command:
                               items:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             env:
                               items:
                                 properties:
@@ -5918,7 +5755,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             image:
                               type: string
                             imagePullPolicy:
@@ -5934,7 +5770,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -5953,7 +5788,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -6002,7 +5836,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                       type: object
                                     httpGet:
                                       properties:
@@ -6021,7 +5854,6 @@ spec:
                                             type: object
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         path:
                                           type: string
                                         port:
@@ -6073,7 +5905,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6112,7 +5943,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6207,7 +6037,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6246,7 +6075,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6314,7 +6142,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             resources:
                               properties:
                                 claims:
@@ -6377,7 +6204,6 @@ spec:
                                 type: object
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             securityContext:
                               properties:
                                 allowPrivilegeEscalation:
@@ -6398,13 +6224,11 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     drop:
                                       items:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 privileged:
                                   type: boolean
@@ -6461,7 +6285,6 @@ spec:
                                         type: string
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                   type: object
                                 failureThreshold:
                                   format: int32
@@ -6500,7 +6323,6 @@ spec:
                                         type: object
                                       maxItems: 256
                                       type: array
-                                      x-kubernetes-list-type: atomic
                                     path:
                                       type: string
                                     port:
@@ -6664,7 +6486,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       resourceClaims:
                         items:
                           properties:
@@ -6792,7 +6613,6 @@ spec:
                               type: integer
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           supplementalGroupsPolicy:
                             type: string
                           sysctls:
@@ -6808,7 +6628,6 @@ spec:
                               type: object
                             maxItems: 256
                             type: array
-                            x-kubernetes-list-type: atomic
                           windowsOptions:
                             properties:
                               gmsaCredentialSpec:
@@ -6851,7 +6670,6 @@ spec:
                           type: object
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       topologySpreadConstraints:
                         items:
                           properties:
@@ -6869,14 +6687,12 @@ spec:
                                           type: string
                                         maxItems: 256
                                         type: array
-                                        x-kubernetes-list-type: atomic
                                     required:
                                     - key
                                     - operator
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 matchLabels:
                                   additionalProperties:
                                     type: string
@@ -6888,7 +6704,6 @@ spec:
                                 type: string
                               maxItems: 256
                               type: array
-                              x-kubernetes-list-type: atomic
                             maxSkew:
                               format: int32
                               maximum: 2147483647
@@ -6976,7 +6791,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 path:
                                   type: string
                                 readOnly:
@@ -7044,7 +6858,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 name:
                                   default: ""
                                   type: string
@@ -7128,7 +6941,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             emptyDir:
                               properties:
@@ -7164,7 +6976,6 @@ spec:
                                             type: string
                                           maxItems: 256
                                           type: array
-                                          x-kubernetes-list-type: atomic
                                         dataSource:
                                           properties:
                                             apiGroup:
@@ -7225,14 +7036,12 @@ spec:
                                                       type: string
                                                     maxItems: 256
                                                     type: array
-                                                    x-kubernetes-list-type: atomic
                                                 required:
                                                 - key
                                                 - operator
                                                 type: object
                                               maxItems: 256
                                               type: array
-                                              x-kubernetes-list-type: atomic
                                             matchLabels:
                                               additionalProperties:
                                                 type: string
@@ -7268,13 +7077,11 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 wwids:
                                   items:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             flexVolume:
                               properties:
@@ -7385,7 +7192,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 readOnly:
                                   type: boolean
                                 secretRef:
@@ -7474,14 +7280,12 @@ spec:
                                                         type: string
                                                       maxItems: 256
                                                       type: array
-                                                      x-kubernetes-list-type: atomic
                                                   required:
                                                   - key
                                                   - operator
                                                   type: object
                                                 maxItems: 256
                                                 type: array
-                                                x-kubernetes-list-type: atomic
                                               matchLabels:
                                                 additionalProperties:
                                                   type: string
@@ -7525,7 +7329,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -7579,7 +7382,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                         type: object
                                       podCertificate:
                                         properties:
@@ -7632,7 +7434,6 @@ spec:
                                               type: object
                                             maxItems: 256
                                             type: array
-                                            x-kubernetes-list-type: atomic
                                           name:
                                             default: ""
                                             type: string
@@ -7658,7 +7459,6 @@ spec:
                                     type: object
                                   maxItems: 32
                                   type: array
-                                  x-kubernetes-list-type: atomic
                               type: object
                             quobyte:
                               properties:
@@ -7692,7 +7492,6 @@ spec:
                                     type: string
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 pool:
                                   default: rbd
                                   type: string
@@ -7777,7 +7576,6 @@ spec:
                                     type: object
                                   maxItems: 256
                                   type: array
-                                  x-kubernetes-list-type: atomic
                                 optional:
                                   type: boolean
                                 secretName:
@@ -8091,47 +7889,30 @@ spec:
                     type: string
                   to:
                     description: |-
-                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. A clone reports
-                      its branch in status.restore.
+                      To selects exactly one state: by file, or by branch and one of time, revision and backupName. Its fields are
+                      those of bootstrap.restore.
                     properties:
                       backupName:
-                        description: BackupName names a backup. With time or revision,
-                          the archive is replayed on it.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
-                        description: 'Branch selects exactly one history. It is needed
-                          only if several fit: status.restore.message then lists them.'
                         maxLength: 64
                         pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                         type: string
                       clusterID:
-                        description: |-
-                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                          needed only if the location also has other clusters.
                         maxLength: 16
                         pattern: ^[0-9a-f]{16}$
                         type: string
                       file:
-                        description: |-
-                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
                         maxLength: 512
                         pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       from:
-                        description: |-
-                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                          own.
                         properties:
                           s3:
-                            description: S3 is a bucket of Amazon S3, or of another
-                              server with its API.
                             properties:
                               bucket:
-                                description: Bucket must exist.
                                 maxLength: 222
                                 pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
@@ -8140,22 +7921,14 @@ spec:
                                     write the rest of the path as prefix'
                                   rule: '!self.contains(''/'')'
                               caSecretName:
-                                description: CASecretName names a Secret whose ca.crt
-                                  holds the CAs of the server. Empty means the public
-                                  CAs.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
-                                description: |-
-                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               endpoint:
-                                description: Endpoint is the URL of the server. Empty
-                                  means Amazon S3.
                                 maxLength: 512
                                 pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
@@ -8163,19 +7936,13 @@ spec:
                                 - message: 'endpoint is a URL: write for example https://minio:9000'
                                   rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
-                                description: ObjectLock protects new objects from
-                                  deletion. The bucket must have Object Lock enabled.
                                 properties:
                                   mode:
-                                    description: Mode is Governance, which privileged
-                                      users can override, or Compliance.
                                     enum:
                                     - Governance
                                     - Compliance
                                     type: string
                                   retention:
-                                    description: Retention is how long an object is
-                                      protected, in whole days, such as 720h.
                                     maxLength: 32
                                     pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                     type: string
@@ -8193,35 +7960,22 @@ spec:
                                 - retention
                                 type: object
                               pathStyle:
-                                description: PathStyle puts the bucket into the path
-                                  of requests instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix of all objects.
                                 maxLength: 512
                                 pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
                               region:
-                                description: Region of the bucket. Empty means that
-                                  the server is asked.
                                 maxLength: 64
                                 type: string
                               serverSideEncryption:
-                                description: |-
-                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                                  need it.
                                 properties:
                                   algorithm:
-                                    description: Algorithm is AES256 for SSE-S3, or
-                                      aws:kms for SSE-KMS.
                                     enum:
                                     - AES256
                                     - aws:kms
                                     type: string
                                   kmsKeyID:
-                                    description: KMSKeyID is the ID or ARN of the
-                                      key for aws:kms. Empty means that the server
-                                      chooses the key.
                                     maxLength: 2048
                                     pattern: ^[!-~]+$
                                     type: string
@@ -8237,17 +7991,12 @@ spec:
                             - bucket
                             type: object
                           volume:
-                            description: Volume is a directory on a volume.
                             properties:
                               claimName:
-                                description: |-
-                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                                  then.
                                 maxLength: 253
                                 pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Path of the directory within the volume.
                                 maxLength: 512
                                 pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
@@ -8259,27 +8008,13 @@ spec:
                         - message: set either s3 or volume
                           rule: has(self.s3) != has(self.volume)
                       identitySecretName:
-                        description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
                         maxLength: 253
                         pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       keepRevision:
-                        description: |-
-                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                          state.
                         type: boolean
                       publicKeys:
-                        description: |-
-                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
                         items:
-                          description: |-
-                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
-                            key's PEM file.
                           maxLength: 60
                           pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                           type: string
@@ -8287,26 +8022,19 @@ spec:
                         type: array
                         x-kubernetes-list-type: atomic
                       revision:
-                        description: Revision restores the state at this revision.
                         format: int64
                         minimum: 1
                         type: integer
                         x-kubernetes-validations:
                         - rule: self == self
                       skipHashCheck:
-                        description: SkipHashCheck accepts a file without a checksum,
-                          such as etcd's member/snap/db. It may lack the last writes.
                         type: boolean
                       time:
-                        description: Time restores the state at the beginning of this
-                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
                         maxLength: 25
                         pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                         type: string
                       timeout:
                         default: 12h
-                        description: Timeout is how long the Job of the restore may
-                          take, from its creation, before it fails.
                         maxLength: 32
                         pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
@@ -8321,8 +8049,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: 'restoreInPlace.to must select exactly one state: set
-                        branch, and time, revision or backupName; kubectl raft restore
-                        does that'
+                        branch, and time, revision or backupName'
                       rule: has(self.file) || (has(self.branch) && (has(self.time)
                         || has(self.revision) || has(self.backupName)))
                     - message: 'a restore in place always raises the revision, because
@@ -8433,13 +8160,11 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       externalIPs:
                         items:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       externalName:
                         type: string
                       externalTrafficPolicy:
@@ -8456,7 +8181,6 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       ipFamilyPolicy:
                         type: string
                       loadBalancerClass:
@@ -8468,7 +8192,6 @@ spec:
                           type: string
                         maxItems: 256
                         type: array
-                        x-kubernetes-list-type: atomic
                       ports:
                         items:
                           properties:
@@ -9393,9 +9116,8 @@ spec:
                     description: OldClusterID is the ID of the cluster that is replaced.
                     type: string
                   oldVoters:
-                    description: |-
-                      OldVoters is the number of voters when the restore began, if all were healthy. A majority of their volumes stays
-                      until the restored member has started.
+                    description: OldVoters is the number of voters when the restore
+                      began, if all were healthy.
                     format: int32
                     type: integer
                   phase:
@@ -9434,227 +9156,70 @@ spec:
                       its keys. It is set when the restore begins.
                     properties:
                       backupName:
-                        description: BackupName names a backup. With time or revision,
-                          the archive is replayed on it.
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       branch:
-                        description: 'Branch selects exactly one history. It is needed
-                          only if several fit: status.restore.message then lists them.'
-                        maxLength: 64
-                        pattern: ^[0-9a-f]{16}-[0-9]+(\.[0-9a-f]+)?$
                         type: string
                       clusterID:
-                        description: |-
-                          ClusterID selects the old cluster with this ID, and the clusters that were restored or recovered from it. It is
-                          needed only if the location also has other clusters.
-                        maxLength: 16
-                        pattern: ^[0-9a-f]{16}$
                         type: string
                       file:
-                        description: |-
-                          File is a snapshot file at the location, as etcdctl snapshot save writes it for etcd or Raftsman. It may be
-                          compressed as .zip, .gz or .zst. It has only one state, so it excludes the fields that select a state.
-                        maxLength: 512
-                        pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                         type: string
                       from:
-                        description: |-
-                          From is the directory with the backups. The directory of a RaftCluster is its target with NAMESPACE/NAME appended
-                          to the prefix or path. Empty means the directory of the RaftBackup that backupName names, or else this cluster's
-                          own.
                         properties:
                           s3:
-                            description: S3 is a bucket of Amazon S3, or of another
-                              server with its API.
                             properties:
                               bucket:
-                                description: Bucket must exist.
-                                maxLength: 222
-                                pattern: ^[a-zA-Z0-9][-._a-zA-Z0-9]+[a-zA-Z0-9]$
                                 type: string
-                                x-kubernetes-validations:
-                                - message: 'bucket is only a name: remove s3://, and
-                                    write the rest of the path as prefix'
-                                  rule: '!self.contains(''/'')'
                               caSecretName:
-                                description: CASecretName names a Secret whose ca.crt
-                                  holds the CAs of the server. Empty means the public
-                                  CAs.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               credentialsSecretName:
-                                description: |-
-                                  CredentialsSecretName names a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty means the
-                                  Pod's own identity: the members' ServiceAccount, or the node's identity.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               endpoint:
-                                description: Endpoint is the URL of the server. Empty
-                                  means Amazon S3.
-                                maxLength: 512
-                                pattern: ^https?://[^/@?#\s]+/?$
                                 type: string
-                                x-kubernetes-validations:
-                                - message: 'endpoint is a URL: write for example https://minio:9000'
-                                  rule: self.startsWith('http://') || self.startsWith('https://')
                               objectLock:
-                                description: ObjectLock protects new objects from
-                                  deletion. The bucket must have Object Lock enabled.
                                 properties:
                                   mode:
-                                    description: Mode is Governance, which privileged
-                                      users can override, or Compliance.
-                                    enum:
-                                    - Governance
-                                    - Compliance
                                     type: string
                                   retention:
-                                    description: Retention is how long an object is
-                                      protected, in whole days, such as 720h.
-                                    maxLength: 32
-                                    pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                                     type: string
-                                    x-kubernetes-validations:
-                                    - message: objectLock.retention must be a multiple
-                                        of 24h, such as 720h, and at most 876000h
-                                      rule: duration(self) >= duration('24h') && duration(self)
-                                        <= duration('876000h') && duration(self).getSeconds()
-                                        % 86400 == 0
-                                    - message: 'a duration has the units ms, s, m
-                                        and h: write 24h for a day'
-                                      rule: '!self.contains(''d'')'
-                                required:
-                                - mode
-                                - retention
                                 type: object
                               pathStyle:
-                                description: PathStyle puts the bucket into the path
-                                  of requests instead of the host name.
                                 type: boolean
                               prefix:
-                                description: Prefix of all objects.
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
                               region:
-                                description: Region of the bucket. Empty means that
-                                  the server is asked.
-                                maxLength: 64
                                 type: string
                               serverSideEncryption:
-                                description: |-
-                                  ServerSideEncryption asks the server to encrypt new objects. Empty means the bucket's default. Reading does not
-                                  need it.
                                 properties:
                                   algorithm:
-                                    description: Algorithm is AES256 for SSE-S3, or
-                                      aws:kms for SSE-KMS.
-                                    enum:
-                                    - AES256
-                                    - aws:kms
                                     type: string
                                   kmsKeyID:
-                                    description: KMSKeyID is the ID or ARN of the
-                                      key for aws:kms. Empty means that the server
-                                      chooses the key.
-                                    maxLength: 2048
-                                    pattern: ^[!-~]+$
                                     type: string
-                                required:
-                                - algorithm
                                 type: object
-                                x-kubernetes-validations:
-                                - message: 'kmsKeyID is only for SSE-KMS: set algorithm
-                                    to aws:kms, or remove kmsKeyID'
-                                  rule: '!has(self.kmsKeyID) || self.algorithm ==
-                                    ''aws:kms'''
-                            required:
-                            - bucket
                             type: object
                           volume:
-                            description: Volume is a directory on a volume.
                             properties:
                               claimName:
-                                description: |-
-                                  ClaimName names a PersistentVolumeClaim. All members mount the claim of an archive, so it must be ReadWriteMany
-                                  then.
-                                maxLength: 253
-                                pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                                 type: string
                               path:
-                                description: Path of the directory within the volume.
-                                maxLength: 512
-                                pattern: ^[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*(/[-_=a-zA-Z0-9][-_=.:+a-zA-Z0-9]*)*/?$
                                 type: string
-                            required:
-                            - claimName
                             type: object
                         type: object
-                        x-kubernetes-validations:
-                        - message: set either s3 or volume
-                          rule: has(self.s3) != has(self.volume)
                       identitySecretName:
-                        description: |-
-                          IdentitySecretName names a Secret whose key "identity" holds private keys of age, for encrypted backups. Empty
-                          means the one in the spec of the RaftBackup, or else the one in spec.backup.encryption.
-                        maxLength: 253
-                        pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                         type: string
                       keepRevision:
-                        description: |-
-                          KeepRevision continues at the restored revision. By default the revision is raised and everything before it is
-                          compacted, so that no watcher or cache keeps a later write. Set it only if no write has followed the restored
-                          state.
                         type: boolean
                       publicKeys:
-                        description: |-
-                          PublicKeys are status.signing.publicKey of the old clusters. The restore uses only objects that one of them or
-                          this cluster's own key verifies. Without from, the key of the RaftBackup, the keys of spec.backup.signing or the
-                          key in a surviving Secret NAME-backup-signing are added. Without any key, signatures are not verified.
                         items:
-                          description: |-
-                            PublicKey is an Ed25519 public key that verifies backups and archives. It is the line between BEGIN and END in the
-                            key's PEM file.
-                          maxLength: 60
-                          pattern: ^MCowBQYDK2VwAyEA[A-Za-z0-9+/]{43}=$
                           type: string
-                        maxItems: 16
                         type: array
-                        x-kubernetes-list-type: atomic
                       revision:
-                        description: Revision restores the state at this revision.
-                        format: int64
-                        minimum: 1
                         type: integer
                       skipHashCheck:
-                        description: SkipHashCheck accepts a file without a checksum,
-                          such as etcd's member/snap/db. It may lack the last writes.
                         type: boolean
                       time:
-                        description: Time restores the state at the beginning of this
-                          second, such as 2026-12-24T14:05:00Z. It needs an archive.
-                        maxLength: 25
-                        pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(Z|[-+]\d\d:\d\d)$
                         type: string
                       timeout:
-                        default: 12h
-                        description: Timeout is how long the Job of the restore may
-                          take, from its creation, before it fails.
-                        maxLength: 32
-                        pattern: ^([0-9]+(\.[0-9]+)?(ms|s|m|h))+$
                         type: string
-                        x-kubernetes-validations:
-                        - message: restore.timeout must be a duration between 1s and
-                            720h
-                          rule: duration(self) >= duration('1s') && duration(self)
-                            <= duration('720h')
-                        - message: 'a duration has the units ms, s, m and h: write
-                            24h for a day'
-                          rule: '!self.contains(''d'')'
                     type: object
                     x-kubernetes-validations:
                     - message: 'restore.time and restore.revision exclude each other:
