@@ -25,7 +25,7 @@ type Target struct {
 	// Closed leaves the cluster closed to clients. The operator opens it.
 	Closed bool
 	// Version is the highest cluster version that the new cluster may get; 0 means that of this release.
-	Version version.Version
+	Version version.Version `json:",omitzero"` // the guard of a migration gets its Target as JSON
 }
 
 // smallStore returns the options of a store that serves no clients, and must fit into the memory of any member. Up to
