@@ -190,8 +190,7 @@ func (o *backupOptions) run(cmd *cobra.Command, c kube.Cluster, _ []string) erro
 
 	result := "is created"
 	if o.wait {
-		progress := func(state string) { fmt.Fprintf(cmd.ErrOrStderr(), "RaftBackup %s: %s\n", backup.Name, state) }
-		if err := c.AwaitBackup(cmd.Context(), backup, progress); err != nil {
+		if err := c.AwaitBackup(cmd.Context(), backup, progressOf(cmd, "RaftBackup "+backup.Name)); err != nil {
 			return err
 		}
 		result = fmt.Sprintf("is complete: revision %d, %s in %s",

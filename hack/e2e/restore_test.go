@@ -158,7 +158,7 @@ func (s *suite) restoreInTrouble(t *testing.T) {
 	c.say("%s", c.runDocs(t, docRehearse))
 	c.awaitObjects(t, objects)
 
-	// Nobody has tried this time, and the archive does not have it.
+	// No clone has checked this time, and the archive does not have it.
 	c.runDocs(t, docRestoreByHand, exampleBranch, before.Archive.Branch, exampleTime, "2020-01-01T00:00:00Z")
 	c.awaitRestorePhase(t, api.PhaseFailed, "--cancel")
 	failed := c.kubectl(t, "get", "-n", c.namespace, "raft/demo", "-o", "jsonpath={.spec.restoreInPlace}")

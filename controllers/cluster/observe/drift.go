@@ -166,7 +166,7 @@ func missingField(have, want any, path string) string {
 		h, _ := have.(map[string]any)
 		for _, key := range slices.Sorted(maps.Keys(w)) {
 			// Before Kubernetes 1.33 the API server itself drops this field, unless a feature gate is on. It still
-			// records the operator as the field's manager, so a removal by somebody else shows as an edit.
+			// records the operator as the field's manager, so a removal by another manager is detected.
 			if key == "resizePolicy" && h[key] == nil {
 				continue
 			}

@@ -287,10 +287,14 @@ func cancelRestore(seen Observation, s Step) Step {
 // checkWayBack says how to cancel a restore in place that waits.
 func checkWayBack(s *situation) finding {
 	status := s.seen.Persisted.InPlace
+	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || s.want.Paused {
+		return finding{}
+	}
+
 	retries := s.seen.Job != nil && s.seen.Job.Problem != ""
 	inTrouble := retries || s.step.Reason != api.ReasonRestoring || s.step.Stalled != ""
 	hasOldData := slices.ContainsFunc(s.seen.Claims, func(c Claim) bool { return c.MemberID != "" && !c.Terminating })
-	if !status.Cancelable() || s.step.Acts() || s.want.Deleting || s.want.Paused || !inTrouble || !hasOldData {
+	if !inTrouble || !hasOldData {
 		return finding{}
 	}
 	return finding{

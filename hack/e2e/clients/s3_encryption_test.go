@@ -15,8 +15,6 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-
-	"raftsman.dev/hack/stress/members"
 )
 
 // kmsKey is the only key of MinIO's built-in KMS.
@@ -53,13 +51,9 @@ func TestServerSideEncryption(t *testing.T) {
 // newMinIO starts MinIO with a KMS and without TLS. The credentials of its locations are subject to encryptionPolicy.
 func newMinIO(t *testing.T, p programs) *s3Server {
 	t.Helper()
-	s := &s3Server{group: &group{t: t, system: "minio", dir: t.TempDir()}}
-	ports, err := members.Reserve(0)
-	must(t, err)
-	t.Cleanup(func() { s.close(ports) })
-	m := &member{Member: ports.Members(s.dir)[0]}
-	s.members = []*member{m}
-	s.address = m.Client
+	s, m := reserveS3Server(t, "minio")
+
+	var err error
 	s.client, err = minio.New(s.address, &minio.Options{
 		Creds:      credentials.NewStaticV4(accessKey, secretKey, ""),
 		MaxRetries: 1,

@@ -39,17 +39,25 @@ type s3Server struct {
 	client           *minio.Client
 }
 
+// reserveS3Server returns a server that does not run yet, and its only member. They have a directory and a port.
+func reserveS3Server(t *testing.T, system string) (*s3Server, *member) {
+	t.Helper()
+	s := &s3Server{group: &group{t: t, system: system, dir: t.TempDir()}}
+	ports, err := members.Reserve(0)
+	must(t, err)
+	t.Cleanup(func() { s.close(ports) })
+
+	m := &member{Member: ports.Members(s.dir)[0]}
+	s.members = []*member{m}
+	s.address = m.Client
+	return s, m
+}
+
 // newS3Server starts a server without buckets. wrapper is a command that runs it, with its objects in the directory
 // $OBJECTS.
 func newS3Server(t *testing.T, p programs, wrapper ...string) *s3Server {
 	t.Helper()
-	s := &s3Server{group: &group{t: t, system: "versitygw", dir: t.TempDir()}}
-	ports, err := members.Reserve(0)
-	must(t, err)
-	t.Cleanup(func() { s.close(ports) })
-	m := &member{Member: ports.Members(s.dir)[0]}
-	s.members = []*member{m}
-	s.address = m.Client
+	s, m := reserveS3Server(t, "versitygw")
 	s.objects = filepath.Join(s.dir, "objects")
 	s.secrets = credentialsDir(t, accessKey, secretKey)
 
