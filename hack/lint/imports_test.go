@@ -53,6 +53,9 @@ var stacks = [][]string{
 	},
 }
 
+// forTests lists the packages that only tests and these packages themselves may import.
+var forTests = []string{"node/sim", "node/nodetest", "node/disk/vfs/vfstest"}
+
 // deterministic lists the packages that may use no clock, file, socket or library.
 var deterministic = []string{"node/raft", "node/store/auth", "node/store/limit"}
 
@@ -96,10 +99,8 @@ func forbidden(folder, path string) string {
 	}
 
 	switch {
-	case within(own, "hack", "node/sim", "node/nodetest") && !within(folder, "node/sim", "node/nodetest"):
+	case within(own, "hack") || (within(own, forTests...) && !within(folder, forTests...)):
 		return "it is only for tests"
-	case own == "hack/memnet": // it is in no layer
-		return ""
 	case within(folder, "node/store") && within(own, "node/raft") && own != "node/raft/codec":
 		return "the store does not depend on Raft"
 	case !within(folder, "cmd") && !runsDownwards(folder, own):

@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 )
 
 // dialRoundRobin returns a plain gRPC connection to all members, which repeats no call.

@@ -11,10 +11,10 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node"
 	"raftsman.dev/node/metrics/metricstest"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 )
 
 // keepAlive renews a lease once through a member and returns the TTL. The header of the response must name that

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node/backup/objectstore"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/replication/wait"
 )
 

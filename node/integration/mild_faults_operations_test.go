@@ -10,8 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node"
 	"raftsman.dev/node/nodetest"
+	"raftsman.dev/node/nodetest/memnet"
 )
 
 // TestWriteSurvivesItsLeader is the example in the documentation of package nodetest.

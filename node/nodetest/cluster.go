@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/memnet"
 	"raftsman.dev/node"
 	"raftsman.dev/node/config"
+	"raftsman.dev/node/nodetest/memnet"
 	"raftsman.dev/node/version"
 )
 

@@ -6,6 +6,7 @@ import (
 	"path"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 )
@@ -103,7 +104,7 @@ func (v verdict) String() string {
 
 // classifyDamage returns the consequences of the damage on a disk, and the entries lost. single reports that at most
 // one record is affected: then the loss of anything that a later write proves must be detected.
-func (h *host) classifyDamage(disk *vfs.Mem, single bool) (verdict, []raft.Position) {
+func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.Position) {
 	if compareFiles(disk, h.disk, "data/identity") != nil {
 		return fatal, nil // the identity has a checksum of its own
 	}
@@ -162,7 +163,7 @@ func (h *host) differsFromIntact(start raft.LogStart, found raft.Restored) bool 
 }
 
 // compareFiles returns an error if a file differs between two disks.
-func compareFiles(a, b *vfs.Mem, name string) error {
+func compareFiles(a, b *vfstest.Mem, name string) error {
 	x, errA := vfs.ReadFile(a, name, 1<<10)
 	y, errB := vfs.ReadFile(b, name, 1<<10)
 	if err := errors.Join(errA, errB); err != nil {
@@ -177,7 +178,7 @@ func compareFiles(a, b *vfs.Mem, name string) error {
 
 // damage changes something on the disk of a stopped process; kind is empty if there is nothing to change. single
 // reports that at most one record is affected.
-func (h *host) damage(disk *vfs.Mem) (kind string, single bool) {
+func (h *host) damage(disk *vfstest.Mem) (kind string, single bool) {
 	w := h.w
 	names, err := disk.List(logDir)
 	if err != nil || len(names) == 0 {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"syscall"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/replication/transport"
 	"raftsman.dev/node/store/engine/memory"
 )
@@ -13,7 +13,7 @@ import (
 type diskFault struct {
 	kind string
 	// rule is the fault that operations on files meet.
-	rule vfs.Rule
+	rule vfstest.Rule
 	// store is the fault that operations of the store meet.
 	store memory.Rule
 	// once: the fault affects one operation. Otherwise it lasts for a while, or for ever with forever.
@@ -56,7 +56,7 @@ func (h *host) injectDiskFault() {
 
 	fault := pick(w, append(w.fileFaults(), w.storeFaults()...))
 	fault.rule.Path = "data"
-	if fault.rule.Ops&(vfs.OpWrite|vfs.OpSync) != 0 {
+	if fault.rule.Ops&(vfstest.OpWrite|vfstest.OpSync) != 0 {
 		fault.rule.After = w.rng.IntN(6)
 	}
 	if fault.forever && !w.canDestroy(h) {
@@ -82,28 +82,28 @@ func (w *World) fileFaults() []diskFault {
 		{
 			kind: "EIO once on a write",
 			once: true,
-			rule: vfs.Rule{Ops: vfs.OpWrite, Times: 1, Err: syscall.EIO, Torn: w.rng.IntN(2) == 0},
+			rule: vfstest.Rule{Ops: vfstest.OpWrite, Times: 1, Err: syscall.EIO, Torn: w.rng.IntN(2) == 0},
 		},
 		{
 			kind: "EIO once on an fsync",
 			once: true,
-			rule: vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Times: 1, Err: syscall.EIO},
+			rule: vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir, Times: 1, Err: syscall.EIO},
 		},
-		{kind: "EIO once on a read", once: true, rule: vfs.Rule{Ops: vfs.OpRead, Times: 1, Err: syscall.EIO}},
+		{kind: "EIO once on a read", once: true, rule: vfstest.Rule{Ops: vfstest.OpRead, Times: 1, Err: syscall.EIO}},
 		{kind: "disk full", full: true},
 		{kind: "disk full", full: true},
 		{
 			kind: "no room for a segment",
 			full: true,
-			rule: vfs.Rule{Ops: vfs.OpCreate | vfs.OpTruncate, Err: syscall.ENOSPC},
+			rule: vfstest.Rule{Ops: vfstest.OpCreate | vfstest.OpTruncate, Err: syscall.ENOSPC},
 		},
-		{kind: "EIO for ever on writes", forever: true, rule: vfs.Rule{Ops: vfs.OpWrite, Err: syscall.EIO}},
+		{kind: "EIO for ever on writes", forever: true, rule: vfstest.Rule{Ops: vfstest.OpWrite, Err: syscall.EIO}},
 		{
 			kind:    "EIO for ever on fsyncs",
 			forever: true,
-			rule:    vfs.Rule{Ops: vfs.OpSync | vfs.OpSyncDir, Err: syscall.EIO},
+			rule:    vfstest.Rule{Ops: vfstest.OpSync | vfstest.OpSyncDir, Err: syscall.EIO},
 		},
-		{kind: "EIO for ever on reads", forever: true, rule: vfs.Rule{Ops: vfs.OpRead, Err: syscall.EIO}},
+		{kind: "EIO for ever on reads", forever: true, rule: vfstest.Rule{Ops: vfstest.OpRead, Err: syscall.EIO}},
 	}
 }
 
@@ -119,15 +119,15 @@ func (h *host) endDiskFault(kind string) {
 
 // tearWrite schedules a power loss in the middle of one of the next writes.
 func (h *host) tearWrite() {
-	rule := vfs.Rule{
-		Ops:   vfs.OpChange,
+	rule := vfstest.Rule{
+		Ops:   vfstest.OpChange,
 		Path:  "data",
 		After: h.w.rng.IntN(6),
 		Err:   errPower,
 		Torn:  true,
 	}
 	if h.w.rng.IntN(3) == 0 { // in the sync of a directory
-		rule.Ops, rule.After = vfs.OpSyncDir, 0
+		rule.Ops, rule.After = vfstest.OpSyncDir, 0
 	}
 	h.faulty.Set(h.diskFault.rule, rule)
 }

@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 
 	"raftsman.dev/node/disk/datadir"
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
@@ -42,7 +42,7 @@ type host struct {
 
 	// The process; nil and zero while it is down.
 	runID   int // counts process runs: events of an earlier run are dropped
-	faulty  *vfs.Faulty
+	faulty  *vfstest.Faulty
 	dir     *datadir.Dir
 	storage *storage.Disk
 	log     *wal.Log
@@ -94,7 +94,7 @@ func (w *World) addNamed(name string) *host {
 		id:          raft.MemberID(len(w.hosts) + 1),
 		name:        name,
 		upgraded:    w.finalizing,
-		volume:      volume{disk: vfs.NewMem(), backends: map[string]backend{}},
+		volume:      volume{disk: vfstest.NewMem(), backends: map[string]backend{}},
 		peerHistory: map[raft.MemberID]transport.PeerRecord{},
 	}
 	w.hosts = append(w.hosts, h)
@@ -195,7 +195,7 @@ func (h *host) identify() bool {
 		transfers:     map[raft.MemberID]*snapshotTransfer{},
 	}
 
-	h.faulty = vfs.NewFaulty(h.disk, h.diskFault.rule)
+	h.faulty = vfstest.NewFaulty(h.disk, h.diskFault.rule)
 	dir, err := datadir.Open(h.faulty, "data", h.name, raft.Boot(h.runID), func() uint64 { return uint64(h.id) })
 	if err != nil {
 		h.startFailed(err)

@@ -7,12 +7,13 @@ import (
 	"maps"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
 // volume is the disk of a host. Each store directory contains a file with the name of the store's backend, so that
 // directories can be renamed and removed, and a power loss may undo that.
 type volume struct {
-	disk     *vfs.Mem
+	disk     *vfstest.Mem
 	backends map[string]backend
 	// backendName names the backend in use, or the last one.
 	backendName string

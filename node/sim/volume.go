@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"raftsman.dev/node/disk/datadir"
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
 // emptyVolume restarts a member with the same name on an empty volume. It must get a new ID; the old member is lost.
@@ -32,7 +32,7 @@ func (w *World) swapVolumes() {
 	b.kill()
 	for _, try := range []struct{ process, volume *host }{{a, b}, {b, a}} {
 		before := try.volume.disk.Clone()
-		_, err := datadir.Open(vfs.NewFaulty(try.volume.disk), "data", try.process.name, 0, w.rng.Uint64)
+		_, err := datadir.Open(vfstest.NewFaulty(try.volume.disk), "data", try.process.name, 0, w.rng.Uint64)
 		if !errors.Is(err, datadir.ErrForeign) {
 			w.fail("member %d opens the volume of member %d without the error for a foreign one: %v",
 				try.process.id, try.volume.id, err)

@@ -14,12 +14,13 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
 func seededRandom(seed uint64) func() uint64 { return rand.New(rand.NewPCG(seed, seed)).Uint64 }
 
-func open(t *testing.T, disk *vfs.Mem, name string) *Dir {
+func open(t *testing.T, disk *vfstest.Mem, name string) *Dir {
 	t.Helper()
 	d, err := Open(disk, "data", name, 0, seededRandom(uint64(t.Name()[4])))
 	if err != nil {
@@ -42,7 +43,7 @@ func createFile(t *testing.T, disk vfs.FS, path string) {
 }
 
 func TestIdentitySurvivesPowerLoss(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
 	if first.Boot != 1 || first.Member == 0 || first.Cluster != 0 {
@@ -76,7 +77,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 }
 
 func TestOpenErrors(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, vfs.ErrLocked) {
 		t.Fatalf("second opener: %v", err)
@@ -112,13 +113,13 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatalf("log without identity: %v", err)
 	}
 
-	other := vfs.NewMem()
+	other := vfstest.NewMem()
 	createFile(t, other, "data/holiday.jpg")
 	if _, err := Open(other, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
 		t.Fatalf("foreign directory: %v", err)
 	}
 
-	ofEtcd := vfs.NewMem()
+	ofEtcd := vfstest.NewMem()
 	createFile(t, ofEtcd, "data/member/snap/db")
 	_, err = Open(ofEtcd, "data", "a", 0, seededRandom(1))
 	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "raftsman migrate") {
@@ -127,7 +128,7 @@ func TestOpenErrors(t *testing.T) {
 }
 
 func TestRemovedMemberIsQuarantined(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
 	createFile(t, disk, "data/log/1")
@@ -207,7 +208,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 	}
 
 	for _, bad := range damaged {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		if err := errors.Join(disk.MkdirAll("data"), vfs.WriteFile(disk, "data", identityFile, bad)); err != nil {
 			t.Fatal(err)
 		}
@@ -228,13 +229,13 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 // TestAccessErrorsAreNotCorruption: a file that cannot be opened for lack of permission or file descriptors is not
 // reported as damaged.
 func TestAccessErrorsAreNotCorruption(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
 	}
 
 	for errno, damage := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EMFILE: false, syscall.EIO: true} {
-		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpOpen, Err: errno}), "data", "a", 0, seededRandom(1))
+		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpOpen, Err: errno}), "data", "a", 0, seededRandom(1))
 		if !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) != damage {
 			t.Errorf("%v: %v", errno, err)
 		}
@@ -264,7 +265,7 @@ func (i *racingFS) List(dir string) ([]string, error) {
 // TestConcurrentStartsShareIdentity: a process finds the directory empty, but another one creates an identity before
 // the first has the lock. Both must have the same identity.
 func TestConcurrentStartsShareIdentity(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	var first Identity
 
 	second, err := Open(&racingFS{
@@ -351,8 +352,8 @@ func (l *usage) check(disk vfs.FS) error {
 func TestPowerLossAtEveryStep(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
-		disk := vfs.NewMem()
-		failingDisk := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss})
+		disk := vfstest.NewMem()
+		failingDisk := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
 		var l usage
 		err := l.run(failingDisk)
 		if err != nil && !errors.Is(err, powerLoss) {
@@ -380,7 +381,7 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		d := open(t, disk, "a")
 		createFile(t, disk, "data/log/1")
 		createFile(t, disk, "data/store/current")
@@ -389,7 +390,7 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 		}
 
 		quarantined := "data/aside-" + d.Identity().Member.String()
-		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss}), "data", "a", 0,
+		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss}), "data", "a", 0,
 			seededRandom(5))
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
@@ -417,13 +418,13 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 // TestErrorsNameTheCause: the error for a missing permission does not mention a running process, and that for a wrong
 // name does not mention damage.
 func TestErrorsNameTheCause(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	if err := open(t, disk, "a").Close(); err != nil {
 		t.Fatal(err)
 	}
 
-	denied := func(ops vfs.Op) error {
-		_, err := Open(vfs.NewFaulty(disk, vfs.Rule{Ops: ops, Err: syscall.EACCES}), "data", "a", 0, seededRandom(1))
+	denied := func(ops vfstest.Op) error {
+		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: ops, Err: syscall.EACCES}), "data", "a", 0, seededRandom(1))
 		return err
 	}
 	_, name := Open(disk, "data", "b", 0, seededRandom(1))
@@ -433,9 +434,9 @@ func TestErrorsNameTheCause(t *testing.T) {
 		err       error
 		says, not string
 	}{
-		{denied(vfs.OpLock), fmt.Sprintf("user ID %d", syscall.Geteuid()), "in use"},
-		{denied(vfs.OpLock), "fsGroup", "another process"},
-		{denied(vfs.OpOpen), "fsGroup", "damaged"},
+		{denied(vfstest.OpLock), fmt.Sprintf("user ID %d", syscall.Geteuid()), "in use"},
+		{denied(vfstest.OpLock), "fsGroup", "another process"},
+		{denied(vfstest.OpOpen), "fsGroup", "damaged"},
 		{name, `belongs to member "a", not "b"`, "damaged"},
 		{missing, "none is missing or empty", "foreign"},
 	} {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -19,7 +20,7 @@ func TestGoldenHome(t *testing.T) {
 
 // TestHome: the home is there after a restart. A record with any damage is ignored and does not prevent a start.
 func TestHome(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	h := Home{Address: "a:1", DirID: "7"}
 	if none, err := d.Home(); err != nil || none != (Home{}) {
@@ -50,7 +51,7 @@ func TestHome(t *testing.T) {
 // TestNewClusterIsFinishedFirst: between BeginNewCluster and FinishNewCluster only OpenStopped opens the directory.
 // Afterwards no mark of the old member prevents a start.
 func TestNewClusterIsFinishedFirst(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	err := errors.Join(d.Join(7), d.SetHome(Home{Address: "a:1"}), d.MarkRolledBack("older"), d.Close())
 	if err != nil {
@@ -95,7 +96,7 @@ func must(h Home, err error) Home {
 // TestOpenStoppedErrors: OpenStopped rejects a directory without a member of a cluster, and the directory of a running
 // member.
 func TestOpenStoppedErrors(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) {
 		t.Errorf("nothing there: %v", err)
 	}

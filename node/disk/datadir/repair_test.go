@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
 // dirWithStore creates a data directory whose store has one file with the given content.
-func dirWithStore(t *testing.T, content string) (*vfs.Mem, *Dir) {
+func dirWithStore(t *testing.T, content string) (*vfstest.Mem, *Dir) {
 	t.Helper()
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d, err := Open(disk, "data", "m0", 0, func() uint64 { return 7 })
 	if err != nil {
 		t.Fatal(err)
@@ -20,7 +21,7 @@ func dirWithStore(t *testing.T, content string) (*vfs.Mem, *Dir) {
 	return disk, d
 }
 
-func writeStore(t *testing.T, disk *vfs.Mem, d *Dir, content string) {
+func writeStore(t *testing.T, disk *vfstest.Mem, d *Dir, content string) {
 	t.Helper()
 	err := errors.Join(disk.MkdirAll(d.Store()), disk.SyncDir("data"),
 		vfs.WriteFile(disk, d.Store(), "file", []byte(content)))
@@ -97,8 +98,8 @@ func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		faulty := vfs.NewFaulty(disk)
-		faulty.Set(vfs.Rule{Ops: vfs.OpChange, After: after, Err: errors.New("simulated power loss")})
+		faulty := vfstest.NewFaulty(disk)
+		faulty.Set(vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errors.New("simulated power loss")})
 		d.fs = faulty
 		_ = d.QuarantineStore()
 		d.fs = disk

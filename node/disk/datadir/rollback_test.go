@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
 // TestRolledBackDirectoryIsRejected: after any power loss, a directory that was marked as rolled back is rejected with
 // the recorded reason.
 func TestRolledBackDirectoryIsRejected(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	reason := "member b has seen boot 9, and this is boot 4"
 	err := errors.Join(d.Join(7), d.MarkRolledBack(reason+strings.Repeat(".", maxReasonBytes)), d.Close())
@@ -40,7 +40,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 
 // TestMarkWithoutReason: an empty mark prevents a start too.
 func TestMarkWithoutReason(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	if err := errors.Join(d.MarkRolledBack(""), d.Close()); err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func TestMarkWithoutReason(t *testing.T) {
 // TestRolledBackAndRemoved: once the cluster has removed the member, the mark is moved aside with the data, and the
 // member starts with a new identity.
 func TestRolledBackAndRemoved(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	first := d.Identity()
 	if err := errors.Join(d.Join(7), d.MarkRolledBack("older"), d.MarkRemoved(), d.Close()); err != nil {
@@ -78,7 +78,7 @@ func TestRolledBackAndRemoved(t *testing.T) {
 // TestAnotherMembersVolume: the volume of another member is rejected and not changed, and the error also matches
 // ErrCorrupt.
 func TestAnotherMembersVolume(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	if err := open(t, disk, "b").Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -10,13 +10,14 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
 // withStandby returns a disk with a member of cluster 1, and a standby of cluster 2. Their logs name their clusters.
-func withStandby(t *testing.T) *vfs.Mem {
+func withStandby(t *testing.T) *vfstest.Mem {
 	t.Helper()
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	for i, path := range []string{"data", "data/" + admin.StandbyName(raft.ClusterID(1).String(), "a")} {
 		d, err := Open(disk, path, "a", 0, Random64)
 		if err != nil {
@@ -55,7 +56,7 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 	powerLoss := errors.New("simulated power loss")
 	for cut := 0; ; cut++ {
 		disk := withStandby(t)
-		failingDisk := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: cut, Err: powerLoss})
+		failingDisk := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
 		_, err := ActivateStandby(failingDisk, "data", []raft.ClusterID{1})
 		if err != nil && !errors.Is(err, powerLoss) {
 			t.Fatalf("cut at %d: %v", cut, err)

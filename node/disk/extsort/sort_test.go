@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 )
 
 const (
@@ -131,7 +132,7 @@ func TestScans(t *testing.T) {
 }
 
 func TestWithoutAFile(t *testing.T) {
-	unwritable := &Scratch{FS: vfs.NewMem(), Dir: "missing"}
+	unwritable := &Scratch{FS: vfstest.NewMem(), Dir: "missing"}
 	for _, scratch := range []*Scratch{nil, unwritable} {
 		checkSort(t, Resources{MemoryBytes: 32 << 10, Scratch: scratch}, shuffled(1000), nil)
 	}

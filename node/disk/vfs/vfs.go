@@ -1,8 +1,5 @@
 // Package vfs abstracts the file operations that the log and the data directory need. OS is the file system of the
-// operating system, Mem a disk in memory that can simulate a power loss, and Faulty adds errors by rule.
-//
-// Pebble's crashable MemFS cannot take the place of Mem: its files cannot be truncated, its disk cannot fill up, and
-// its power losses follow the order of a Go map, so that no seed would replay a run.
+// operating system. Package vfstest has file systems for tests, and the tests that every implementation must pass.
 package vfs
 
 import (

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -92,24 +92,24 @@ func (r *recording) randomCovered(rng *rand.Rand) raft.LogStart {
 }
 
 // disk returns a disk with the damaged files. Reads of the holes fail.
-func (x *corruptedLog) disk(t *testing.T) *vfs.Faulty {
+func (x *corruptedLog) disk(t *testing.T) *vfstest.Faulty {
 	t.Helper()
-	var rules []vfs.Rule
+	var rules []vfstest.Rule
 	for _, h := range x.holes {
-		r := vfs.Rule{
-			Ops:  vfs.OpRead,
+		r := vfstest.Rule{
+			Ops:  vfstest.OpRead,
 			Path: segmentName(h.segment),
 			From: h.from,
 			To:   h.to,
 			Err:  syscall.EIO,
 		}
 		if h.to == math.MaxInt64 {
-			r.Ops |= vfs.OpOpen
+			r.Ops |= vfstest.OpOpen
 		}
 		rules = append(rules, r)
 	}
 
-	return vfs.NewFaulty(x.files.disk(t), rules...)
+	return vfstest.NewFaulty(x.files.disk(t), rules...)
 }
 
 // check opens the damaged log and compares it with the result of expected. Then it reopens the log, fills lost entries
@@ -147,7 +147,7 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 
 // repairAndAppend reopens the log, fills its lost entries in two steps, and appends an entry. Each change must be there
 // after a restart.
-func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfs.Faulty, l *Log, w model, opts Options, what string) {
+func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfstest.Faulty, l *Log, w model, opts Options, what string) {
 	t.Helper()
 	var fills []raft.Entry
 	content := x.allEntries()
@@ -217,8 +217,8 @@ func TestPowerLossInRepair(t *testing.T) {
 
 			for after := 0; ; after++ {
 				disk := x.files.disk(t)
-				l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{
-					Ops:   vfs.OpChange,
+				l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
+					Ops:   vfstest.OpChange,
 					After: after,
 					Err:   errPower,
 					Torn:  true,

@@ -6,7 +6,7 @@ import (
 	"runtime/metrics"
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -70,7 +70,7 @@ func FuzzOpen(f *testing.F) {
 			before[segmentName(first+uint64(i))] = part
 		}
 
-		var disk *vfs.Mem
+		var disk *vfstest.Mem
 		var l *Log
 		var err error
 		opts := Options{SegmentBytes: 1024, Create: number%2 == 0}

@@ -3,14 +3,14 @@ package wal
 import (
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
 // TestInspect: Inspect shows every record of a log with its position, and shows a record with a flipped byte as
 // damaged.
 func TestInspect(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{Create: true, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)

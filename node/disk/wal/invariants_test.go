@@ -7,14 +7,14 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
 // openDocumented opens the example of the package documentation, after a bit of one payload has flipped.
 func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, raft.Restored) {
 	t.Helper()
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 	must(t, err)
 	for _, entries := range [][]raft.Entry{
@@ -86,7 +86,7 @@ func TestViolatedInvariants(t *testing.T) {
 
 // TestReplaceRestOfCompactedRecord: the log starts in the middle of a record, and a new leader replaces the rest of it.
 func TestReplaceRestOfCompactedRecord(t *testing.T) {
-	l, _, err := Open(vfs.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
 	must(t, err)
 	defer l.Close()
 

@@ -15,13 +15,14 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
 // TestModel compares the log with a simple model over random workloads and clean restarts.
 func TestModel(t *testing.T) {
 	for seed := range uint64(40) {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 1))}
 		for restart := range 8 {
 			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
@@ -56,7 +57,7 @@ func TestModelWithCorruption(t *testing.T) {
 	damaged := 0
 	filled := uint64(0)
 	for seed := range uint64(30) {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
 		ever := map[raft.Position]uint32{}
 		for range 10 {
@@ -187,7 +188,7 @@ func (noSync) Sync() error { return errors.New("simulated power loss") }
 
 // TestFailedSyncIsFinal: after a failed fsync every later append fails.
 func TestFailedSyncIsFinal(t *testing.T) {
-	l, _, err := Open(vfs.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +212,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 // TestGapIsRefused: an entry after a gap is rejected before it is written. On disk it would make the whole log
 // unreadable.
 func TestGapIsRefused(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{Create: true})
 	if err != nil {
 		t.Fatal(err)
@@ -240,14 +241,14 @@ func TestGapIsRefused(t *testing.T) {
 }
 
 func TestMissing(t *testing.T) {
-	if _, _, err := Open(vfs.NewMem(), "log", Options{}); !errors.Is(err, ErrMissing) {
+	if _, _, err := Open(vfstest.NewMem(), "log", Options{}); !errors.Is(err, ErrMissing) {
 		t.Fatalf("open a missing log: %v, want ErrMissing", err)
 	}
 }
 
 // TestGolden pins the bytes of two segments that contain records of every kind.
 func TestGolden(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true})
 	must(t, err)
 	one, two := entry(1, 1, "put"), entry(2, 1, "another")

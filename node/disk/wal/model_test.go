@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -227,9 +228,9 @@ func (im image) equal(other image) bool {
 }
 
 // disk returns a disk that holds these files durably.
-func (im image) disk(t *testing.T) *vfs.Mem {
+func (im image) disk(t *testing.T) *vfstest.Mem {
 	t.Helper()
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	must(t, disk.MkdirAll("log"))
 	for _, name := range slices.Sorted(maps.Keys(im)) {
 		f, err := disk.Create("log/" + name)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -39,7 +40,7 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 		keep      = 100_000
 		committed = 180
 	)
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true})
 	must(t, err)
 	for i := range raft.Index(entries) {

@@ -8,6 +8,7 @@ import (
 
 	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -51,10 +52,10 @@ func (o *workload) session(t *testing.T, fsys vfs.FS, opts Options, steps int) e
 
 // newWorkload returns a workload and its disk. For every third seed the disk has a log with lost entries, so that there
 // is something to fill; for the others it is empty.
-func newWorkload(t *testing.T, seed uint64) (*workload, *vfs.Mem) {
+func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 2)), lostContent: map[raft.Index]raft.Entry{}}
 	if seed%3 != 0 {
-		return o, vfs.NewMem()
+		return o, vfstest.NewMem()
 	}
 	im := o.loseWrite(t)
 	return o, im.disk(t)
@@ -64,7 +65,7 @@ func newWorkload(t *testing.T, seed uint64) (*workload, *vfs.Mem) {
 // described by the head of a seal, or another write follows it.
 func (o *workload) loseWrite(t *testing.T) image {
 	t.Helper()
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 	must(t, err)
 
@@ -114,7 +115,7 @@ func TestPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(9)) {
 		for after := 0; ; after++ {
 			o, disk := newWorkload(t, seed)
-			faulty := vfs.NewFaulty(disk, vfs.Rule{Ops: vfs.OpChange, After: after, Err: errPower, Torn: after%2 == 0})
+			faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0})
 			opts := Options{SegmentBytes: 4096, Create: true}
 			err := o.session(t, faulty, opts, steps)
 			if err != nil && !errors.Is(err, errPower) {
@@ -136,13 +137,13 @@ func TestPowerLoss(t *testing.T) {
 }
 
 // recover opens the log after a power loss, which may repeat during Open, and appends an entry.
-func (o *workload) recover(t *testing.T, disk *vfs.Mem, seed uint64, after int) {
+func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
 	opts := Options{SegmentBytes: 4096, Create: o.model.last().Index == 0 && o.model.hard == raft.HardState{}}
 	if n := rng.IntN(8); n < 6 {
-		l, got, err := Open(vfs.NewFaulty(disk, vfs.Rule{
-			Ops:   vfs.OpChange,
+		l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
+			Ops:   vfstest.OpChange,
 			After: n,
 			Err:   errPower,
 			Torn:  true,
@@ -182,11 +183,11 @@ func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, aft
 // TestFailedSyncNamesTheFile: the error of a failed sync or write contains the file name and the error of the operating
 // system.
 func TestFailedSyncNamesTheFile(t *testing.T) {
-	for _, op := range []vfs.Op{vfs.OpSync, vfs.OpWrite} {
-		faulty := vfs.NewFaulty(vfs.NewMem())
+	for _, op := range []vfstest.Op{vfstest.OpSync, vfstest.OpWrite} {
+		faulty := vfstest.NewFaulty(vfstest.NewMem())
 		l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
 		must(t, err)
-		faulty.Set(vfs.Rule{Ops: op, Err: syscall.EIO})
+		faulty.Set(vfstest.Rule{Ops: op, Err: syscall.EIO})
 		err = l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}})
 		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {
 			t.Errorf("the error is %v", err)

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -33,7 +33,7 @@ type recording struct {
 func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	t.Helper()
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 3))}
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	r := &recording{states: map[uint64]model{}, segs: map[uint64]header{}}
 	opts := Options{SegmentBytes: 4096, Create: true}
 	var l *Log

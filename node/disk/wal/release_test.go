@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -13,7 +14,7 @@ import (
 func TestRelease(t *testing.T) {
 	const segments, size = 3, 2*releaseBytes + 1
 	for _, atOnce := range []bool{false, true} {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		truncated := &truncateRecorder{FS: disk, least: map[string]int64{}}
 		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true})
 		if err != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -15,7 +15,7 @@ import (
 // at any step. A spare segment is never read as a part of the log, and Reserve works after the restart.
 func TestSpareAndPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(8)) {
-		disk := vfs.NewMem()
+		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 9)), lostContent: map[raft.Index]raft.Entry{}}
 		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 		if err != nil {
@@ -54,7 +54,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 // TestNoSpace: Reserve reports a full disk while the current segment still has room. When this room is used up too, an
 // append is rejected without writing anything, and succeeds once there is space. Cuts free space.
 func TestNoSpace(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
 	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 	if err != nil {
@@ -118,8 +118,8 @@ func TestNoSpace(t *testing.T) {
 // TestNoSpaceAndNoRemoval: if the file of a segment that found no space cannot be removed, the error does not match
 // ErrNoSpace. A restart finds all acknowledged data.
 func TestNoSpaceAndNoRemoval(t *testing.T) {
-	disk := vfs.NewMem()
-	faulty := vfs.NewFaulty(disk)
+	disk := vfstest.NewMem()
+	faulty := vfstest.NewFaulty(disk)
 	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
 	if err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
 	disk.SetSize(4096 + 1000)
-	faulty.Set(vfs.Rule{Ops: vfs.OpRemove, Err: syscall.EIO})
+	faulty.Set(vfstest.Rule{Ops: vfstest.OpRemove, Err: syscall.EIO})
 	for err == nil && len(o.model.entries) < 1000 {
 		b := raft.Batch{Entries: []raft.Entry{entry(int(o.model.last().Index)+1, 1, "0123456789")}}
 		if err = l.Append([]raft.Batch{b}); err == nil {
@@ -149,7 +149,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 }
 
 // appendAndCrash appends to an opened log, and checks that the entry is there after another power loss.
-func appendAndCrash(t *testing.T, disk *vfs.Mem, l *Log, got raft.Restored) {
+func appendAndCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
 	t.Helper()
 	w := model{start: got.LogStart, hard: got.Hard, entries: got.Entries}
 	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 )
 
@@ -23,7 +24,7 @@ func TestZerosAhead(t *testing.T) {
 		"mostly large": {sizes: []int{200_000, 1000}, maxCommits: writes, maxBytes: 1.2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := vfs.NewMem()
+			disk := vfstest.NewMem()
 			journal := &journalFS{ends: map[string]int64{}}
 			var want model
 			payload := 0

@@ -8,7 +8,7 @@ import (
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 )
@@ -68,7 +68,7 @@ func (h *host) corruptEntries() {
 }
 
 // read opens a log to return its contents.
-func (h *host) read(disk *vfs.Mem) (raft.Restored, error) {
+func (h *host) read(disk *vfstest.Mem) (raft.Restored, error) {
 	log, restored, err := wal.Open(disk, "log", h.walOptions())
 	if err == nil {
 		h.must(log.Close())

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -227,7 +227,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 
 // If a log begins after the end of a store that is not empty, the store is damaged, and New fails.
 func TestStoreBehindLog(t *testing.T) {
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 16 << 10})
 	if err != nil {
 		t.Fatal(err)

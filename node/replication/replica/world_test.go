@@ -9,7 +9,7 @@ import (
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/store/command"
@@ -35,7 +35,7 @@ type host struct {
 	w    *world
 	id   raft.MemberID
 	boot raft.Boot
-	log  *vfs.Mem
+	log  *vfstest.Mem
 	disk *pebblefs.MemFS
 
 	replica     *Replica
@@ -68,7 +68,7 @@ func newWorld(t *testing.T, seed uint64, tuning Tuning) *world {
 
 // add starts an empty member.
 func (w *world) add(id raft.MemberID) *host {
-	h := &host{w: w, id: id, log: vfs.NewMem(), disk: pebblefs.NewCrashableMem()}
+	h := &host{w: w, id: id, log: vfstest.NewMem(), disk: pebblefs.NewCrashableMem()}
 	w.hosts[id], w.ids = h, append(w.ids, id)
 	h.start()
 	return h

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"raftsman.dev/hack/seeds"
-	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
 )
@@ -68,7 +68,7 @@ func TestAcksOfOneSyncAreMerged(t *testing.T) {
 func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	entries := seeds.Count(20_000)
 
-	disk := vfs.NewMem()
+	disk := vfstest.NewMem()
 	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 256 << 10})
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
+	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/storage"
 	"raftsman.dev/node/store/engine/memory"
@@ -61,9 +62,9 @@ func appendEntry(d *storage.Disk, index raft.Index) error {
 }
 
 // newVolume returns a volume with three entries in the log, of which the store has applied two.
-func newVolume(t *testing.T) *vfs.Mem {
+func newVolume(t *testing.T) *vfstest.Mem {
 	t.Helper()
-	volume := vfs.NewMem()
+	volume := vfstest.NewMem()
 	d, _, err := openOn(volume, storage.Config{})
 	noError(t, err)
 	for i := range raft.Index(3) {
@@ -86,7 +87,7 @@ func TestPowerLossWhileStoreIsDiscarded(t *testing.T) {
 
 	for changes, complete := 0, false; !complete; changes++ {
 		volume := before.Clone()
-		faulty := vfs.NewFaulty(volume, vfs.Rule{Ops: vfs.OpChange, After: changes, Err: syscall.EIO})
+		faulty := vfstest.NewFaulty(volume, vfstest.Rule{Ops: vfstest.OpChange, After: changes, Err: syscall.EIO})
 		d, _, err := openOn(faulty, storage.Config{DiscardStore: true})
 		if complete = !errors.Is(err, syscall.EIO); complete {
 			noError(t, err)
@@ -122,7 +123,7 @@ func TestTornWriteIsLogged(t *testing.T) {
 	for start := range 3 {
 		var lines strings.Builder
 		logger := funcr.New(func(_, line string) { lines.WriteString(line) }, funcr.Options{})
-		faulty := vfs.NewFaulty(volume)
+		faulty := vfstest.NewFaulty(volume)
 		d, _, err := openOn(faulty, storage.Config{Logger: logger})
 		noError(t, err)
 		if strings.Contains(lines.String(), "incomplete write") != (start == 1) {
@@ -130,7 +131,7 @@ func TestTornWriteIsLogged(t *testing.T) {
 		}
 
 		if start == 0 {
-			faulty.Set(vfs.Rule{Ops: vfs.OpWrite, Err: syscall.EIO, Torn: true})
+			faulty.Set(vfstest.Rule{Ops: vfstest.OpWrite, Err: syscall.EIO, Torn: true})
 			if appendEntry(d, 4) == nil {
 				t.Fatal("the write is not torn")
 			}

@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"errors"
@@ -7,24 +7,26 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
 // TestEachOperationCanFail: a rule for an operation fails this operation only, and a failed operation changes nothing.
 func TestEachOperationCanFail(t *testing.T) {
 	broken := errors.New("broken")
-	for op, act := range map[Op]func(FS) error{
-		OpCreate:   func(f FS) error { _, err := f.Create("d/new"); return err },
-		OpOpen:     func(f FS) error { _, err := f.Open("d/f"); return err },
-		OpRemove:   func(f FS) error { return f.RemoveAll("d/f") },
-		OpRename:   func(f FS) error { return f.Rename("d/f", "d/g") },
-		OpMkdir:    func(f FS) error { return f.MkdirAll("d/sub") },
-		OpList:     func(f FS) error { _, err := f.List("d"); return err },
-		OpSyncDir:  func(f FS) error { return f.SyncDir("d") },
-		OpLock:     func(f FS) error { _, err := f.Lock("d/l"); return err },
-		OpRead:     onFile(func(f File) error { _, err := f.ReadAt(make([]byte, 1), 0); return err }),
-		OpWrite:    onFile(func(f File) error { _, err := f.WriteAt([]byte("x"), 0); return err }),
-		OpSync:     onFile(func(f File) error { return f.Sync() }),
-		OpTruncate: onFile(func(f File) error { return errors.Join(f.Truncate(9), f.Preallocate(99)) }),
+	for op, act := range map[Op]func(vfs.FS) error{
+		OpCreate:   func(f vfs.FS) error { _, err := f.Create("d/new"); return err },
+		OpOpen:     func(f vfs.FS) error { _, err := f.Open("d/f"); return err },
+		OpRemove:   func(f vfs.FS) error { return f.RemoveAll("d/f") },
+		OpRename:   func(f vfs.FS) error { return f.Rename("d/f", "d/g") },
+		OpMkdir:    func(f vfs.FS) error { return f.MkdirAll("d/sub") },
+		OpList:     func(f vfs.FS) error { _, err := f.List("d"); return err },
+		OpSyncDir:  func(f vfs.FS) error { return f.SyncDir("d") },
+		OpLock:     func(f vfs.FS) error { _, err := f.Lock("d/l"); return err },
+		OpRead:     onFile(func(f vfs.File) error { _, err := f.ReadAt(make([]byte, 1), 0); return err }),
+		OpWrite:    onFile(func(f vfs.File) error { _, err := f.WriteAt([]byte("x"), 0); return err }),
+		OpSync:     onFile(func(f vfs.File) error { return f.Sync() }),
+		OpTruncate: onFile(func(f vfs.File) error { return errors.Join(f.Truncate(9), f.Preallocate(99)) }),
 	} {
 		m := NewMem()
 		must(t, m.MkdirAll("d"), create(t, m, "d/f", "content").Close())
@@ -39,8 +41,8 @@ func TestEachOperationCanFail(t *testing.T) {
 	}
 }
 
-func onFile(act func(File) error) func(FS) error {
-	return func(f FS) error {
+func onFile(act func(vfs.File) error) func(vfs.FS) error {
+	return func(f vfs.FS) error {
 		file, err := f.Open("d/f")
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"errors"
@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
 // sector is the size in bytes of the smallest part of a write that a power loss keeps or loses.
@@ -234,7 +236,7 @@ func (n *memNode) change(c memChange) {
 }
 
 // Create implements FS.
-func (m *Mem) Create(path string) (File, error) {
+func (m *Mem) Create(path string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -252,7 +254,7 @@ func (m *Mem) Create(path string) (File, error) {
 }
 
 // Open implements FS.
-func (m *Mem) Open(path string) (File, error) {
+func (m *Mem) Open(path string) (vfs.File, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	node, err := m.existing("open", path, false)
@@ -407,7 +409,7 @@ func (m *Mem) Lock(path string) (io.Closer, error) {
 		dir.change(memChange{name: name, node: node})
 	}
 	if node.locked {
-		return nil, fmt.Errorf("%s: %w", path, ErrLocked)
+		return nil, fmt.Errorf("%s: %w", path, vfs.ErrLocked)
 	}
 
 	node.locked = true

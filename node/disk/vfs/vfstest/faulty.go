@@ -1,10 +1,12 @@
-package vfs
+package vfstest
 
 import (
 	"fmt"
 	"io"
 	"strings"
 	"sync"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
 // Op is a set of operations.
@@ -54,7 +56,7 @@ type Rule struct {
 
 // Faulty is a file system that injects faults by rule. Free never fails.
 type Faulty struct {
-	FS
+	vfs.FS
 	mu struct {
 		sync.Mutex
 		rules []*countedRule
@@ -69,7 +71,7 @@ type countedRule struct {
 
 // NewFaulty returns a file system that injects faults into inner. If several rules apply to an operation, the first one
 // decides. Every rule counts the operations that it matches.
-func NewFaulty(inner FS, rules ...Rule) *Faulty {
+func NewFaulty(inner vfs.FS, rules ...Rule) *Faulty {
 	f := &Faulty{FS: inner}
 	f.Set(rules...)
 	return f
@@ -150,14 +152,14 @@ func (f *Faulty) try(op Op, what, path string, do func() error) error {
 }
 
 // Create implements FS.
-func (f *Faulty) Create(name string) (File, error) {
+func (f *Faulty) Create(name string) (vfs.File, error) {
 	return f.file(OpCreate, "create", name, f.FS.Create)
 }
 
 // Open implements FS.
-func (f *Faulty) Open(name string) (File, error) { return f.file(OpOpen, "open", name, f.FS.Open) }
+func (f *Faulty) Open(name string) (vfs.File, error) { return f.file(OpOpen, "open", name, f.FS.Open) }
 
-func (f *Faulty) file(op Op, what, name string, open func(string) (File, error)) (File, error) {
+func (f *Faulty) file(op Op, what, name string, open func(string) (vfs.File, error)) (vfs.File, error) {
 	if err := f.injectedError(op, what, name); err != nil {
 		return nil, err
 	}
@@ -211,7 +213,7 @@ func (f *Faulty) Lock(name string) (io.Closer, error) {
 
 // faultyFile is an open file with faults. Size and Close never fail by rule.
 type faultyFile struct {
-	File
+	vfs.File
 	f    *Faulty
 	name string
 }

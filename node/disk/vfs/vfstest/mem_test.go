@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"bytes"
@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
 // crashes returns the disks after n power losses with different random outcomes.
@@ -23,7 +25,7 @@ func crashes(m *Mem, n uint64) []*Mem {
 // contentAfterCrash returns the content of a file after a power loss, "-" if it does not exist.
 func contentAfterCrash(t *testing.T, m *Mem, path string) string {
 	t.Helper()
-	b, err := ReadFile(m, path, 1<<20)
+	b, err := vfs.ReadFile(m, path, 1<<20)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "-"
 	}
@@ -149,9 +151,9 @@ func TestCrashCopiesTheDisk(t *testing.T) {
 func TestWriteFileIsAtomic(t *testing.T) {
 	for cut := 0; ; cut++ {
 		m := NewMem()
-		must(t, WriteFile(m, ".", "f", []byte("old")))
+		must(t, vfs.WriteFile(m, ".", "f", []byte("old")))
 		stop := errors.New("power")
-		err := WriteFile(NewFaulty(m, Rule{Ops: OpChange, After: cut, Err: stop}), ".", "f", []byte("new"))
+		err := vfs.WriteFile(NewFaulty(m, Rule{Ops: OpChange, After: cut, Err: stop}), ".", "f", []byte("new"))
 		if got := outcomes(t, m, "f"); (err == nil && got != "new") || strings.Trim(got, "newold ") != "" {
 			t.Fatalf("cut at %d (%v): found one of [%s]", cut, err, got)
 		}
@@ -190,24 +192,24 @@ func TestMemMatchesOS(t *testing.T) {
 			}
 
 			var results [2]string
-			for i, f := range []FS{OS(), m} {
+			for i, f := range []vfs.FS{vfs.OS(), m} {
 				results[i] = perform(f, op, one, two, text)
 			}
 
 			if results[0] != results[1] {
-				t.Fatalf("seed %d, step %d, operation %d on %s and %s: OS returned %s, Mem returned %s",
+				t.Fatalf("seed %d, step %d, operation %d on %s and %s: vfs.OS returned %s, Mem returned %s",
 					seed, step, op, one, two, results[0], results[1])
 			}
 		}
 	}
 }
 
-func perform(f FS, op int, one, two, text string) string {
+func perform(f vfs.FS, op int, one, two, text string) string {
 	var err error
 	var out any
 	switch op {
 	case 0, 1:
-		var file File
+		var file vfs.File
 		if file, err = f.Create(one); err == nil {
 			_, err = file.WriteAt([]byte(text), 0)
 			err = errors.Join(err, file.Close())
@@ -217,7 +219,7 @@ func perform(f FS, op int, one, two, text string) string {
 	case 3:
 		out, err = f.List(one)
 	case 4:
-		out, err = ReadFile(f, one, 100)
+		out, err = vfs.ReadFile(f, one, 100)
 	case 5:
 		err = f.Remove(one)
 	case 6:
@@ -283,12 +285,12 @@ func TestDamageAndClone(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	damaged, err := ReadFile(m, "d/a", 100)
+	damaged, err := vfs.ReadFile(m, "d/a", 100)
 	if err != nil || string(damaged) != "boun" {
 		t.Fatalf("read %q (%v) after the damage", damaged, err)
 	}
 
-	kept, err := ReadFile(copied.Crash(rand.New(rand.NewPCG(1, 1))), "d/a", 100)
+	kept, err := vfs.ReadFile(copied.Crash(rand.New(rand.NewPCG(1, 1))), "d/a", 100)
 	if err != nil || string(kept) != "sound" {
 		t.Fatalf("read %q (%v) from the clone, on which everything counts as synced", kept, err)
 	}

@@ -1,4 +1,4 @@
-package vfs
+package vfstest
 
 import (
 	"bytes"
@@ -9,14 +9,16 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
 // fileSystems returns all implementations, each with an empty directory.
-func fileSystems(t *testing.T) map[string]func() (FS, string) {
-	return map[string]func() (FS, string){
-		"OS":     func() (FS, string) { return OS(), t.TempDir() },
-		"Mem":    func() (FS, string) { return memWithDir(t), "top" },
-		"Faulty": func() (FS, string) { return NewFaulty(memWithDir(t)), "top" },
+func fileSystems(t *testing.T) map[string]func() (vfs.FS, string) {
+	return map[string]func() (vfs.FS, string){
+		"OS":     func() (vfs.FS, string) { return vfs.OS(), t.TempDir() },
+		"Mem":    func() (vfs.FS, string) { return memWithDir(t), "top" },
+		"Faulty": func() (vfs.FS, string) { return NewFaulty(memWithDir(t)), "top" },
 	}
 }
 
@@ -40,7 +42,7 @@ func wantError(t *testing.T, err, want error) {
 	}
 }
 
-func create(t *testing.T, f FS, path, content string) File {
+func create(t *testing.T, f vfs.FS, path, content string) vfs.File {
 	t.Helper()
 	file, err := f.Create(path)
 	must(t, err)
@@ -50,9 +52,9 @@ func create(t *testing.T, f FS, path, content string) File {
 	return file
 }
 
-func content(t *testing.T, f FS, path string) string {
+func content(t *testing.T, f vfs.FS, path string) string {
 	t.Helper()
-	b, err := ReadFile(f, path, 1<<20)
+	b, err := vfs.ReadFile(f, path, 1<<20)
 	must(t, err)
 	return string(b)
 }
@@ -60,7 +62,7 @@ func content(t *testing.T, f FS, path string) string {
 // TestContract: every file system has the behavior that the other packages rely on.
 func TestContract(t *testing.T) {
 	for name, system := range fileSystems(t) {
-		for part, test := range map[string]func(*testing.T, FS, string){
+		for part, test := range map[string]func(*testing.T, vfs.FS, string){
 			"names":       contractNames,
 			"files":       contractFiles,
 			"renames":     contractRenames,
@@ -75,7 +77,7 @@ func TestContract(t *testing.T) {
 	}
 }
 
-func contractNames(t *testing.T, f FS, top string) {
+func contractNames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
 	must(t, create(t, f, at("b"), "1").Close(), create(t, f, at("a"), "2").Close())
 	_, err := f.Create(at("a"))
@@ -109,7 +111,7 @@ func contractNames(t *testing.T, f FS, top string) {
 	}
 }
 
-func contractFiles(t *testing.T, f FS, top string) {
+func contractFiles(t *testing.T, f vfs.FS, top string) {
 	path := filepath.Join(top, "f")
 	file := create(t, f, path, "hello")
 	if n, err := file.WriteAt([]byte("X"), 9); err != nil || n != 1 {
@@ -168,7 +170,7 @@ func contractFiles(t *testing.T, f FS, top string) {
 	must(t, again.Close())
 }
 
-func contractRenames(t *testing.T, f FS, top string) {
+func contractRenames(t *testing.T, f vfs.FS, top string) {
 	at := func(name string) string { return filepath.Join(top, name) }
 	old, replaced := create(t, f, at("old"), "new content"), create(t, f, at("name"), "old content")
 	must(t, f.Rename(at("old"), at("name")))
@@ -197,12 +199,12 @@ func contractRenames(t *testing.T, f FS, top string) {
 	}
 }
 
-func contractLocks(t *testing.T, f FS, top string) {
+func contractLocks(t *testing.T, f vfs.FS, top string) {
 	path := filepath.Join(top, "lock")
 	lock, err := f.Lock(path)
 	must(t, err)
 	_, err = f.Lock(path)
-	wantError(t, err, ErrLocked)
+	wantError(t, err, vfs.ErrLocked)
 	other, err := f.Lock(path + "2")
 	must(t, err)
 	must(t, lock.Close(), other.Close())
@@ -217,27 +219,27 @@ func contractLocks(t *testing.T, f FS, top string) {
 	wantError(t, err, fs.ErrNotExist)
 }
 
-func contractWholeFiles(t *testing.T, f FS, top string) {
+func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 	for _, text := range []string{"first", "", strings.Repeat("long ", 1000)} {
-		must(t, WriteFile(f, top, "file", []byte(text)))
+		must(t, vfs.WriteFile(f, top, "file", []byte(text)))
 		if got := content(t, f, filepath.Join(top, "file")); got != text {
 			t.Fatalf("read %d bytes, wrote %d", len(got), len(text))
 		}
 	}
 
-	if _, err := ReadFile(f, filepath.Join(top, "file"), 100); err == nil {
+	if _, err := vfs.ReadFile(f, filepath.Join(top, "file"), 100); err == nil {
 		t.Fatal("ReadFile read a file above the limit")
 	}
 
-	_, err := ReadFile(f, filepath.Join(top, "none"), 100)
+	_, err := vfs.ReadFile(f, filepath.Join(top, "none"), 100)
 	wantError(t, err, fs.ErrNotExist)
 	left := create(t, f, filepath.Join(top, "file.tmp"), "left by a crash, and longer than the new content")
-	must(t, left.Close(), WriteFile(f, top, "file", []byte("x")))
+	must(t, left.Close(), vfs.WriteFile(f, top, "file", []byte("x")))
 	if names, err := f.List(top); err != nil || len(names) != 1 || content(t, f, filepath.Join(top, "file")) != "x" {
 		t.Fatalf("left %q: %v", names, err)
 	}
 
-	b, err := ReadFile(f, filepath.Join(top, "file"), 1)
+	b, err := vfs.ReadFile(f, filepath.Join(top, "file"), 1)
 	if err != nil || !bytes.Equal(b, []byte("x")) {
 		t.Fatalf("read %q: %v", b, err)
 	}

@@ -1,13 +1,15 @@
-package vfs
+package vfstest
 
 import (
 	"math"
 	"math/rand/v2"
 	"syscall"
 	"testing"
+
+	"raftsman.dev/node/disk/vfs"
 )
 
-func free(t *testing.T, f FS, dir string) (int64, int64) {
+func free(t *testing.T, f vfs.FS, dir string) (int64, int64) {
 	t.Helper()
 	left, size, err := f.Free(dir)
 	must(t, err)
@@ -17,10 +19,10 @@ func free(t *testing.T, f FS, dir string) (int64, int64) {
 // TestFreeOnTheOS: the values are plausible, and a missing directory is an error.
 func TestFreeOnTheOS(t *testing.T) {
 	dir := t.TempDir()
-	if left, size := free(t, OS(), dir); left < 0 || size < 1 || left > size {
+	if left, size := free(t, vfs.OS(), dir); left < 0 || size < 1 || left > size {
 		t.Errorf("%d bytes free of %d", left, size)
 	}
-	if _, _, err := OS().Free(dir + "/no"); err == nil {
+	if _, _, err := vfs.OS().Free(dir + "/no"); err == nil {
 		t.Error("Free of a missing directory returned no error")
 	}
 }
