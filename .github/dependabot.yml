@@ -25,10 +25,8 @@ updates:
   # Tools. Kubernetes, in hack/devcluster/programs/kube, is updated by hand, together with the list of releases.
   - package-ecosystem: gomod
     directories:
-      - /hack/dashboards
-      - /hack/protogen
       - /hack/tools
-      - /hack/tools/*
+      - /hack/tools/golangci-lint
     schedule:
       interval: monthly
     # A module that only provides a tool counts as an indirect dependency.

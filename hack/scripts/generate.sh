@@ -100,8 +100,8 @@ for part in clusterRules clusterScopedRules signerRules ownRules; do
   }
 done
 
-go run -C hack/dashboards . "$out/charts/raftsman/monitoring"
-go run -C hack/protogen . "$out"
+go run -C hack/tools/dashboards . "$out/charts/raftsman/monitoring"
+go run -C hack/tools/protogen . "$out"
 
 go build -ldflags "-s -w" -o "$out/bin/" ./cmd/raftsman ./cmd/raftsman-operator
 go run ./hack/reference "$out/bin" "$out/config/crd/bases" "$out/docs/reference"

@@ -20,7 +20,7 @@ END
 case ${1:-} in
   "") ;;
   lint) exec hack/scripts/lint.sh ;;
-  vulncheck) exec go tool -modfile=hack/tools/govulncheck/go.mod govulncheck ./... ;;
+  vulncheck) exec go tool -modfile=hack/tools/go.mod govulncheck ./... ;;
   cross) exec hack/scripts/cross.sh ;;
   help)
     usage
@@ -46,7 +46,7 @@ git apply --check hack/upgrade/*.patch
 step linters
 hack/scripts/lint.sh
 
-for module in . hack/dashboards hack/devcluster hack/e2e hack/kubestorage hack/protogen hack/stress; do
+for module in . hack/devcluster hack/e2e hack/kubestorage hack/stress hack/tools; do
   step "tidy $module"
   (cd "$module" && go mod tidy -diff)
 done

@@ -1,3 +1,6 @@
+// golangci-lint has a module of its own, because its linters are tested only with the dependencies of its release.
+// To change its version:
+//   go get -C hack/tools/golangci-lint -tool github.com/golangci/golangci-lint/v2/cmd/golangci-lint@VERSION
 module raftsman.dev/hack/tools/golangci-lint
 
 go 1.26.8

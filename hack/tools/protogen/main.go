@@ -23,7 +23,7 @@ import (
 	"google.golang.org/protobuf/types/pluginpb"
 )
 
-const repository = "../.."
+const repository = "../../.."
 
 var (
 	sources = []string{

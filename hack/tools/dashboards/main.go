@@ -1,5 +1,4 @@
-// Dashboards writes the Grafana dashboards of the chart into a directory. `make generate` runs it. It is a module of
-// its own, so that Raftsman does not depend on Grafana's SDK.
+// Dashboards writes the Grafana dashboards of the chart into a directory. `make generate` runs it.
 //
 // Every query must have an answer on a healthy cluster, because an empty panel looks like a broken one.
 package main

@@ -1,5 +1,0 @@
-module raftsman.dev/hack/dashboards
-
-go 1.26.8
-
-require github.com/grafana/grafana-foundation-sdk/go v0.0.22
