@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 // TestGateway sends the requests in testdata/gateway.txt, which HTTP clients use, to both systems. Codes, content types
@@ -46,7 +48,7 @@ func TestGateway(t *testing.T) {
 		}
 
 		if answers[0] != answers[1] {
-			t.Errorf("line %d: %s\n  - etcd, + Raftsman\n%s", i+1, line, diff(answers[0], answers[1]))
+			t.Errorf("line %d: %s\n  - etcd, + Raftsman\n%s", i+1, line, cmp.Diff(answers[0], answers[1]))
 		}
 
 		asked, lines = asked+1, 0

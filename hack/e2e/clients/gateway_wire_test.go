@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 // TestGatewayWire compares what an HTTP library hides, but clients depend on: where chunks end, and when the requests
@@ -32,7 +34,7 @@ func TestGatewayWire(t *testing.T) {
 			want = strings.ReplaceAll(want, ", newline", "") // Raftsman keeps it in the chunk of its message
 			got := strings.Join(observe(t, groups[1]), "\n")
 			if got != want {
-				t.Errorf("- etcd, + Raftsman\n%s", diff(want, got))
+				t.Errorf("- etcd, + Raftsman\n%s", cmp.Diff(want, got))
 			}
 		})
 	}

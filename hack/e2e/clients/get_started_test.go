@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+
 	"raftsman.dev/api/pki"
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/docpage"
@@ -88,7 +90,7 @@ func (g *group) awaitOutput(block docpage.Block) {
 		out, err := os.ReadFile(log)
 		matches := strings.TrimSpace(string(out)) == strings.TrimSpace(block.Output)
 		if err == nil && (!matches || ended == isWatch) {
-			err = fmt.Errorf("%s: - page, + output\n%s", state, diff(block.Output, string(out)))
+			err = fmt.Errorf("%s: - page, + output\n%s", state, cmp.Diff(block.Output, string(out)))
 		}
 		return err
 	})

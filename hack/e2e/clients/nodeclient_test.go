@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 // TestNode runs a session of the client for Node on both systems. The outputs must be equal.
@@ -39,7 +41,7 @@ func TestNode(t *testing.T) {
 		}
 	})
 	if told[0] != told[1] {
-		t.Errorf("the session differs: - etcd, + Raftsman\n%s", diff(told[0], told[1]))
+		t.Errorf("the session differs: - etcd, + Raftsman\n%s", cmp.Diff(told[0], told[1]))
 	}
 }
 

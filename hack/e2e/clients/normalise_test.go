@@ -96,7 +96,7 @@ var (
 	hashes   = regexp.MustCompile(`("hash":|"Hash" : |CLIENT-\d, |CLIENT-\d +[│|] +)([1-9]\d{3,9})\b`)
 )
 
-// slack is how many seconds may have passed since a lease was granted, for a script on a busy machine.
+// slack is how many seconds may have passed since a lease was granted, for a test on a busy machine.
 const slack = 120
 
 // normal returns the output with all replacements.
