@@ -10,6 +10,7 @@ import (
 	"github.com/go-logr/logr"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	"raftsman.dev/api/pki"
 )
@@ -33,7 +34,7 @@ func Metrics(
 	page http.Handler,
 	apiServer client.Writer,
 	log logr.Logger,
-) (*Server, error) {
+) (*manager.Server, error) {
 	mux := http.NewServeMux()
 	if security.Insecure {
 		log.Info("serving metrics without TLS and authentication because of --metrics-insecure", "address", address)

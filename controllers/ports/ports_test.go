@@ -18,6 +18,7 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/manager"
 
 	"raftsman.dev/api/pki"
 )
@@ -81,7 +82,7 @@ func TestAuthorizer(t *testing.T) {
 }
 
 // start serves a port until the test ends, and returns its address.
-func start(t *testing.T, s *Server, err error) string {
+func start(t *testing.T, s *manager.Server, err error) string {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +97,7 @@ func start(t *testing.T, s *Server, err error) string {
 		}
 	})
 
-	return s.listener.Addr().String()
+	return s.Listener.Addr().String()
 }
 
 // TestProbesOnFullPort checks that idle connections neither accumulate nor block probes.
@@ -131,7 +132,7 @@ func TestProbesOnFullPort(t *testing.T) {
 // TestCertificateDirectory checks that the port serves the current files, with TLS 1.3 only.
 func TestCertificateDirectory(t *testing.T) {
 	dir := t.TempDir()
-	open := func() (*Server, error) {
+	open := func() (*manager.Server, error) {
 		return Metrics("127.0.0.1:0", MetricsSecurity{CertDir: dir}, http.NotFoundHandler(), nil, logr.Discard())
 	}
 

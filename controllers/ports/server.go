@@ -1,14 +1,13 @@
 // Package ports serves the operator's own ports: probes and metrics.
 //
-// It replaces the servers of controller-runtime. Those accept any number of connections with 1 MiB of headers each,
-// which lets an anonymous client exhaust the operator's memory. Their authentication needs k8s.io/apiserver, which
-// every member would load, too.
+// Each port is a manager.Server of controller-runtime, with limits. The servers that a manager opens by itself have
+// none: they accept any number of connections with 1 MiB of headers each, so that some 250 anonymous connections exhaust
+// the operator's memory. Their filter for metrics has no limit on reviews of tokens, and serves a user for up to five
+// minutes after the permission is revoked.
 package ports
 
 import (
-	"context"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -17,6 +16,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"sigs.k8s.io/controller-runtime/pkg/manager"
 )
 
 // The limits of each port.
@@ -26,21 +27,13 @@ const (
 	// readTimeout bounds the TLS handshake, and the request after it.
 	readTimeout  = 10 * time.Second
 	writeTimeout = 20 * time.Second
+	// shutdownTimeout keeps a slow client from delaying the handover to the next operator.
+	shutdownTimeout = time.Second
 )
-
-// Server serves one port as a runnable of a manager. Each connection carries one request over HTTP/1.1.
-type Server struct {
-	listener net.Listener
-	handler  http.Handler
-	mu       struct {
-		sync.Mutex
-		open []net.Conn // the oldest first
-	}
-}
 
 // Probes opens the port for /healthz and /readyz. Both succeed while the operator runs: it exits if it cannot start its
 // controllers. Probes returns an error if the address cannot be bound.
-func Probes(address string) (*Server, error) {
+func Probes(address string) (*manager.Server, error) {
 	ok := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") }
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", ok)
@@ -48,8 +41,8 @@ func Probes(address string) (*Server, error) {
 	return listen(address, nil, mux)
 }
 
-// listen opens a port; in plain text if secure is nil.
-func listen(address string, secure *tls.Config, h http.Handler) (*Server, error) {
+// listen opens a port; in plain text if secure is nil. Each connection carries one request over HTTP/1.1.
+func listen(address string, secure *tls.Config, h http.Handler) (*manager.Server, error) {
 	l, err := net.Listen("tcp", address)
 	if err != nil {
 		return nil, err
@@ -57,34 +50,30 @@ func listen(address string, secure *tls.Config, h http.Handler) (*Server, error)
 	if secure != nil {
 		l = tls.NewListener(l, secure)
 	}
-	return &Server{listener: l, handler: h}, nil
-}
 
-// NeedLeaderElection returns false: an operator that is not elected serves its ports, too.
-func (s *Server) NeedLeaderElection() bool { return false }
-
-// Start serves the port until ctx ends. It returns an error if the listener fails before that.
-func (s *Server) Start(ctx context.Context) error {
 	server := &http.Server{
-		Handler:        s.handler,
-		ConnState:      s.track,
+		Handler:        h,
+		ConnState:      new(connections).track,
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   writeTimeout,
 		MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog:       log.New(io.Discard, "", 0), // it would log only errors that clients cause
 	}
-
 	server.SetKeepAlivesEnabled(false)
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 
-	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
-		return fmt.Errorf("serve %s: %w", s.listener.Addr(), err)
+	return &manager.Server{Server: server, Listener: l, ShutdownTimeout: new(shutdownTimeout)}, nil
+}
+
+// connections are the open connections of one port.
+type connections struct {
+	mu struct {
+		sync.Mutex
+		open []net.Conn // the oldest first
 	}
-	return nil
 }
 
 // track closes the oldest connection of a full port. If the new one had to wait, idle clients could make a probe fail.
-func (s *Server) track(c net.Conn, state http.ConnState) {
+func (s *connections) track(c net.Conn, state http.ConnState) {
 	if secure, ok := c.(*tls.Conn); ok {
 		c = secure.NetConn() // closing a TLS connection may block
 	}
