@@ -54,7 +54,7 @@ var stacks = [][]string{
 }
 
 // forTests lists the packages that only tests and these packages themselves may import.
-var forTests = []string{"node/sim", "node/nodetest", "node/disk/vfs/vfstest"}
+var forTests = []string{"node/sim", "node/nodetest", "node/disk/vfs/vfstest", "node/raft/rules"}
 
 // deterministic lists the packages that may use no clock, file, socket or library.
 var deterministic = []string{"node/raft", "node/store/auth", "node/store/limit"}

@@ -1,10 +1,13 @@
 // Command mutants checks that the tests can fail. It plants one bug after the other into the source, by a build
-// overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE (FAILURE) in
-// N s" or "MISSED NAME".
+// overlay and never in the working tree, and requires that a test fails. It prints "caught NAME by SUITE after TIME
+// (FAILURE)" or "MISSED NAME".
 //
 // A planted bug consists of snippets of source and their replacements (see parseBugs). Each snippet must occur exactly
 // once. If it does not, the code has changed, and the bug must be adapted. With -check the command only plants the bugs
 // and compiles them.
+//
+// The bugs in bugs/safety.txt break the safety of Raft. Tests that were written for them prove little, so only the
+// searches run, which must find each within a minute. The output names the search, the seed and the broken rule.
 //
 // All bugs take about 90 minutes, so select those of the code that you have changed: `make mutants RUN=node/raft`.
 //
@@ -12,18 +15,18 @@
 //
 // Add it to a file in the directory bugs:
 //
-//	bug: a vote for a candidate with an outdated log
-//	test: node/raft TestSection361UpToDate
-//	in: node/raft/election.go
-//	-	upToDate := req.Last.AtLeast(c.log.last)
-//	+	upToDate := true
+//	bug: failover without a pre-vote
+//	test: node/raft TestScripts
+//	in: node/raft/failover.go
+//	-	c.becomePreCandidate()
+//	+	c.becomeCandidate(false)
 //
 // The line "test:" is optional, and saves time: the whole suites run only if that test passes. If you change the code
 // of a snippet, `go test ./hack/mutants` fails until you have adapted the bug. To try a bug:
 //
-//	make mutants RUN='outdated log' FLAGS=-check      checks that it applies and compiles
-//	make mutants RUN='outdated log'                   prints which suite catches it
-//	make mutants RUN='outdated log' FLAGS=-sim-only   runs only the simulator
+//	make mutants RUN='without a pre-vote' FLAGS=-check      checks that it applies and compiles
+//	make mutants RUN='without a pre-vote'                   prints which suite catches it
+//	make mutants RUN='without a pre-vote' FLAGS=-sim-only   runs only the simulator
 package main
 
 import (
@@ -94,6 +97,9 @@ func suites(o options, b bug) []suite {
 	}
 
 	home := filepath.Dir(b.snippets[0].file)
+	if b.list == safetyList {
+		return searches(home)
+	}
 	if strings.HasPrefix(home, "controllers/") {
 		return []suite{
 			unit(home, "./"+home),
@@ -127,6 +133,25 @@ func suites(o options, b bug) []suite {
 	return append(all, sim, members)
 }
 
+// safetyList is the file with the bugs of Raft's safety, and searchTime the time in which the searches must find each.
+const (
+	safetyList = "bugs/safety.txt"
+	searchTime = time.Minute
+)
+
+// searches returns the searches that run the code of a package. They share searchTime, and begin at fixed seeds.
+func searches(home string) []suite {
+	sim := func(limit time.Duration) suite {
+		return unit("the simulator", "./node/sim", "-run", "^TestSim$", "-sim.from", "1", "-sim.for", limit.String())
+	}
+	if !strings.HasPrefix(home, "node/raft") {
+		return []suite{sim(searchTime)}
+	}
+
+	const half = searchTime / 2
+	return []suite{unit("TestChaos", "./node/raft", "-run", "^TestChaos$", "-chaos.for", half.String()), sim(half)}
+}
+
 // importers lists for a package the packages that depend on it and test it.
 var importers = map[string][]string{
 	"node/raft/quorum":      {"node/raft", "node/replication/replica"},
@@ -148,7 +173,7 @@ func run(o options) error {
 	}
 
 	bugs = slices.DeleteFunc(bugs, func(b bug) bool {
-		return !strings.Contains(b.name+"\n"+b.snippets[0].file, o.only)
+		return !strings.Contains(b.name+"\n"+b.list+"\n"+b.snippets[0].file, o.only)
 	})
 	if len(bugs) == 0 {
 		return fmt.Errorf("no planted bug has %q in its name or file: -only takes plain text, not a pattern", o.only)
@@ -203,7 +228,6 @@ func tryBug(b bug, o options) (caught []string, err error) {
 	}
 
 	for _, s := range all {
-		began := time.Now()
 		args := append([]string{"test", "-count=1", "-overlay", overlay, "-vet=off", "-tags", testTags()}, s.args...)
 		test := exec.Command("go", args...)
 		test.Env = append(os.Environ(), seeds.EnvAll+"=1")
@@ -219,8 +243,7 @@ func tryBug(b bug, o options) (caught []string, err error) {
 			return nil, fmt.Errorf("the tests do not compile with the planted bug:\n%s", out)
 		}
 
-		caught = append(caught,
-			fmt.Sprintf("%s (%s) in %.0f s", s.name, firstFailure(out), time.Since(began).Seconds()))
+		caught = append(caught, s.name+describeFailure(out))
 		if !o.all {
 			break
 		}
@@ -237,10 +260,22 @@ func testTags() string {
 	return "integration"
 }
 
-// firstFailure returns the first failed test or panic in the output of go test. It shows whether a check has caught the
-// bug, or only a time limit, which a slow machine exceeds without a bug.
-func firstFailure(out []byte) string {
-	return cmp.Or(string(regexp.MustCompile(`FAIL: \S+|panic: .{1,60}`).Find(out)), "failed outside a test")
+// describeFailure returns what has failed in the output of go test, and how soon, without the time of the compiler. It
+// shows whether a check has caught the bug, or only a time limit, which a slow machine exceeds without a bug.
+func describeFailure(out []byte) string {
+	find := func(pattern string) string {
+		if found := regexp.MustCompile(pattern).FindSubmatch(out); found != nil {
+			return string(found[1])
+		}
+		return ""
+	}
+
+	what := cmp.Or(find(`(FAIL: \S+|panic: .{1,60})`), "failed outside a test")
+	if seed := find(`replay: .*(?:-chaos\.from |SEED=)(\d+)`); seed != "" {
+		reason := cmp.Or(find(`breaks the rule "(.+?)"`), find(`(panic: .{1,80})`), find(`_test\.go:\d+: ((?:member|seed) .{1,100})`))
+		what = fmt.Sprintf("seed %s: %s", seed, cmp.Or(reason, "the cluster does not recover"))
+	}
+	return fmt.Sprintf(" after %s (%s)", cmp.Or(find(`(?m)^FAIL\t\S+\t(\S+)$`), "an unknown time"), what)
 }
 
 // plant writes the changed files and an overlay that replaces the original ones.

@@ -14,6 +14,7 @@ var bugFiles embed.FS
 // bug is a planted bug. Each has occurred in a real system.
 type bug struct {
 	name     string
+	list     string // the file that describes it
 	snippets []snippet
 	caughtBy test // zero if unknown
 }
@@ -56,7 +57,10 @@ func planted() ([]bug, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
-		all = append(all, bugs...)
+		for _, b := range bugs {
+			b.list = name
+			all = append(all, b)
+		}
 	}
 
 	return all, nil

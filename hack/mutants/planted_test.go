@@ -57,7 +57,11 @@ func TestOnlyWithoutMatch(t *testing.T) {
 
 func TestParseBugs(t *testing.T) {
 	got, err := parseBugs("# comment\n\nbug: one\ntest: a TestA\nin: a.go\n-x\n-\n+y\nin: b.go\n-z\n")
-	want := []bug{{"one", []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}}, test{"a", "TestA"}}}
+	want := []bug{{
+		name:     "one",
+		snippets: []snippet{{"a.go", "x\n", "y"}, {"b.go", "z", ""}},
+		caughtBy: test{"a", "TestA"},
+	}}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}

@@ -1,44 +1,17 @@
 package raft
 
 import (
-	"flag"
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
-
-	"raftsman.dev/hack/seeds"
 )
 
-// A longer run: go test ./node/raft -run TestChaos -args -chaos.from=1000 -chaos.seeds=20000
-var (
-	chaosFrom  = flag.Uint64("chaos.from", 0, "first seed of TestChaos")
-	chaosSeeds = flag.Uint64("chaos.seeds", uint64(seeds.Count(300)), "number of seeds of TestChaos")
-)
-
-// TestChaos runs seeded clusters with message loss, duplication, reordering, partitions, crashes that lose unsynced
-// data, membership changes, transfers, reads and compactions. Then it removes all faults and checks that the cluster
-// converges. The world checks election safety, leader completeness, log matching, state machine safety and linearizable
-// read indexes all the time.
-func TestChaos(t *testing.T) {
-	var damaged, repaired damageCount
-	for seed := *chaosFrom; seed < *chaosFrom+*chaosSeeds; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			w := chaos(t, seed)
-			damaged.add(w.damaged)
-			repaired.add(w.repaired)
-		})
-	}
-
-	t.Logf("damaged: %+v; restored: %+v", damaged, repaired)
-	if *chaosSeeds >= 200 && (repaired.entries < 100 || repaired.stores < 10) {
-		t.Errorf("too little damage: of %+v damaged, %+v were restored by peers", damaged, repaired)
-	}
-}
-
-func chaos(t *testing.T, seed uint64) *world {
-	w := newWorld(t, seed, 3+int(seed%3))
-	if seed%2 == 0 {
-		w.keepEntries = 8
-	}
+// Chaos runs one seed of TestChaos. It returns how often the run has reached each rule and each departure, and how many
+// damaged entries and stores were restored.
+func Chaos(t *testing.T, seed uint64) (reached map[string]int) {
+	w := newWorld(t, seed, []int{3, 4, 5, 3, 5, 3, 1}[seed%7])
+	w.keepEntries = []Index{0, 2, 8, 8}[seed%4]
 
 	for id := len(w.ids) + 1; id <= 7; id++ {
 		w.add(MemberID(id), Restored{})
@@ -46,30 +19,36 @@ func chaos(t *testing.T, seed uint64) *world {
 
 	for step := range 3000 {
 		w.chaosStep(step)
-		if step%100 == 0 {
-			w.checkLogMatching()
-		}
 	}
 
 	w.heal()
 	w.settle(200)
 	w.checkConverged()
-	return w
+
+	reached = w.rules.Reached()
+	reached["lost entry restored"] = w.repaired.entries
+	reached["lost store restored"] = w.repaired.stores
+	return reached
 }
 
 // chaosStep does one random action. The rate of faults changes every 150 steps: without faults the cluster works, with
-// some it is disturbed now and then, and with many it hardly ever has a quorum.
+// some it is disturbed now and then, and with many it hardly ever has a quorum. In each of these phases half of the
+// faults are of one kind, since the same fault several times in a row reaches states that a mixture does not.
 func (w *world) chaosStep(step int) {
 	if step%150 == 0 {
-		w.faultRate = []int{0, 1, 2, 10}[w.rng.IntN(4)]
-		if w.faultRate == 0 {
+		w.faultRate = []int{0, 1, 2, 5, 10}[w.rng.IntN(5)]
+		w.commonFault = w.rng.IntN(100)
+		if w.faultRate == 0 || w.rng.IntN(3) == 0 {
 			w.heal()
 		}
 	}
 
 	n := w.nodes[w.ids[w.rng.IntN(len(w.ids))]]
 	if w.rng.IntN(1000) < 6*w.faultRate {
-		w.fault(n)
+		if l := w.leader(); l != nil && w.rng.IntN(3) == 0 {
+			n = l
+		}
+		w.fault(n, []int{w.commonFault, w.rng.IntN(100)}[w.rng.IntN(2)])
 		return
 	}
 
@@ -101,8 +80,10 @@ func (w *world) chaosStep(step int) {
 		}
 	case dice < 92:
 		w.propose(n, fmt.Sprintf("%d:%d", n.id, step))
-	case dice < 98:
+	case dice < 95:
 		w.read(n)
+	case dice < 98:
+		w.deliverAgain()
 	default:
 		w.request(n)
 	}
@@ -117,7 +98,24 @@ func (w *world) deliverRandom() {
 	if w.rng.IntN(10) > 0 {
 		reach = min(reach, 1+w.rng.IntN(8))
 	}
-	w.deliver(w.rng.IntN(reach))
+
+	i := w.rng.IntN(reach)
+	of := kind(w.inflight[i].Body)
+	w.delivered[of] = append(w.delivered[of], w.inflight[i])
+	w.deliver(i)
+}
+
+// deliverAgain delivers a very late copy of a message. It chooses the kind first, or it would hardly ever be a vote.
+func (w *world) deliverAgain() {
+	kinds := slices.Sorted(maps.Keys(w.delivered))
+	if len(kinds) == 0 {
+		return
+	}
+
+	past := w.delivered[kinds[w.rng.IntN(len(kinds))]]
+	age := w.rng.IntN(min(len(past), 50))
+	w.inflight = append(w.inflight, past[len(past)-1-age])
+	w.deliver(len(w.inflight) - 1)
 }
 
 // syncRandom lets one of the disks with queued batches acknowledge some or all of them.
@@ -136,7 +134,7 @@ func (w *world) syncRandom() {
 
 // request requests a membership change, a transfer, or nothing.
 func (w *world) request(n *node) {
-	switch w.rng.IntN(8) {
+	switch w.rng.IntN(5) {
 	case 0, 1:
 		w.randomChange()
 	case 2:
@@ -148,40 +146,70 @@ func (w *world) request(n *node) {
 	}
 }
 
-// fault injects a fault, or removes the faults of one member.
-func (w *world) fault(n *node) {
+// fault injects the fault that a number below 100 selects, or removes the faults of one member.
+func (w *world) fault(n *node, dice int) {
 	other := w.ids[w.rng.IntN(len(w.ids))]
-	dice := w.rng.IntN(100)
+	report := func(pass func(*Core)) {
+		if n.up {
+			w.input(n, pass)
+		}
+	}
+
 	switch {
-	case dice < 25: // duplicate a message
+	case dice < 5: // duplicate a message
 		if len(w.inflight) > 0 {
 			w.inflight = append(w.inflight, w.inflight[w.rng.IntN(len(w.inflight))])
 		}
-	case dice < 55: // lose one
+	case dice < 20: // lose one
 		if len(w.inflight) > 0 {
 			i := w.rng.IntN(len(w.inflight))
-			w.inflight = append(w.inflight[:i], w.inflight[i+1:]...)
+			w.inflight = slices.Delete(w.inflight, i, i+1)
 		}
-	case dice < 65:
+	case dice < 35:
 		w.powerFails(n)
-	case dice < 72:
+	case dice < 42:
+		w.powerFails(n)
+		w.reportStopped(n)
+	case dice < 48:
 		w.isolate(n.id, true)
-	case dice < 76: // one direction of one link
+	case dice < 58: // the others replace it at once, and a leader goes on accepting entries that they never get
+		w.isolate(n.id, true)
+		w.reportStopped(n)
+	case dice < 62: // one direction of one link
 		w.cut[[2]MemberID{n.id, other}] = true
-	case dice < 80:
+	case dice < 68:
 		n.hung = !n.hung
+	case dice < 73: // its clock jumps
+		for range 2 * w.tuning.ElectionTicks {
+			report((*Core).Tick)
+		}
+	case dice < 76:
+		report(func(core *Core) { core.Unreachable(other) })
+	case dice < 79: // true or false
+		report(func(core *Core) { core.PeerStopped(other) })
 	case dice < 83:
-		if n.up {
-			w.input(n, func(core *Core) { core.Unreachable(other) })
-		}
-	case dice < 86: // true or false
-		if n.up {
-			w.input(n, func(core *Core) { core.PeerStopped(other) })
-		}
+		report(func(core *Core) { core.ReportDelay(w.rng.IntN(2 * w.tuning.ElectionTicks)) })
+	case dice < 86:
+		report(func(core *Core) { core.ReportSpace(Space{Out: w.rng.IntN(2) == 0}) })
 	default:
 		n.hung = false
 		w.isolate(n.id, false)
 	}
+}
+
+// reportStopped reports to all other members that the process of a member has ended, whether it has or not.
+func (w *world) reportStopped(stopped *node) {
+	for _, id := range w.ids {
+		if n := w.nodes[id]; n.up && n != stopped {
+			w.input(n, func(core *Core) { core.PeerStopped(stopped.id) })
+		}
+	}
+
+	// All of them campaign now. Two can pass the pre-vote only if they miss each other's requests.
+	w.inflight = slices.DeleteFunc(w.inflight, func(m Message) bool {
+		_, isRequest := m.Body.(VoteRequest)
+		return isRequest && w.rng.IntN(3) == 0
+	})
 }
 
 // powerFails stops a member. Some of the batches that its disk had not acknowledged may have been written, and the last
@@ -208,20 +236,23 @@ func (w *world) powerFails(n *node) {
 	}
 
 	w.crash(n.id)
-	if w.rng.IntN(3) == 0 {
+	if w.rng.IntN(2) == 0 {
 		w.damage(n)
 	}
 }
 
-// heal removes all network faults, lets all disks answer and starts all members.
+// heal removes all faults of the network and the disks, and starts all members.
 func (w *world) heal() {
 	clear(w.cut)
 	w.connect()
 	for _, id := range w.ids {
-		w.nodes[id].hung = false
-		if !w.nodes[id].up {
+		n := w.nodes[id]
+		n.hung = false
+		if !n.up {
 			w.start(id)
 		}
+		w.input(n, func(core *Core) { core.ReportDelay(0) })
+		w.input(n, func(core *Core) { core.ReportSpace(Space{}) })
 	}
 }
 

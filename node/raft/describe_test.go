@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 )
 
@@ -12,7 +13,7 @@ var refusals = [...]string{
 }
 
 // kind returns the name of a message body, as scripts and tables use it.
-func kind(b Body) string { return strings.TrimPrefix(fmt.Sprintf("%T", b), "raft.") }
+func kind(b Body) string { return reflect.TypeOf(b).Name() }
 
 // tracef adds a line to the trace, if there is one.
 func (w *world) tracef(format string, args ...any) {

@@ -43,7 +43,7 @@
 // The other mechanisms go beyond the thesis, and can be skipped at first: failover.go (a leader's process ends),
 // placement.go (a leader is slow), disk_space.go, repair.go (a disk loses data), state_hash.go (stores differ), and
 // check.go and report.go (a peer sends something false). The scripts in testdata/stories show the protocol message by
-// message; begin with election and old-term.
+// message; begin with election and old-term. The Example is the smallest program that runs three cores.
 //
 // # Invariants
 //
@@ -58,6 +58,7 @@
 //   - Voters change only through a joint membership, one change at a time (ChangeMembership, planChange).
 //
 // None of them depends on time (§3.9). Timeouts and size limits affect availability, speed and memory. Where a comment
-// says only what such a limit is for, its exact value is a choice. invariants_test.go lists the relations between the
+// says only what such a limit is for, its exact value is a choice. rules/rules.go states all rules of safety, apart
+// from this code, and the searches check every step against them. invariants_test.go lists the relations between the
 // fields of Core.
 package raft

@@ -253,6 +253,7 @@ func (s *script) cluster() {
 
 // fillLogs adds commands of the given terms to the members' logs, after the first entry.
 func (s *script) fillLogs() {
+	s.w.handMade = true
 	for line := range strings.Lines(s.d.Input) {
 		id, terms, _ := strings.Cut(strings.TrimSpace(line), ":")
 		n := s.member(id)
@@ -272,6 +273,7 @@ func (s *script) fillLogs() {
 
 // bootstrap bootstraps a cluster of one on an empty member.
 func (s *script) bootstrap(n *node) {
+	s.w.handMade = true
 	n.write(BootstrapBatch(Member{ID: n.id}))
 	s.w.start(n.id)
 }
@@ -369,6 +371,7 @@ func (s *script) send() {
 		Body:     bodies[i],
 	}
 
+	s.w.handMade = true
 	s.w.inflight = append(s.w.inflight, m)
 	s.w.deliver(len(s.w.inflight) - 1)
 }

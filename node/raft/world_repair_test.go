@@ -59,24 +59,6 @@ func (n *node) holds(e Entry) bool {
 	return !mine.Lost() && mine.Position() == e.Position()
 }
 
-// checkAcks checks that an ack which is sent promises no unreadable content above the commit index.
-func (w *world) checkAcks(n *node, late []Message) {
-	start := n.disk.LogStart.Position.Index
-	for _, m := range late {
-		a, ok := m.Body.(AppendReply)
-		if !ok || a.Rejected {
-			continue
-		}
-		for i := max(n.core.commit, start) + 1; i <= a.Match; i++ {
-			if i > start+Index(len(n.disk.Entries)) || n.disk.Entries[i-start-1].Lost() {
-				w.t.Fatalf(
-					"member %v acknowledges up to %d, but cannot read %d and knows no more than %d to be committed",
-					n.id, a.Match, i, n.core.commit)
-			}
-		}
-	}
-}
-
 // damage makes the disk of a member that is down lose entries, or its store, if the other members can still restore
 // them.
 func (w *world) damage(n *node) {

@@ -7,7 +7,7 @@ import (
 )
 
 // world is a small deterministic cluster of cores. Tests deliver its messages, sync its disks and advance its time. It
-// checks the invariants of the protocol at every step.
+// checks every step against the rules of Raft, and the invariants of the core.
 type world struct {
 	t            testing.TB
 	rng          *rand.Rand
@@ -15,13 +15,16 @@ type world struct {
 	ids          []MemberID
 	inflight     []Message
 	cut          map[[2]MemberID]bool
-	leaders      map[Term]MemberID
+	rules        Rules
+	handMade     bool    // a script has made up a log or a message, so the rules no longer apply
 	committed    []Entry // committed entries by index-1, as first applied by any member
 	nextRef      uint64
 	granted      map[uint64]Index
 	refused      map[uint64]Refusal
-	minReadIndex map[uint64]Index                 // for each read: the commit index when it was requested
+	reads        map[uint64]int                   // for the ref of each read, its number in the rules
 	faultRate    int                              // rate of faults, see chaosStep
+	commonFault  int                              // the most frequent fault of this phase, see chaosStep
+	delivered    map[string][]Message             // by kind, see deliverAgain
 	keepEntries  Index                            // entries kept by a compaction, 0: never compact
 	streams      []stream                         // snapshots that are being sent
 	holdStreams  bool                             // snapshots are not delivered
@@ -31,6 +34,26 @@ type world struct {
 
 	damaged, repaired damageCount
 }
+
+// Rules is rules.Checker. That package imports this one, so only the external test package can import it, and it sets
+// NewRules.
+type Rules interface {
+	Started(s Status, applied Index)
+	Received(Message)
+	Stepped(Status)
+	Sent(Message)
+	Emitted(MemberID, Event)
+	Wrote(id MemberID, prev Position, entries []Entry)
+	Synced(id MemberID, hard HardState, last Position, lost []Index)
+	Applied(MemberID, Position)
+	Installed(MemberID, LogStart)
+	ReadBegan() int
+	ReadGranted(id MemberID, read int, index Index)
+	Reached() map[string]int
+}
+
+// NewRules is rules.New.
+var NewRules func(first Membership, fail func(error)) Rules
 
 // stream is one snapshot that is being sent to a peer, with the sender's state when the stream began.
 type stream struct {
@@ -72,20 +95,26 @@ func newWorld(t testing.TB, seed uint64, n int) *world {
 
 func emptyWorld(t testing.TB, seed uint64, tuning Config) *world {
 	return &world{
-		t:            t,
-		rng:          rand.New(rand.NewPCG(seed, 1)),
-		nodes:        map[MemberID]*node{},
-		cut:          map[[2]MemberID]bool{},
-		leaders:      map[Term]MemberID{},
-		granted:      map[uint64]Index{},
-		refused:      map[uint64]Refusal{},
-		minReadIndex: map[uint64]Index{},
-		tuning:       tuning,
+		t:         t,
+		rng:       rand.New(rand.NewPCG(seed, 1)),
+		nodes:     map[MemberID]*node{},
+		cut:       map[[2]MemberID]bool{},
+		granted:   map[uint64]Index{},
+		refused:   map[uint64]Refusal{},
+		reads:     map[uint64]int{},
+		delivered: map[string][]Message{},
+		tuning:    tuning,
 	}
 }
 
 // populate adds members that share the membership as their first, committed entry.
 func (w *world) populate(m Membership) {
+	w.rules = NewRules(m, func(err error) {
+		if !w.handMade {
+			w.t.Fatal(err)
+		}
+	})
+
 	e := sealed(1, 1, EntryMembership, m.AppendTo(nil))
 	for _, x := range m.Members {
 		w.add(x.ID, Restored{Hard: HardState{Term: 1, Commit: 1}, Entries: []Entry{e}})
@@ -117,7 +146,24 @@ func (w *world) start(id MemberID) {
 	n.up = true
 	n.queue = nil
 	n.commit = c.BasicStatus().Commit
+	w.reportDisk(n, n.disk.Entries)
+	w.rules.Started(c.Status(), n.applied)
 	w.connect()
+}
+
+// reportDisk reports the disk of a member to the rules. written are the entries at the end of its log that may be new.
+func (w *world) reportDisk(n *node, written []Entry) {
+	last, lost := n.disk.LogStart.Position, []Index(nil)
+	for i, e := range n.disk.Entries {
+		if i == len(n.disk.Entries)-len(written) {
+			w.rules.Wrote(n.id, last, written)
+		}
+		if e.Lost() {
+			lost = append(lost, e.Index)
+		}
+		last = e.Position()
+	}
+	w.rules.Synced(n.id, n.disk.Hard, last, lost)
 }
 
 // connect reports to all members that can reach each other which boots they run, as the transport's handshake does.
@@ -149,22 +195,39 @@ func (n *node) write(b Batch) {
 	n.repair(b.Repairs)
 }
 
-// sync makes the oldest queued batches durable and sends their MessagesAfterPersist.
+// sync makes the oldest queued batches durable, and reports that to the core.
 func (w *world) sync(n *node, jobs int) {
-	var seq uint64
-	for range min(jobs, len(n.queue)) {
-		j := n.queue[0]
-		n.queue = n.queue[1:]
-		n.write(j.batch)
-		seq = max(seq, j.batch.Seq)
-		w.checkAcks(n, j.afterPersist)
-		w.inflight = append(w.inflight, j.afterPersist...)
-		w.repaired.entries += len(j.batch.Repairs)
+	for _, j := range n.queue[:min(jobs, len(n.queue))] {
 		w.traceDurable(n, j.batch)
 	}
-	if seq > 0 {
+	if seq := w.write(n, jobs); seq > 0 {
 		w.input(n, func(core *Core) { core.Persisted(seq) })
 	}
+}
+
+// write makes the oldest queued batches durable, and then sends their MessagesAfterPersist. It returns the number of
+// the last batch, or 0.
+func (w *world) write(n *node, jobs int) (seq uint64) {
+	written := n.queue[:min(jobs, len(n.queue))]
+	n.queue = n.queue[len(written):]
+	for _, j := range written {
+		n.write(j.batch)
+		seq = max(seq, j.batch.Seq)
+		w.repaired.entries += len(j.batch.Repairs)
+		w.reportDisk(n, j.batch.Entries)
+	}
+
+	for _, j := range written {
+		w.send(j.afterPersist)
+	}
+	return seq
+}
+
+func (w *world) send(messages []Message) {
+	for _, m := range messages {
+		w.rules.Sent(m)
+	}
+	w.inflight = append(w.inflight, messages...)
 }
 
 // input passes in an input of a member itself.
@@ -179,7 +242,7 @@ func (w *world) drain(n *node) {
 		out := n.core.Take()
 		w.check(n, out)
 		w.traceOutput(n, out)
-		w.inflight = append(w.inflight, out.Messages...)
+		w.send(out.Messages)
 		if !out.Persist.Empty() || len(out.MessagesAfterPersist) > 0 {
 			n.queue = append(n.queue, job{out.Persist, out.MessagesAfterPersist})
 		}
@@ -199,7 +262,7 @@ func (w *world) drain(n *node) {
 		}
 
 		n.removed = n.removed || out.Removed
-		if out.Persist.Empty() &&
+		if out.Persist.Empty() && out.Install == nil &&
 			len(out.Messages)+len(out.MessagesAfterPersist)+len(out.Commit)+len(out.Fetches)+len(out.Snapshots) == 0 {
 			return
 		}
@@ -212,19 +275,11 @@ func (w *world) install(n *node, in *Install) {
 	if in == nil {
 		return
 	}
-	if in.LogStart.Position.Index < n.applied {
-		w.t.Fatalf("member %v: goes back from %d to a snapshot of %v", n.id, n.applied, in.LogStart.Position)
-	}
 
+	w.rules.Installed(n.id, in.LogStart)
 	n.applied, n.hashOffset = in.LogStart.Position.Index, 0
-	for len(n.queue) > 0 {
-		j := n.queue[0]
-		n.queue = n.queue[1:]
-		n.write(j.batch)
-		w.inflight = append(w.inflight, j.afterPersist...)
-		if j.batch.Seq > 0 {
-			n.core.Persisted(j.batch.Seq)
-		}
+	if seq := w.write(n, len(n.queue)); seq > 0 {
+		n.core.Persisted(seq)
 	}
 
 	if in.KeepLog {
@@ -234,14 +289,11 @@ func (w *world) install(n *node, in *Install) {
 	n.core.Applied(n.applied, nil, true)
 }
 
-// recordAnswers records the answers to this member's clients, and checks the read indexes.
+// recordAnswers records the answers to this member's clients.
 func (w *world) recordAnswers(n *node, out Output) {
 	for _, g := range out.Reads {
 		w.granted[g.Ref] = g.Index
-		if g.Index < w.minReadIndex[g.Ref] {
-			w.t.Fatalf("member %v: read %d granted at %d, but %d was committed when it was asked for",
-				n.id, g.Ref, g.Index, w.minReadIndex[g.Ref])
-		}
+		w.rules.ReadGranted(n.id, w.reads[g.Ref], g.Index)
 	}
 	for _, r := range out.Refused {
 		w.refused[r.Ref] = r.Reason
@@ -297,27 +349,19 @@ func (w *world) endStream(i int, ok bool) {
 	w.input(from, func(core *Core) { core.SnapshotSent(s.to, at, ok) })
 }
 
-// apply checks state machine safety, and that only durable entries are applied.
+// apply applies entries to the store of a member.
 func (w *world) apply(n *node, entries []Entry) {
 	for _, e := range entries {
 		if e.Index != n.applied+1 {
 			w.t.Fatalf("member %v: applies %d after %d", n.id, e.Index, n.applied)
 		}
 
-		last := n.disk.LogStart.Position.Index + Index(len(n.disk.Entries))
-		if e.Index > last {
-			w.t.Fatalf("member %v: applies %d, but its disk ends at %d", n.id, e.Index, last)
-		}
-		if n.disk.Entries[e.Index-n.disk.LogStart.Position.Index-1].Lost() {
-			w.t.Fatalf("member %v: applies %d, which its disk has lost", n.id, e.Index)
-		}
-
-		if int(e.Index) <= len(w.committed) {
-			if was := w.committed[e.Index-1]; was.Sum != e.Sum || was.Term != e.Term {
-				w.t.Fatalf("member %v: applies %v, another applied %v there", n.id, e.Position(), was.Position())
-			}
-		} else {
+		w.rules.Applied(n.id, e.Position())
+		if int(e.Index) > len(w.committed) {
 			w.committed = append(w.committed, e)
+		}
+		if was := w.committed[e.Index-1]; was.Sum != e.Sum {
+			w.t.Fatalf("member %v: applies another content of %v than an earlier member", n.id, e.Position())
 		}
 
 		n.applied = e.Index
@@ -352,8 +396,13 @@ func (w *world) compact(n *node, at Index) {
 	n.core.Compacted(start)
 }
 
-// check validates every output.
+// check validates a member's step and its output.
 func (w *world) check(n *node, out Output) {
+	w.rules.Stepped(n.core.Status())
+	for _, e := range out.Events {
+		w.rules.Emitted(n.id, e)
+	}
+
 	for i, e := range out.Persist.Entries {
 		if i > 0 && e.Index != out.Persist.Entries[i-1].Index+1 {
 			w.t.Fatalf("member %v: batch has a gap at %v", n.id, e.Position())
@@ -363,58 +412,8 @@ func (w *world) check(n *node, out Output) {
 		}
 	}
 
-	for _, m := range out.Messages {
-		switch b := m.Body.(type) {
-		case VoteRequest, VoteReply:
-			w.t.Fatalf("member %v: %T is sent early", n.id, b)
-		case AppendReply:
-			if !b.Rejected {
-				w.t.Fatalf("member %v: an ack is sent early", n.id)
-			}
-		}
-	}
-
 	if rule := n.core.violatedInvariant(); rule != "" {
 		w.t.Fatalf("member %v: this invariant does not hold: %s\n%+v", n.id, rule, n.core.Status())
-	}
-
-	if s := n.core.BasicStatus(); s.Role == RoleLeader {
-		if was, ok := w.leaders[s.Term]; ok && was != n.id {
-			w.t.Fatalf("members %v and %v both lead term %d", was, n.id, s.Term)
-		}
-		if _, ok := w.leaders[s.Term]; !ok {
-			w.leaders[s.Term] = n.id
-			w.checkLeaderCompleteness(n)
-		}
-	}
-}
-
-// checkLeaderCompleteness checks that a new leader holds every committed entry (thesis §3.6, figure 3.2).
-func (w *world) checkLeaderCompleteness(n *node) {
-	for i, e := range w.committed {
-		at := Position{Index(i + 1), e.Term}
-		if at.Index > n.core.log.start.Position.Index && !n.core.log.holds(at) {
-			w.t.Fatalf("member %v leads term %d without the committed entry %v", n.id, n.core.hard.Term, at)
-		}
-	}
-}
-
-// checkLogMatching checks that two logs which agree at one position agree at all positions before it (figure 3.2).
-func (w *world) checkLogMatching() {
-	for i, a := range w.ids {
-		for _, b := range w.ids[i+1:] {
-			x, y := &w.nodes[a].core.log, &w.nodes[b].core.log
-			agree := false
-			low := max(x.start.Position.Index, y.start.Position.Index)
-			for at := min(x.last.Index, y.last.Index); at > low; at-- {
-				s, _ := x.term(at)
-				t, _ := y.term(at)
-				if s != t && agree {
-					w.t.Fatalf("members %v and %v agree after %d, but hold terms %d and %d there", a, b, at, s, t)
-				}
-				agree = agree || s == t
-			}
-		}
 	}
 }
 
@@ -428,6 +427,7 @@ func (w *world) deliver(i int) {
 	}
 
 	w.tracef("%v", traced{m})
+	w.rules.Received(m)
 	if err := n.core.Step(m); err != nil {
 		w.t.Fatalf("member %v: %T from %v: %v", n.id, m.Body, m.From, err)
 	}
@@ -498,7 +498,7 @@ func (w *world) propose(n *node, payload string) uint64 {
 
 func (w *world) read(n *node) uint64 {
 	w.nextRef++
-	w.minReadIndex[w.nextRef] = Index(len(w.committed))
+	w.reads[w.nextRef] = w.rules.ReadBegan()
 	w.input(n, func(core *Core) { core.Read(w.nextRef) })
 	return w.nextRef
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"raftsman.dev/node/outcome"
+	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/replica"
 	"raftsman.dev/node/store/command"
 )
@@ -191,12 +192,15 @@ func (c *client) propose(txn command.Txn) {
 }
 
 func (c *client) read() {
+	rules := c.w.checker.rules
+	read := rules.ReadBegan()
 	awaitAnswer(c, c.member.barrier(), func(err error) {
 		if err != nil {
 			c.scheduleNext()
 			return
 		}
 
+		rules.ReadGranted(c.member.id, read, raft.Index(c.member.checked.applied))
 		value, ok := c.member.readLocal(c.pending.Key)
 		if !ok {
 			c.scheduleNext() // the member has stopped

@@ -13,6 +13,7 @@
 //	raft                        runs
 //	raft/quorum                 runs
 //	raft/codec                  runs
+//	raft/rules                  checks every step
 //	outcome                     its errors are used
 //	logging                     warnings are discarded
 //	metrics                     log and store count, without a clock; nothing reads the counts
@@ -24,7 +25,8 @@
 //	disk                        the layer of files
 //	disk/wal                    runs, on a simulated disk
 //	disk/datadir                runs
-//	disk/vfs                    its disk in memory runs, which loses power and injects errors
+//	disk/vfs                    its interfaces are used
+//	disk/vfs/vfstest            the disk in memory, which loses power and injects errors
 //	disk/extsort                none: it sorts only for backups and imports
 //
 //	store                       the layer of the replicated state
@@ -110,11 +112,10 @@
 //
 // # Checks
 //
-// The log checker reads back every write of every log (see log_checker.go), and the state checker examines every member
-// after each of its steps (see state_checker.go). They check: one leader per term and one vote per member and term;
-// logs that match; leaders that remove no entry and lack no committed one; commits that a majority of each half holds
-// durably; one membership change in flight; nothing acknowledged or applied before it is durable; equal states at equal
-// index; and after a restart everything that was promised.
+// Package raft/rules states what a member may do. The simulator reports to it every step and every message of every
+// member (see state_checker.go), and every write of every log, which it reads back (see log_checker.go). It also checks
+// that stores are equal at equal index, and that a log holds after a restart everything that was durable. At its end a
+// search prints how often it has reached each fault, each rule and each departure from the thesis.
 //
 // A failure names its seed, and the seed replays the run exactly, since the stores use the in-memory engine. In a
 // second mode (FaultPlan.Pebble) they use a real Pebble on an in-memory file system that simulates power loss. Pebble's

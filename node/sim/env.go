@@ -23,7 +23,7 @@ func (h *host) stopsHere() bool {
 func (h *host) Send(msgs []raft.Message) {
 	for len(msgs) > 0 && !h.stopsHere() { // the process may stop after some of them
 		n := 1 + h.w.rng.IntN(len(msgs))
-		h.w.checker.recordSent(h, msgs[:n])
+		h.w.checker.checkSent(h, msgs[:n])
 		h.w.net.send(h, msgs[:n])
 		h.injectReadIndexFault(msgs[:n])
 		msgs = msgs[n:]
@@ -144,7 +144,7 @@ func (h *host) apply() {
 		h.backend().flushSometimes(h.w)
 	}
 
-	h.w.checker.check(h)
+	h.w.checker.checkStore(h, result.Installed)
 	h.deliverResult(func() {
 		h.replica.HandleApplied(result)
 		h.rebuilding = h.replica.BasicStatus().Rebuilding
@@ -215,7 +215,7 @@ func (h *host) Removed() {}
 func (h *host) Events(events []raft.Event) {
 	for _, e := range events {
 		h.w.trace(h.id, "%v", e)
-		h.w.checker.checkEvent(h, e)
+		h.w.checker.rules.Emitted(h.id, e)
 		if c, ok := e.(raft.CommittedConflict); ok {
 			h.w.fail("member %d holds committed entries that its leader does not have: %v", h.id, c)
 		}

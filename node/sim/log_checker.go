@@ -14,6 +14,7 @@ import (
 type durableLog struct {
 	start   raft.Index // the log begins after it
 	entries []logEntry
+	hard    raft.HardState
 	// proven is the last entry that a later write records as durable: damage up to there must be detected.
 	proven     raft.Index
 	provenTerm raft.Term
@@ -23,18 +24,14 @@ type durableLog struct {
 	// uncertain: the process ended in the middle of a write, which may or may not be on the disk.
 	uncertain bool
 	appended  uint64 // entries appended in this process run, as counted by the log
-	// Highest index that the last run of the writer may have reached before it truncated entries again.
-	maxWritten raft.Index
-	repaired   uint64 // lost entries repaired, as counted by the log
+	repaired  uint64 // lost entries repaired, as counted by the log
 	// covered: the store has installed a snapshot up to this index and needs no entry up to there.
 	covered raft.Index
 }
 
 // logEntry is one entry of a log.
 type logEntry struct {
-	term   raft.Term
-	sum    uint32
-	config bool
+	term raft.Term
 	// lost: the content is gone from the disk, and the log reports it.
 	lost bool
 }
@@ -49,10 +46,10 @@ func (l *durableLog) at(i raft.Index) (logEntry, bool) {
 	return l.entries[i-l.start-1], true
 }
 
-// holds reports whether the log holds this entry, or begins after it.
-func (l *durableLog) holds(i raft.Index, entry logEntry) bool {
+// holds reports whether the log holds the entry of an index and a term, or begins after it.
+func (l *durableLog) holds(i raft.Index, term raft.Term) bool {
 	has, ok := l.at(i)
-	return i <= l.start || (ok && has.term == entry.term && has.sum == entry.sum)
+	return i <= l.start || (ok && has.term == term)
 }
 
 // nextLost returns the first lost entry after an index, 0 for none.
@@ -74,17 +71,6 @@ func (l *durableLog) markLost(lost []raft.Position) {
 	}
 }
 
-// mergeLost copies what an older copy records about lost entries.
-func (l durableLog) mergeLost(old durableLog) durableLog {
-	for i := range l.entries {
-		x := &l.entries[i]
-		if was, ok := old.at(l.start + raft.Index(i) + 1); ok && x.lost && was.term == x.term {
-			x.config = was.config
-		}
-	}
-	return l
-}
-
 // compact removes the entries up to and including start.
 func (l *durableLog) compact(start raft.Index) {
 	if n := int(start) - int(l.start); n > 0 {
@@ -96,9 +82,9 @@ func (l *durableLog) compact(start raft.Index) {
 
 // durableLogOf returns the copy of a log as it was found on disk.
 func durableLogOf(found raft.Restored) durableLog {
-	log := durableLog{start: found.LogStart.Position.Index}
+	log := durableLog{start: found.LogStart.Position.Index, hard: found.Hard}
 	for _, e := range found.Entries {
-		log.entries = append(log.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, e.Lost()})
+		log.entries = append(log.entries, logEntry{term: e.Term, lost: e.Lost()})
 	}
 	return log
 }
@@ -111,9 +97,24 @@ func (c *stateChecker) checkWrite(h *host) {
 	}
 
 	h.faulty.WithoutFaults(func() { c.readBack(h) })
-	if h.replica.BasicStatus().Role == raft.RoleLeader {
-		c.checkMembershipChanges(h)
+	c.reportDisk(h)
+}
+
+// reportDisk reports the copy of a member's log to the rules.
+func (c *stateChecker) reportDisk(h *host) {
+	log := &h.checked.log
+	log.hard = h.log.HardState()
+
+	last := raft.Position{Index: log.end(), Term: c.committedTerm(log.start)} // only committed entries are compacted
+	if entry, ok := log.at(last.Index); ok {
+		last.Term = entry.term
 	}
+
+	var lost []raft.Index
+	for i := log.nextLost(0); i != 0; i = log.nextLost(i) {
+		lost = append(lost, i)
+	}
+	c.rules.Synced(h.id, log.hard, last, lost)
 }
 
 // readBack updates the copy of a log after a run of its writer.
@@ -125,16 +126,10 @@ func (c *stateChecker) readBack(h *host) {
 
 	log.appended = stats.Entries
 	log.proven = before
-	log.provenTerm = h.checked.promised.term
-	log.maxWritten = before + appended
+	log.provenTerm = log.hard.Term
 
 	if log.restarting && c.hasLogRestarted(h) {
-		*log = durableLog{
-			start:      log.restartAt,
-			appended:   stats.Entries,
-			repaired:   stats.Repaired,
-			maxWritten: max(before, log.restartAt) + appended,
-		}
+		*log = durableLog{start: log.restartAt, appended: stats.Entries, repaired: stats.Repaired}
 		c.readEntries(h, log.start+1)
 		return
 	}
@@ -148,13 +143,9 @@ func (c *stateChecker) readBack(h *host) {
 		return
 	}
 
-	dropped := c.readEntries(h, from)
+	c.readEntries(h, from)
 	if log.end() < before { // truncated: new entries may begin anywhere
-		dropped = true
 		c.readEntries(h, log.start+1)
-	}
-	if dropped && h.leads() {
-		c.w.fail("member %d is the leader of term %d and truncated its own log", h.id, h.replica.BasicStatus().Term)
 	}
 }
 
@@ -166,10 +157,8 @@ func (c *stateChecker) hasLogRestarted(h *host) bool {
 	return log.start < log.restartAt && errors.Is(err, wal.ErrCompacted)
 }
 
-// readEntries updates the copy from an index on. It compares every entry with the entries of the other members at the
-// same position (log matching, thesis §3.5: by induction over the previous entry). It reports whether an entry was
-// replaced.
-func (c *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
+// readEntries updates the copy from an index on, and reports the entries to the rules.
+func (c *stateChecker) readEntries(h *host, from raft.Index) {
 	log := &h.checked.log
 	keep := int(from - log.start - 1)
 	old := slices.Clone(log.entries[keep:])
@@ -183,55 +172,28 @@ func (c *stateChecker) readEntries(h *host, from raft.Index) (replaced bool) {
 		}
 		if err != nil {
 			c.w.fail("member %d: reading its log back from entry %d: %w", h.id, log.end()+1, err)
-			return replaced
+			return
 		}
 		if len(span.Entries) == 0 {
-			return replaced
+			return
 		}
 
-		prev := span.Prev.Term
-		for i := range span.Entries {
-			e := &span.Entries[i]
-			if at := int(e.Index - from); at < len(old) && old[at].term != e.Term {
-				replaced = true
-			}
-			log.entries = append(log.entries, logEntry{e.Term, e.Sum, e.Kind == raft.EntryMembership, false})
-			c.checkLogMatching(h, e, prev)
-			prev = e.Term
+		c.rules.Wrote(h.id, span.Prev, span.Entries)
+		for _, e := range span.Entries {
+			log.entries = append(log.entries, logEntry{term: e.Term})
 		}
 	}
-}
-
-// checkLogMatching compares one entry with the same position in any other log.
-func (c *stateChecker) checkLogMatching(h *host, e *raft.Entry, prev raft.Term) {
-	entry := observedEntry{sum: e.Sum, prev: prev, member: h.id}
-	was, known := c.entries[e.Position()]
-	if !known {
-		c.entries[e.Position()] = entry
-		return
-	}
-	if was.sum != entry.sum || was.prev != entry.prev {
-		c.w.fail("entry %v has checksum %08x and previous term %d at member %d, "+
-			"but checksum %08x and previous term %d at member %d",
-			e.Position(), entry.sum, entry.prev, h.id, was.sum, was.prev, was.member)
-	}
-}
-
-// observedEntry is the entry at one position, as first observed.
-type observedEntry struct {
-	sum    uint32
-	prev   raft.Term // of the previous entry
-	member raft.MemberID
 }
 
 // checkRestored compares a log found at the start with its copy. The member has sent answers that rely on those
 // entries.
 func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 	s := &h.checked
-	voteLost := found.Hard.Term == s.promised.term && s.promised.vote != 0 && found.Hard.Vote != s.promised.vote
-	if found.Hard.Term < s.promised.term || voteLost {
-		return fmt.Errorf("restarts in term %d with vote %d after it promised term %d with vote %d",
-			found.Hard.Term, found.Hard.Vote, s.promised.term, s.promised.vote)
+	synced := s.log.hard
+	voteLost := found.Hard.Term == synced.Term && synced.Vote != 0 && found.Hard.Vote != synced.Vote
+	if found.Hard.Term < synced.Term || voteLost {
+		return fmt.Errorf("restarts in term %d with vote %d, but term %d with vote %d was durable",
+			found.Hard.Term, found.Hard.Vote, synced.Term, synced.Vote)
 	}
 
 	now := durableLogOf(found)
@@ -241,8 +203,8 @@ func (c *stateChecker) checkRestored(h *host, found raft.Restored) error {
 
 	for i := max(s.log.start, now.start) + 1; i <= s.log.end(); i++ {
 		was, _ := s.log.at(i)
-		committed := int(i) <= len(c.committed) && c.committed[i-1].term == was.term
-		if !now.holds(i, was) && (committed || !s.log.uncertain) {
+		committed := c.committedTerm(i) == was.term
+		if !now.holds(i, was.term) && (committed || !s.log.uncertain) {
 			return fmt.Errorf(
 				"restarts with a log up to %d without entry %d of term %d, which was durable (committed: %v)",
 				now.end(), i, was.term, committed)

@@ -14,6 +14,8 @@ type Result struct {
 	// Seconds is the length of the run in virtual time. Faults counts the faults that occurred, by name.
 	Seconds int64
 	Faults  map[string]int
+	// Reached counts how often each rule of Raft and each departure from the thesis has applied.
+	Reached map[string]int
 	// Events is the number of events, and NextDraw the next number of the random source: equal runs have equal
 	// values.
 	Events   int64
@@ -66,7 +68,8 @@ func (w *World) bootstrap() error {
 	if err := first.join(ourCluster); err != nil {
 		return fmt.Errorf("seed %d: join: %w", w.seed, err)
 	}
-	w.checker.checkWrite(first) // no leader commits the first entry of a cluster
+	w.checker.checkWrite(first)
+	w.checker.rules.Started(first.replica.Status(), 0) // Bootstrap has replaced the core
 	first.pump()
 
 	var learners []raft.Member
@@ -297,6 +300,7 @@ func (w *World) report(clients []*client) Result {
 		Seed:     w.seed,
 		Seconds:  w.now / second,
 		Faults:   w.Faults,
+		Reached:  w.checker.rules.Reached(),
 		Events:   w.scheduled,
 		NextDraw: w.rng.Uint64(),
 	}

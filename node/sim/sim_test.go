@@ -52,7 +52,7 @@ func TestSim(t *testing.T) {
 	}
 
 	t.Logf("seeds from %d", first)
-	s := summary{first: first, began: time.Now(), faults: map[string]int{}}
+	s := summary{first: first, began: time.Now(), faults: map[string]int{}, reached: map[string]int{}}
 	var workers sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
@@ -100,6 +100,7 @@ type summary struct {
 	seconds int64
 	acked   int
 	faults  map[string]int
+	reached map[string]int
 }
 
 // next returns the next seed; false when the number of seeds or the time is used up.
@@ -123,6 +124,9 @@ func (s *summary) add(r Result) {
 	for name, count := range r.Faults {
 		s.faults[name] += count
 	}
+	for name, count := range r.Reached {
+		s.reached[name] += count
+	}
 }
 
 func (s *summary) print() {
@@ -132,6 +136,9 @@ func (s *summary) print() {
 		s.done, s.first, elapsed, float64(s.done)/elapsed, s.seconds, s.acked)
 	for _, name := range slices.Sorted(maps.Keys(s.faults)) {
 		fmt.Fprintf(os.Stderr, "sim:   %-40s %d\n", name, s.faults[name])
+	}
+	for _, name := range slices.Sorted(maps.Keys(s.reached)) {
+		fmt.Fprintf(os.Stderr, "sim: reached %10d  %s\n", s.reached[name], name)
 	}
 }
 

@@ -27,6 +27,7 @@ func (h *host) receive(m raft.Message, newBoot bool) {
 		before = h.replica.Status()
 	}
 
+	h.w.checker.rules.Received(m)
 	h.replica.Receive([]raft.Message{m})
 	if stale && !isSameState(before, h.replica.Status()) {
 		h.w.fail("member %d boot %d accepts a %T of member %d that is addressed to boot %d: its state was %+v",

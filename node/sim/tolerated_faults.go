@@ -20,7 +20,7 @@ func (w *World) voters() (v voters, certain bool) {
 	if slices.ContainsFunc(w.hosts, func(x *host) bool { return x.checked.term > s.Term }) {
 		return v, false
 	}
-	return w.votersOf(s.Membership), s.ConfigCommitted && s.Commit >= w.checker.commit
+	return w.votersOf(s.Membership), s.ConfigCommitted && s.Commit >= w.checker.rules.Committed().Index
 }
 
 func (w *World) votersOf(m raft.Membership) (v voters) {
@@ -133,7 +133,7 @@ func (v voters) holdIntact(i raft.Index, entry logEntry) bool {
 // leader without the members that have it.
 func (v voters) canDiscard(i raft.Index, entry logEntry) bool {
 	return v.majority(func(x *host) bool {
-		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, entry)
+		return !x.losesData() && !x.checked.log.restarting && !x.checked.log.holds(i, entry.term)
 	})
 }
 
@@ -165,19 +165,11 @@ func (v voters) canRebuildStores() bool {
 // entries.
 func (v voters) haveStateFor(h *host) bool {
 	start := h.checked.log.start
-	entry := h.w.checker.committedEntry(start)
+	term := h.w.checker.committedTerm(start)
 	return start == 0 || slices.ContainsFunc(v.all(), func(x *host) bool {
 		log := &x.checked.log
 		lost := log.nextLost(0)
-		reaches := entry.term != 0 && !log.restarting && log.holds(start, entry) && (lost == 0 || lost > start)
+		reaches := !log.restarting && log.holds(start, term) && (lost == 0 || lost > start)
 		return x.isIntact() && x.joined && (log.start >= start || reaches)
 	})
-}
-
-// committedEntry returns the entry that was committed at an index, or a zero value if none was observed.
-func (c *stateChecker) committedEntry(i raft.Index) logEntry {
-	if i == 0 || int(i) > len(c.committed) {
-		return logEntry{}
-	}
-	return c.committed[i-1].logEntry
 }

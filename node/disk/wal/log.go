@@ -355,6 +355,9 @@ func (l *Log) Stats() Stats {
 	return s
 }
 
+// HardState returns the hard state that is durable. It must be called from the goroutine that appends.
+func (l *Log) HardState() raft.HardState { return l.hard }
+
 // SegmentBytes returns Options.SegmentBytes. It may be called concurrently.
 func (l *Log) SegmentBytes() int64 { return l.opts.SegmentBytes }
 

@@ -1,0 +1,82 @@
+package rules
+
+import (
+	"fmt"
+
+	"raftsman.dev/node/raft"
+)
+
+// New returns a Checker for a cluster that was bootstrapped with a membership, as its committed entry 1@1. fail is
+// called for each broken rule.
+func New(first raft.Membership, fail func(error)) *Checker {
+	root := raft.Position{Index: 1, Term: 1}
+	return &Checker{
+		members:     map[raft.MemberID]*member{},
+		terms:       map[raft.Term]*term{1: {committed: root}},
+		contents:    map[raft.Position]uint32{},
+		memberships: []membership{membershipOf(root, first)},
+		committed:   root,
+		report:      report{fail: fail, reached: map[string]int{}, recent: map[raft.MemberID]*recent{}},
+	}
+}
+
+// report is where the results of a Checker go.
+type report struct {
+	fail    func(error)
+	reached map[string]int
+	recent  map[raft.MemberID]*recent
+}
+
+// require counts that a rule applies to a member, and fails unless the rule holds. It returns holds.
+func (r *report) require(m *member, rule string, holds bool) bool {
+	r.reached[rule]++
+	if !holds {
+		r.fail(fmt.Errorf("member %d breaks the rule %q: it is %v with commit index %d; in memory %v; on disk %v, "+
+			"lost %v; applied %d", m.id, rule, m.memory.role, m.memory.commit, m.memory, m.disk, m.lost, m.applied))
+	}
+	return holds
+}
+
+// Reached returns how often each rule has applied, by its text, and how often each departure has, by the name in
+// Departures.
+func (c *Checker) Reached() map[string]int { return c.reached }
+
+// Committed returns the newest entry that any leader has committed.
+func (c *Checker) Committed() raft.Position { return c.committed }
+
+// CommittedAt returns the position of the committed entry at an index, which must not be after Committed.
+func (c *Checker) CommittedAt(index raft.Index) raft.Position { return c.entryAt(c.committed, index) }
+
+func (c *Checker) member(id raft.MemberID) *member {
+	if c.members[id] == nil {
+		c.members[id] = &member{id: id}
+	}
+	return c.members[id]
+}
+
+func newInbox(boot raft.Boot) inbox {
+	return inbox{
+		boot:       boot,
+		peerBoots:  map[raft.MemberID]raft.Boot{},
+		candidates: map[origin]raft.Position{},
+		preVotes:   map[origin]bool{},
+		votes:      map[origin]bool{},
+		acks:       map[origin]raft.Index{},
+		rounds:     map[origin]uint64{},
+	}
+}
+
+func stateOf(s raft.Status) state {
+	return state{
+		term:   s.Term,
+		vote:   s.Vote,
+		log:    raft.Position{Index: s.Last, Term: s.LastTerm},
+		role:   s.Role,
+		commit: s.Commit,
+	}
+}
+
+// String describes what a memory and a disk have in common.
+func (s state) String() string {
+	return fmt.Sprintf("term %d, vote %d, log up to %v", s.term, s.vote, s.log)
+}

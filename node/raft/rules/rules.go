@@ -1,0 +1,597 @@
+// Package rules is an executable specification of Raft's safety, for tests. The searches (TestChaos in package raft,
+// and package sim) report to a Checker what each member does, and the Checker requires that a rule allows it. A broken
+// rule shows at once, while its harm may need a rare schedule of faults.
+//
+// This file has all rules. It uses the data types of package raft, and none of its logic. Sections (§) are those of
+// the thesis (Ongaro, "Consensus: Bridging Theory and Practice", 2014), whose §3.3 to §3.6 are §5.1 to §5.4 of the Raft
+// paper. A "departure" is a numbered row of ../divergence.md.
+//
+// # The model
+//
+// A server of the paper writes to its disk before it does anything else. A member here has two states. Its memory
+// changes first, in a step: the handling of one message, tick or request. Its disk follows later. After a crash only
+// the disk is left, and the member begins a new boot. So the rules restrict both what a member decides in a step, and
+// what must be on its disk before it tells others.
+//
+// 7@3 is the position of the entry with index 7 and term 3. Each term has one leader, which only appends to the log
+// with which it was elected: its base. So all entries that ever existed form a tree, and each log is a path from its
+// root:
+//
+//	1@1 ── 2@1 ─┬─ 3@2 ── 4@2    the base of term 2 is 2@1
+//	            └─ 3@3 ── 4@4    the base of term 3 is 2@1, and the base of term 4 is 3@3
+//
+// The last position therefore names a whole log, whether a part of it was compacted or not.
+package rules
+
+import (
+	"math"
+	"slices"
+
+	"raftsman.dev/node/raft"
+)
+
+// Checker checks one cluster. It is not safe for concurrent use.
+type Checker struct {
+	members     map[raft.MemberID]*member
+	terms       map[raft.Term]*term      // each term that has a leader
+	contents    map[raft.Position]uint32 // the checksum of each entry that has reached a disk
+	memberships []membership             // each membership entry, in the order of their creation
+	committed   raft.Position            // the newest entry that any leader has committed
+
+	// Reads are numbered in the order in which they begin.
+	reads          []raft.Index // for each read, the highest committed index when it began
+	confirmedReads int          // this many reads have been confirmed by a quorum, see confirmReads
+
+	report
+}
+
+// term is what the leader of one term has done.
+type term struct {
+	leader    raft.MemberID
+	base      raft.Position
+	committed raft.Position  // the newest entry that it has committed
+	rounds    map[uint64]int // for each of its read rounds, how many reads had begun when it first sent the round
+}
+
+// membership is an entry that changes the membership: a configuration, in the paper. The old and the new voters differ
+// only in a joint membership.
+type membership struct {
+	at                   raft.Position
+	oldVoters, newVoters []raft.MemberID
+}
+
+// member is what is known about one member.
+type member struct {
+	id     raft.MemberID
+	memory state
+	disk   state
+	// lost lists the entries of which a damaged disk has kept only the position (departure 13).
+	lost []raft.Index
+	// applied is the index up to which its store, the state machine of the paper, has applied the log.
+	applied raft.Index
+	inbox   inbox
+}
+
+// state is the state of figure 3.1 of the thesis (figure 2 of the paper). A disk has no role and no commit index.
+type state struct {
+	term   raft.Term
+	vote   raft.MemberID
+	log    raft.Position // the last entry
+	role   raft.Role
+	commit raft.Index
+}
+
+// inbox is what a member has received in its current boot.
+type inbox struct {
+	boot       raft.Boot
+	peerBoots  map[raft.MemberID]raft.Boot
+	candidates map[origin]raft.Position // the logs of the candidates that have requested its vote
+	preVotes   map[origin]bool
+	votes      map[origin]bool
+	acks       map[origin]raft.Index // the highest index that a follower has acknowledged
+	rounds     map[origin]uint64     // the newest read round that a follower has answered
+	timeoutNow raft.Term             // the last term whose leader has told it to campaign
+}
+
+// origin is the sender of a message, and the term that the message names.
+type origin struct {
+	from raft.MemberID
+	term raft.Term
+}
+
+// What the searches report. Each method names the rules that apply.
+
+// Started reports that a member has started, with a store that has applied the log up to an index. Synced must have
+// reported its disk.
+func (c *Checker) Started(s raft.Status, applied raft.Index) {
+	m := c.member(s.ID)
+	m.memory = stateOf(s)
+	m.applied = applied
+	m.inbox = newInbox(s.Boot)
+	c.noteStart(s)
+
+	sameVote := m.memory.term == m.disk.term && m.memory.vote == m.disk.vote
+	c.require(m, "a member starts as a follower, with the term, vote and log of its disk (§3.8)",
+		m.memory.role == raft.RoleFollower && sameVote && m.memory.log == m.disk.log)
+	c.checkCommitIndex(m)
+}
+
+// Received reports that a message is about to be handled. Handling it is the next step of its receiver.
+func (c *Checker) Received(msg raft.Message) {
+	m := c.member(msg.To)
+	in := &m.inbox
+	c.noteReceived(m, msg)
+
+	// A member that has restarted may have lost entries, so its earlier acks no longer count (departure 25).
+	if msg.FromBoot > in.peerBoots[msg.From] {
+		in.peerBoots[msg.From] = msg.FromBoot
+		delete(in.acks, origin{msg.From, m.memory.term})
+	}
+
+	// A message from an earlier boot, or for an earlier boot, allows nothing (departure 7).
+	forThisBoot := msg.ToBoot == 0 || msg.ToBoot == in.boot
+	if !forThisBoot || msg.FromBoot < in.peerBoots[msg.From] {
+		return
+	}
+
+	from := origin{msg.From, msg.Term}
+	switch b := msg.Body.(type) {
+	case raft.VoteRequest:
+		if !b.Pre {
+			in.candidates[from] = b.Last
+		}
+	case raft.VoteReply:
+		if b.Granted && b.Pre {
+			in.preVotes[from] = true
+		}
+		if b.Granted && !b.Pre {
+			in.votes[from] = true
+		}
+	case raft.AppendReply:
+		if !b.Rejected {
+			in.acks[from] = max(in.acks[from], b.Match)
+		}
+	case raft.HeartbeatReply:
+		in.rounds[from] = max(in.rounds[from], b.Read)
+	case raft.TimeoutNow:
+		in.timeoutNow = msg.Term
+	}
+}
+
+// Stepped reports the memory of a member after a step, before anything else that follows from this step.
+func (c *Checker) Stepped(s raft.Status) {
+	m := c.member(s.ID)
+	before := m.memory
+	m.memory = stateOf(s)
+	now := m.memory
+	c.noteStep(m, s)
+
+	// A leader that commits its own removal steps down in the same step, so the role before the step counts.
+	led := before.role == raft.RoleLeader && before.term == now.term
+
+	c.checkTermAndVote(m, before, now)
+	if now.vote != 0 && (now.vote != before.vote || now.term != before.term) {
+		c.checkVote(m, before)
+	}
+	if now.role == raft.RoleLeader && !led {
+		c.checkElection(m, before)
+	}
+	if now.log != before.log {
+		c.checkLogChange(m, before, now)
+	}
+
+	c.require(m, "a commit index never decreases within one boot (§3.5)", now.commit >= before.commit)
+	if led && now.commit > before.commit {
+		c.checkCommit(m, before)
+	}
+	c.checkCommitIndex(m)
+
+	inForce := membershipOf(raft.Position{Index: s.Config, Term: now.term}, s.Membership)
+	if led && s.Config > before.log.Index {
+		c.checkMembershipChange(m, before, inForce)
+	}
+	if s.Lost == 0 { // otherwise the newest membership may be among the lost entries
+		newest := c.membershipIn(now.log)
+		c.require(m, "the newest membership in a member's log is in force, committed or not (§4.1)",
+			inForce.at.Index == newest.at.Index && inForce.sameVoters(newest))
+	}
+
+	if now.role == raft.RoleLeader {
+		c.confirmReads(m)
+	}
+}
+
+// Synced reports what is durable on a member's disk: term and vote, the last entry, and the indexes of lost entries.
+// Wrote must have reported the entries.
+func (c *Checker) Synced(id raft.MemberID, hard raft.HardState, last raft.Position, lost []raft.Index) {
+	m := c.member(id)
+	before := m.disk
+	m.disk = state{term: hard.Term, vote: hard.Vote, log: last}
+	m.lost = lost
+
+	c.checkTermAndVote(m, before, m.disk)
+	c.checkTruncation(m, before, m.disk)
+}
+
+// Sent reports that a message leaves its sender.
+func (c *Checker) Sent(msg raft.Message) {
+	m := c.member(msg.From)
+	c.noteSent(m, msg)
+
+	switch b := msg.Body.(type) {
+	case raft.VoteRequest:
+		if !b.Pre {
+			c.checkVoteIsDurable(m, msg.Term, m.id)
+			c.require(m, "a candidate names the last entry of its log (§3.6.1)",
+				m.disk.term > msg.Term || m.memory.role != raft.RoleCandidate || b.Last == m.memory.log)
+		}
+	case raft.VoteReply:
+		if b.Granted && !b.Pre {
+			c.checkVoteIsDurable(m, msg.Term, msg.To)
+		}
+	case raft.Append:
+		c.checkLeads(m, msg.Term)
+	case raft.Heartbeat:
+		c.checkHeartbeat(m, msg, b)
+	case raft.AppendReply:
+		if !b.Rejected {
+			c.checkAck(m, msg.Term, b.Match)
+		}
+	}
+}
+
+// Voting. Two quorums share a member, so one vote for each member and term elects at most one leader.
+
+// checkTermAndVote checks a change of a member's memory, or of its disk.
+func (c *Checker) checkTermAndVote(m *member, before, now state) {
+	c.require(m, "a term never decreases (§3.3)", now.term >= before.term)
+	if now.term == before.term && before.vote != 0 {
+		c.require(m, "a member keeps its vote for the rest of the term (§3.4)", now.vote == before.vote)
+	}
+}
+
+// checkVote checks a step in which a member has decided on its vote.
+func (c *Checker) checkVote(m *member, before state) {
+	now := m.memory
+	if now.vote == m.id {
+		// Safety does not need this rule. It keeps a member that is cut off from raising its term.
+		wonPreVote := c.membershipIn(before.log).isQuorum(func(id raft.MemberID) bool {
+			return id == m.id || m.inbox.preVotes[origin{id, now.term}]
+		})
+		toldByLeader := m.inbox.timeoutNow == now.term-1
+		c.require(m, "a member campaigns after a pre-vote (§9.6), or when its leader tells it to (§3.10, departure 8)",
+			wonPreVote || toldByLeader)
+		return
+	}
+
+	// The election restriction. A committed entry is on a quorum, so a candidate that lacks it cannot win.
+	theirs, requested := m.inbox.candidates[origin{now.vote, now.term}]
+	laterTerm := theirs.Term > now.log.Term
+	notShorter := theirs.Term == now.log.Term && theirs.Index >= now.log.Index
+	c.require(m, "a member votes only for a candidate whose log is at least as up to date as its own (§3.6.1)",
+		requested && (laterTerm || notShorter))
+}
+
+// checkVoteIsDurable checks a member that tells others about its vote. If its disk has reached a later term by now, it
+// can never vote in this term again.
+func (c *Checker) checkVoteIsDurable(m *member, t raft.Term, candidate raft.MemberID) {
+	c.require(m, "a vote is on the disk before it is sent (§3.8)",
+		m.disk.term > t || (m.disk.term == t && m.disk.vote == candidate))
+}
+
+// Leading.
+
+// checkElection checks a step in which a member has become the leader.
+func (c *Checker) checkElection(m *member, before state) {
+	t := m.memory.term
+	votedForItself := m.disk.term == t && m.disk.vote == m.id
+	won := c.membershipIn(before.log).isQuorum(func(id raft.MemberID) bool {
+		return id == m.id || m.inbox.votes[origin{id, t}]
+	})
+	c.require(m, "a member leads when its own vote is on its disk, and a quorum has voted for it in this term (§3.4)",
+		votedForItself && won)
+	c.require(m, "a member leads only if it can read the entries that it has not applied (departure 14)",
+		!m.hasLost(m.applied, before.log.Index))
+
+	// These two properties of figure 3.2 should follow from the rules. They are checked, since the rules may be wrong.
+	if c.require(m, "Election Safety: a term has at most one leader (§3.4)", c.terms[t] == nil && before.log.Term < t) {
+		c.terms[t] = &term{leader: m.id, base: before.log, rounds: map[uint64]int{}}
+		c.checkLeaderCompleteness(m)
+	}
+}
+
+// checkLeaderCompleteness compares terms, not times. Late votes may elect the leader of term 3 after the leader of term
+// 4 has committed entries, and that leader need not hold them: it can commit nothing.
+func (c *Checker) checkLeaderCompleteness(m *member) {
+	own, holds := c.terms[m.memory.term], true
+	for t, other := range c.terms {
+		switch {
+		case t < m.memory.term:
+			holds = holds && c.holds(own.base, other.committed)
+		case t > m.memory.term:
+			holds = holds && c.holds(other.base, own.committed)
+		}
+	}
+	c.require(m, "Leader Completeness: a leader holds the entries that were committed in earlier terms (§3.6.3)", holds)
+}
+
+func (c *Checker) checkLeads(m *member, t raft.Term) bool {
+	return c.require(m, "only the leader of a term sends its appends and heartbeats (§3.5)",
+		c.terms[t] != nil && c.terms[t].leader == m.id)
+}
+
+// checkHeartbeat checks a heartbeat. Unlike the paper's AppendEntries, it names no previous entry, so the follower
+// cannot check that the logs agree up to the commit index that it carries.
+func (c *Checker) checkHeartbeat(m *member, msg raft.Message, b raft.Heartbeat) {
+	if !c.checkLeads(m, msg.Term) {
+		return
+	}
+	c.require(m, "a heartbeat commits only entries that its receiver has acknowledged (departure 17)",
+		b.Commit <= m.inbox.acks[origin{msg.To, msg.Term}])
+
+	t := c.terms[msg.Term]
+	if _, sentBefore := t.rounds[b.Read]; b.Read != 0 && !sentBefore {
+		t.rounds[b.Read] = len(c.reads)
+		c.require(m, "a leader begins a read round only after it has committed an entry of its term (§6.4)",
+			t.committed.Index != 0)
+	}
+}
+
+// Appending, truncating and acknowledging.
+
+// checkLogChange checks a step that has changed the log in a member's memory.
+func (c *Checker) checkLogChange(m *member, before, now state) {
+	fromLeader := c.terms[now.term] != nil && c.holds(logOfLeader(now.term), now.log)
+	c.require(m, "a log takes entries only from the leader of the member's term (§3.5), or a snapshot (departure 27)",
+		fromLeader || c.isCommitted(now.log))
+	c.checkTruncation(m, before, now)
+}
+
+// checkTruncation checks a change of the log in a member's memory, or on its disk. A leader lacks none of its own
+// entries, so the rule includes Leader Append-Only of figure 3.2.
+func (c *Checker) checkTruncation(m *member, before, now state) {
+	if dropped, found := c.firstMissing(now.log, before.log); found {
+		c.require(m, "a log drops an entry only if the member's leader lacks it, or another is committed there (§3.5)",
+			c.mayDrop(dropped, before.term, now.term))
+	}
+}
+
+// mayDrop reports whether a member may have dropped an entry while it went from one term to another.
+func (c *Checker) mayDrop(e raft.Position, from, to raft.Term) bool {
+	for t := from; t <= to; t++ {
+		if c.terms[t] != nil && !c.holds(logOfLeader(t), e) {
+			return true
+		}
+	}
+	return e.Index <= c.committed.Index && !c.isCommitted(e)
+}
+
+// checkAck checks a follower that tells the leader of a term that it holds this leader's log up to an index.
+//
+// One write to the disk may cover several steps. So an entry may be replaced for a later leader before the ack of it
+// leaves. That ack is harmless: the quorum that has elected the later leader lacks the entry and will not acknowledge
+// it, so the earlier leader cannot commit it.
+func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
+	missing, found := c.firstMissing(m.disk.log, c.entryAt(logOfLeader(t), index))
+	c.require(m, "a follower acknowledges only entries of its leader that are on its disk (§3.8, departure 3)",
+		m.disk.term >= t && (!found || c.mayDrop(missing, t, m.disk.term)))
+
+	if len(m.lost) > 0 {
+		c.require(m, "a follower acknowledges a lost entry only if it knows that it is committed (departure 15)",
+			!m.hasLost(m.memory.commit, index))
+	}
+}
+
+// Wrote reports that a member has entries on its disk, after the entry at prev.
+func (c *Checker) Wrote(id raft.MemberID, prev raft.Position, entries []raft.Entry) {
+	m := c.member(id)
+	for _, e := range entries {
+		at := raft.Position{Index: e.Index, Term: e.Term}
+		if _, known := c.contents[at]; !known {
+			c.contents[at] = e.Sum
+		}
+
+		c.require(m, "Log Matching: entries at one position have the same content and the same predecessor (§3.5)",
+			c.contents[at] == e.Sum && c.entryAt(at, e.Index) == at && c.entryAt(at, e.Index-1) == prev)
+		if e.Kind == raft.EntryMembership {
+			c.require(m, "a leader puts a membership into force when it appends it (§4.1)", c.membershipIn(at).at == at)
+		}
+		prev = at
+	}
+}
+
+// Committing and applying.
+
+// checkCommit checks a step in which a leader has raised its commit index.
+func (c *Checker) checkCommit(m *member, before state) {
+	t := m.memory.term
+	entry := c.entryAt(before.log, m.memory.commit)
+	voters := c.membershipIn(before.log)
+
+	// Figure 3.7 of the thesis (figure 8 of the paper): an older entry can be replaced although a quorum holds it.
+	c.require(m, "a leader commits by counting copies only an entry of its own term (§3.6.2)", entry.Term == t)
+
+	acknowledged := voters.isQuorum(func(id raft.MemberID) bool {
+		if id == m.id {
+			return c.holds(m.disk.log, entry) // a leader sends entries before it has written them
+		}
+		return m.inbox.acks[origin{id, t}] >= entry.Index
+	})
+	c.require(m, "a leader commits what a quorum has acknowledged in its term, itself by its disk (§3.5, departure 3)",
+		acknowledged)
+
+	// The next three should follow from the rules, too.
+	durable := voters.isQuorum(func(id raft.MemberID) bool { return c.holds(c.member(id).disk.log, entry) })
+	c.require(m, "a committed entry is on the disks of a quorum (§3.5)", durable)
+	c.require(m, "all committed entries are in one log (§3.6.3)", c.isCommitted(entry) || c.holds(entry, c.committed))
+
+	c.terms[t].committed = entry
+	c.checkLeaderCompleteness(m)
+	if entry.Index > c.committed.Index {
+		c.committed = entry
+	}
+}
+
+// checkCommitIndex checks the commit index of any member, however it has learned it.
+func (c *Checker) checkCommitIndex(m *member) {
+	now := m.memory
+	c.require(m, "a member's commit index names an entry of its log that a leader has committed (§3.5)",
+		now.commit <= now.log.Index && c.isCommitted(c.entryAt(now.log, now.commit)))
+}
+
+// Applied reports that a member's store has applied the entries up to a position.
+func (c *Checker) Applied(id raft.MemberID, at raft.Position) {
+	m := c.member(id)
+	c.require(m, "State Machine Safety: a store applies committed entries, in the order of the log (§3.6.3)",
+		at.Index > m.applied && at.Index <= m.memory.commit && c.isCommitted(at))
+	c.require(m, "a store applies only entries that the member can read from its own disk (§3.8, departure 13)",
+		c.holds(m.disk.log, at) && !m.hasLost(m.applied, at.Index))
+	m.applied = at.Index
+}
+
+// Installed reports that a member's store has switched to a snapshot. checkTruncation covers what happens to its log:
+// the entries after the snapshot must stay, unless they conflict with it (figure 5.3, departure 28).
+func (c *Checker) Installed(id raft.MemberID, snapshot raft.LogStart) {
+	m := c.member(id)
+	at := snapshot.Position
+	c.noteInstalled(m, at)
+
+	c.require(m, "a snapshot holds a committed state and its membership, whoever sends it (§5.1, departure 27)",
+		c.isCommitted(at) && membershipOf(at, snapshot.Membership).sameVoters(c.membershipIn(at)))
+	c.require(m, "a snapshot never takes a store back (§5.1)", at.Index >= m.applied)
+	m.applied = at.Index
+}
+
+// Changing the membership. Members use different memberships for a while, and any two quorums that can be in use at
+// the same time must share a member.
+
+// checkMembershipChange checks a step in which a leader has appended a membership.
+func (c *Checker) checkMembershipChange(m *member, before state, next membership) {
+	previous := c.membershipIn(before.log)
+	c.require(m, "a leader appends a membership only when it has committed the previous one (§4.1, §4.3)",
+		previous.at.Index <= m.memory.commit)
+
+	// Until then, a member that holds another change of an earlier leader could still be elected. The thesis lacks this
+	// rule; its author published it as a correction in 2015.
+	c.require(m, "a leader appends a membership only when it has committed an entry of its term (departure 5)",
+		c.terms[m.memory.term].committed.Index != 0)
+
+	// {A B C} becomes joint, with the old voters {A B C} and the new voters {A B D}, and that becomes {A B D}.
+	// Adding a learner or changing an address leaves the voters as they are.
+	c.require(m, "voters change only through a joint membership (§4.3, departure 4)",
+		slices.Equal(next.oldVoters, previous.newVoters) && !(previous.isJoint() && next.isJoint()))
+	c.memberships = append(c.memberships, next)
+}
+
+// isQuorum reports whether the members that meet a condition are a majority of the old voters and a majority of the new
+// voters (§4.3). Learners do not count (§4.2.1), nor does a leader that is no voter any more (§4.2.2).
+func (ms membership) isQuorum(meets func(raft.MemberID) bool) bool {
+	for _, voters := range [][]raft.MemberID{ms.oldVoters, ms.newVoters} {
+		n := 0
+		for _, id := range voters {
+			if meets(id) {
+				n++
+			}
+		}
+		if 2*n <= len(voters) {
+			return false
+		}
+	}
+	return true
+}
+
+// Reading. A leader may have been deposed without noticing. So it sends a numbered round of heartbeats, and if a quorum
+// answers in its term, there was no later leader when it sent the round.
+
+// ReadBegan reports that a client has begun a linearizable read at any member. It returns the number of the read.
+func (c *Checker) ReadBegan() int {
+	c.reads = append(c.reads, c.committed.Index)
+	return len(c.reads) - 1
+}
+
+// confirmReads records the reads that a leader may grant by now. The answer to a round also counts for all earlier
+// rounds (departure 6). A leader that is the only voter needs no answer.
+func (c *Checker) confirmReads(m *member) {
+	t := c.terms[m.memory.term]
+	if t == nil || t.committed.Index == 0 {
+		return
+	}
+
+	voters := c.membershipIn(m.memory.log)
+	for c.confirmedReads < len(c.reads) && voters.isQuorum(func(id raft.MemberID) bool {
+		newestAnswered := m.inbox.rounds[origin{id, m.memory.term}]
+		return id == m.id || t.rounds[newestAnswered] > c.confirmedReads
+	}) {
+		c.confirmedReads++
+	}
+}
+
+// ReadGranted reports that a member serves a read from a state that has applied the log up to an index.
+func (c *Checker) ReadGranted(id raft.MemberID, read int, index raft.Index) {
+	m := c.member(id)
+	c.require(m, "a read waits until a quorum has answered a round that was sent after the read began (§6.4)",
+		read < c.confirmedReads)
+	c.require(m, "a read sees all entries that were committed when it began (§6.4)", index >= c.reads[read])
+}
+
+// The tree of entries. A position stands for the log that ends there.
+
+// logOfLeader returns the log of the leader of a term, however long it grows.
+func logOfLeader(t raft.Term) raft.Position { return raft.Position{Index: math.MaxInt64, Term: t} }
+
+// entryAt returns the position of the entry that a log has at an index. The index must not be after the log's end.
+func (c *Checker) entryAt(log raft.Position, index raft.Index) raft.Position {
+	for t := c.terms[log.Term]; t != nil && index <= t.base.Index; t = c.terms[log.Term] {
+		log = t.base
+	}
+	return raft.Position{Index: index, Term: log.Term}
+}
+
+// holds reports whether a log has an entry, and so all entries before it.
+func (c *Checker) holds(log, entry raft.Position) bool {
+	return entry.Index <= log.Index && c.entryAt(log, entry.Index) == entry
+}
+
+func (c *Checker) isCommitted(entry raft.Position) bool { return c.holds(c.committed, entry) }
+
+// firstMissing returns the first entry of the log want that the log have lacks, if there is any.
+func (c *Checker) firstMissing(have, want raft.Position) (first raft.Position, found bool) {
+	for ; want.Index > 0 && !c.holds(have, want); want = c.entryAt(want, want.Index-1) {
+		first, found = want, true
+	}
+	return first, found
+}
+
+// membershipIn returns the newest membership in a log.
+func (c *Checker) membershipIn(log raft.Position) membership {
+	for _, ms := range slices.Backward(c.memberships) {
+		if c.holds(log, ms.at) {
+			return ms
+		}
+	}
+	return membership{}
+}
+
+func membershipOf(at raft.Position, m raft.Membership) membership {
+	ms := membership{at: at}
+	for _, x := range m.Members {
+		if x.Suffrage == raft.SuffrageVoter || x.Suffrage == raft.SuffrageOutgoing {
+			ms.oldVoters = append(ms.oldVoters, x.ID)
+		}
+		if x.Suffrage == raft.SuffrageVoter || x.Suffrage == raft.SuffrageIncoming {
+			ms.newVoters = append(ms.newVoters, x.ID)
+		}
+	}
+	return ms
+}
+
+func (ms membership) isJoint() bool { return !slices.Equal(ms.oldVoters, ms.newVoters) }
+
+func (ms membership) sameVoters(other membership) bool {
+	return slices.Equal(ms.oldVoters, other.oldVoters) && slices.Equal(ms.newVoters, other.newVoters)
+}
+
+// hasLost reports whether a member's disk has lost an entry after one index and up to another.
+func (m *member) hasLost(after, upTo raft.Index) bool {
+	return slices.ContainsFunc(m.lost, func(i raft.Index) bool { return i > after && i <= upTo })
+}
