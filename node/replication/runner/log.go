@@ -35,14 +35,14 @@ func (r *Runner) propose(ctx context.Context, c command.Command, ended func()) (
 	// apply it.
 	status := r.Status()
 	cluster := storage.Cluster{Members: len(status.Membership.Members), Space: status.Space}
-	reserved, err := r.disk.ReserveFor(ctx, &c, cluster)
+	reservation, err := r.disk.ReserveFor(ctx, &c, cluster)
 	if err != nil {
 		ended()
 		return kv.Result{}, err
 	}
 
 	release := func() {
-		r.disk.Release(reserved)
+		reservation.Release()
 		ended()
 	}
 

@@ -3,6 +3,7 @@ package storage
 import (
 	"context"
 	"fmt"
+	"sync/atomic"
 
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/raft"
@@ -27,31 +28,45 @@ type Cluster struct {
 	Space   raft.Space
 }
 
-// ReserveFor reserves the disk space that a command needs in log and store. The caller passes the returned bytes to
-// Release once the command has its outcome.
+// Reservation is the disk space that a command in flight holds. The zero value holds none.
+type Reservation struct {
+	counter *atomic.Int64
+	bytes   int64
+}
+
+// Release ends the reservation. Call it once, when the command has its outcome.
+func (r Reservation) Release() {
+	if r.counter != nil {
+		r.counter.Add(-r.bytes)
+	}
+}
+
+// ReserveFor reserves the disk space that a command needs in log and store.
 //
-// Commands share this member's part of the space above OutBound. Each gets at most half of what is left, so that large
-// commands cannot keep small ones out. Commands that repair the cluster never wait for others while space is low, and
-// their deletions may use all space above FlushBound.
+// Two counters hold the bytes of the commands in flight. Each has its own room, so that neither kind of command can
+// keep the other kind out. With three members, and 160 MiB free of 1 GiB:
 //
-// The expiry of leases has the room of a repair. But any user can cause many expiries, and no compaction follows them.
-// So they must fit together: those in flight, and all since the cluster is out of space. Otherwise a thousand small
-// expiries would take the space that root needs for a compaction.
+//	counter                                  room                                  headroom
+//	deletions of ranges or leases that       all space above FlushBound: 128 MiB   none
+//	repair the cluster, such as expiries
+//	all other commands                       this member's part of the space       the command's size again, so that
+//	                                         above OutBound: 32 MiB                large commands let small ones in
+//
+// The rule: a command and its headroom must fit into what the other commands of its counter leave of the room. A
+// command that is alone has nothing to wait for, and neverWaits names the commands that are exempt.
 //
 // The error matches outcome.ErrBusy if other commands hold the space, and outcome.ErrNoSpace if the command does not
 // fit on its own; for a deletion of ranges or leases it is an *outcome.DeletionError. Other errors are the store's or
 // the context's.
-func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (bytes int64, err error) {
+func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Cluster) (Reservation, error) {
 	repairs := d.Store.Repairs(c)
-	bytes, deletesMany := c.DiskBytes()
-	commonRoom := d.room(d.Space.Free(), false, cluster)
-	room := commonRoom
+	ownBytes, deletesMany := c.DiskBytes()
+	room := d.room(d.Space.Free(), false, cluster)
 
-	// Whether data may be added is the leader's decision.
-	if bytes > max(room, smallCommand) && !c.Grows() {
-		return 0, outcome.ErrNoSpace
+	// A leader that is low on space refuses commands that add data. It accepts others, so their size is checked here.
+	if ownBytes > max(room, smallCommand) && !c.Grows() {
+		return Reservation{}, outcome.ErrNoSpace
 	}
-	preferred := repairs && cluster.Space.Low && bytes <= smallCommand
 
 	if !cluster.Space.Out {
 		d.Space.expired.Store(0)
@@ -59,44 +74,48 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 
 	var deletion int64
 	if deletesMany {
+		var err error
 		deletion, room, err = d.measureDeletion(ctx, c, repairs, cluster)
 		if err != nil {
-			return 0, err
+			return Reservation{}, err
 		}
-		bytes += deletion
 	}
 
-	// A large repair has more room than other commands, and must not keep them out. So its room is scaled to half of
-	// theirs: where puts have 18 MB, a deletion of 60 out of 90 MB counts as 6 out of 9 MB.
-	if repairs && deletion > smallDeletion {
-		half := max(commonRoom/2, smallDeletion)
-		bytes = int64(float64(bytes) / float64(room) * float64(half))
-		room = half
+	r := Reservation{counter: &d.Space.reservedByCommands, bytes: ownBytes + deletion}
+	headroom := r.bytes
+	if repairs && deletesMany {
+		r.counter = &d.Space.reservedByRepairs
+		headroom = 0
 	}
 
-	others := d.Space.reserved.Add(bytes) - bytes
-	if c.IsExpiry() {
-		preferred = bytes <= room-others
-	}
-
-	// A follower that is low on space alone gains nothing by a refusal: it receives the writes of all other members.
-	isLowAlone := d.Space.State().Low && !cluster.Space.Low
-	if others > 0 && bytes > (room-others)/2 && !preferred && !isLowAlone {
-		d.Release(bytes)
+	// The bytes are added before they are checked. Otherwise two concurrent commands could both take the last room.
+	others := r.counter.Add(r.bytes) - r.bytes
+	fits := others == 0 || others+r.bytes+headroom <= room
+	if !fits && !d.neverWaits(c, repairs && ownBytes <= smallCommand, cluster) {
+		r.Release()
 		if cluster.Space.Low && c.Grows() { // the leader would refuse it too, so "busy" would invite a useless retry
-			return 0, outcome.ErrNoSpace
+			return Reservation{}, outcome.ErrNoSpace
 		}
-		return 0, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w", others, outcome.ErrBusy)
+		return Reservation{}, fmt.Errorf("commands in progress have reserved %d bytes of disk space: %w",
+			others, outcome.ErrBusy)
 	}
 
 	if c.IsExpiry() && cluster.Space.Out {
 		d.Space.expired.Add(deletion)
 	}
-	return bytes, nil
+	return r, nil
 }
 
-// Release ends a reservation.
-func (d *Disk) Release(bytes int64) { d.Space.reserved.Add(-bytes) }
+// neverWaits reports whether a command proceeds whatever the other commands have reserved.
+func (d *Disk) neverWaits(c *command.Command, isSmallRepair bool, cluster Cluster) bool {
+	if cluster.Space.Low {
+		// Nothing may keep root from freeing space. Expiries are repairs too, but any user can cause many of them.
+		return isSmallRepair && !c.IsExpiry()
+	}
+
+	// A follower that is low on space alone gains nothing by a refusal: it receives the writes of all other members.
+	return d.Space.State().Low
+}
 
 // room returns how many of the free bytes the commands of one kind may reserve on this member.
 func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
@@ -133,10 +152,14 @@ func (d *Disk) measureDeletion(
 	}
 
 	room = d.room(free-unflushed, repairs, cluster)
+
+	// The keys are not counted if even a deletion of the whole store would fit.
 	if room/maxDeletionGrowth > stored+unflushed {
 		return 0, room, nil
 	}
 
+	// No compaction follows an expiry. So all expiries since the cluster is out of space share the limit of one
+	// deletion. Otherwise a thousand small expiries would take the space that root needs for a compaction.
 	limit := max(room, smallDeletion)
 	if c.IsExpiry() {
 		limit = max(limit-d.Space.expired.Load(), 0)

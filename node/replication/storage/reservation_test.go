@@ -42,7 +42,7 @@ func newLeasedDisk(t *testing.T, keys int) *leasedDisk {
 		c.ID = command.ID{Origin: 1, Boot: 1, Seq: uint64(i + 1)}
 		results, err := store.Apply([]kv.Entry{{Index: c.ID.Seq, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
 		if err != nil || results[0].Err != nil {
-			t.Fatal(results, err)
+			t.Fatalf("apply command %d: results %v, error %v, want no error", i, results, err)
 		}
 	}
 	return d
@@ -55,11 +55,11 @@ const (
 )
 
 // reserve reserves the space to revoke the lease, while room bytes are left for repairs.
-func (d *leasedDisk) reserve(term uint64, room int64) (int64, error) {
+func (d *leasedDisk) reserve(term uint64, room int64) (Reservation, error) {
 	d.volume.free = 32<<20 + d.Store.Unflushed() + room
 	space, err := d.Space.Measure()
 	if err != nil {
-		return 0, err
+		return Reservation{}, err
 	}
 
 	c := &command.Command{Revoke: &command.Revocation{Term: term, Leases: []int64{1}}}
@@ -68,8 +68,8 @@ func (d *leasedDisk) reserve(term uint64, room int64) (int64, error) {
 
 // fits reports whether reserve succeeds, and ends the reservation.
 func (d *leasedDisk) fits(term uint64, room int64) bool {
-	bytes, err := d.reserve(term, room)
-	d.Release(bytes)
+	reservation, err := d.reserve(term, room)
+	reservation.Release()
 	return err == nil
 }
 
@@ -101,17 +101,45 @@ func TestExpiriesLeaveSpaceForRoot(t *testing.T) {
 	}
 }
 
-func TestExpiriesInFlightFitTogether(t *testing.T) {
-	d := newLeasedDisk(t, 100)
-	const room = 60 << 20 // low on space
-
+// fillWithExpiries reserves as many expiries as fit into the room, and checks that one more expiry has to wait.
+func (d *leasedDisk) fillWithExpiries(room int64) {
+	d.t.Helper()
 	for i := range room / d.deletion {
 		if _, err := d.reserve(byExpiry, room); err != nil {
-			t.Fatalf("expiry %d: %v", i, err)
+			d.t.Fatalf("expiry %d fits into the room, but is refused: %v", i, err)
 		}
 	}
 	if _, err := d.reserve(byExpiry, room); !errors.Is(err, outcome.ErrBusy) {
-		t.Errorf("an expiry beyond the room: %v", err)
+		d.t.Fatalf("an expiry beyond the room: got %v, want ErrBusy", err)
+	}
+}
+
+// fillWithPuts reserves puts of that many bytes until a put has to wait, and returns their number.
+func (d *leasedDisk) fillWithPuts(bytes int) int {
+	d.t.Helper()
+	put := smallPut()
+	put.Txn.Success[0].Put.Value = make([]byte, bytes)
+
+	for accepted := range 1000 {
+		_, err := d.ReserveFor(d.t.Context(), put, Cluster{Members: 3})
+		if errors.Is(err, outcome.ErrBusy) {
+			return accepted
+		}
+		if err != nil {
+			d.t.Fatalf("put %d: got %v, want no error or ErrBusy", accepted, err)
+		}
+	}
+	d.t.Fatalf("1000 puts of %d bytes are in flight, want ErrBusy before that", bytes)
+	return 0
+}
+
+func TestExpiriesInFlightFitTogether(t *testing.T) {
+	d := newLeasedDisk(t, 100)
+	const room = 60 << 20 // low on space
+	d.fillWithExpiries(room)
+
+	if !d.fits(byHand, room) {
+		t.Error("root's revocation waits for the expiries")
 	}
 }
 
@@ -134,17 +162,28 @@ func TestFollowerThatIsFullAloneRefusesNoWrite(t *testing.T) {
 }
 
 func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
-	d := newLeasedDisk(t, 100)
-	const room = 150 << 20
-	for range room / d.deletion {
-		if _, err := d.reserve(byExpiry, room); err != nil {
-			t.Fatal(err)
-		}
-	}
+	d := newLeasedDisk(t, 400) // in a smaller store, measureDeletion does not count the keys
+	d.fillWithExpiries(150 << 20)
 
 	if _, err := d.ReserveFor(t.Context(), smallPut(), Cluster{Members: 3}); err != nil {
-		t.Errorf("beside expiries that need all their room: %v", err)
+		t.Errorf("a put beside expiries that need all their room is refused: %v", err)
 	}
+}
+
+func TestLargePutsKeepNeitherSmallPutsNorExpiriesOut(t *testing.T) {
+	d := newLeasedDisk(t, 400)
+	const room = 150 << 20 // of which puts have about 40 MiB, enough for three large puts in log and store
+	if !d.fits(byExpiry, room) {
+		t.Fatal("an expiry that is alone is refused")
+	}
+
+	if large := d.fillWithPuts(6500 << 10); large < 2 {
+		t.Errorf("%d large puts are accepted, want several", large)
+	}
+	if small := d.fillWithPuts(2 << 20); small == 0 {
+		t.Error("the large puts leave no room for a smaller put")
+	}
+	d.fillWithExpiries(room)
 }
 
 func smallPut() *command.Command {

@@ -42,13 +42,16 @@ type Space struct {
 
 	free, size       atomic.Int64
 	low, out         atomic.Bool
-	logFull          atomic.Bool  // the log could not allocate its next segment
-	unwritten        atomic.Bool  // the log writer holds a batch for which there was no space
-	reserved         atomic.Int64 // bytes, see Disk.ReserveFor
-	expired          atomic.Int64 // bytes that expiries have reserved since the cluster is out of space
+	logFull          atomic.Bool // the log could not allocate its next segment
+	unwritten        atomic.Bool // the log writer holds a batch for which there was no space
 	measureRequested chan struct{}
 	// Bytes appended to the log when the log writer last requested a measurement; only the log writer uses it.
 	measuredAtBytes uint64
+
+	// In bytes, see Disk.ReserveFor.
+	reservedByRepairs  atomic.Int64 // by the deletions in flight that repair the cluster
+	reservedByCommands atomic.Int64 // by all other commands in flight
+	expired            atomic.Int64 // by all expiries since the cluster is out of space, also those that have ended
 }
 
 // NewSpace returns the space of a volume that was not measured yet. Open does so for its Disk.
