@@ -1,12 +1,18 @@
 // Package wal stores the Raft log of one member on disk: hard state and entries, in the order in which they were
 // written.
 //
+// Read write.go first, then replay.go for an undamaged log, corruption.go for the verdict on a write that fails its
+// checksum, and open.go for the changes that follow from it.
+//
 // # Terms
 //
 //   - Write: the records that become durable together, with one write call and one fdatasync.
 //   - Log start (raft.LogStart): the position before the first entry of the log, and the membership in force there.
 //   - Lost entry: an entry whose content is damaged on this disk. Its index, term and checksum are still known.
+//   - Unknown entry: an entry of which not even the term is known, so a peer's copy cannot be checked against it.
 //   - Proven write: a write of which later data on the disk shows that it was durable.
+//   - Torn write: a write that a crash interrupted before its sync, so that only parts of it are on the disk.
+//   - Seal: a write that only proves the write before it. It is not synced.
 //
 // # Format (version 2, frozen; integers are little-endian)
 //
@@ -63,10 +69,9 @@
 //
 // # Recovery
 //
-// A write begins only after the fdatasync of the one before it. A head that names write w as durable therefore proves
-// all writes up to w. The header of a segment proves all writes before its first one. A next record proves all writes
-// of its segment. When the log becomes idle, Seal writes a head without other records and without a sync. It proves the
-// last write.
+// A head names write w as durable only after the fdatasync of w, so it proves all writes up to w. The header of a
+// segment proves all writes before its first one. A next record proves all writes of its segment. When the log becomes
+// idle, Seal writes a head without other records and without a sync. It proves the last write.
 //
 // Open reads the writes in order. If write u fails verification and nothing after it proves u, then u is a torn write
 // that was not acknowledged, or one that was never proven. The log is truncated there. The rest of the segment is

@@ -20,6 +20,14 @@ const (
 	itemSize          = 20
 	align             = 8
 	nextRecordSize    = recordHeaderSize + 8
+	hardStateSize     = 24
+	logStartFixedSize = 24 // without the membership
+	firstWriteNumber  = 1
+
+	// Offsets in a record. Its length is at 0.
+	checksumOffset  = 4
+	kindOffset      = 8
+	writeSizeOffset = recordHeaderSize + 8 // in a head
 
 	kindHead    = 1
 	kindHard    = 2
@@ -75,13 +83,15 @@ type location struct {
 	offset  int64
 }
 
+// checksum covers the location and the whole record, except for the checksum field. So a block that the disk has
+// written to the wrong place fails there, although its bytes are intact.
 func checksum(p location, record []byte) uint32 {
 	var b [16]byte
 	binary.LittleEndian.PutUint64(b[:], p.segment)
 	binary.LittleEndian.PutUint64(b[8:], uint64(p.offset))
 	sum := crc32.Update(0, castagnoli(), b[:])
-	sum = crc32.Update(sum, castagnoli(), record[:4])
-	return crc32.Update(sum, castagnoli(), record[8:])
+	sum = crc32.Update(sum, castagnoli(), record[:checksumOffset])
+	return crc32.Update(sum, castagnoli(), record[kindOffset:])
 }
 
 // openRecord reserves a record's header at the end of b.
@@ -93,7 +103,7 @@ func openRecord(b []byte, kind byte) []byte {
 // and pads.
 func closeRecord(b []byte, start int, p location) []byte {
 	binary.LittleEndian.PutUint32(b[start:], uint32(len(b)-start-recordHeaderSize))
-	binary.LittleEndian.PutUint32(b[start+4:], checksum(p, b[start:]))
+	binary.LittleEndian.PutUint32(b[start+checksumOffset:], checksum(p, b[start:]))
 	return pad(b)
 }
 
@@ -112,24 +122,32 @@ func readRecord(b []byte, p location) (kind byte, body []byte, size int, ok bool
 	}
 
 	n := int(binary.LittleEndian.Uint32(b))
-	if b[8] < kindHead || b[8] > kindNext || n < 0 || n > len(b)-recordHeaderSize {
+	if !isKind(b[kindOffset]) || n < 0 || n > len(b)-recordHeaderSize {
 		return 0, nil, 0, false
 	}
 
 	record := b[:recordHeaderSize+n]
-	if binary.LittleEndian.Uint32(b[4:]) != checksum(p, record) {
+	if binary.LittleEndian.Uint32(b[checksumOffset:]) != checksum(p, record) {
 		return 0, nil, 0, false
 	}
-	return b[8], record[recordHeaderSize:], min((recordHeaderSize+n+align-1)/align*align, len(b)), true
+	return b[kindOffset], record[recordHeaderSize:], min(padded(len(record)), len(b)), true
 }
 
-// head is the first record of a write. hard and lastIndex are the hard state and the last index after all writes before
-// this one, summary describes the write before it.
+// isKind reports whether a byte is the kind of a record. Zero is not, so the unused rest of a segment holds no record.
+func isKind(b byte) bool { return b >= kindHead && b <= kindNext }
+
+// padded returns the size of a record with its padding.
+func padded[T int | int64](size T) T { return (size + align - 1) / align * align }
+
+// head is the first record of a write. It repeats what Open needs in order to continue if the writes before it are
+// damaged.
 type head struct {
-	number, size, durable uint64
-	hard                  raft.HardState
-	lastIndex             raft.Index
-	summary               []byte
+	number    uint64
+	size      uint64         // of the whole write, in bytes
+	durable   uint64         // the newest write that this head proves: number-1, or number-2 after a seal
+	hard      raft.HardState // before this write
+	lastIndex raft.Index     // before this write
+	summary   []byte         // of write number-1
 }
 
 // appendNumbers appends numbers of 8 bytes.
@@ -173,7 +191,7 @@ func appendItem(b []byte, kind byte, at raft.Position, sum uint32) []byte {
 		sum)
 }
 
-// appendSummary appends the summary of a batch.
+// appendSummary appends the summary of a batch, in the order in which encode writes its records.
 func appendSummary(b []byte, batch *raft.Batch) []byte {
 	if batch.LogStart != nil {
 		b = appendItem(b, itemRestart, batch.LogStart.Position, 0)
@@ -202,7 +220,7 @@ func appendHard(b []byte, h raft.HardState) []byte {
 }
 
 func readHard(body []byte) (raft.HardState, error) {
-	if len(body) != 24 {
+	if len(body) != hardStateSize {
 		return raft.HardState{}, fmt.Errorf("hard state of %d bytes: %w", len(body), raft.ErrMalformed)
 	}
 	return raft.HardState{
@@ -218,10 +236,10 @@ func appendLogStart(b []byte, start raft.LogStart) []byte {
 }
 
 func readLogStart(body []byte) (raft.LogStart, error) {
-	if len(body) < 24 {
-		return raft.LogStart{}, fmt.Errorf("base of %d bytes: %w", len(body), raft.ErrMalformed)
+	if len(body) < logStartFixedSize {
+		return raft.LogStart{}, fmt.Errorf("log start of %d bytes: %w", len(body), raft.ErrMalformed)
 	}
-	m, err := raft.DecodeMembership(body[24:])
+	m, err := raft.DecodeMembership(body[logStartFixedSize:])
 	return raft.LogStart{
 		Position: raft.Position{
 			Index: raft.Index(binary.LittleEndian.Uint64(body)),
@@ -251,10 +269,11 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		return header{}, false, 0
 	}
 
-	sum := binary.LittleEndian.Uint32(b[32:]) == crc32.Checksum(b[:32], castagnoli())
+	verifies := binary.LittleEndian.Uint32(b[32:]) == crc32.Checksum(b[:32], castagnoli())
 	if v := b[7]; v != magic[7] {
-		first := v == 1 && binary.LittleEndian.Uint32(b[24:]) == crc32.Checksum(b[:24], castagnoli())
-		if first || sum {
+		// The header of version 1 was shorter.
+		isVersion1 := v == 1 && binary.LittleEndian.Uint32(b[24:]) == crc32.Checksum(b[:24], castagnoli())
+		if isVersion1 || verifies {
 			return header{}, false, v
 		}
 		return header{}, false, 0
@@ -266,7 +285,7 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		size:       binary.LittleEndian.Uint64(b[24:]),
 	}
 
-	return h, sum && h.number == number && h.firstWrite > 0, 0
+	return h, verifies && h.number == number && h.firstWrite >= firstWriteNumber, 0
 }
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x.log", number) }

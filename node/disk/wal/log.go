@@ -67,11 +67,10 @@ type Log struct {
 	// zeroed and meanWrite, in bytes, belong to writeZerosAhead.
 	zeroed    int64
 	meanWrite int64
-	// durable is the number of the newest durable write. Only a seal can be newer. It must be durable before another
-	// segment is written: otherwise a reader takes it for the end of the log.
+	// durable is the number of the newest durable write. Between two calls, only a seal can be newer.
 	durable uint64
-	buf     []byte
-	failed  error
+	buf     []byte // reused by each write
+	failed  error  // see fail
 
 	mu struct {
 		sync.RWMutex
@@ -95,8 +94,8 @@ type state struct {
 	hard      raft.HardState
 	start     raft.LogStart
 	lastIndex raft.Index // index of the last entry, or of start if there is none
-	summary   []byte     // summary of the last write, if no head contains it yet
-	unproven  bool       // no head proves the last write
+	summary   []byte     // summary of the last write, for the next head
+	needsSeal bool       // no head proves the last write yet, and it is not a seal
 }
 
 // Append makes batches durable with one write and one fdatasync. Batches that do not fit the log are rejected before
@@ -143,8 +142,9 @@ func (l *Log) Append(batches []raft.Batch) error {
 //	write 7, bad write 8           a crash may have torn 8 before it was acknowledged: the log is cut there
 //	write 7, bad write 8, head     8 was synced, and may be acknowledged: it is damaged, and must be repaired
 func (l *Log) Seal() error {
+	// A new segment would cost syncs, and may find no space. The last write then stays unproven until the next write.
 	fits := l.offset+l.headSize()+nextRecordSize <= l.size
-	if l.failed != nil || !l.unproven || !fits {
+	if l.failed != nil || !l.needsSeal || !fits {
 		return l.failed
 	}
 	return l.fail(l.writeHead(false))
@@ -173,16 +173,17 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// checkBatches rejects batches that do not fit the log.
+// checkBatches rejects batches that do not fit the log. On disk they would pass their checksums, and every later Open
+// would report them as damage.
 func (l *Log) checkBatches(batches []raft.Batch) error {
 	start, end := l.start.Position.Index, l.lastIndex
-	kept := raft.Index(maxIndex) // lost entries from here on are replaced by these batches
+	replacedFrom := raft.Index(maxIndex) // the batches so far replace the entries from this index on
 	for i := range batches {
 		b := &batches[i]
 		if b.LogStart != nil {
 			start = b.LogStart.Position.Index
 			end = b.LogStart.Position.Index
-			kept = 0
+			replacedFrom = 0
 		}
 		if start > maxIndex {
 			return fmt.Errorf("log start %d is out of range: %w", start, raft.ErrMalformed)
@@ -200,10 +201,11 @@ func (l *Log) checkBatches(batches []raft.Batch) error {
 				return fmt.Errorf("entry %v does not fit a log that starts after %d and ends at %d: %w",
 					first, start, end, raft.ErrMalformed)
 			}
-			end, kept = last, min(kept, first.Index)
+			end = last
+			replacedFrom = min(replacedFrom, first.Index)
 		}
 
-		if err := l.mu.checkFills(b.Repairs, kept); err != nil {
+		if err := l.mu.checkFills(b.Repairs, replacedFrom); err != nil {
 			return err
 		}
 	}
@@ -222,14 +224,14 @@ func checkContiguous(entries []raft.Entry) error {
 	return nil
 }
 
-// checkFills rejects fills that do not match a lost entry by term and checksum. Entries from gone on are being
+// checkFills rejects fills that do not match a lost entry by term and checksum. Entries from replacedFrom on are being
 // replaced, so none of them can be filled.
-func (x *index) checkFills(fills []raft.Entry, gone raft.Index) error {
+func (x *index) checkFills(fills []raft.Entry, replacedFrom raft.Index) error {
 	for i := range fills {
 		e := &fills[i]
 		lost := x.lostEntry(e.Index)
 		switch {
-		case lost == nil || e.Index >= gone:
+		case lost == nil || e.Index >= replacedFrom:
 			return fmt.Errorf("fill of entry %v, which is not damaged: %w", e.Position(), raft.ErrMalformed)
 		case lost.Term != e.Term || lost.Sum != e.Sum:
 			return fmt.Errorf("fill of entry %v with checksum %08x does not match damaged entry %v with %08x: %w",
@@ -286,9 +288,11 @@ func (l *Log) Compact(start raft.LogStart) error {
 }
 
 func (l *Log) compact(start raft.LogStart) error {
+	// The start is set first, because the first write of a new segment repeats it. After ErrNoSpace the log stays in
+	// use, so the old start must return.
 	before := l.start
 	l.start = start
-	w, err := l.beginWrite(recordHeaderSize + align + logStartSize(start))
+	w, err := l.beginWrite(recordOverhead + logStartSize(start))
 	if err != nil {
 		l.start = before
 		return l.fail(err)
@@ -309,7 +313,7 @@ func (l *Log) dropCompacted() error {
 	l.mu.Lock()
 	l.mu.compact(l.start.Position)
 	needed := l.number
-	if len(l.mu.runs) > 0 {
+	if len(l.mu.runs) > 0 { // no later entry needs an older segment (invariant 5)
 		needed = l.mu.runs[0].origin
 	}
 
@@ -323,7 +327,8 @@ func (l *Log) dropCompacted() error {
 	return l.removeSegments(numbers[:gone])
 }
 
-// removeSegments removes segments, oldest first, so that a crash leaves no gap. Release frees their disk space.
+// removeSegments removes segments, oldest first, so that a crash leaves no gap. Their files stay open, so they keep
+// their disk space until Release frees it in small steps.
 func (l *Log) removeSegments(numbers []uint64) error {
 	l.mu.Lock()
 	for _, number := range numbers {

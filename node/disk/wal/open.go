@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
 	"slices"
 
@@ -28,7 +27,7 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 		opened:    opts.Clock.Now(),
 		directory: directory{fs: fsys, dir: dir},
 	}
-	l.write = 1
+	l.write = firstWriteNumber
 	l.mu.segments = map[uint64]vfs.File{}
 
 	restored, err := l.open()
@@ -43,6 +42,8 @@ func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
 	return l, restored, nil
 }
 
+// open first reads and decides, and only then changes the disk. A crash may interrupt each change, and the next Open
+// must come to the same log.
 func (l *Log) open() (raft.Restored, error) {
 	numbers, err := listSegments(l.fs, l.dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -57,19 +58,26 @@ func (l *Log) open() (raft.Restored, error) {
 		return raft.Restored{}, cmp.Or(r.readErr, err)
 	}
 
-	if r.missing {
+	if r.neverCreated {
 		if err := l.removeSegments(numbers); err != nil {
 			return raft.Restored{}, err
 		}
 		return raft.Restored{}, l.create()
 	}
 
-	if err := r.checkStart(); err != nil {
+	repair, err := r.checkStart()
+	if err != nil {
 		return raft.Restored{}, err
 	}
+
 	if err := r.prepareWriting(); err != nil {
 		return raft.Restored{}, err
 	}
+	if err := r.writeFirst(repair); err != nil {
+		return raft.Restored{}, err
+	}
+
+	// The member may acknowledge the last write from now on, so that write must not count as torn later.
 	return r.restored(), l.Seal()
 }
 
@@ -97,38 +105,67 @@ func listSegments(fsys vfs.FS, dir string) ([]uint64, error) {
 	return numbers, err
 }
 
-// checkStart checks that all entries after the log start, or after the position of the store, are known. Otherwise it
-// returns damage. It decides whether the log must be cut or restarted at the position of the store.
-func (r *replay) checkStart() error {
+// startRepair is how Open removes damage at the beginning of the log, where the store makes the entries unnecessary.
+type startRepair int
+
+const (
+	keepStart      startRepair = iota
+	cutAtStore                 // the entries after the position of the store stay
+	restartAtStore             // no entry stays, because none follows the state of the store
+)
+
+// checkStart returns damage unless all entries after the log start, or after the position of the store, are known.
+func (r *replay) checkStart() (startRepair, error) {
+	covered := r.l.opts.Covered.Position.Index
+	start := r.start.Position.Index
+
+	complete := !r.membershipUnknown && r.firstKnown() <= start+1
+	if complete && !r.lostUpTo(covered) {
+		return keepStart, nil
+	}
+
+	// The store must reach the known entries. It must reach the log start too, which never moves back.
+	if covered+1 < r.firstKnown() || covered < start {
+		return keepStart, r.unknownErr
+	}
+	return r.repairAtStore()
+}
+
+// repairAtStore decides whether the entries after the position of the store follow its state. They may not: the store
+// switches to a snapshot before the log restarts at it, and a crash may come in between.
+//
+// Both mistakes are unsafe. A wrong cut joins two histories, and a wrong restart drops acknowledged entries. For a
+// store at 5@2 (index 5, term 2):
+//
+//	4@2              restart    the log ends before the store
+//	5@2 6@3          cut
+//	5@1 6@1          restart    the snapshot has overruled these entries
+//	?                restart    no entry follows, so nothing is dropped
+//	?   6@2          cut        the leader of term 2 created both 5@2 and 6@2
+//	?   6@1          restart    terms never fall, so 6@1 does not follow 5@2
+//	?   6@3          cut if the commit index is 5 or more, because only 5@2 is committed at 5; else damage
+func (r *replay) repairAtStore() (startRepair, error) {
 	covered := r.l.opts.Covered.Position
 	from := r.firstKnown()
-	complete := !r.membershipUnknown && from <= r.start.Position.Index+1
-	if complete && (covered.Index <= r.start.Position.Index || !r.lostUpTo(covered.Index)) {
-		return nil
-	}
-	if covered.Index+1 < from || covered.Index < r.start.Position.Index {
-		return r.unknownErr
-	}
 
 	switch {
-	case covered.Index > r.lastIndex: // the store is ahead of the log
-		r.restartAtStore = true
+	case covered.Index > r.lastIndex:
+		return restartAtStore, nil
+	case covered.Index >= from && r.entries[covered.Index-from].Term == covered.Term:
+		return cutAtStore, nil
 	case covered.Index >= from:
-		// After another term, the store switched to a snapshot, and the log was not restarted for it yet.
-		r.restartAtStore = r.entries[covered.Index-from].Term != covered.Term
-	case covered == r.start.Position:
-	case len(r.entries) == 0: // the log has no entry after it
-		r.restartAtStore = true
+		return restartAtStore, nil
+	case covered == r.start.Position: // only the membership is unknown, and the cut records it
+		return cutAtStore, nil
+	case len(r.entries) == 0:
+		return restartAtStore, nil
 	case r.entries[0].Term == covered.Term || r.hard.Commit >= covered.Index:
-		// The same term in the next entry, or the commit index, proves that the log contains this position.
-	case r.entries[0].Term > covered.Term:
-		return r.unknownErr
+		return cutAtStore, nil
+	case r.entries[0].Term < covered.Term:
+		return restartAtStore, nil
 	default:
-		r.restartAtStore = true
+		return keepStart, r.unknownErr
 	}
-
-	r.cutAtStore = !r.restartAtStore
-	return nil
 }
 
 // lostUpTo reports whether an entry after the log start and up to index is lost.
@@ -138,18 +175,23 @@ func (r *replay) lostUpTo(index raft.Index) bool {
 	})
 }
 
-// prepareWriting clears everything after the end of the log, so that it cannot reappear, and prepares the log for
-// writing. Data that was read may exist only in the page cache, written by a process that crashed. It is synced first.
+// prepareWriting clears everything after the end of the log, and hands the state of the replay to the log.
 func (r *replay) prepareWriting() error {
 	l := r.l
 	if err := l.removeSegments(r.numbers[r.i+1:]); err != nil {
 		return err
 	}
+
+	// The next write has the number and the offset of the torn write. If it were torn too, the old records could fill
+	// its holes: they would pass their checksums.
 	if !r.mustKeepTornWrite() {
 		if err := r.seg.clearFrom(r.offset); err != nil {
 			return err
 		}
 	}
+
+	// The writes that were read may exist only in the page cache, left by a process that crashed. The next head names
+	// them as durable, so that must be true first.
 	if err := errors.Join(r.seg.file.Sync(), l.fs.SyncDir(l.dir)); err != nil {
 		return fmt.Errorf("sync segment %s: %w", l.path(r.seg.number), err)
 	}
@@ -161,42 +203,52 @@ func (r *replay) prepareWriting() error {
 	l.size = r.seg.size
 	l.mu.index = r.index
 	l.mu.index.compact(r.start.Position)
-	return r.writeFirst()
+	return nil
 }
 
-// mustKeepTornWrite reports whether the head of the torn write at the end of the log is the only one that describes
-// lost entries. It must stay until another head describes them.
+// mustKeepTornWrite reports whether the log ends at tornHead. If an interrupted Open has already created the next
+// segment, the log ends there instead, and clearing that segment destroys no summary that is needed.
 func (r *replay) mustKeepTornWrite() bool {
-	return r.described != nil && r.described.seg.number == r.seg.number
+	return r.tornHead != nil && r.tornHead.seg.number == r.seg.number
 }
 
 // writeFirst makes the first write after a start, if one is needed before the log can be used.
-func (r *replay) writeFirst() error {
-	l, torn := r.l, r.described
+//
+// The hard case is a damaged write 7 whose only summary is in the head of a torn write 8. To clear 8 and write it again
+// in place would leave a moment without that head. After a crash there, 7 would be unproven and dropped as torn. So the
+// new write 8 goes to a new segment first:
+//
+//	           segment 1                  segment 2
+//	found      damaged 7, torn 8
+//	step 1     damaged 7, torn 8          8, with the same summary
+//	step 2     damaged 7, next record     8
+func (r *replay) writeFirst(repair startRepair) error {
+	l := r.l
 	if r.mustKeepTornWrite() {
-		l.file = nil // the first head of the next segment will describe them
+		l.file = nil // makes beginWrite create a segment
 	}
 
+	// Each of these writes begins with a head that holds the summary.
 	var err error
-	covered := l.opts.Covered
 	switch {
-	case r.cutAtStore:
-		err = l.compact(covered)
-	case r.restartAtStore:
+	case repair == cutAtStore:
+		err = l.compact(l.opts.Covered)
+	case repair == restartAtStore:
 		r.replace(0, nil)
-		err = l.restartAt(covered)
-	case torn != nil || r.write == 1:
+		err = l.restartAt(l.opts.Covered)
+	case r.tornHead != nil || r.write == firstWriteNumber: // the latter completes an interrupted create
 		err = l.writeHead(true)
 	}
 
-	if err != nil || torn == nil {
+	if err != nil || r.tornHead == nil {
 		return err
 	}
-	return l.replaceTornWrite(torn)
+	return l.replaceTornWrite(r.tornHead)
 }
 
 // restartAt empties the log, which then starts at the position of the store.
 func (l *Log) restartAt(start raft.LogStart) error {
+	// Package raft rejects a log with a term above the hard state's term. The old vote does not count in the new term.
 	hard := l.hard
 	if hard.Term < start.Position.Term {
 		hard = raft.HardState{Term: start.Position.Term}
@@ -240,9 +292,3 @@ func (r *replay) restored() raft.Restored {
 	}
 	return raft.Restored{LogStart: l.start, Hard: l.hard, Entries: slices.Clip(r.entries), OnDisk: r.onDisk}
 }
-
-// firstKnown returns the first known index. entries holds everything from there to end.
-func (r *replay) firstKnown() raft.Index { return r.lastIndex + 1 - raft.Index(len(r.entries)) }
-
-// unknownEnd is the last index of a log of which nothing is known yet. An entry of any index may follow.
-const unknownEnd = raft.Index(math.MaxInt64)

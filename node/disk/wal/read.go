@@ -8,7 +8,11 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// index says where the entries of a log are stored.
+// index says where the entries of a log are stored. Records are never rewritten, so a run may cover only a part of its
+// record:
+//
+//	on disk    record A: 1 2 3 4    record B: 3 4 5, of a new leader
+//	runs       1 to 2 in A          3 to 5 in B
 type index struct {
 	start raft.Position // the log start
 	runs  []run         // in order of index, without a gap
@@ -18,9 +22,9 @@ type index struct {
 type run struct {
 	first, last raft.Index
 	segment     uint64
-	offset      int64 // of the first entry
-	bytes       uint32
-	fill        bool
+	offset      int64       // of the first entry
+	bytes       uint32      // from offset on, including the entries after last that were replaced
+	fill        bool        // the run is one entry that was lost, and is stored in a fill
 	lost        *raft.Entry // index, term and checksum of a lost entry; else nil
 	// origin is the oldest segment that must be kept as long as the run is needed. For a fill this is the segment with
 	// the lost entry's summary, because the fill applies only to an entry that is found lost there.
@@ -99,6 +103,7 @@ func (l *Log) Read(from raft.Index, maxBytes int) (raft.Span, error) {
 		span.Prev = start
 	}
 
+	// The loop begins one entry early, because Prev needs the term of that entry.
 	for _, r := range l.mu.runs[l.mu.find(max(from-1, start.Index+1)):] {
 		if bytes >= maxBytes || (r.lost != nil && r.first > from) {
 			break
@@ -148,12 +153,14 @@ func (l *Log) readRun(r run) ([]raft.Entry, error) {
 		}
 	}
 
-	// Later writes have replaced these.
+	// Later writes have replaced the entries after the end of the run.
 	return slices.DeleteFunc(entries, func(e raft.Entry) bool { return e.Index > r.last }), nil
 }
 
 // EndOfSegment returns the highest index up to limit after which a new segment begins, so that a compaction up to there
 // removes a segment. The newest keep segments, at least 1, are not considered. It returns 0 if there is no such index.
+//
+// With the entries 1 to 9, 10 to 19 and 20 to 25 in three segments, and keep 1, the limit 15 gives 9, and 25 gives 19.
 func (l *Log) EndOfSegment(limit raft.Index, keep int) raft.Index {
 	l.mu.RLock()
 	defer l.mu.RUnlock()

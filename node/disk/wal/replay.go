@@ -4,37 +4,68 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 
 	"raftsman.dev/node/raft"
 )
 
+const (
+	// unknownWrite stands for the number of a write that no header or head has given.
+	unknownWrite = 0
+	// unknownEnd is the last index of a log of which nothing is known yet. An entry of any index may follow.
+	unknownEnd = raft.Index(math.MaxInt64)
+)
+
 // replay reads the segments in order and rebuilds the state of the log.
+//
+// The known entries are always a suffix of the log. Some of them may be lost: (7) has a position and no content.
+//
+//	start   firstKnown  lastIndex
+//	3  ?  ?  6  (7)  8  9
+//
+// A cut only moves start, so firstKnown may also be before it. restored drops those entries at the end.
 type replay struct {
 	l       *Log
 	numbers []uint64 // of the segments on disk
-	readErr error    // the first read error that is not damage
+	readErr error    // the first read error that is not damage; it overrides every verdict
 
-	// The state after write number write-1. entries ends at lastIndex. Everything before the first of them is unknown.
+	// The state before the current write, whose number is state.write.
 	state
 	index             index
-	entries           []raft.Entry
-	heldBytes         int        // payload of entries, in bytes
-	onDisk            raft.Index // commands up to this index have no payload, see dropPayloads
-	membershipUnknown bool       // the position of start is known, its membership is not
-	unknownErr        error      // why the first entries are unknown
+	entries           []raft.Entry // from firstKnown to lastIndex
+	heldBytes         int          // payload of entries, in bytes
+	onDisk            raft.Index   // commands up to this index have no payload, see dropPayloads
+	membershipUnknown bool         // the position of start is known, its membership is not
+	unknownErr        error        // why entries or the membership are unknown; Open returns it if they are needed
 
-	// The current position. At the end it is the position of the next write.
-	i         int // index of the current segment in numbers
-	seg, next *segment
+	// The position of the current write. At the end it is the position of the next write.
+	i         int      // index of seg in numbers
+	seg, next *segment // next is nil in the last segment
 	offset    int64
-	announced bool       // the previous segment ends with a next record
-	left      int64      // end of the last write in the previous segment
-	missing   bool       // no log exists: the creation of its first segment was interrupted
-	tornBytes int64      // see Stats.TornBytes
-	described *laterHead // the newest head that describes lost entries, if it belongs to a torn write
 
-	// A damaged log is cut at the position of the store, or restarts there.
-	cutAtStore, restartAtStore bool
+	// previous is how the segment before seg ends. findEnd needs it only if seg has no head. It is valid then, because
+	// only enterNext leads into such a segment.
+	previous struct {
+		end           int64 // offset after its last write
+		hasNextRecord bool
+	}
+
+	// tornHead is the head at which continueAt has continued, until its write verifies. If it is still set at the end,
+	// that write is torn, and its head holds the only summary of a damaged write.
+	tornHead     *laterHead
+	tornBytes    int64 // see Stats.TornBytes
+	neverCreated bool  // the creation of the first segment was interrupted, so no log exists
+}
+
+// firstKnown returns the index of the first known entry, or lastIndex+1 if no entry is known.
+func (r *replay) firstKnown() raft.Index { return r.lastIndex + 1 - raft.Index(len(r.entries)) }
+
+// nextFirstWrite returns the number of the first write of the next segment, or unknownWrite.
+func (r *replay) nextFirstWrite() uint64 {
+	if r.next == nil {
+		return unknownWrite
+	}
+	return r.next.firstWrite
 }
 
 // enter continues at an offset of segment i.
@@ -50,8 +81,9 @@ func (r *replay) enter(i int, seg *segment, offset int64) (err error) {
 }
 
 // enterNext continues with the next segment.
-func (r *replay) enterNext(announced bool) error {
-	r.announced, r.left = announced, r.offset
+func (r *replay) enterNext(hasNextRecord bool) error {
+	r.previous.end = r.offset
+	r.previous.hasNextRecord = hasNextRecord
 	return r.enter(r.i+1, r.next, segmentHeaderSize)
 }
 
@@ -62,9 +94,10 @@ func (r *replay) run() error {
 		return err
 	}
 
-	r.write = 1
+	r.write = firstWriteNumber
 	if first.number != 1 {
-		r.write = 0 // set from the first head
+		// Compactions have removed the first segments, or they are missing. Only the final log start tells which.
+		r.write = unknownWrite
 		r.unknownErr = &CorruptionError{
 			File:   segmentName(1),
 			Reason: fmt.Sprintf("the first segment on disk is %d, but entries before it are needed", first.number),
@@ -82,42 +115,44 @@ func (r *replay) run() error {
 }
 
 // advance continues with the next segment if the current one ends here, and with the next write otherwise.
+//
+// The first write of the next segment decides where a segment ends. A next record is only the fallback: it is not
+// synced, so it may be missing.
 func (r *replay) advance() (done bool, err error) {
-	if r.next == nil {
-		return r.step(0)
+	if r.next == nil || r.write == unknownWrite {
+		return r.step()
+	}
+	if r.write == r.next.firstWrite {
+		return false, r.leaveSegment()
 	}
 
-	limit := r.next.firstWrite // 0 if unknown
-	if limit != 0 && r.write == limit {
-		return false, r.leaveSegment(limit)
-	}
-
-	// If the first write of the next segment is unknown, only a next record shows where this segment ends.
 	adjacent := r.next.number == r.seg.number+1
-	if limit == 0 && r.write != 0 && adjacent && r.seg.isNextRecord(r.offset) {
+	if r.next.firstWrite == unknownWrite && adjacent && r.seg.isNextRecord(r.offset) {
 		return false, r.enterNext(true)
 	}
-	return r.step(limit)
+	return r.step()
 }
 
-// leaveSegment continues with the next segment, which begins with the current write number. This segment may hold an
-// abandoned write after its last valid one, but no proof that this write was durable.
-func (r *replay) leaveSegment(limit uint64) error {
-	announced := r.seg.isNextRecord(r.offset)
-	if !announced && r.seg.endFrom(r.offset) > r.offset {
+// leaveSegment continues with the next segment, which begins with the current write number.
+//
+// The rest of this segment may hold an abandoned write of the same number: a torn write that an interrupted Open had
+// not cleared yet, see writeFirst. If a head proves that write, it was not torn, and the log has two histories.
+func (r *replay) leaveSegment() error {
+	hasNextRecord := r.seg.isNextRecord(r.offset)
+	if !hasNextRecord && r.seg.endFrom(r.offset) > r.offset {
 		for _, h := range r.seg.heads(r.offset) {
-			if h.durable >= limit {
+			if h.durable >= r.write {
 				return r.next.corruption(
 					0, "the segment begins with write %d, but write %d was durable in the segment before it",
-					limit, h.durable)
+					r.write, h.durable)
 			}
 		}
 	}
-	return r.enterNext(announced)
+	return r.enterNext(hasNextRecord)
 }
 
 // step applies the next write. If it fails verification, step continues at a later head or finds the end of the log.
-func (r *replay) step(limit uint64) (done bool, err error) {
+func (r *replay) step() (done bool, err error) {
 	h, records, bad, ok := r.seg.verifyWrite(r.offset)
 	switch {
 	case ok && h.number == r.write:
@@ -127,37 +162,40 @@ func (r *replay) step(limit uint64) (done bool, err error) {
 		r.dropPayloads()
 		r.offset += int64(h.size)
 		return false, nil
-	case ok && h.number < r.write:
+	case ok && h.number < r.write: // no crash leaves an older write here
 		return true, r.seg.corruption(r.offset, "found write %d, expected write %d", h.number, r.write)
-	case ok:
+	case ok: // the writes before this one are missing, and its own head is the later head
 		bad = r.offset
 	}
 
-	next, proven, err := r.findLaterHead(limit)
+	later, proven, err := r.findLaterHead()
 	switch {
 	case err != nil:
 		return true, err
 	case !proven:
 		return true, r.findEnd(bad)
-	case next == nil:
+	case later == nil:
 		return true, r.seg.corruption(bad,
 			"write %d was durable and fails verification, and no later write describes it", r.write)
 	}
 
-	return false, r.continueAt(next, bad)
+	return false, r.continueAt(later, bad)
 }
 
 // applyWrite applies a verified write. If its content contradicts the log, it was written that way, so this is damage.
 func (r *replay) applyWrite(h head, records []record) error {
+	// Checksums do not detect an old copy of a block at its right place. But its head rarely continues the log.
 	if h.hard != r.hard || h.lastIndex != r.lastIndex {
 		return r.seg.corruption(
 			r.offset, "the head of write %d gives hard state %+v and last index %d, but the log has %+v and %d",
 			h.number, h.hard, h.lastIndex, r.hard, r.lastIndex)
 	}
 
+	r.tornHead = nil
+	r.needsSeal = len(records) > 0 // a head alone holds nothing that a seal could protect
+
+	// The records rebuild the summary. If this is the last write, the first head after Open must hold it.
 	r.summary = nil
-	r.unproven = len(records) > 0
-	r.described = nil
 	for _, rec := range records {
 		if err := r.applyRecord(rec); err != nil {
 			return r.seg.corruption(rec.offset, "%v", err)
@@ -193,6 +231,7 @@ func (r *replay) applyRecord(rec record) error {
 	return err
 }
 
+// restart empties the log. No earlier entry matters any more, whether it was lost or unknown.
 func (r *replay) restart(start raft.LogStart) {
 	r.start, r.membershipUnknown = start, false
 	r.index, r.lastIndex = index{}, start.Position.Index
@@ -281,7 +320,7 @@ func (r *replay) addEntries(entries []raft.Entry, at run) error {
 		return fmt.Errorf("entry %d does not follow entry %d", first, r.lastIndex)
 	case first <= r.start.Position.Index:
 		return fmt.Errorf("entry %d is before the log start %d", first, r.start.Position.Index)
-	case first <= from:
+	case first <= from: // nothing known remains, and the entries from first on are known again
 		r.replace(0, entries)
 	default:
 		r.replace(int(first-from), entries)

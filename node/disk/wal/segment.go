@@ -23,7 +23,7 @@ type segment struct {
 	lostReason string // why the whole segment is unusable, "" if it is not
 	truncated  bool   // the file is smaller than its header says
 	headerOK   bool   // the header verifies
-	firstWrite uint64 // 0 if unknown
+	firstWrite uint64 // from the header, else from the first head, else unknownWrite
 
 	window  view // returned by bytesAt
 	scanned view // returned by scan
@@ -41,7 +41,8 @@ const windowBytes = 256 << 10
 // pageBytes is the size of one read in a range that cannot be read as a whole, and of one write of zeros.
 const pageBytes = 4096
 
-// isDataLoss reports whether an error means that the disk has lost data. All other errors say nothing about the data.
+// isDataLoss reports whether an error means that the disk has lost data. All other errors say nothing about the data:
+// a member must not be replaced because of a wrong permission or a lack of file descriptors.
 func isDataLoss(err error) bool {
 	losses := []error{syscall.EIO, syscall.EBADMSG, syscall.ENODATA, syscall.EILSEQ, errFileSystemCorrupt}
 	return slices.ContainsFunc(losses, func(loss error) bool { return errors.Is(err, loss) })
@@ -64,7 +65,7 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	case other != 0:
 		return nil, fmt.Errorf("log segment %s has format version %d, but this program supports version %d: "+
 			"start this member with the version of Raftsman that wrote it", r.l.path(number), other, magic[7])
-	case !ok:
+	case !ok: // every head repeats the number of its write, so a damaged header alone loses nothing
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
 	default:
@@ -133,6 +134,8 @@ func (s *segment) readInto(b []byte, from int64) (hole string) {
 	if s.readPart(b, from) == "" {
 		return ""
 	}
+
+	// One bad sector fails the whole read. The pages around it may hold the head that describes the damage.
 	for page := range slices.Chunk(b, pageBytes) {
 		if lost := s.readPart(page, from); lost != "" {
 			hole = lost
@@ -176,11 +179,14 @@ func (s *segment) record(at, end int64) (kind byte, body []byte, size int, ok bo
 	if b == nil || at+recordHeaderSize > end {
 		return 0, nil, 0, false
 	}
+
+	// The length is not verified yet, so it is bounded before it decides how much is read.
 	n := recordHeaderSize + int64(binary.LittleEndian.Uint32(b))
-	if b[8] < kindHead || b[8] > kindNext || at+n > end {
+	if !isKind(b[kindOffset]) || at+n > end {
 		return 0, nil, 0, false
 	}
-	n = min((n+align-1)/align*align, end-at)
+
+	n = min(padded(n), end-at)
 	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at})
 }
 
@@ -192,7 +198,7 @@ func (s *segment) headAt(at int64) (h head, size int, ok bool) {
 		return head{}, 0, false
 	}
 	h, ok = readHead(body)
-	if !ok || h.number == 0 || h.durable >= h.number {
+	if !ok || h.durable >= h.number { // no write proves itself, and so none has the number 0
 		return head{}, 0, false
 	}
 	return h, size, true
@@ -213,6 +219,9 @@ type record struct {
 
 // verifyWrite verifies the write that begins at an offset, with all its records. bad is the offset where verification
 // fails.
+//
+// A write counts as a whole or not at all, because a power loss may keep any subset of its sectors. The size in the
+// head tells a complete write from a write that has lost its last records.
 func (s *segment) verifyWrite(at int64) (h head, records []record, bad int64, ok bool) {
 	h, size, ok := s.headAt(at)
 	if !ok || h.size < uint64(size) || h.size > uint64(s.size-at) {

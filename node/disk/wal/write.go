@@ -9,8 +9,12 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// maxRecordBytes bounds the size of one record of entries, and thereby of one read from disk.
+// maxRecordBytes is the size from which a record takes no further entry. Read loads a whole record to return one of its
+// entries, so this limits what a lagging peer's request costs.
 const maxRecordBytes = 1 << 20
+
+// recordOverhead bounds what header and padding add to the body of a record.
+const recordOverhead = recordHeaderSize + align
 
 // shortSegmentBytes is the size of a segment on a disk that has no space for a whole one. It holds the writes that free
 // space: a cut of the log, or a command that deletes.
@@ -34,7 +38,8 @@ func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 	w.b = closeRecord(body(openRecord(w.b, kind)), start, w.location(start))
 }
 
-// addEntries appends entries or fills as records of bounded size.
+// addEntries appends entries or fills as records of bounded size. A record of entries is one run. Each fill is a run of
+// its own, because it replaces one lost entry.
 func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
@@ -58,14 +63,19 @@ func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	}
 }
 
-func logStartSize(start raft.LogStart) int64 { return 24 + int64(len(start.Membership.AppendTo(nil))) }
+func logStartSize(start raft.LogStart) int64 {
+	return logStartFixedSize + int64(len(start.Membership.AppendTo(nil)))
+}
 
-// sizeOf returns an upper bound for the encoded size of batches.
+// sizeOf returns an upper bound for the encoded size of batches. The segment must be chosen before they are encoded,
+// because each checksum covers the location of its record.
 func sizeOf(batches []raft.Batch) int64 {
+	const recordsPerBatch = 4 // restart, hard state, entries, fills
+
 	n := int64(0)
 	for i := range batches {
 		b := &batches[i]
-		n += 4*(recordHeaderSize+align) + 24
+		n += recordsPerBatch*recordOverhead + hardStateSize
 		if b.LogStart != nil {
 			n += logStartSize(*b.LogStart)
 		}
@@ -78,23 +88,25 @@ func sizeOf(batches []raft.Batch) int64 {
 			n += int64(b.Repairs[j].Size())
 		}
 
-		n += (n/maxRecordBytes + 1) * (recordHeaderSize + align)
+		n += (n/maxRecordBytes + 1) * recordOverhead // addEntries splits large records
 	}
 	return n
 }
 
 // headSize returns an upper bound for the size of the next head record.
 func (s *state) headSize() int64 {
-	return int64(recordHeaderSize + headBodySize + len(s.summary) + align)
+	return int64(recordOverhead + headBodySize + len(s.summary))
 }
 
 // segmentStartSize returns an upper bound for the log start and hard state that the first write of a segment repeats.
 func (s *state) segmentStartSize() int64 {
-	return 2*(recordHeaderSize+align) + 24 + logStartSize(s.start)
+	return 2*recordOverhead + hardStateSize + logStartSize(s.start)
 }
 
 // beginWrite starts a write of at most bytes, in a new segment if the current one is full. It always leaves room for
 // the next record at the end of the segment.
+//
+// Only this step of a write can fail with ErrNoSpace, and it does so before the state of the log has changed.
 func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	need := l.headSize() + bytes + nextRecordSize
 	if l.offset == segmentHeaderSize {
@@ -115,12 +127,13 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 		summary:   l.summary,
 	}
 
+	// The head stays open: finishWrite adds the size of the write, and then the checksum.
 	w.b = appendHead(openRecord(w.b, kindHead), h)
-	// finishWrite adds the size of the write and the checksum
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b = pad(w.b)
 	l.summary = l.summary[:0]
 
+	// A compaction may remove all earlier segments, and the last records of these two kinds with them.
 	if l.offset == segmentHeaderSize {
 		w.add(kindCut, func(b []byte) []byte { return appendLogStart(b, l.start) })
 		w.add(kindHard, func(b []byte) []byte { return appendHard(b, l.hard) })
@@ -132,6 +145,7 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 // createSegment creates the next segment with room for need bytes of writes. Its size, header and name are durable
 // before the first write, so a segment that holds a write always had a valid header.
 func (l *Log) createSegment(need int64) error {
+	// The new header proves all earlier writes. If a power loss then took an unsynced seal, Open would find damage.
 	if l.durable < l.write-1 {
 		if err := l.file.Sync(); err != nil {
 			return fmt.Errorf("sync segment %s: %w", l.path(l.number), err)
@@ -152,6 +166,7 @@ func (l *Log) createSegment(need int64) error {
 	l.mu.Lock()
 	l.mu.segments[number] = file
 	l.mu.Unlock()
+
 	h := appendSegmentHeader(nil, header{number: number, firstWrite: l.write, size: uint64(size)})
 	if _, err := file.WriteAt(h, 0); err != nil {
 		return err
@@ -160,6 +175,7 @@ func (l *Log) createSegment(need int64) error {
 		return fmt.Errorf("sync segment %s: %w", l.path(number), err)
 	}
 
+	// The sync of a file does not cover its name. A power loss could otherwise remove the segment with all its writes.
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return fmt.Errorf("sync the directory after making segment %s: %w", l.path(number), err)
 	}
@@ -174,6 +190,7 @@ func (l *Log) createSegment(need int64) error {
 		return nil
 	}
 
+	// This comes last. A next record that reached the disk before the new segment would report that segment as missing.
 	err = l.writeNextRecord(full, end)
 	full.DropCache() // only a peer that lags far behind needs it again
 	return err
@@ -214,9 +231,10 @@ func (l *Log) encode(w *pendingWrite, b *raft.Batch) {
 // finishWrite completes the head with the size of the whole write, writes everything with one call and syncs if asked
 // to.
 func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
-	binary.LittleEndian.PutUint64(w.b[recordHeaderSize+8:], uint64(len(w.b)))
+	binary.LittleEndian.PutUint64(w.b[writeSizeOffset:], uint64(len(w.b)))
 	head := w.b[:recordHeaderSize+binary.LittleEndian.Uint32(w.b)]
-	binary.LittleEndian.PutUint32(w.b[4:], checksum(w.at, head))
+	binary.LittleEndian.PutUint32(w.b[checksumOffset:], checksum(w.at, head))
+
 	if n, err := l.file.WriteAt(w.b, w.at.offset); err != nil {
 		return fmt.Errorf("write %d bytes at %d of segment %s (%d written): %w",
 			len(w.b), w.at.offset, l.path(w.at.segment), n, err)
@@ -225,7 +243,7 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	l.offset += int64(len(w.b))
 	l.write++
 	l.buf = w.b
-	l.unproven = sync
+	l.needsSeal = sync // only a seal is not synced, and it needs no seal itself
 	if !sync {
 		return nil
 	}
@@ -243,6 +261,7 @@ func (l *Log) finishWrite(w *pendingWrite, sync bool) error {
 	}
 	l.syncs.Observe(l.opts.Clock.Since(began))
 
+	// Only now may a head name this write as durable. The sync has covered a seal before it too.
 	l.durable = l.write - 1
 	return nil
 }
