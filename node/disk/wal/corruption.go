@@ -47,14 +47,33 @@ func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] 
 }
 
 // heads returns every valid head record at or after from, with its offset.
+//
+// It does not search inside the write of a valid head. Entries hold the values of clients, and a client that guesses
+// the location of its value can put a head with a valid checksum there. Open would take term, vote and last index from
+// that head.
 func (s *segment) heads(from int64) iter.Seq2[int64, head] {
 	return func(yield func(int64, head) bool) {
+		writeEnd := from
 		for at := range s.candidates(from, kindHead, recordHeaderSize+headBodySize) {
-			if h, _, ok := s.headAt(at); ok && !yield(at, h) {
+			if at < writeEnd {
+				continue
+			}
+			h, _, ok := s.headAt(at)
+			if !ok {
+				continue
+			}
+
+			if !yield(at, h) {
 				return
 			}
+			writeEnd = s.endOfWrite(at, h)
 		}
 	}
+}
+
+// endOfWrite returns the offset after the write whose head is at an offset, at most the size of the file.
+func (s *segment) endOfWrite(at int64, h head) int64 {
+	return at + int64(min(h.size, uint64(s.size-at)))
 }
 
 // hasNextRecord reports whether a next record stands at or after from.
@@ -88,7 +107,10 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 			proven = proven || (seg.headerOK && seg.firstWrite > r.write)
 		}
 
+		afterWrites := from // a next record before this offset would be part of a value, see heads
 		for at, h := range seg.heads(from) {
+			afterWrites = seg.endOfWrite(at, h)
+
 			// This number belongs to the next segment, so the head describes a write that is not part of the log.
 			abandoned := i == r.i && r.nextFirstWrite() != unknownWrite && h.number > r.nextFirstWrite()
 			if h.number <= r.write || abandoned {
@@ -103,7 +125,7 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 			}
 		}
 
-		proven = proven || seg.hasNextRecord(from)
+		proven = proven || seg.hasNextRecord(afterWrites)
 	}
 	return first, proven, nil
 }

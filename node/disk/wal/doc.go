@@ -123,6 +123,9 @@
 // Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head
 // that proves them, and the loss of a new last segment together with the next record that names it.
 //
+// The checksums contain no secret. If the head of a write is torn or damaged, Open searches the rest of this write for
+// records, and takes a value that imitates a record for one. Its author must have guessed its segment and offset.
+//
 // # An example of a repair
 //
 // A write that fails its checksum looks the same after a power loss and after damage on the disk. But only a torn write
