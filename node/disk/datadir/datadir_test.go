@@ -47,7 +47,7 @@ func TestIdentitySurvivesPowerLoss(t *testing.T) {
 	d := open(t, disk, "a")
 	first := d.Identity()
 	if first.Boot != 1 || first.Member == 0 || first.Cluster != 0 {
-		t.Fatalf("new identity %+v", first)
+		t.Fatalf("new identity: got %+v, want boot 1, a member ID and no cluster", first)
 	}
 	if err := errors.Join(d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
@@ -80,17 +80,17 @@ func TestOpenErrors(t *testing.T) {
 	disk := vfstest.NewMem()
 	d := open(t, disk, "a")
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, vfs.ErrLocked) {
-		t.Fatalf("second opener: %v", err)
+		t.Fatalf("a second Open: got %v, want ErrLocked", err)
 	}
 	if err := errors.Join(d.Join(7), d.Join(7), d.Close()); err != nil {
 		t.Fatal(err)
 	}
 	if err := d.Join(8); !errors.Is(err, ErrForeign) {
-		t.Fatalf("join another cluster: %v", err)
+		t.Fatalf("join another cluster: got %v, want ErrForeign", err)
 	}
 
 	if _, err := Open(disk, "data", "b", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
-		t.Fatalf("another name: %v", err)
+		t.Fatalf("Open with another name: got %v, want ErrForeign", err)
 	}
 
 	f, err := disk.Open("data/identity")
@@ -101,7 +101,7 @@ func TestOpenErrors(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("damaged identity: %v", err)
+		t.Fatalf("Open with a damaged identity: got %v, want ErrCorrupt", err)
 	}
 
 	if err := disk.Remove("data/identity"); err != nil {
@@ -110,20 +110,20 @@ func TestOpenErrors(t *testing.T) {
 
 	createFile(t, disk, "data/log/1")
 	if _, err := Open(disk, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrCorrupt) {
-		t.Fatalf("log without identity: %v", err)
+		t.Fatalf("Open with a log and no identity: got %v, want ErrCorrupt", err)
 	}
 
 	other := vfstest.NewMem()
 	createFile(t, other, "data/holiday.jpg")
 	if _, err := Open(other, "data", "a", 0, seededRandom(1)); !errors.Is(err, ErrForeign) {
-		t.Fatalf("foreign directory: %v", err)
+		t.Fatalf("Open of a foreign directory: got %v, want ErrForeign", err)
 	}
 
 	ofEtcd := vfstest.NewMem()
 	createFile(t, ofEtcd, "data/member/snap/db")
 	_, err = Open(ofEtcd, "data", "a", 0, seededRandom(1))
 	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "raftsman migrate") {
-		t.Fatalf("directory of etcd: %v", err)
+		t.Fatalf("Open of a directory of etcd: got %v, want ErrForeign that names raftsman migrate", err)
 	}
 }
 
@@ -141,7 +141,7 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 || got.Boot != 1 {
-		t.Fatalf("after removal: %+v", got)
+		t.Fatalf("identity after the removal: got %+v, want a new member ID, no cluster and boot 1", got)
 	}
 	if _, err := disk.Open("data/aside-" + first.Member.String() + "/log/1"); err != nil {
 		t.Fatalf("the old log is not kept: %v", err)
@@ -168,7 +168,7 @@ func TestNewerVersionIsNotCorruption(t *testing.T) {
 	binary.LittleEndian.PutUint32(next[len(next)-4:],
 		crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
 	if _, err := decode(next); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
-		t.Fatalf("the next version: %v", err)
+		t.Fatalf("identity of the next version: got %v, want ErrVersion that says to run the newer version", err)
 	}
 }
 
@@ -178,10 +178,10 @@ func FuzzDecode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		id, err := decode(b)
 		if err == nil && !bytes.Equal(encode(id), b) {
-			t.Fatalf("%x was read as %+v", b, id)
+			t.Fatalf("%x was read as %+v, which has another encoding", b, id)
 		}
 		if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrForeign) {
-			t.Fatal(err)
+			t.Fatalf("decode %x: got %v, want no error, ErrCorrupt or ErrForeign", b, err)
 		}
 	})
 }
@@ -215,7 +215,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 
 		_, err := Open(disk, "data", "member-0", 0, seededRandom(1))
 		if !errors.Is(err, ErrCorrupt) && !(errors.Is(err, ErrForeign) && bad[7] != whole[7]) {
-			t.Fatalf("%x: %v", bad, err)
+			t.Fatalf("Open with the identity %x: got %v, want ErrCorrupt, or ErrForeign for another version", bad, err)
 		}
 		if !strings.Contains(err.Error(), "data/identity") {
 			t.Fatalf("the error does not name the file: %v", err)
@@ -237,7 +237,7 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	for errno, damage := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EMFILE: false, syscall.EIO: true} {
 		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpOpen, Err: errno}), "data", "a", 0, seededRandom(1))
 		if !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) != damage {
-			t.Errorf("%v: %v", errno, err)
+			t.Errorf("Open after %q: got %v, want that error, and ErrCorrupt: %v", errno, err, damage)
 		}
 	}
 
@@ -357,13 +357,13 @@ func TestPowerLossAtEveryStep(t *testing.T) {
 		var l usage
 		err := l.run(failingDisk)
 		if err != nil && !errors.Is(err, powerLoss) {
-			t.Fatalf("cut at %d: %v", cut, err)
+			t.Fatalf("power lost after %d operations: got %v, want no other error", cut, err)
 		}
 
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			if err := l.check(after); err != nil {
-				t.Fatalf("cut at %d, coin %d: %v", cut, coin, err)
+				t.Fatalf("check after a power loss at operation %d, coin %d: %v", cut, coin, err)
 			}
 		}
 
@@ -405,7 +405,8 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 
 			again, err := Open(after, "data", "a", 0, seededRandom(6))
 			if err != nil || again.Identity().Member == d.Identity().Member {
-				t.Fatalf("cut at %d, coin %d: %+v %v", cut, coin, again, err)
+				t.Fatalf("Open after a power loss at operation %d, coin %d: got %+v and %v, want a new member ID",
+					cut, coin, again, err)
 			}
 		}
 

@@ -32,7 +32,7 @@ func TestHome(t *testing.T) {
 
 	d = open(t, disk, "a")
 	if got, err := d.Home(); err != nil || got != h {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("home after a restart: got %+v and %v, want %+v", got, err, h)
 	}
 
 	whole := encodeHome(h)
@@ -42,7 +42,7 @@ func TestHome(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got, err := d.Home(); err != nil || got != (Home{}) {
-				t.Fatalf("%q is read as %+v, %v", bad, got, err)
+				t.Fatalf("the invalid home %q: got %+v and %v, want an empty home and no error", bad, got, err)
 			}
 		}
 	}
@@ -68,7 +68,7 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		}
 		_, err = Open(disk, "data", "a", 0, seededRandom(1))
 		if err == nil || !strings.Contains(err.Error(), "run it again") {
-			t.Fatalf("an unfinished directory: %v", err)
+			t.Fatalf("an unfinished directory: got %v, want an error that says to run it again", err)
 		}
 	}
 
@@ -82,7 +82,7 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 
 	d = open(t, disk, "a")
 	if id, home := d.Identity(), must(d.Home()); id.Member != 51 || id.Cluster != 9 || home != (Home{}) {
-		t.Errorf("%+v at %+v", id, home)
+		t.Errorf("got identity %+v and home %+v, want member 51 of cluster 9 and no home", id, home)
 	}
 }
 
@@ -98,12 +98,12 @@ func must(h Home, err error) Home {
 func TestOpenStoppedErrors(t *testing.T) {
 	disk := vfstest.NewMem()
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, ErrForeign) {
-		t.Errorf("nothing there: %v", err)
+		t.Errorf("OpenStopped without a directory: got %v, want ErrForeign", err)
 	}
 
 	d := open(t, disk, "a")
 	if _, err := OpenStopped(disk, "data"); !errors.Is(err, vfs.ErrLocked) {
-		t.Errorf("a running member: %v", err)
+		t.Errorf("OpenStopped of a running member: got %v, want ErrLocked", err)
 	}
 	if err := d.Close(); err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestOpenStoppedErrors(t *testing.T) {
 
 	_, err := OpenStopped(disk, "data")
 	if !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "never joined") {
-		t.Errorf("an unjoined member: %v", err)
+		t.Errorf("OpenStopped of an unjoined member: got %v, want ErrForeign that says it never joined", err)
 	}
 }
 
@@ -119,7 +119,7 @@ func FuzzDecodeHome(f *testing.F) {
 	f.Add(encodeHome(Home{Address: "a:1", DirID: "7"}))
 	f.Fuzz(func(t *testing.T, s string) {
 		if h := decodeHome(s); h != (Home{}) && encodeHome(h) != s {
-			t.Fatalf("%q was read as %+v", s, h)
+			t.Fatalf("%q was read as %+v, which has another encoding", s, h)
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 		t.Fatal(err)
 	}
 	if reason, err := d.StoreDamage(); reason != "block 4" || err != nil {
-		t.Fatalf("the mark says %q, %v", reason, err)
+		t.Fatalf("reason of the damage: got %q and %v, want block 4", reason, err)
 	}
 	if err := d.QuarantineStore(); err != nil {
 		t.Fatal(err)
@@ -78,7 +78,7 @@ func TestDamagedStoreIsQuarantined(t *testing.T) {
 		t.Fatal("the partly rebuilt store still exists")
 	}
 	if err := d.QuarantineStore(); err != nil {
-		t.Fatalf("without a store: %v", err)
+		t.Fatalf("QuarantineStore fails without a store: %v", err)
 	}
 
 	if err := d.DeleteQuarantinedStore(); err != nil {
@@ -110,7 +110,7 @@ func TestStoreQuarantineSurvivesPowerLoss(t *testing.T) {
 		}
 
 		if err := d.QuarantineStore(); err != nil || quarantinedContent(t, disk) != "old" {
-			t.Fatalf("after %d operations, again: %v", after, err)
+			t.Fatalf("second QuarantineStore after %d operations: got %v, want the old store in quarantine", after, err)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func TestRolledBackDirectoryIsRejected(t *testing.T) {
 		for range 2 {
 			_, err := Open(after, "data", "a", 0, seededRandom(1))
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), reason) {
-				t.Fatalf("coin %d: %v", coin, err)
+				t.Fatalf("Open after a power loss, coin %d: got %v, want ErrCorrupt with %q", coin, err, reason)
 			}
 		}
 	}
@@ -47,7 +47,7 @@ func TestMarkWithoutReason(t *testing.T) {
 	}
 	_, err := Open(disk, "data", "a", 0, seededRandom(1))
 	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "older copy") {
-		t.Fatal(err)
+		t.Fatalf("got %v, want ErrCorrupt that names an older copy", err)
 	}
 }
 
@@ -67,7 +67,7 @@ func TestRolledBackAndRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 {
-			t.Fatalf("after removal: %+v", got)
+			t.Fatalf("identity after the removal: got %+v, want a new member ID and no cluster", got)
 		}
 		if err := again.Close(); err != nil {
 			t.Fatal(err)
@@ -84,9 +84,9 @@ func TestAnotherMembersVolume(t *testing.T) {
 	}
 	_, err := Open(disk, "data", "a", 0, seededRandom(1))
 	if !errors.Is(err, ErrForeign) || !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"b"`) {
-		t.Fatal(err)
+		t.Fatalf("Open with another name: got %v, want ErrForeign and ErrCorrupt that name b", err)
 	}
 	if got := open(t, disk, "b").Identity(); got.Boot != 2 || got.Name != "b" {
-		t.Fatalf("then: %+v", got)
+		t.Fatalf("identity after the refused Open: got %+v, want boot 2 and the name b", got)
 	}
 }

@@ -59,14 +59,14 @@ func TestStandbySurvivesPowerLoss(t *testing.T) {
 		failingDisk := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
 		_, err := ActivateStandby(failingDisk, "data", []raft.ClusterID{1})
 		if err != nil && !errors.Is(err, powerLoss) {
-			t.Fatalf("cut at %d: %v", cut, err)
+			t.Fatalf("ActivateStandby with power lost after %d operations: got %v, want no other error", cut, err)
 		}
 
 		for coin := range uint64(20) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			first, second := raft.ClusterID(1+coin%2), raft.ClusterID(2-coin%2)
 			if err := errors.Join(startAs(after, first, second), startAs(after, second, first)); err != nil {
-				t.Fatalf("cut at %d, coin %d: %v", cut, coin, err)
+				t.Fatalf("start after a power loss at operation %d, coin %d: %v", cut, coin, err)
 			}
 		}
 
@@ -106,7 +106,7 @@ func TestStandbyNeedsAbandonedCluster(t *testing.T) {
 	}
 
 	if activated, err := ActivateStandby(disk, "data", []raft.ClusterID{7}); activated || err != nil {
-		t.Errorf("activated: %v, error: %v", activated, err)
+		t.Errorf("ActivateStandby: got %v and %v, want false and no error", activated, err)
 	}
 	if err := startAs(disk, 2, 7, 1); err != nil {
 		t.Error(err)

@@ -196,7 +196,7 @@ func TestPaceEndsAMerge(t *testing.T) {
 	r := Resources{MemoryBytes: 8 << 10, Scratch: newScratch(t, plenty)}
 	err := Sort(r, in.scan, func() error { return context.Canceled }, func(_, _ []byte) error { return nil })
 	if !errors.Is(err, context.Canceled) || in.scans != 1 {
-		t.Errorf("got %v after %d scans", err, in.scans)
+		t.Errorf("got %v after %d scans, want context.Canceled after 1", err, in.scans)
 	}
 }
 

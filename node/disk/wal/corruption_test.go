@@ -177,7 +177,7 @@ func (x *corruptedLog) repairAndAppend(t *testing.T, disk *vfstest.Faulty, l *Lo
 		var got raft.Restored
 		var err error
 		if l, got, err = Open(disk, "log", opts); err != nil {
-			t.Fatalf("%s: then, step %d: %v", what, step, err)
+			t.Fatalf("%s: Open fails after step %d of the repair: %v", what, step, err)
 		}
 		w.check(t, got, "%s: then, step %d", what, step)
 	}

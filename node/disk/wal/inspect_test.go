@@ -53,7 +53,8 @@ func TestInspect(t *testing.T) {
 	entries, damaged, durable := look()
 	if len(entries) != 3 || len(damaged) != 0 || entries[1].First != 3 || entries[1].Last != 4 ||
 		durable != entries[2].Write {
-		t.Fatalf("entries %+v, damaged %+v, durable %d", entries, damaged, durable)
+		t.Fatalf("got entries %+v, damaged ranges %+v and durable write %d, "+
+			"want three durable records, the second of entries 3 to 4, and no damage", entries, damaged, durable)
 	}
 
 	hit := entries[1]

@@ -27,7 +27,7 @@ func TestModel(t *testing.T) {
 		for restart := range 8 {
 			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
 			if err != nil {
-				t.Fatalf("seed %d, restart %d: %v", seed, restart, err)
+				t.Fatalf("seed %d, restart %d: Open fails: %v", seed, restart, err)
 			}
 			if !o.model.equal(got) {
 				t.Fatalf("seed %d, restart %d: found %v %v with %d entries, want %v %v with %d",
@@ -37,7 +37,7 @@ func TestModel(t *testing.T) {
 
 			for range 20 {
 				if err := o.step(l); err != nil {
-					t.Fatalf("seed %d: %v", seed, err)
+					t.Fatalf("seed %d: a step of the workload fails: %v", seed, err)
 				}
 				checkRead(t, l, o)
 			}
@@ -78,7 +78,7 @@ func TestModelWithCorruption(t *testing.T) {
 			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096})
 			if err != nil {
 				if !errors.Is(err, ErrCorrupt) {
-					t.Fatalf("seed %d: %v", seed, err)
+					t.Fatalf("seed %d: Open of a damaged log: got %v, want no error or ErrCorrupt", seed, err)
 				}
 				damaged++
 				disk = intact.disk(t)
@@ -149,7 +149,7 @@ func checkRead(t *testing.T, l *Log, o *workload) {
 	must(t, l.CheckInvariants())
 
 	if _, err := l.Read(o.model.start.Position.Index, 1); !errors.Is(err, ErrCompacted) {
-		t.Fatalf("read at the cut: %v, want ErrCut", err)
+		t.Fatalf("read at the cut: %v, want ErrCompacted", err)
 	}
 	if len(o.model.entries) == 0 {
 		return
@@ -263,7 +263,7 @@ func TestGolden(t *testing.T) {
 	l, got, err := Open(disk, "log", Options{SegmentBytes: 1024})
 	must(t, err)
 	if len(got.Entries) != 2 || !got.Entries[1].Lost() {
-		t.Fatalf("found %v", list(got.Entries))
+		t.Fatalf("entries after the damage: got %v, want two, the second of them lost", list(got.Entries))
 	}
 
 	start := startAt(raft.Position{Index: 9, Term: 2})
@@ -291,7 +291,7 @@ func TestOldVersion(t *testing.T) {
 	disk := image{segmentName(1): b}.disk(t)
 	_, _, err := Open(disk, "log", Options{})
 	if err == nil || errors.Is(err, ErrCorrupt) || !contains(err, "format version 1") {
-		t.Fatalf("a log of version 1: %v", err)
+		t.Fatalf("Open of a log of version 1: got %v, want an error that names the version and is no damage", err)
 	}
 }
 
@@ -335,7 +335,7 @@ func TestFillIsRefused(t *testing.T) {
 		before := imageOf(t, disk)
 		fills := []raft.Batch{{Repairs: []raft.Entry{o.lostContent[3], o.lostContent[4]}}}
 		if err := l.Append(corrupt(fills)); !errors.Is(err, raft.ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Append of the fill: got %v, want ErrMalformed", name, err)
 		}
 		if !imageOf(t, disk).equal(before) {
 			t.Errorf("%s: something was written", name)

@@ -128,7 +128,7 @@ func TestPowerLoss(t *testing.T) {
 
 			if err == nil {
 				if after < steps {
-					t.Fatalf("seed %d: only %d operations", seed, after)
+					t.Fatalf("seed %d: power was lost at %d operations, want at least %d", seed, after, steps)
 				}
 				break
 			}
@@ -190,12 +190,12 @@ func TestFailedSyncNamesTheFile(t *testing.T) {
 		faulty.Set(vfstest.Rule{Ops: op, Err: syscall.EIO})
 		err = l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}})
 		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {
-			t.Errorf("the error is %v", err)
+			t.Errorf("Append on a failing disk: got %v, want EIO with the name of the segment", err)
 		}
 
 		faulty.Set()
 		if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}}); !errors.Is(err, syscall.EIO) {
-			t.Errorf("after that: %v", err)
+			t.Errorf("Append after the failure: got %v, want EIO again", err)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(truncated.least) > 0 {
-			t.Fatalf("Cut has truncated %v", truncated.least)
+			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.least)
 		}
 
 		again, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 2))), "log", Options{SegmentBytes: size})
@@ -49,7 +49,7 @@ func TestRelease(t *testing.T) {
 		steps := 0
 		for more := !atOnce; more; steps++ {
 			if more, err = l.Release(); err != nil || steps > 100 {
-				t.Fatalf("release part %d: %v", steps, err)
+				t.Fatalf("call %d of Release: got %v, want no error and an end within 100 calls", steps, err)
 			}
 		}
 

@@ -35,7 +35,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 				after := disk.Crash(rand.New(rand.NewPCG(seed, coin)))
 				again, got, err := Open(after, "log", Options{SegmentBytes: 4096})
 				if err != nil {
-					t.Fatalf("seed %d, step %d, coin %d: %v", seed, step, coin, err)
+					t.Fatalf("seed %d, step %d, coin %d: Open after a power loss fails: %v", seed, step, coin, err)
 				}
 				if !o.model.equal(got) {
 					t.Fatalf("seed %d, step %d, coin %d: found %d entries, want %d",
@@ -74,7 +74,7 @@ func TestNoSpace(t *testing.T) {
 			break
 		}
 		if err != nil || taken > 1000 {
-			t.Fatalf("after %d appends: %v", taken, err)
+			t.Fatalf("after %d appends: got %v, want ErrNoSpace within 1000 appends", taken, err)
 		}
 
 		o.model.apply(b)

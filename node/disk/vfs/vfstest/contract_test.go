@@ -93,7 +93,7 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 	must(t, f.MkdirAll(at("d/e")), f.MkdirAll(at("d/e")), create(t, f, at("d/e/f"), "3").Close(), f.SyncDir(top),
 		f.SyncDir(at("d/e")))
 	if names, err := f.List(top); err != nil || !reflect.DeepEqual(names, []string{"a", "b", "d"}) {
-		t.Fatalf("listed %q: %v", names, err)
+		t.Fatalf("List: got %q and %v, want a, b and d", names, err)
 	}
 
 	if f.Remove(at("d")) == nil {
@@ -102,12 +102,12 @@ func contractNames(t *testing.T, f vfs.FS, top string) {
 
 	must(t, f.Remove(at("a")), f.RemoveAll(at("d")), f.RemoveAll(at("d")), f.MkdirAll(at("empty")))
 	if names, err := f.List(at("empty")); err != nil || len(names) != 0 {
-		t.Fatalf("listed %q: %v", names, err)
+		t.Fatalf("List of an empty directory: got %q and %v, want no names", names, err)
 	}
 
 	must(t, f.Remove(at("empty")))
 	if names, err := f.List(top); err != nil || !reflect.DeepEqual(names, []string{"b"}) {
-		t.Fatalf("listed %q: %v", names, err)
+		t.Fatalf("List after the removals: got %q and %v, want only b", names, err)
 	}
 }
 
@@ -131,7 +131,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	same("a hole reads as zeros", "hello\x00\x00\x00\x00X")
 	b := make([]byte, 4)
 	if n, err := file.ReadAt(b, 1); n != 4 || err != nil || string(b) != "ello" {
-		t.Fatalf("read %d %q: %v", n, b, err)
+		t.Fatalf("ReadAt offset 1: got %d bytes %q and %v, want ello", n, b, err)
 	}
 	if n, err := file.ReadAt(b, 8); n != 2 || !errors.Is(err, io.EOF) {
 		t.Fatalf("a read beyond the end: %d %v", n, err)
@@ -141,7 +141,7 @@ func contractFiles(t *testing.T, f vfs.FS, top string) {
 	}
 
 	if n, err := file.ReadAt(nil, 0); n != 0 || err != nil {
-		t.Fatalf("an empty read: %d %v", n, err)
+		t.Fatalf("an empty read: got %d bytes and %v, want 0 and no error", n, err)
 	}
 
 	must(t, file.Truncate(3))
@@ -175,7 +175,7 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 	old, replaced := create(t, f, at("old"), "new content"), create(t, f, at("name"), "old content")
 	must(t, f.Rename(at("old"), at("name")))
 	if got := content(t, f, at("name")); got != "new content" {
-		t.Fatalf("after a rename: %q", got)
+		t.Fatalf("file after a rename: got %q, want the new content", got)
 	}
 
 	_, err := f.Open(at("old"))
@@ -190,7 +190,7 @@ func contractRenames(t *testing.T, f vfs.FS, top string) {
 	must(t, f.MkdirAll(at("d/sub")), create(t, f, at("d/sub/f"), "deep").Close(), f.MkdirAll(at("other")))
 	must(t, f.Rename(at("d"), at("other/moved")))
 	if got := content(t, f, at("other/moved/sub/f")); got != "deep" {
-		t.Fatalf("in a moved directory: %q", got)
+		t.Fatalf("file in a moved directory: got %q, want deep", got)
 	}
 
 	must(t, f.MkdirAll(at("d/x")))
@@ -236,11 +236,11 @@ func contractWholeFiles(t *testing.T, f vfs.FS, top string) {
 	left := create(t, f, filepath.Join(top, "file.tmp"), "left by a crash, and longer than the new content")
 	must(t, left.Close(), vfs.WriteFile(f, top, "file", []byte("x")))
 	if names, err := f.List(top); err != nil || len(names) != 1 || content(t, f, filepath.Join(top, "file")) != "x" {
-		t.Fatalf("left %q: %v", names, err)
+		t.Fatalf("WriteFile over an old temporary file: got %q and %v, want one file that holds x", names, err)
 	}
 
 	b, err := vfs.ReadFile(f, filepath.Join(top, "file"), 1)
 	if err != nil || !bytes.Equal(b, []byte("x")) {
-		t.Fatalf("read %q: %v", b, err)
+		t.Fatalf("read of the written file: got %q and %v, want x", b, err)
 	}
 }

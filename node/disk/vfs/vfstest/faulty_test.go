@@ -86,7 +86,7 @@ func TestTornWriteAndFlippedBit(t *testing.T) {
 	n, err := file.WriteAt([]byte("12345678"), 0)
 	wantError(t, err, syscall.EIO)
 	if n != 4 || content(t, m, "f") != "1234" {
-		t.Fatalf("%d bytes written, found %q", n, content(t, m, "f"))
+		t.Fatalf("partial write: got %d bytes and the content %q, want 4 and 1234", n, content(t, m, "f"))
 	}
 
 	_, err = file.WriteAt([]byte("12345678"), 0)

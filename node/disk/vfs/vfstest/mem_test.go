@@ -99,7 +99,7 @@ func TestCrashTearsWritesBySector(t *testing.T) {
 	for _, after := range crashes(m, 200) {
 		got := contentAfterCrash(t, after, "f")
 		if len(got) != 3*sector {
-			t.Fatalf("found %d bytes", len(got))
+			t.Fatalf("size after the crash: got %d bytes, want %d", len(got), 3*sector)
 		}
 
 		shape := ""

@@ -20,7 +20,7 @@ func free(t *testing.T, f vfs.FS, dir string) (int64, int64) {
 func TestFreeOnTheOS(t *testing.T) {
 	dir := t.TempDir()
 	if left, size := free(t, vfs.OS(), dir); left < 0 || size < 1 || left > size {
-		t.Errorf("%d bytes free of %d", left, size)
+		t.Errorf("Free: got %d of %d bytes, want a positive size and at most that much free", left, size)
 	}
 	if _, _, err := vfs.OS().Free(dir + "/no"); err == nil {
 		t.Error("Free of a missing directory returned no error")
@@ -38,7 +38,7 @@ func TestSetSize(t *testing.T) {
 	m.SetSize(100)
 	f := create(t, m, "d/f", "0123456789")
 	if left, size := free(t, m, "d"); left != 90 || size != 100 {
-		t.Errorf("%d free of %d", left, size)
+		t.Errorf("Free: got %d of %d bytes, want 90 of 100", left, size)
 	}
 
 	must(t, f.Preallocate(100))
@@ -49,7 +49,7 @@ func TestSetSize(t *testing.T) {
 		t.Errorf("a write to preallocated space: %v", err)
 	}
 	if got := content(t, m, "d/f"); len(got) != 100 || got[:10] != "0123456789" || got[99] != 'z' {
-		t.Errorf("the file holds %q", got)
+		t.Errorf("the file holds %q, want 100 bytes that begin with the ten digits and end with z", got)
 	}
 
 	g := create(t, m, "d/g", "")
@@ -68,7 +68,7 @@ func TestSetSize(t *testing.T) {
 	m.SetSize(200)
 	must(t, g.Preallocate(200), f.Close(), g.Close())
 	if left, size := free(t, m, "d"); left != 0 || size != 200 {
-		t.Errorf("%d free of %d", left, size)
+		t.Errorf("Free: got %d of %d bytes, want 0 of 200", left, size)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestFullDisk(t *testing.T) {
 	n, err := b.WriteAt([]byte("abcdefgh"), 0)
 	wantError(t, err, syscall.ENOSPC)
 	if n != 4 || content(t, m, "b") != "abcd" {
-		t.Fatalf("%d bytes written, found %q", n, content(t, m, "b"))
+		t.Fatalf("partial write: got %d bytes and the content %q, want 4 and abcd", n, content(t, m, "b"))
 	}
 
 	n, err = a.WriteAt([]byte("x"), 6)
