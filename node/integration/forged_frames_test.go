@@ -59,27 +59,74 @@ func (f forger) handshake(kind byte, seenBoot uint64) []byte {
 		withChecksum(append(appendIntegers(nil, f.as.RunID, seenBoot, 0, 0, 0, 0), 0))...)
 }
 
-// forgedFrame has the fields of a frame.
+// The kinds of frames that the tests name.
+const (
+	frameAppend         = 3
+	frameAppendReply    = 4
+	frameHeartbeat      = 5
+	frameHeartbeatReply = 6
+	frameForward        = 8
+	frameForwardRefused = 9
+	frameNotMember      = 12
+	frameRepairReply    = 14
+)
+
+// forgedFrame has the parts of a frame. Fields that are left out at the end are zero.
 type forgedFrame struct {
-	kind                 byte
-	term, a, b, c, flags uint64
-	raw, payload         []byte
-	refs                 []uint64
+	kind    byte
+	term    uint64
+	fields  array
+	entries []byte
+}
+
+// array is a msgpack array of up to 15 elements: uint64, bool, short []byte, or array.
+type array []any
+
+func (a array) appendTo(b []byte) []byte {
+	b = append(b, 0x90|byte(len(a)))
+	for _, element := range a {
+		switch v := element.(type) {
+		case uint64:
+			b = binary.BigEndian.AppendUint64(append(b, 0xcf), v)
+		case bool:
+			b = append(b, map[bool]byte{false: 0xc2, true: 0xc3}[v])
+		case []byte:
+			b = append(append(b, 0xc4, byte(len(v))), v...)
+		default:
+			b = v.(array).appendTo(b)
+		}
+	}
+	return b
+}
+
+// fieldsOfEveryKind returns the fields of the messages by kind, with n for the indexes, terms, refs and counters.
+func fieldsOfEveryKind(n uint64) map[byte]array {
+	const reason, sum = uint64(raft.RefusedNoLeader), uint64(1)
+	position := array{n, n}
+	space := array{false, false}
+	return map[byte]array{
+		1:  {false, false, n, position},
+		2:  {false, false, n},
+		3:  {position, n},
+		4:  {n, false, position},
+		5:  {n, n, space, array{n, sum}, false, false, n},
+		6:  {n, space, array{n, sum}, n},
+		7:  {},
+		8:  {array{array{n, false, false, []byte{}}}},
+		9:  {array{n}, reason},
+		10: {n},
+		11: {n, n, reason},
+		12: {n},
+		13: {n, n},
+		14: {n},
+		15: {n, position},
+	}
 }
 
 // frame returns a handshake and one frame.
 func (f forger) frame(x forgedFrame) []byte {
-	body := []byte{0x9a}
-	integers := func(all ...uint64) {
-		for _, v := range all {
-			body = binary.BigEndian.AppendUint64(append(body, 0xcf), v)
-		}
-	}
-
-	integers(x.term, uint64(f.as.Boot), 0, x.a, x.b, x.c, x.flags)
-	body = slices.Concat(body, []byte{0xc4, byte(len(x.raw))}, x.raw, []byte{0x90 | byte(len(x.refs))})
-	integers(x.refs...)
-	body = slices.Concat(body, []byte{0x91, 0xc4, byte(len(x.payload))}, x.payload)
+	envelope := array{x.term, uint64(f.as.Boot)}
+	body := slices.Concat(envelope.appendTo(nil), x.fields.appendTo(nil), x.entries)
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), x.kind, 0, 0, 0)
 	return slices.Concat(f.handshake(1, 0), head, withChecksum(slices.Concat(head, body))[len(head)+len(body):], body)
 }
@@ -119,48 +166,50 @@ func (f forger) sendImpossible() {
 	last := uint64(s.Last)
 	garbage := []byte("garbage")
 	future := command.Command{ID: command.ID{Origin: uint64(f.as.Member), Boot: math.MaxUint64, Seq: 1}, Open: true}
+	ref := uint64(1)
 
 	frames := map[string]forgedFrame{
 		"an appended command that does not decode": {
-			kind: 3,
-			term: term,
-			a:    last,
-			b:    term,
-			c:    last + 1,
-			raw:  encodedEntry(last+1, term, raft.EntryCommand, garbage),
+			kind:    frameAppend,
+			term:    term,
+			fields:  array{array{last, term}, last + 1},
+			entries: encodedEntry(last+1, term, raft.EntryCommand, garbage),
 		},
 		"a membership without voters": {
-			kind: 3,
-			term: term,
-			a:    last,
-			b:    term,
-			raw:  encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil)),
+			kind:    frameAppend,
+			term:    term,
+			fields:  array{array{last, term}},
+			entries: encodedEntry(last+1, term, raft.EntryMembership, raft.Membership{}.AppendTo(nil)),
 		},
 		"a forwarded command that does not decode": {
-			kind:    8,
-			term:    term,
-			refs:    []uint64{1},
-			raw:     []byte{0},
-			payload: garbage,
+			kind:   frameForward,
+			term:   term,
+			fields: array{array{array{ref, false, false, garbage}}},
 		},
 		"a forwarded command of a later boot": {
-			kind:    8,
-			term:    term,
-			refs:    []uint64{1},
-			raw:     []byte{0},
-			payload: future.AppendTo(nil),
+			kind:   frameForward,
+			term:   term,
+			fields: array{array{array{ref, false, false, future.AppendTo(nil)}}},
 		},
-		"a refusal for an unknown reason":  {kind: 9, term: term, a: 200, refs: []uint64{1}},
-		"a refusal of a membership change": {kind: 9, term: term, a: 1, refs: []uint64{1 << 63}},
+		"a refusal for an unknown reason": {
+			kind:   frameForwardRefused,
+			term:   term,
+			fields: array{array{ref}, uint64(200)},
+		},
+		"a refusal of a membership change": {
+			kind:   frameForwardRefused,
+			term:   term,
+			fields: array{array{uint64(1 << 63)}, uint64(raft.RefusedNoLeader)},
+		},
 		"a repaired command that does not decode": {
-			kind: 14,
-			term: term,
-			raw:  encodedEntry(last, term, raft.EntryCommand, garbage),
+			kind:    frameRepairReply,
+			term:    term,
+			entries: encodedEntry(last, term, raft.EntryCommand, garbage),
 		},
 	}
 
-	for kind := byte(1); kind <= 15; kind++ {
-		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, a: 1, b: 1}
+	for kind, fields := range fieldsOfEveryKind(1) {
+		frames[fmt.Sprint("a far term in kind ", kind)] = forgedFrame{kind: kind, term: 1 << 50, fields: fields}
 	}
 
 	for what, x := range frames {
@@ -173,7 +222,7 @@ func (f forger) sendImpossible() {
 	f.send("a rollback", f.handshake(1, math.MaxUint64), true)
 	f.sendSnapshotOfAnotherMembership()
 	f.as.Boot = math.MaxUint64
-	f.send("a far boot", f.frame(forgedFrame{kind: 6}), true)
+	f.send("a far boot", f.frame(forgedFrame{kind: frameHeartbeatReply}), true)
 }
 
 func (f forger) sendSnapshotOfAnotherMembership() {
@@ -216,19 +265,21 @@ func TestForgedFrames(t *testing.T) {
 		f.sendImpossible()
 		for kind := byte(1); kind <= 16; kind++ {
 			f.send("large values", f.frame(forgedFrame{
-				kind: kind,
-				term: uint64(f.to.Runner.Status().Term),
-				a:    1 << 40,
-				b:    1 << 40,
-				c:    1 << 40,
+				kind:   kind,
+				term:   uint64(f.to.Runner.Status().Term),
+				fields: fieldsOfEveryKind(1 << 40)[kind],
 			}), false)
 		}
 	}
 
+	const commit, read = uint64(0), uint64(0)
+	const diverged = true
+	space := array{false, false}
+	stateHash := array{uint64(20), uint64(1)}
 	for want, x := range map[string]forgedFrame{
-		`"report"="removed"`:  {kind: 12, a: math.MaxUint64},
-		`"report"="conflict"`: {kind: 3, raw: encodedEntry(1, 1, raft.EntryNoop, nil)},
-		`"report"="diverged"`: {kind: 5, flags: 4, refs: []uint64{20, 1}},
+		`"report"="removed"`:  {kind: frameNotMember, fields: array{uint64(math.MaxUint64)}},
+		`"report"="conflict"`: {kind: frameAppend, entries: encodedEntry(1, 1, raft.EntryNoop, nil)},
+		`"report"="diverged"`: {kind: frameHeartbeat, fields: array{commit, read, space, stateHash, diverged}},
 	} {
 		nodetest.Eventually(t, "the refutation of "+want, func() error {
 			for line := range logged.Range {
@@ -256,7 +307,7 @@ func TestForgedFrames(t *testing.T) {
 		for _, other := range cluster.Members() { // while the member is down, it cannot contradict a later boot
 			f := forger{t, m.PeerIdentity(), other}
 			f.as.Boot += raft.Boot(30 * time.Minute.Milliseconds())
-			f.send("a later boot", f.frame(forgedFrame{kind: 4, term: 1}), false)
+			f.send("a later boot", f.frame(forgedFrame{kind: frameAppendReply, term: 1}), false)
 		}
 
 		if again := cluster.Restart(name); again.Identity.Member != m.Identity.Member {
@@ -282,7 +333,7 @@ func TestInvalidFramesAreLoggedAtBoundedRate(t *testing.T) {
 
 	began := time.Now()
 	f := forger{t, cluster.Member("a").PeerIdentity(), cluster.Member("b")}
-	damaged := f.frame(forgedFrame{kind: 4})
+	damaged := f.frame(forgedFrame{kind: frameAppendReply})
 	damaged[len(damaged)-1]++
 	for range 5 * logging.BurstLines {
 		f.send("a wrong checksum", damaged, true)

@@ -280,8 +280,9 @@ func TestForgedFramesNeedAMemberCertificate(t *testing.T) {
 	before := cluster.Status("a")
 
 	const forgedTerm = 100
-	body := binary.BigEndian.AppendUint64([]byte{0x9a, forgedTerm, 0xcf}, uint64(sender.Identity.Boot)) // msgpack
-	body = append(body, 0, 0, 0, 0, 0, 0xc0, 0xc0, 0xc0)
+	// In msgpack: [term, boot, any boot of the receiver], and [] for a heartbeat whose fields are all zero.
+	body := binary.BigEndian.AppendUint64([]byte{0x93, forgedTerm, 0xcf}, uint64(sender.Identity.Boot))
+	body = append(body, 0, 0x90)
 	header := []byte{byte(len(body)), 0, 0, 0, 5, 0, 0, 0}
 	forged := slices.Concat(helloOf(sender, target, 1), peerRecordOf(sender), header,
 		peerChecksum(header, body), body)

@@ -14,7 +14,8 @@ type Message struct {
 	Body             Body
 }
 
-// Body is one of the message bodies below.
+// Body is one of the message bodies below. Package transport sends their fields in the order of their declaration, so
+// that order is frozen, also in the structs that they contain. A new field goes at the end.
 type Body interface{ body() }
 
 // VoteRequest requests a vote or, with Pre, a pre-vote (thesis §3.4, §9.6). Transfer is set in a campaign that was

@@ -40,7 +40,7 @@ func FuzzBody(f *testing.F) {
 		if err := enc.add(raft.Message{Term: 1, FromBoot: 2, ToBoot: 3, Body: b}); err != nil {
 			f.Fatal(err)
 		}
-		f.Add(enc.buf.Bytes()[4], bytes.Clone(enc.buf.Bytes()[frameHeader:]))
+		f.Add(enc.buf.Bytes()[frameKindAt], bytes.Clone(enc.buf.Bytes()[frameHeader:]))
 	}
 
 	for _, claim := range hostileLengths() {
@@ -109,7 +109,7 @@ func FuzzFrames(f *testing.F) {
 // TestLengthsAllocateNothing: a large length of a list or string without elements does not allocate memory for them.
 func TestLengthsAllocateNothing(t *testing.T) {
 	for _, claim := range hostileLengths() {
-		for kind := uint8(frameVoteRequest); kind <= frameNotMember; kind++ {
+		for kind := uint8(frameVoteRequest); kind <= frameSnapshotRequest; kind++ {
 			dec := newDecoder()
 			if n := allocated(func() { _, _, _ = dec.message(kind, claim) }); n > decoderBytes {
 				t.Errorf("kind %d, body %x: %d bytes allocated", kind, claim, n)
@@ -125,7 +125,7 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 	list := func(head []byte, element ...byte) []byte {
 		return append(append(bytes.Clone(head), 0xdd, 0, n>>16, 0, 0), bytes.Repeat(element, n)...)
 	}
-	head := []byte{0x9a, 0, 0, 0, 0, 0, 0, 0}
+	head := []byte{0x93, 0, 0, 0, 0x91} // the envelope, and an array of one field
 	entry := raft.Entry{Index: 1, Term: 1, Kind: raft.EntryNoop}
 	entry.Seal()
 	enc := newEncoder()
@@ -151,15 +151,17 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 		body []byte
 		good bool
 	}{
-		"empty payloads":    {frameForward, list(append(bytes.Clone(head), 0xc0, 0xc0), 0xa0), false},
-		"payloads of none":  {frameForward, list(append(bytes.Clone(head), 0xc0, 0xc0), 0xc0), false},
-		"payloads of one":   {frameForward, list(append(bytes.Clone(head), 0xc0, 0xc0), 0xa1, 1), false},
-		"small refs":        {frameForwardRefused, append(list(append(bytes.Clone(head), 0xc0), 1), 0xc0), false},
-		"bytes as a list":   {frameAppend, append(list(head, 1), 0xc0, 0xc0), false},
+		"empty proposals":   {frameForward, list(head, 0x90), false},
+		"nil proposals":     {frameForward, list(head, 0xc0), false},
+		"empty payloads":    {frameForward, list(head, 0x94, 0, 0, 0, 0xa0), false},
+		"payloads of none":  {frameForward, list(head, 0x94, 0, 0, 0, 0xc0), false},
+		"payloads of one":   {frameForward, list(head, 0x94, 0, 0, 0, 0xa1, 1), false},
+		"small refs":        {frameForwardRefused, list(head, 1), false},
+		"bytes as a list":   {frameForward, list(slices.Concat(head, []byte{0x91, 0x94, 0, 0, 0}), 1), false},
 		"small entries":     {frameAppend, appended, true},
 		"usual proposals":   {frameForward, bytes.Clone(enc.buf.Bytes()[frameHeader:]), true},
 		"nested lists":      {frameForward, bytes.Repeat([]byte{0x91}, n), false},
-		"lists as payloads": {frameForward, list(append(bytes.Clone(head), 0xc0, 0xc0), 0x90), false},
+		"lists as payloads": {frameForward, list(head, 0x94, 0, 0, 0, 0x90), false},
 	} {
 		var err error
 		grown := allocated(func() { _, _, err = newDecoder().message(c.kind, c.body) })
@@ -172,20 +174,19 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 	}
 }
 
-// hostileLengths returns envelopes that end after the length of a list, string or map.
+// hostileLengths returns bodies that end after the length of a list, string or map, at every position and depth.
 func hostileLengths() [][]byte {
+	// [0, 0, 0] [[[0, 0, 0, nil]], 0, 0, 0, 0, 0, 0]: a Forward, with as many fields as the longest message.
+	valid := []byte{0x93, 0, 0, 0, 0x97, 0x91, 0x94, 0, 0, 0, 0xc0, 0, 0, 0, 0, 0, 0}
+
 	var claims [][]byte
-	for fields := range 10 {
-		head := []byte{0x9a} // an array of ten elements
-		for range fields {
-			head = append(head, 0)
-		}
+	for at := range valid {
 		for _, length := range [][]byte{
 			{0xdd, 0xff, 0xff, 0xff, 0xff}, {0xdc, 0xff, 0xff}, {0xc6, 0xff, 0xff, 0xff, 0xff},
 			{0xdb, 0x7f, 0xff, 0xff, 0xff}, {0xdf, 0xff, 0xff, 0xff, 0xff},
 			{0xdd, 0, 0, 0, 1, 0xc6, 0xff, 0xff, 0xff, 0xff},
 		} {
-			claims = append(claims, append(bytes.Clone(head), length...))
+			claims = append(claims, slices.Concat(valid[:at], length))
 		}
 	}
 	return claims

@@ -3,84 +3,57 @@ package transport
 import (
 	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
-	"math"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
 
 	"raftsman.dev/node/raft"
 )
 
-const (
-	frameHeader = 12
-	maxFrame    = 64 << 20
-	// bodyStepBytes is how much of a body is allocated before it has arrived, and so what a wrong length can cost. A
-	// frame with a request of the default maximum size fits, so it is not copied while it grows.
-	bodyStepBytes = 2 << 20
-)
+// The body of a message's frame has three parts. msgpack encodes a struct as the array of its fields, in the order of
+// their declaration, so the types of package raft are the format:
+//
+//	message    Term 3, FromBoot 1, ToBoot 2, Append{Prev: 7@2, Commit: 6, Entries: 8@3 9@3}
+//
+//	envelope   [3, 1, 2]
+//	fields     [[7, 2], 6]
+//	entries    8@3 9@3, encoded as in the log
+//
+// Entries bypass msgpack because they are most of the bytes. The library would copy each payload. raft.DecodeEntry
+// leaves the payload in the frame, and verifies the checksum that the entry has had since the leader appended it.
 
-// The kinds of frames, frozen.
-const (
-	frameVoteRequest uint8 = iota + 1
-	frameVoteReply
-	frameAppend
-	frameAppendReply
-	frameHeartbeat
-	frameHeartbeatReply
-	frameTimeoutNow
-	frameForward
-	frameForwardRefused
-	frameReadRequest
-	frameReadReply
-	frameNotMember
-	frameRepairRequest
-	frameRepairReply
-	frameSnapshotRequest
-	framePing
-	framePong
-)
-
-// ErrFrame: the bytes are not a valid frame.
-var ErrFrame = errors.New("malformed frame")
-
-// envelope is the body of every frame: a msgpack array of these fields. The package documentation lists their content
-// for each kind.
+// envelope holds the fields that all messages have. Sender and receiver are known from the handshake.
 type envelope struct {
-	//lint:ignore U1000 the library reads this tag: it makes the body an array
-	_struct  bool `codec:",toarray"`
-	Term     uint64
-	FromBoot uint64
-	ToBoot   uint64
-	A, B, C  uint64 // integers, depending on the kind
-	Flags    uint8
-	Raw      rawBytes // encoded entries, or one flag byte for each proposal
-	Refs     []uint64 // references of proposals, or index and checksum of the state
-	Payloads [][]byte
+	Term     raft.Term
+	FromBoot raft.Boot
+	ToBoot   raft.Boot
 }
 
-// rawBytes is a byte string that aliases the body from which it is decoded. The library would copy a plain []byte.
-type rawBytes []byte
+// appendFields is a raft.Append without its entries.
+type appendFields struct {
+	Prev   raft.Position
+	Commit raft.Index
+}
 
-// MarshalBinary implements encoding.BinaryMarshaler, without which the library does not call UnmarshalBinary.
-func (r *rawBytes) MarshalBinary() ([]byte, error) { return *r, nil }
+// repairReplyFields is a raft.RepairReply without its entries.
+type repairReplyFields struct {
+	First raft.Index
+}
 
-// UnmarshalBinary keeps its argument, which is a part of the body. No body is reused.
-func (r *rawBytes) UnmarshalBinary(b []byte) error {
-	*r = b
-	return nil
+func handle() *codec.MsgpackHandle {
+	h := &codec.MsgpackHandle{}
+	h.StructToArray = true
+	h.WriteExt = true // byte strings have the type bin, not str
+	// measure has checked all lengths, so each slice may be allocated at once. Growing in steps would take more memory.
+	h.MaxInitLen = maxFrame
+	return h
 }
 
 // encoder encodes messages as frames in one buffer.
 type encoder struct {
 	buf      bytes.Buffer
 	enc      *codec.Encoder
-	env      envelope
-	raw      []byte
-	refs     []uint64
-	payloads [][]byte
+	envelope envelope // a local variable would be allocated for each message
 }
 
 func newEncoder() *encoder {
@@ -89,338 +62,191 @@ func newEncoder() *encoder {
 	return e
 }
 
-func handle() *codec.MsgpackHandle {
-	h := &codec.MsgpackHandle{}
-	h.WriteExt = true
-	return h
-}
-
 // add appends the frame of a message. If the message cannot be encoded, it returns an error and appends nothing.
 func (e *encoder) add(m raft.Message) error {
 	start := e.buf.Len()
-	kind, err := e.fill(m)
-	if err != nil {
-		return err
-	}
-
 	e.buf.Write(make([]byte, frameHeader))
-	if err := e.enc.Encode(&e.env); err != nil {
+	kind, err := e.writeBody(m)
+	if err != nil {
 		e.buf.Truncate(start)
 		return fmt.Errorf("encode %T: %w", m.Body, err)
 	}
 
-	b := e.buf.Bytes()[start:]
-	if len(b)-frameHeader > maxFrame {
+	frame := e.buf.Bytes()[start:]
+	if len(frame) > frameHeader+maxFrame {
 		e.buf.Truncate(start)
-		return fmt.Errorf("%T of %d bytes exceeds the maximum of %d: %w", m.Body, len(b), maxFrame, ErrFrame)
+		return fmt.Errorf("%T of %d bytes exceeds the maximum of %d: %w", m.Body, len(frame), maxFrame, ErrFrame)
 	}
 
-	binary.LittleEndian.PutUint32(b, uint32(len(b)-frameHeader))
-	b[4] = kind
-	binary.LittleEndian.PutUint32(b[8:], frameSum(b[:8], b[frameHeader:]))
+	sealFrame(frame, kind)
 	return nil
 }
 
-func frameSum(head, body []byte) uint32 {
-	return crc32.Update(crc32.Checksum(head, castagnoli()), castagnoli(), body)
-}
-
-func packFlags(flags ...bool) uint8 {
-	var f uint8
-	for i, set := range flags {
-		if set {
-			f |= 1 << i
-		}
-	}
-	return f
-}
-
-func (e *encoder) fill(m raft.Message) (kind uint8, err error) {
-	v := &e.env
-	*v = envelope{Term: uint64(m.Term), FromBoot: uint64(m.FromBoot), ToBoot: uint64(m.ToBoot)}
-	switch b := m.Body.(type) {
-	case raft.VoteRequest:
-		v.Flags = packFlags(b.Pre, b.Transfer)
-		v.A = b.Campaign
-		v.B = uint64(b.Last.Index)
-		v.C = uint64(b.Last.Term)
-		return frameVoteRequest, nil
-	case raft.VoteReply:
-		v.Flags, v.A = packFlags(b.Pre, b.Granted), b.Campaign
-		return frameVoteReply, nil
-	case raft.Append:
-		v.A = uint64(b.Prev.Index)
-		v.B = uint64(b.Prev.Term)
-		v.C = uint64(b.Commit)
-		v.Raw = e.entries(b.Entries)
-		return frameAppend, nil
-	case raft.AppendReply:
-		v.Flags = packFlags(b.Rejected)
-		v.A = uint64(b.Match)
-		v.B = uint64(b.Hint.Index)
-		v.C = uint64(b.Hint.Term)
-		return frameAppendReply, nil
-	case raft.Heartbeat:
-		v.Flags = packFlags(b.Space.Low, b.Space.Out, b.Diverged, b.NoReply)
-		v.A = uint64(b.Commit)
-		v.B = b.Read
-		v.C = uint64(b.Replicated)
-		e.fillStateHash(b.StateHash)
-		return frameHeartbeat, nil
-	case raft.HeartbeatReply:
-		v.Flags, v.A = packFlags(b.Space.Low, b.Space.Out), b.Read
-		v.B = uint64(b.Delay)
-		e.fillStateHash(b.StateHash)
-		return frameHeartbeatReply, nil
-	case raft.TimeoutNow:
-		return frameTimeoutNow, nil
+func (e *encoder) writeBody(m raft.Message) (kind uint8, err error) {
+	kind, fields, entries := split(m.Body)
+	if kind == 0 {
+		return 0, fmt.Errorf("it cannot be sent to another member: %w", ErrFrame)
 	}
 
-	if kind := e.fillRepair(m.Body); kind != 0 {
-		return kind, nil
+	e.envelope = envelope{Term: m.Term, FromBoot: m.FromBoot, ToBoot: m.ToBoot}
+	if err := e.enc.Encode(&e.envelope); err != nil {
+		return 0, err
 	}
-	return e.fillRequest(m.Body)
-}
+	if err := e.enc.Encode(fields); err != nil {
+		return 0, err
+	}
 
-// entries encodes entries one after another.
-func (e *encoder) entries(entries []raft.Entry) []byte {
-	e.raw = e.raw[:0]
+	e.buf.Grow(entrySizes(entries))
 	for i := range entries {
-		e.raw = entries[i].AppendTo(e.raw)
+		e.buf.Write(entries[i].AppendTo(e.buf.AvailableBuffer()))
 	}
-	return e.raw
+	return kind, nil
 }
 
-// fillStateHash sets the index and checksum of the state, if there is one.
-func (e *encoder) fillStateHash(p raft.StateHash) {
-	if p.Index != 0 {
-		e.refs = append(e.refs[:0], uint64(p.Index), uint64(p.Sum))
-		e.env.Refs = e.refs
-	}
-}
-
-// fillRequest encodes messages that carry requests of clients, and their answers.
-func (e *encoder) fillRequest(body raft.Body) (kind uint8, err error) {
-	v := &e.env
+// split returns the parts of a message's frame. The kind is 0 if there is no such frame. decoder.join is the inverse.
+func split(body raft.Body) (kind uint8, fields any, entries []raft.Entry) {
 	switch b := body.(type) {
+	case raft.Append:
+		return frameAppend, appendFields{Prev: b.Prev, Commit: b.Commit}, b.Entries
+	case raft.RepairReply:
+		return frameRepairReply, repairReplyFields{First: b.First}, b.Entries
+	case raft.VoteRequest:
+		kind = frameVoteRequest
+	case raft.VoteReply:
+		kind = frameVoteReply
+	case raft.AppendReply:
+		kind = frameAppendReply
+	case raft.Heartbeat:
+		kind = frameHeartbeat
+	case raft.HeartbeatReply:
+		kind = frameHeartbeatReply
+	case raft.TimeoutNow:
+		kind = frameTimeoutNow
 	case raft.Forward:
-		e.refs = e.refs[:0]
-		e.payloads = e.payloads[:0]
-		e.raw = e.raw[:0]
-		for _, p := range b.Proposals {
-			e.refs = append(e.refs, p.Ref)
-			e.payloads = append(e.payloads, p.Payload)
-			e.raw = append(e.raw, packFlags(p.Grows, p.Repairs))
-		}
-		v.Refs = e.refs
-		v.Payloads = e.payloads
-		v.Raw = e.raw
-		return frameForward, nil
+		kind = frameForward
 	case raft.ForwardRefused:
-		v.A, v.Refs = uint64(b.Reason), b.Refs
-		return frameForwardRefused, nil
+		kind = frameForwardRefused
 	case raft.ReadRequest:
-		v.A = b.Ref
-		return frameReadRequest, nil
+		kind = frameReadRequest
 	case raft.ReadReply:
-		v.A = b.Ref
-		v.B = uint64(b.Index)
-		v.C = uint64(b.Reason)
-		return frameReadReply, nil
+		kind = frameReadReply
 	case raft.NotMember:
-		v.A = uint64(b.Config)
-		return frameNotMember, nil
+		kind = frameNotMember
+	case raft.RepairRequest:
+		kind = frameRepairRequest
+	case raft.SnapshotRequest:
+		kind = frameSnapshotRequest
 	}
-	return 0, fmt.Errorf("%T cannot be sent to another member: %w", body, ErrFrame)
-}
-
-// readFrame reads one frame. The body is newly allocated, and the message may keep it.
-func readFrame(r io.Reader) (kind uint8, body []byte, err error) {
-	var head [frameHeader]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return 0, nil, err
-	}
-
-	n := binary.LittleEndian.Uint32(head[:])
-	if n > maxFrame {
-		return 0, nil, fmt.Errorf("frame has a length of %d bytes, the maximum is %d: %w", n, maxFrame, ErrFrame)
-	}
-
-	for len(body) < int(n) {
-		at := len(body)
-		body = append(body, make([]byte, min(int(n)-at, bodyStepBytes))...)
-		if _, err := io.ReadFull(r, body[at:]); err != nil {
-			return 0, nil, err
-		}
-	}
-
-	if binary.LittleEndian.Uint32(head[8:]) != frameSum(head[:8], body) {
-		return 0, nil, fmt.Errorf("checksum of a frame of kind %d does not match: %w", head[4], ErrFrame)
-	}
-	return head[4], body, nil
+	return kind, body, nil
 }
 
 // decoder decodes frames as messages.
 type decoder struct {
-	dec    *codec.Decoder
-	handle *codec.MsgpackHandle
-	env    envelope
+	dec      *codec.Decoder
+	envelope envelope // as in encoder
 }
 
-func newDecoder() *decoder {
-	h := handle()
-	return &decoder{dec: codec.NewDecoderBytes(nil, h), handle: h}
-}
+func newDecoder() *decoder { return &decoder{dec: codec.NewDecoderBytes(nil, handle())} }
 
-// reset drops the references to the last frame.
-func (d *decoder) reset() {
-	d.env = envelope{}
-	d.dec.ResetBytes([]byte{})
-}
+// reset drops the reference to the last frame. The library ignores a reset to nil.
+func (d *decoder) reset() { d.dec.ResetBytes([]byte{}) }
 
-// message decodes the body of a frame. known is false for a kind that this version does not support.
+// message decodes the body of a frame. known is false for a kind that is no message in this version. Errors match
+// ErrFrame.
 func (d *decoder) message(kind uint8, body []byte) (m raft.Message, known bool, err error) {
 	if kind < frameVoteRequest || kind > frameSnapshotRequest {
 		return raft.Message{}, false, nil
 	}
-	if err := measure(body); err != nil {
-		return raft.Message{}, false, fmt.Errorf("frame of kind %d: %w", kind, err)
-	}
-
-	d.env = envelope{}
-	// Limits what the codec allocates for a list before it has read the elements.
-	d.handle.MaxInitLen = max(1, len(body))
-	d.dec.ResetBytes(body)
-	if err := d.decode(); err != nil {
-		return raft.Message{}, false, fmt.Errorf("frame of kind %d: %w: %w", kind, ErrFrame, err)
-	}
-
-	v := &d.env
-	m = raft.Message{Term: raft.Term(v.Term), FromBoot: raft.Boot(v.FromBoot), ToBoot: raft.Boot(v.ToBoot)}
-	m.Body, err = d.body(kind)
-	return m, true, err
-}
-
-// decode decodes the body. The codec panics on some invalid bodies, and decode returns these panics as errors.
-func (d *decoder) decode() (err error) {
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("invalid msgpack: %v", r)
-		}
-	}()
-	return d.dec.Decode(&d.env)
-}
-
-func (d *decoder) body(kind uint8) (raft.Body, error) {
-	v := &d.env
-	first, second := v.Flags&1 != 0, v.Flags&2 != 0
-	switch kind {
-	case frameVoteRequest:
-		return raft.VoteRequest{
-			Pre:      first,
-			Transfer: second,
-			Campaign: v.A,
-			Last:     raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
-		}, nil
-	case frameVoteReply:
-		return raft.VoteReply{Pre: first, Granted: second, Campaign: v.A}, nil
-	case frameAppend:
-		return d.append()
-	case frameAppendReply:
-		return raft.AppendReply{
-			Rejected: first,
-			Match:    raft.Index(v.A),
-			Hint:     raft.Position{Index: raft.Index(v.B), Term: raft.Term(v.C)},
-		}, nil
-	case frameHeartbeat:
-		p, err := d.stateHash()
-		return raft.Heartbeat{
-			Commit:     raft.Index(v.A),
-			Read:       v.B,
-			Space:      raft.Space{Low: first, Out: second},
-			StateHash:  p,
-			Diverged:   v.Flags&4 != 0,
-			NoReply:    v.Flags&8 != 0,
-			Replicated: raft.Index(v.C),
-		}, err
-	case frameHeartbeatReply:
-		p, err := d.stateHash()
-		return raft.HeartbeatReply{
-			Read:      v.A,
-			Space:     raft.Space{Low: first, Out: second},
-			StateHash: p,
-			Delay:     int(v.B),
-		}, err
-	case frameTimeoutNow:
-		return raft.TimeoutNow{}, nil
-	case frameForward:
-		return d.forward()
-	case frameForwardRefused:
-		return raft.ForwardRefused{Refs: v.Refs, Reason: raft.Refusal(v.A)}, nil
-	case frameReadRequest:
-		return raft.ReadRequest{Ref: v.A}, nil
-	case frameReadReply:
-		return raft.ReadReply{Ref: v.A, Index: raft.Index(v.B), Reason: raft.Refusal(v.C)}, nil
-	case frameNotMember:
-		return raft.NotMember{Config: raft.Index(v.A)}, nil
-	}
-
-	return d.repair(kind)
-}
-
-func (d *decoder) stateHash() (raft.StateHash, error) {
-	refs := d.env.Refs
-	switch {
-	case len(refs) == 0:
-		return raft.StateHash{}, nil
-	case len(refs) == 2 && refs[1] <= math.MaxUint32:
-		return raft.StateHash{Index: raft.Index(refs[0]), Sum: uint32(refs[1])}, nil
-	}
-	return raft.StateHash{}, fmt.Errorf("state checksum with %d integers: %w", len(d.env.Refs), ErrFrame)
-}
-
-func (d *decoder) append() (raft.Body, error) {
-	v := &d.env
-	entries, err := d.entries()
+	m, err = d.decode(kind, body)
 	if err != nil {
-		return nil, fmt.Errorf("append: %w: %w", ErrFrame, err)
+		return raft.Message{}, false, fmt.Errorf("%w of kind %d: %w", ErrFrame, kind, err)
 	}
-	return raft.Append{
-		Prev:    raft.Position{Index: raft.Index(v.A), Term: raft.Term(v.B)},
-		Commit:  raft.Index(v.C),
-		Entries: entries,
-	}, nil
+	return m, true, nil
 }
 
-// entries decodes the entries in Raw and verifies the checksum of each.
-func (d *decoder) entries() (entries []raft.Entry, err error) {
-	if n := countEntries(d.env.Raw); n > 0 {
-		entries = make([]raft.Entry, 0, n)
+func (d *decoder) decode(kind uint8, body []byte) (raft.Message, error) {
+	packed, entries, err := measure(kind, body)
+	if err != nil {
+		return raft.Message{}, err
 	}
-	for b := d.env.Raw; len(b) > 0; {
+
+	d.dec.ResetBytes(packed)
+	d.envelope = envelope{} // the library does not clear the fields that a short array lacks
+	if err := d.dec.Decode(&d.envelope); err != nil {
+		return raft.Message{}, err
+	}
+
+	m := raft.Message{Term: d.envelope.Term, FromBoot: d.envelope.FromBoot, ToBoot: d.envelope.ToBoot}
+	m.Body, err = d.join(kind, entries)
+	return m, err
+}
+
+// join decodes the fields that follow the envelope, and adds the entries if the kind has any.
+func (d *decoder) join(kind uint8, entries []byte) (raft.Body, error) {
+	switch kind {
+	case frameAppend:
+		fields, all, err := decodeWithEntries[appendFields](d, entries)
+		return raft.Append{Prev: fields.Prev, Commit: fields.Commit, Entries: all}, err
+	case frameRepairReply:
+		fields, all, err := decodeWithEntries[repairReplyFields](d, entries)
+		return raft.RepairReply{First: fields.First, Entries: all}, err
+	case frameVoteRequest:
+		return decodeFields[raft.VoteRequest](d)
+	case frameVoteReply:
+		return decodeFields[raft.VoteReply](d)
+	case frameAppendReply:
+		return decodeFields[raft.AppendReply](d)
+	case frameHeartbeat:
+		return decodeFields[raft.Heartbeat](d)
+	case frameHeartbeatReply:
+		return decodeFields[raft.HeartbeatReply](d)
+	case frameTimeoutNow:
+		return decodeFields[raft.TimeoutNow](d)
+	case frameForward:
+		return decodeFields[raft.Forward](d)
+	case frameForwardRefused:
+		return decodeFields[raft.ForwardRefused](d)
+	case frameReadRequest:
+		return decodeFields[raft.ReadRequest](d)
+	case frameReadReply:
+		return decodeFields[raft.ReadReply](d)
+	case frameNotMember:
+		return decodeFields[raft.NotMember](d)
+	case frameRepairRequest:
+		return decodeFields[raft.RepairRequest](d)
+	}
+	return decodeFields[raft.SnapshotRequest](d)
+}
+
+func decodeFields[T any](d *decoder) (fields T, err error) {
+	err = d.dec.Decode(&fields)
+	return fields, err
+}
+
+// decodeWithEntries decodes the fields, and then the entries in b. Their payloads alias b.
+func decodeWithEntries[T any](d *decoder, b []byte) (fields T, entries []raft.Entry, err error) {
+	fields, err = decodeFields[T](d)
+	if err != nil || len(b) == 0 {
+		return fields, nil, err
+	}
+
+	entries = make([]raft.Entry, 0, countEntries(b))
+	for len(b) > 0 {
 		e, rest, err := raft.DecodeEntry(b)
 		if err != nil {
-			return nil, err
+			return fields, nil, err
 		}
-		entries, b = append(entries, e), rest
+		entries = append(entries, e)
+		b = rest
 	}
-	return entries, nil
+	return fields, entries, nil
 }
 
-func (d *decoder) forward() (raft.Body, error) {
-	v := &d.env
-	if len(v.Refs) != len(v.Payloads) || len(v.Refs) != len(v.Raw) {
-		return nil, fmt.Errorf("forward with %d references, %d payloads and %d flags: %w",
-			len(v.Refs), len(v.Payloads), len(v.Raw), ErrFrame)
+// countEntries returns the number of entries in b. It reads only the length of the payload, with which each begins.
+func countEntries(b []byte) (n int) {
+	for ; len(b) >= raft.EntryHeaderSize; n++ {
+		size := uint64(raft.EntryHeaderSize) + uint64(binary.LittleEndian.Uint32(b))
+		b = b[min(size, uint64(len(b))):]
 	}
-	f := raft.Forward{Proposals: make([]raft.Proposal, len(v.Refs))}
-	for i := range v.Refs {
-		f.Proposals[i] = raft.Proposal{
-			Ref:     v.Refs[i],
-			Grows:   v.Raw[i]&1 != 0,
-			Repairs: v.Raw[i]&2 != 0,
-			Payload: v.Payloads[i],
-		}
-	}
-	return f, nil
+	return n
 }

@@ -2,10 +2,88 @@ package transport
 
 import (
 	"bytes"
+	"encoding/hex"
+	"errors"
+	"os"
+	"reflect"
+	"strings"
 	"testing"
 
 	"raftsman.dev/node/raft"
 )
+
+// TestGoldenFrames pins the frame of every kind of Raft message. The file has a line for each of bodies.
+func TestGoldenFrames(t *testing.T) {
+	text, err := os.ReadFile("testdata/frames.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := strings.Fields(string(text))
+
+	for i, body := range bodies() {
+		enc := newEncoder()
+		if err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: body}); err != nil {
+			t.Fatal(err)
+		}
+		if got := hex.EncodeToString(enc.buf.Bytes()); i >= len(want) || got != want[i] {
+			t.Errorf("the frame of %T is new or has changed, and this needs a new version: %s", body, got)
+		}
+	}
+}
+
+// TestFieldsOfOtherVersions: unknown fields of a newer version are skipped, and the fields that an older version lacks
+// are zero, whatever the previous frame contained.
+func TestFieldsOfOtherVersions(t *testing.T) {
+	dec := newDecoder()
+	for _, c := range []struct {
+		name string
+		body []byte
+		want raft.Message
+	}{
+		{
+			"more fields",
+			[]byte{0x94, 3, 1, 2, 99, 0x93, 0x93, 7, 2, 99, 6, 0x91, 99}, // [3, 1, 2, 99] [[7, 2, 99], 6, [99]]
+			raft.Message{
+				Term:     3,
+				FromBoot: 1,
+				ToBoot:   2,
+				Body:     raft.Append{Prev: raft.Position{Index: 7, Term: 2}, Commit: 6},
+			},
+		},
+		{
+			"fewer fields",
+			[]byte{0x91, 3, 0x91, 0x91, 7}, // [3] [[7]]
+			raft.Message{Term: 3, Body: raft.Append{Prev: raft.Position{Index: 7}}},
+		},
+	} {
+		got, _, err := dec.message(frameAppend, c.body)
+		if err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: decoded as %+v with error %v, want %+v", c.name, got, err, c.want)
+		}
+	}
+}
+
+// TestDamagedRepairIsRefused: a repair reply with a damaged entry, or with one whose content is missing, is rejected.
+func TestDamagedRepairIsRefused(t *testing.T) {
+	good := raft.Entry{Index: 8, Term: 3, Kind: raft.EntryCommand, Payload: []byte("put")}
+	good.Seal()
+	other := good
+	other.Payload = []byte("pat")
+
+	for _, e := range []raft.Entry{other, {Index: 8, Term: 3, Sum: good.Sum}} {
+		enc := newEncoder()
+		if err := enc.add(raft.Message{Body: raft.RepairReply{First: 1, Entries: []raft.Entry{e}}}); err != nil {
+			t.Fatal(err)
+		}
+		kind, body, err := readFrame(bytes.NewReader(enc.buf.Bytes()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if m, _, err := newDecoder().message(kind, body); !errors.Is(err, ErrFrame) {
+			t.Errorf("%+v was accepted as %+v (%v)", e, m, err)
+		}
+	}
+}
 
 // TestLargeAppendIsCopiedOnce: entries stay in the buffer into which their frame is read.
 func TestLargeAppendIsCopiedOnce(t *testing.T) {

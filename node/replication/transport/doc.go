@@ -167,33 +167,36 @@
 //	8      4    CRC-32C of the first 8 bytes and the body
 //	12     n    body
 //
-// The body is a msgpack array of ten elements: the term, the boot of the sender, the boot of the intended receiver (0
-// for any), three integers a, b and c, an integer with flags, a byte string raw, a list of integers refs, and a list of
-// byte strings payloads. Unused elements are 0 or nil. Package raft documents the meaning of the messages.
+// The body of a Raft message is two msgpack arrays: the term, the boot of the sender and the boot of the intended
+// receiver (0 for any); then the fields of the message. Kinds 3 and 14 end with entries, one after another, encoded as
+// in the log. codec.go has an example, and package raft documents the fields.
 //
-//	kind  message           content
-//	1     VoteRequest       a campaign, b index and c term of the last entry; flags 1 pre-vote, 2 leadership transfer
-//	2     VoteReply         a campaign; flags 1 pre-vote, 2 granted
-//	3     Append            a index and b term of the previous entry, c commit index; raw entries
-//	4     AppendReply       a match index, b index and c term of the hint; flags 1 rejected
-//	5     Heartbeat         a commit index, b read round, c replicated index; flags 1 low on space, 2 out of space,
-//	                        4 diverged, 8 no reply; refs index and checksum of the state, or nil
-//	6     HeartbeatReply    a read round, b delay; flags 1 low on space, 2 out of space; refs as in Heartbeat
+//	kind  message           fields
+//	1     VoteRequest       Pre, Transfer, Campaign, Last [Index, Term]
+//	2     VoteReply         Pre, Granted, Campaign
+//	3     Append            Prev [Index, Term], Commit
+//	4     AppendReply       Match, Rejected, Hint [Index, Term]
+//	5     Heartbeat         Commit, Read, Space [Low, Out], StateHash [Index, Sum], Diverged, NoReply, Replicated
+//	6     HeartbeatReply    Read, Space [Low, Out], StateHash [Index, Sum], Delay
 //	7     TimeoutNow
-//	8     Forward           refs and payloads of the proposals; raw one byte for each: 1 lets the data grow, 2 repairs
-//	9     ForwardRefused    a reason; refs of the proposals
-//	10    ReadRequest       a ref
-//	11    ReadReply         a ref, b read index, c reason of a refusal
-//	12    NotMember         a configuration index; the receiver is not a member
-//	13    RepairRequest     a first and b last index of the damaged entries
-//	14    RepairReply       a first index in the log of the sender; raw entries
-//	15    SnapshotRequest   a minimum index, b index and c term of a committed entry
-//	16    ping              no array, but a clock that only the sender interprets (8 bytes), and the sender's report
-//	                        in milliseconds: its wait plus one (4) and its round trip to a quorum (4), or zeros for
-//	                        none (see Contact); sent twice a second
-//	17    pong              as a ping, with the clock of the ping, or 0 if other bytes arrive while a ping is overdue;
-//	                        the only frame of the acceptor
+//	8     Forward           Proposals [[Ref, Grows, Repairs, Payload], ...]
+//	9     ForwardRefused    Refs [...], Reason
+//	10    ReadRequest       Ref
+//	11    ReadReply         Ref, Index, Reason
+//	12    NotMember         Config
+//	13    RepairRequest     From, To
+//	14    RepairReply       First
+//	15    SnapshotRequest   Min, Committed [Index, Term]
 //
-// Entries are stored one after another in the encoding of package raft (codec.go), as in the log. A reader skips frames
-// of an unknown kind, so that a newer version can add some. It can also add elements to the array, but no lists.
+// A reader skips frames of an unknown kind, and unknown fields at the end of an array. Fields that an array lacks are
+// zero. So a newer version can add kinds, and fields at the end of a struct.
+//
+// The dialer sends a ping (kind 16) twice a second. A pong (kind 17) is the only frame of the other side. Their bodies
+// are not msgpack:
+//
+//	offset size
+//	0      8    a clock that only the dialer interprets. A pong has the clock of its ping, or 0 if it reports
+//	            that other bytes arrive while a ping is overdue
+//	8      4    Contact.Wait of the sender in milliseconds, plus one; 0 if the frame has no report
+//	12     4    Contact.QuorumRoundTrip of the sender in milliseconds
 package transport

@@ -3,111 +3,114 @@ package transport
 import (
 	"encoding/binary"
 	"fmt"
-
-	"raftsman.dev/node/raft"
 )
 
+// The library allocates a slice as soon as it has read the length of an array. So a body is measured before it is
+// decoded. Checking lengths against the remaining bytes is not enough, because small elements grow:
+//
+//	a Forward with                      in the frame   in memory
+//	a length of 2^32-1, no elements     5 bytes        172 GB      rejected: the elements are missing
+//	60 million proposals that are nil   60 MB          2.4 GB      rejected: it grows too much
+//	100,000 proposals of 40 bytes       5.4 MB         8.8 MB      accepted
+
 // maxGrowth and freeGrowth limit the memory that a decoded body may take: maxGrowth times its encoded size, and
-// freeGrowth bytes more. Lists of small elements grow most: an empty payload takes one byte in the frame, and a whole
-// proposal in memory.
+// freeGrowth bytes more. Entries need no measuring: a raft.Entry takes less than maxGrowth times its encoded header.
 const (
 	maxGrowth  = 4
 	freeGrowth = 1 << 20
 )
 
-// Additional memory in bytes for each integer in a list, and for each payload: its slice, rounding by the allocator,
-// and the proposal.
+// The memory for one element of a list. Only two messages have a list besides their entries.
 const (
-	numberGrowth  = 8
-	payloadGrowth = 24 + 16 + 48
+	refBytes      = 8       // in ForwardRefused
+	proposalBytes = 40 + 16 // in Forward: the struct, and the allocator's rounding of a small payload
 )
 
-// The positions of the lists in an envelope.
+// The depths at which arrays occur. The limit also bounds the recursion of meter and library.
 const (
-	fieldRefs     = 8
-	fieldPayloads = 9
+	depthMessage = 1 // the envelope, or the fields of the message
+	depthField   = 2 // a list, or a struct such as raft.Position
+	maxDepth     = 3 // a struct in a list
 )
 
-// msgpackNil is the encoding of nil. The other type bytes of msgpack are named where they are read.
-const msgpackNil = 0xc0
-
-// meter reads a body before it is decoded and computes how much memory it will take.
+// meter reads msgpack without decoding it, and adds up how much memory the decoded values will take.
 type meter struct {
-	b    []byte
-	cost int
+	b            []byte // not read yet
+	elementBytes int
+	cost         int
 }
 
-// measure rejects a body that is not an envelope, or that would take much more memory than its encoded size. The body
-// of a newer version may have additional fields, but no additional lists.
-func measure(body []byte) error {
-	m := meter{b: body}
-	fields, err := m.list()
-	if err != nil {
-		return err
+// measure divides the body of a message into its two msgpack arrays and the entries after them. It rejects a body that
+// would take much more memory than its encoded size, and the types that no message has: maps and extensions.
+func measure(kind uint8, body []byte) (packed, entries []byte, err error) {
+	m := meter{b: body, elementBytes: refBytes}
+	if kind == frameForward {
+		m.elementBytes = proposalBytes
 	}
-	for at := range fields {
-		if err := m.field(at); err != nil {
-			return err
+
+	for range 2 { // the envelope and the fields
+		if err := m.array(depthMessage); err != nil {
+			return nil, nil, err
 		}
 	}
 
 	if m.cost > maxGrowth*len(body)+freeGrowth {
-		return fmt.Errorf("a body of %d bytes would take %d bytes of memory: %w", len(body), m.cost, ErrFrame)
+		return nil, nil, fmt.Errorf("a body of %d bytes would take %d bytes of memory", len(body), m.cost)
 	}
-	return nil
+	return body[:len(body)-len(m.b)], m.b, nil
 }
 
-// field reads one field of the envelope.
-func (m *meter) field(at int) error {
-	isList := at == fieldRefs || at == fieldPayloads
-	if !isList || len(m.b) == 0 || m.b[0] == msgpackNil {
-		return m.scalar()
+// array reads an array with all its elements.
+func (m *meter) array(depth int) error {
+	if !m.atArray() || depth > maxDepth {
+		return m.malformed()
 	}
-
-	n, err := m.list()
+	n, err := m.arrayLength()
 	if err != nil {
 		return err
 	}
-	if at == fieldPayloads {
-		m.cost += n * payloadGrowth
-	} else {
-		m.cost += n * numberGrowth
-	}
 
 	for range n {
-		if err := m.scalar(); err != nil {
+		if depth == depthField {
+			m.cost += m.elementBytes
+		}
+
+		if m.atArray() {
+			err = m.array(depth + 1)
+		} else {
+			err = m.scalar()
+		}
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// list reads the length of a list. Every element takes at least one byte, so the length cannot exceed the remaining
-// bytes.
-func (m *meter) list() (n int, err error) {
+// The type bytes of msgpack's arrays. The other type bytes are named where they are read.
+const (
+	msgpackFixArray = 0x90 // plus a length of up to 15
+	msgpackArray16  = 0xdc
+	msgpackArray32  = 0xdd
+)
+
+func (m *meter) atArray() bool {
 	if len(m.b) == 0 {
-		return 0, m.malformed()
+		return false
 	}
-
 	c := m.b[0]
-	switch {
-	case c&0xf0 == 0x90: // fixarray
-		n, err = int(c&0x0f), m.skip(1)
-	case c == 0xdc: // array 16
-		n, err = m.length(2)
-	case c == 0xdd: // array 32
-		n, err = m.length(4)
-	default:
-		return 0, m.malformed()
-	}
+	return c&0xf0 == msgpackFixArray || c == msgpackArray16 || c == msgpackArray32
+}
 
-	if err != nil {
-		return 0, err
+func (m *meter) arrayLength() (int, error) {
+	c := m.b[0]
+	switch c {
+	case msgpackArray16:
+		return m.length(2)
+	case msgpackArray32:
+		return m.length(4)
 	}
-	if n > len(m.b) {
-		return 0, m.malformed()
-	}
-	return n, nil
+	return int(c - msgpackFixArray), m.skip(1)
 }
 
 // scalar reads nil, a boolean, a number, a string or a byte string in any encoding.
@@ -118,7 +121,7 @@ func (m *meter) scalar() error {
 
 	c := m.b[0]
 	switch {
-	case c < 0x80, c >= 0xe0, c == msgpackNil, c == 0xc2, c == 0xc3: // fixint, nil, false, true
+	case c < 0x80, c >= 0xe0, c == 0xc0, c == 0xc2, c == 0xc3: // fixint, nil, false, true
 		return m.skip(1)
 	case c&0xe0 == 0xa0: // fixstr
 		return m.bytes(int(c&0x1f), m.skip(1))
@@ -167,14 +170,5 @@ func (m *meter) skip(n int) error {
 }
 
 func (m *meter) malformed() error {
-	return fmt.Errorf("invalid field with %d bytes left: %w", len(m.b), ErrFrame)
-}
-
-// countEntries returns the number of entries in a block, based only on their lengths.
-func countEntries(b []byte) (n int) {
-	for ; len(b) >= raft.EntryHeaderSize; n++ {
-		size := uint64(raft.EntryHeaderSize) + uint64(binary.LittleEndian.Uint32(b))
-		b = b[min(size, uint64(len(b))):]
-	}
-	return n
+	return fmt.Errorf("invalid msgpack with %d bytes left", len(m.b))
 }

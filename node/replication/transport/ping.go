@@ -38,14 +38,17 @@ var errNoPong = errors.New("nothing arrives at the peer")
 // clock returns the time since the transport was created. It is never 0, which stands for a pong without a ping.
 func (t *Transport) clock() time.Duration { return time.Since(t.created) + 1 }
 
-// pingFrame returns a frame of the kind framePing or framePong.
+// pingFrame returns a frame of the kind framePing or framePong. For the report see Transport.Report.
 func pingFrame(kind uint8, clock, report uint64) []byte {
 	frame := binary.LittleEndian.AppendUint64(make([]byte, frameHeader), clock)
 	frame = binary.LittleEndian.AppendUint64(frame, report)
-	binary.LittleEndian.PutUint32(frame, pingBodyBytes)
-	frame[4] = kind
-	binary.LittleEndian.PutUint32(frame[8:], frameSum(frame[:8], frame[frameHeader:]))
+	sealFrame(frame, kind)
 	return frame
+}
+
+// decodePing decodes the body of a ping or a pong, which has pingBodyBytes.
+func decodePing(body []byte) (clock, report uint64) {
+	return binary.LittleEndian.Uint64(body), binary.LittleEndian.Uint64(body[8:])
 }
 
 // ping returns the next ping of a lane. On the data lane it has no report, which could be outdated when it arrives.
@@ -97,8 +100,7 @@ func (p *peer) watch(l lane, c net.Conn) error {
 
 // receivePong checks a frame, and records the round-trip time of the control lane. The error matches ErrFrame.
 func (p *peer) receivePong(l lane, frame []byte) error {
-	clock := binary.LittleEndian.Uint64(frame[frameHeader:])
-	report := binary.LittleEndian.Uint64(frame[frameHeader+8:])
+	clock, report := decodePing(frame[frameHeader:])
 	if !bytes.Equal(frame, pingFrame(framePong, clock, report)) {
 		return fmt.Errorf("the peer sends %x instead of a pong: %w", frame, ErrFrame)
 	}
@@ -136,9 +138,10 @@ func (c *pongingConn) answerPing(kind uint8, body []byte) error {
 		return nil
 	}
 
+	clock, report := decodePing(body)
 	c.lastPing = time.Now()
-	c.peer.contact.recordReport(binary.LittleEndian.Uint64(body[8:]))
-	return c.pong(binary.LittleEndian.Uint64(body))
+	c.peer.contact.recordReport(report)
+	return c.pong(clock)
 }
 
 func (c *pongingConn) pong(clock uint64) error {

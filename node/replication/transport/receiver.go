@@ -3,7 +3,6 @@ package transport
 import (
 	"bufio"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -139,7 +138,7 @@ func (r *receiver) admitFrame() error {
 		return err
 	}
 
-	size := frameHeader + int64(binary.LittleEndian.Uint32(head))
+	size := frameHeader + int64(bodyLength(head))
 	r.unhandled += size
 	if size <= int64(r.in.Buffered()) {
 		return nil

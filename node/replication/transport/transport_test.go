@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"io"
 	"net"
@@ -143,6 +142,8 @@ func await[T any](t *testing.T, what string, c <-chan T) T {
 	}
 }
 
+// bodies returns examples of all messages. Any two fields of a struct differ in some example, so that TestGoldenFrames
+// notices if they change places.
 func bodies() []raft.Body {
 	e := raft.Entry{Index: 8, Term: 3, Kind: raft.EntryCommand, Payload: []byte("put")}
 	e.Seal()
@@ -177,7 +178,7 @@ func bodies() []raft.Body {
 		raft.RepairRequest{From: 8, To: 9},
 		raft.RepairReply{First: 3, Entries: []raft.Entry{e}},
 		raft.RepairReply{First: 10},
-		raft.SnapshotRequest{Min: 8, Committed: raft.Position{Index: 8, Term: 3}},
+		raft.SnapshotRequest{Min: 8, Committed: raft.Position{Index: 7, Term: 3}},
 	}
 }
 
@@ -206,18 +207,6 @@ func TestEveryBodyRoundTrips(t *testing.T) {
 	}
 	if _, known, err := dec.message(200, nil); known || err != nil {
 		t.Errorf("a frame of an unknown kind must be skipped: known %v, %v", known, err)
-	}
-}
-
-func TestGolden(t *testing.T) {
-	enc := newEncoder()
-	err := enc.add(raft.Message{Term: 3, FromBoot: 1, ToBoot: 2, Body: raft.Heartbeat{Commit: 6, Read: 9}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	const want = "0b00000005000000fcea8b2e9a03010206090000c0c0c0"
-	if got := hex.EncodeToString(enc.buf.Bytes()); got != want {
-		t.Errorf("the frame has changed (version 5 is frozen): %s", got)
 	}
 }
 
@@ -408,21 +397,6 @@ func TestSnapshotConnectionIsReplaced(t *testing.T) {
 	if err := await(t, "the first sender's end", first); err == nil {
 		t.Error("the first sender received a confirmation")
 	}
-}
-
-func FuzzFrame(f *testing.F) {
-	enc := newEncoder()
-	for _, b := range bodies() {
-		enc.buf.Reset()
-		if err := enc.add(raft.Message{Term: 1, Body: b}); err != nil {
-			f.Fatal(err)
-		}
-		f.Add(enc.buf.Bytes()[4], append([]byte(nil), enc.buf.Bytes()[frameHeader:]...))
-	}
-	f.Fuzz(func(t *testing.T, kind uint8, body []byte) {
-		_, _, _ = newDecoder().message(kind, body)
-		_, _, _ = readFrame(bytes.NewReader(body))
-	})
 }
 
 func FuzzHello(f *testing.F) {

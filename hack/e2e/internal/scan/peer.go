@@ -92,31 +92,43 @@ func (f Forgery) frames() []byte {
 		timeoutNow  = 7
 		notMember   = 12
 	)
-	const farIndex, transfer = 1 << 30, 2
+	const farIndex = 1 << 30
+	const pre, transfer = false, true
+	const campaign = uint64(1)
+	last := []any{uint64(farIndex), f.Term}
 	return slices.Concat(
-		frame(timeoutNow, [7]uint64{f.Term, f.Boot}),
-		frame(voteRequest, [7]uint64{f.Term + 1, f.Boot, 0, 1, farIndex, f.Term, transfer}),
-		frame(heartbeat, [7]uint64{f.Term + 2, f.Boot}),
-		frame(notMember, [7]uint64{f.Term + 2, f.Boot, 0, farIndex}),
+		f.frame(timeoutNow, f.Term),
+		f.frame(voteRequest, f.Term+1, pre, transfer, campaign, last),
+		f.frame(heartbeat, f.Term+2),
+		f.frame(notMember, f.Term+2, uint64(farIndex)),
 	)
 }
 
-func frame(kind byte, integers [7]uint64) []byte {
-	// msgpack
-	const (
-		arrayOfTen = 0x9a
-		unsigned   = 0xcf
-		none       = 0xc0
-	)
-
-	body := []byte{arrayOfTen}
-	for _, n := range integers {
-		body = binary.BigEndian.AppendUint64(append(body, unsigned), n)
-	}
-
-	body = append(body, none, none, none)
+// frame returns a message for any boot of the receiver. Fields that are left out at the end are zero.
+func (f Forgery) frame(kind byte, term uint64, fields ...any) []byte {
+	body := slices.Concat(msgpack([]any{term, f.Boot}), msgpack(fields))
 	head := append(binary.LittleEndian.AppendUint32(nil, uint32(len(body))), kind, 0, 0, 0)
 	return append(binary.LittleEndian.AppendUint32(head, checksum(slices.Concat(head, body))), body...)
+}
+
+// msgpack encodes a uint64, a bool, or a []any with up to 15 elements.
+func msgpack(value any) []byte {
+	switch v := value.(type) {
+	case uint64:
+		return binary.BigEndian.AppendUint64([]byte{0xcf}, v)
+	case bool:
+		if v {
+			return []byte{0xc3}
+		}
+		return []byte{0xc2}
+	}
+
+	elements := value.([]any)
+	b := []byte{0x90 | byte(len(elements))}
+	for _, element := range elements {
+		b = append(b, msgpack(element)...)
+	}
+	return b
 }
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
