@@ -2,9 +2,7 @@ package transport
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"slices"
 	"time"
@@ -26,15 +24,11 @@ func (t *Transport) RequestDescription(ctx context.Context, address string) (Ide
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 
-	const sumSize = 4
-	b, err := io.ReadAll(io.LimitReader(c, maxAnswerSize))
-	if err != nil || len(b) < sumSize {
-		return Identity{}, nil, errors.Join(err, fmt.Errorf("description ends after %d bytes: %w", len(b), ErrFrame))
+	description, err := readToEnd(c)
+	if err != nil {
+		return Identity{}, nil, fmt.Errorf("read the description: %w", err)
 	}
-	if err := checkSum(b); err != nil {
-		return Identity{}, nil, err
-	}
-	return answer.Identity, b[:len(b)-sumSize], nil
+	return answer.Identity, description, nil
 }
 
 // describe serves a connection of kindDescription.

@@ -1,21 +1,21 @@
 package transport
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
+	"math"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/version"
 )
 
-const (
-	handshakeMagic = "RAFTPEER"
-	handshakeFixed = 49
-	maxString      = 255
+const handshakeMagic = "RAFTPEER"
 
+// The kinds of a hello, frozen. The dialer names the purpose of the connection, and the answer has one of the last two.
+const (
 	kindMessages    = 1
 	kindSnapshot    = 2
 	kindIdentity    = 3
@@ -76,84 +76,99 @@ type hello struct {
 	unknownAddress string // not sent: the address of an answer, if only the peer itself has named it
 }
 
+// helloHeader is how a hello begins on the wire. The three strings and a checksum follow.
+type helloHeader struct {
+	Magic            [len(handshakeMagic)]byte
+	Kind             uint8
+	Versions         version.Range
+	Cluster          raft.ClusterID
+	Member           raft.MemberID
+	Intended         raft.MemberID
+	Boot             raft.Boot
+	Refusal          refusal
+	NameLength       uint8
+	AddressLength    uint8
+	ClientURLsLength uint8
+}
+
 func (h *hello) encode() []byte {
-	b := append([]byte(handshakeMagic), h.kind)
-	b = binary.LittleEndian.AppendUint16(b, uint16(h.versions.Lowest))
-	b = binary.LittleEndian.AppendUint16(b, uint16(h.versions.Highest))
-	for _, v := range []uint64{uint64(h.Cluster), uint64(h.Member), uint64(h.intended), uint64(h.Boot)} {
-		b = binary.LittleEndian.AppendUint64(b, v)
-	}
+	name := clip(h.Name)
+	address := clip(h.Address)
+	urls := clip(h.ClientURLs)
 
-	strings := []string{clip(h.Name), clip(h.Address), clip(h.ClientURLs)}
-	b = append(b, byte(h.refusal))
-	for _, s := range strings {
-		b = append(b, byte(len(s)))
-	}
-
-	for _, s := range strings {
-		b = append(b, s...)
-	}
-	return appendSum(b)
+	b := encodeStruct(helloHeader{
+		Magic:            [len(handshakeMagic)]byte([]byte(handshakeMagic)),
+		Kind:             h.kind,
+		Versions:         h.versions,
+		Cluster:          h.Cluster,
+		Member:           h.Member,
+		Intended:         h.intended,
+		Boot:             h.Boot,
+		Refusal:          h.refusal,
+		NameLength:       uint8(len(name)),
+		AddressLength:    uint8(len(address)),
+		ClientURLsLength: uint8(len(urls)),
+	})
+	return appendSum(append(b, name+address+urls...))
 }
 
-func clip(s string) string { return s[:min(len(s), maxString)] }
+// clip shortens a string so that its length fits into one byte.
+func clip(s string) string { return s[:min(len(s), math.MaxUint8)] }
 
-func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
-
-// appendSum appends the checksum of all bytes before it.
-func appendSum(b []byte) []byte {
-	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli()))
-}
-
-// checkSum verifies the checksum at the end of b.
-func checkSum(b []byte) error {
-	content, sum := b[:len(b)-4], b[len(b)-4:]
-	if binary.LittleEndian.Uint32(sum) != crc32.Checksum(content, castagnoli()) {
-		return fmt.Errorf("%w: checksum does not match", ErrHandshake)
-	}
-	return nil
-}
-
+// readHello reads no byte beyond the hello, because other code reads the rest of the connection. Errors match
+// ErrHandshake.
 func readHello(r io.Reader) (hello, error) {
-	b := make([]byte, handshakeFixed, handshakeFixed+3*maxString+4)
-	if _, err := io.ReadFull(r, b); err != nil {
+	var read bytes.Buffer // for the checksum
+	r = io.TeeReader(r, &read)
+
+	var head helloHeader
+	if err := binary.Read(r, binary.LittleEndian, &head); err != nil {
 		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
 	}
-
-	name := handshakeFixed + int(b[46])
-	address := name + int(b[47])
-	urls := address + int(b[48])
-	if string(b[:8]) != handshakeMagic {
+	// In another protocol the lengths mean nothing, and waiting for that many bytes could last until the timeout.
+	if string(head.Magic[:]) != handshakeMagic {
 		return hello{}, fmt.Errorf("%w: the other side does not use the peer protocol of Raftsman", ErrHandshake)
 	}
 
-	b = b[:urls+4]
-	if _, err := io.ReadFull(r, b[handshakeFixed:]); err != nil {
-		return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
+	name := make([]byte, head.NameLength)
+	address := make([]byte, head.AddressLength)
+	urls := make([]byte, head.ClientURLsLength)
+	for _, part := range [][]byte{name, address, urls, make([]byte, sumSize)} {
+		if _, err := io.ReadFull(r, part); err != nil {
+			return hello{}, fmt.Errorf("%w: %w", ErrHandshake, err)
+		}
 	}
-	if err := checkSum(b); err != nil {
+	if _, err := cutSum(read.Bytes()); err != nil {
 		return hello{}, err
 	}
 
-	u := func(at int) uint64 { return binary.LittleEndian.Uint64(b[at:]) }
 	return hello{
-		kind: b[8],
-		versions: version.Range{
-			Lowest:  version.Version(binary.LittleEndian.Uint16(b[9:])),
-			Highest: version.Version(binary.LittleEndian.Uint16(b[11:])),
-		},
+		kind:     head.Kind,
+		versions: head.Versions,
 		Identity: Identity{
-			Cluster:    raft.ClusterID(u(13)),
-			Member:     raft.MemberID(u(21)),
-			Boot:       raft.Boot(u(37)),
-			Name:       string(b[handshakeFixed:name]),
-			Address:    string(b[name:address]),
-			ClientURLs: string(b[address:urls]),
+			Cluster:    head.Cluster,
+			Member:     head.Member,
+			Boot:       head.Boot,
+			Name:       string(name),
+			Address:    string(address),
+			ClientURLs: string(urls),
 		},
-		intended: raft.MemberID(u(29)),
-		refusal:  refusal(b[45]),
+		intended: head.Intended,
+		refusal:  head.Refusal,
 	}, nil
 }
+
+// lastSeen is the message after an accepted hello: the run ID of the sender, and what it has seen of the receiver.
+// The fields are sent in this order.
+type lastSeen struct {
+	RunID   uint64
+	Record  PeerRecord
+	Refusal refusal // in the answer only
+}
+
+func (r *lastSeen) encode() []byte { return appendSum(encodeStruct(r)) }
+
+func readLastSeen(r io.Reader) (lastSeen, error) { return readStruct[lastSeen](r) }
 
 // checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the
 // dialer addresses it by its member ID, so that it may join the cluster of the dialer.

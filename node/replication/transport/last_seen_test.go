@@ -269,7 +269,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 
 	a.handshaker.records.update(Identity{Member: 2, Boot: 5, RunID: 50}, ReportedState{})
 	c := dialHello(t, a)
-	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, lastSeenSize))); err != nil {
+	if _, err := c.Write(frames(t, bytes.Repeat([]byte{1}, len(new(lastSeen).encode())))); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); err == nil {

@@ -2,8 +2,6 @@ package transport
 
 import (
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,9 +17,6 @@ const (
 	pollTimeout = 5 * time.Second
 	// maxPolled bounds the addresses of one poll.
 	maxPolled = 64
-	// questionSize and maxAnswerSize are in bytes, with the checksum.
-	questionSize  = 25
-	maxAnswerSize = 1 << 20
 )
 
 // PollResult is what the other members say about a report.
@@ -212,25 +207,9 @@ func answerQuestion(ctx context.Context, c net.Conn, from raft.MemberID, h Handl
 	return err
 }
 
-func encodeQuestion(q raft.Question) []byte {
-	b := binary.LittleEndian.AppendUint64([]byte{byte(q.Report)}, uint64(q.Index))
-	b = binary.LittleEndian.AppendUint64(b, uint64(q.Term))
-	return appendSum(binary.LittleEndian.AppendUint32(b, q.Sum))
-}
+func encodeQuestion(q raft.Question) []byte { return appendSum(encodeStruct(q)) }
 
-func readQuestion(r io.Reader) (raft.Question, error) {
-	b := make([]byte, questionSize)
-	if _, err := io.ReadFull(r, b); err != nil {
-		return raft.Question{}, err
-	}
-	le := binary.LittleEndian
-	return raft.Question{
-		Report: raft.Report(b[0]),
-		Index:  raft.Index(le.Uint64(b[1:])),
-		Term:   raft.Term(le.Uint64(b[9:])),
-		Sum:    le.Uint32(b[17:]),
-	}, checkSum(b)
-}
+func readQuestion(r io.Reader) (raft.Question, error) { return readStruct[raft.Question](r) }
 
 func encodeAnswer(a raft.Answer) []byte {
 	return appendSum(a.Membership.AppendTo([]byte{byte(a.Verdict)}))
@@ -238,13 +217,18 @@ func encodeAnswer(a raft.Answer) []byte {
 
 // readAnswer reads to the end of the connection. With an error it returns the zero Answer.
 func readAnswer(r io.Reader) (raft.Answer, error) {
-	b, err := io.ReadAll(io.LimitReader(r, maxAnswerSize))
-	if err != nil || len(b) < 5 {
-		return raft.Answer{}, errors.Join(err, fmt.Errorf("answer ends after %d bytes: %w", len(b), ErrFrame))
-	}
-	m, err := raft.DecodeMembership(b[1 : len(b)-4])
-	if err := errors.Join(checkSum(b), err); err != nil {
+	b, err := readToEnd(r)
+	if err != nil {
 		return raft.Answer{}, err
 	}
-	return raft.Answer{Verdict: raft.Verdict(b[0]), Membership: m}, nil
+	if len(b) == 0 {
+		return raft.Answer{}, fmt.Errorf("answer has no verdict: %w", ErrFrame)
+	}
+
+	verdict := raft.Verdict(b[0])
+	membership, err := raft.DecodeMembership(b[1:])
+	if err != nil {
+		return raft.Answer{}, err
+	}
+	return raft.Answer{Verdict: verdict, Membership: membership}, nil
 }

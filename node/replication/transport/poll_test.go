@@ -150,7 +150,7 @@ func TestReportFromAnUnknownAddress(t *testing.T) {
 
 func TestGoldenQuestion(t *testing.T) {
 	b := encodeQuestion(raft.Question{Report: raft.ReportConflict, Index: 4, Term: 5, Sum: 6})
-	if got := hex.EncodeToString(b[:questionSize-4]); got != "030400000000000000050000000000000006000000" {
+	if got := hex.EncodeToString(b[:len(b)-sumSize]); got != "030400000000000000050000000000000006000000" {
 		t.Errorf("the question has changed (version 5 is frozen): %s", got)
 	}
 }
