@@ -61,7 +61,7 @@ func (t *Transport) serveAndClose(c net.Conn) {
 	t.cfg.Log("peer connection failed", "from", from, "error", err.Error())
 }
 
-// track adds an accepted connection. It returns false if the transport is closed.
+// track adds an accepted connection, so that Isolate closes it. It returns false if that has happened already.
 func (t *Transport) track(c net.Conn) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,7 +118,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		return hello{}, err
 	}
 
-	r, adopt := checkHello(t.cfg.Self(), t.cfg.Versions(), in)
+	r, mayJoin := checkHello(t.cfg.Self(), t.cfg.Versions(), in)
 	if r == refusedMember {
 		t.recordCaller(in)
 	}
@@ -129,9 +129,9 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 		}
 	}
 
-	err = t.handshaker.answer(c, &in, r, adopt)
+	err = t.handshaker.answer(c, &in, r, mayJoin)
 	if errors.Is(err, ErrRolledBack) {
-		t.checkRollbackReport(in.Cluster, adopt, err)
+		t.checkRollbackReport(in.Cluster, mayJoin, err)
 	}
 	if err != nil {
 		return hello{}, err
@@ -139,8 +139,15 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 	return in, c.SetDeadline(time.Time{})
 }
 
-// checkBoot verifies the boot of a dialer, unless it is the recorded one. It returns refusedDuplicate if another boot
-// of that member answers at a known address. The error matches ErrFrame if none answers and the boot is too far ahead.
+// checkBoot verifies the boot of a dialer, unless it is the recorded boot. A restarted member and a copy of a running
+// member send the same hello: a known ID with a later boot. They differ in who answers at the member's known address:
+//
+//	dialer   answers there
+//	boot 6   boot 6          a restart: accepted
+//	boot 6   boot 5          a copy, and the original still runs: refusedDuplicate
+//	boot 6   nobody          the member has moved: accepted, unless the boot is too far ahead (ErrFrame)
+//
+// Accepting the copy would lock out the original, because the core drops messages of an earlier boot.
 func (t *Transport) checkBoot(dialer Identity) (refusal, error) {
 	if t.handshaker.records.of(dialer.Member).Boot == dialer.Boot {
 		return notRefused, nil
@@ -154,6 +161,7 @@ func (t *Transport) checkBoot(dialer Identity) (refusal, error) {
 		return refusedDuplicate, nil
 	}
 
+	// A boot is about the time of the start in milliseconds. A boot far in the future would lock out all real starts.
 	latest := raft.Boot(time.Now().Add(maxBootLead).UnixMilli())
 	if t.inMembership(dialer.Member) && dialer.Boot > latest {
 		return notRefused, fmt.Errorf("member %v (%s) does not answer at a known address, "+
@@ -211,7 +219,7 @@ func (t *Transport) addSender(c net.Conn, from Identity) *peer {
 
 	t.mu.conns[c] = from.Member
 	p := t.ensureLocked(from.Member)
-	p.reported = from.Address
+	p.claimedAddress = from.Address
 	p.endBackoff()
 	return p
 }

@@ -6,14 +6,14 @@ import (
 )
 
 // Admits returns the decision of the handshake without a connection, for simulated networks: whether self accepts
-// messages from a dialer that addresses the member intended. adopt reports that self has no cluster yet and joins the
+// messages from a dialer that addresses the member intended. mayJoin reports that self has no cluster yet and joins the
 // dialer's cluster. It does not compare versions, so a simulation tests the checks behind the handshake.
-func Admits(self, dialer Identity, intended raft.MemberID) (admitted, adopt bool) {
-	r, adopt := checkHello(self, version.Supported(), hello{
+func Admits(self, dialer Identity, intended raft.MemberID) (admitted, mayJoin bool) {
+	r, mayJoin := checkHello(self, version.Supported(), hello{
 		kind:     kindMessages,
 		versions: version.Supported(),
 		Identity: dialer,
 		intended: intended,
 	})
-	return r == notRefused, adopt
+	return r == notRefused, mayJoin
 }

@@ -33,6 +33,7 @@ type Contact struct {
 // the next ping or pong.
 func (t *Transport) Report(wait, quorumRoundTrip time.Duration) {
 	millis := func(d time.Duration) uint64 { return uint64(min(d, MaxWait).Milliseconds()) }
+	// Both fit into 32 bits. The wait is increased by one, so that the report of an idle member is not 0, for none.
 	t.report.Store(millis(quorumRoundTrip)<<32 | (millis(wait) + 1))
 }
 
@@ -41,7 +42,7 @@ type contactRecord struct {
 	interval time.Duration // between two pings
 
 	mu         sync.Mutex
-	last       time.Time
+	last       time.Time // when the last report arrived
 	wait       time.Duration
 	toQuorum   time.Duration
 	stopped    bool
@@ -85,9 +86,13 @@ func (c *contactRecord) forgetRoundTrips() {
 func (c *contactRecord) recordStop() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last.IsZero() || time.Since(c.last) < stalledIntervals*c.interval {
+	if c.last.IsZero() || !c.isSilentLocked() {
 		c.stopped = true
 	}
+}
+
+func (c *contactRecord) isSilentLocked() bool {
+	return time.Since(c.last) >= stalledIntervals*c.interval
 }
 
 func (c *contactRecord) get() Contact {
@@ -95,7 +100,7 @@ func (c *contactRecord) get() Contact {
 	defer c.mu.Unlock()
 
 	contact := Contact{
-		Recent:          !c.stopped && time.Since(c.last) < stalledIntervals*c.interval,
+		Recent:          !c.stopped && !c.isSilentLocked(),
 		Stopped:         c.stopped,
 		Wait:            c.wait,
 		QuorumRoundTrip: c.toQuorum,
@@ -106,7 +111,11 @@ func (c *contactRecord) get() Contact {
 		for _, took := range c.roundTrips {
 			sum += took
 		}
-		contact.RoundTrip = max(sum/time.Duration(len(c.roundTrips)), time.Since(c.answered)-c.interval)
+		mean := sum / time.Duration(len(c.roundTrips))
+
+		// If pongs stop, the mean stays as good as it was. The next ping was due one interval after the answered ping.
+		unansweredFor := time.Since(c.answered) - c.interval
+		contact.RoundTrip = max(mean, unansweredFor)
 	}
 	return contact
 }

@@ -25,6 +25,7 @@ func (t *Transport) open(
 		return nil, hello{}, err
 	}
 
+	// Only the handshake ends with the context. After that the connection belongs to the caller.
 	stop := context.AfterFunc(ctx, func() { c.Close() })
 	defer stop()
 
@@ -68,12 +69,12 @@ func (t *Transport) handleRefusal(answer hello, err error) raft.Report {
 	return 0
 }
 
-// setLastAddress records the address at which a member answered. Unless sure is set, because a connection to this
-// member was made, a known address is not replaced: the answer may come from a copy of the member.
-func (t *Transport) setLastAddress(id raft.MemberID, address string, sure bool) {
+// setLastAddress records the address at which a member answered. Only a successful handshake replaces an address. A
+// member that answers in place of another member may be a copy, and would then be dialed instead of its original.
+func (t *Transport) setLastAddress(id raft.MemberID, address string, connected bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if id != 0 && (sure || t.mu.lastAddresses[id] == "") {
+	if id != 0 && (connected || t.mu.lastAddresses[id] == "") {
 		t.mu.lastAddresses[id] = address
 	}
 }
@@ -108,7 +109,8 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 
 			// Discovery also finds the other members. After the first failure, their answers would only hide the cause.
 			isOther := answer.Member != 0 && answer.Member != id
-			if !isOther || len(errs) == 1 {
+			isFirstFailure := len(errs) == 1
+			if !isOther || isFirstFailure {
 				errs = append(errs, err)
 			}
 			if !isOther {
@@ -118,44 +120,44 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 		return nil, hello{}, false
 	}
 
-	last, hints, reported := t.addresses(id)
+	last, hints, claimed := t.addresses(id)
 	if c, answer, ok := try(slices.Concat([]string{last}, hints)); ok {
 		return c, answer, nil
 	}
 
 	// A failure at a discovered address may belong to any member, so it says nothing about this peer.
-	own := obstacle
+	peerObstacle := obstacle
 	if t.cfg.Discover != nil {
 		discovered, err := t.cfg.Discover(ctx)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("discover peers: %w", err))
-			own = max(own, obstacleOf(err))
+			peerObstacle = max(peerObstacle, obstacleOf(err))
 		}
 		if c, answer, ok := try(discovered); ok {
 			return c, answer, nil
 		}
 	}
 
-	if reported == "" || tried[reported] {
-		return nil, hello{}, dialError{errors.Join(errs...), own}
+	if claimed == "" || tried[claimed] {
+		return nil, hello{}, dialError{errors.Join(errs...), peerObstacle}
 	}
 
 	// This is not a known address, so what the peer says there is neither recorded nor acted on.
-	c, answer, err := t.open(ctx, kind, reported, id)
+	c, answer, err := t.open(ctx, kind, claimed, id)
 	if err != nil {
-		return nil, hello{}, dialError{errors.Join(append(errs, err)...), own}
+		return nil, hello{}, dialError{errors.Join(append(errs, err)...), peerObstacle}
 	}
-	answer.unknownAddress = reported
+	answer.unknownAddress = claimed
 	return c, answer, nil
 }
 
-// addresses returns the known addresses of a member: the one at which it answered last, those in the membership, and
-// the one that it has sent itself.
-func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, reported string) {
+// addresses returns the known addresses of a member: where it answered last, and the hints from the membership. claimed
+// is the address in a dialer's hello. It is not a known address: whoever dials can choose it, and answer there.
+func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, claimed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if p := t.mu.peers[id]; p != nil {
-		hints, reported = p.hints, p.reported
+		hints, claimed = p.hints, p.claimedAddress
 	}
-	return t.mu.lastAddresses[id], hints, reported
+	return t.mu.lastAddresses[id], hints, claimed
 }

@@ -1,6 +1,18 @@
 // Package transport connects the members of a cluster. It finds peers, verifies which member answers, and carries Raft
 // messages, snapshots and forwarded requests. It is the only package that uses msgpack.
 //
+// Raft tolerates lost, late and repeated messages, so the transport may drop a message and never sends it again. But
+// Raft assumes that a member ID stands for one process, whose disk keeps what it has acknowledged. In Kubernetes an
+// address passes from Pod to Pod, and a volume can be copied or restored. Much of this package guards that assumption.
+//
+// Read in this order:
+//
+//	transport.go, peer.go, receiver.go        a message's way from Send to Handler.Receive
+//	codec.go, measure.go, frame.go            its bytes
+//	ping.go, contact.go                       how a dead connection is told from a slow connection
+//	dial.go, accept.go, handshaker.go         who is at the other end
+//	peer_record.go, poll.go                   restored volumes, and how a report about this member is verified
+//
 // # Terms
 //
 //   - Dialer: the member that opens a connection.

@@ -170,9 +170,9 @@ func (r *lastSeen) encode() []byte { return appendSum(encodeStruct(r)) }
 
 func readLastSeen(r io.Reader) (lastSeen, error) { return readStruct[lastSeen](r) }
 
-// checkHello decides whether self accepts an incoming hello. adopt reports that self has no cluster yet and that the
+// checkHello decides whether self accepts an incoming hello. mayJoin reports that self has no cluster yet and that the
 // dialer addresses it by its member ID, so that it may join the cluster of the dialer.
-func checkHello(self Identity, supported version.Range, in hello) (r refusal, adopt bool) {
+func checkHello(self Identity, supported version.Range, in hello) (r refusal, mayJoin bool) {
 	validDialer := in.Member != 0 && in.Member != self.Member && in.Boot != 0
 	asksWhetherAdded := in.kind == kindQuestion && in.Cluster == 0 && self.Cluster != 0
 	replicates := in.kind == kindMessages || in.kind == kindSnapshot
@@ -183,8 +183,11 @@ func checkHello(self Identity, supported version.Range, in hello) (r refusal, ad
 	case isInquiry(in.kind):
 		return notRefused, false
 	case in.intended != self.Member || !validDialer:
+		// A member that has lost its disk returns with the same name and address, but a new ID. It must not receive
+		// the messages for its predecessor, whose votes and entries it does not have.
 		return refusedMember, false
 	case asksWhetherAdded:
+		// A new member asks before it joins, so it cannot name the cluster yet.
 		return notRefused, false
 	case replicates && self.Cluster == 0 && in.Cluster != 0:
 		return notRefused, true

@@ -9,7 +9,19 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// handshaker performs the handshake on new connections.
+// handshaker performs the handshake on new connections:
+//
+//	dialer                                      acceptor
+//	                            hello       ->  checkHello, checkBoot
+//	checkAnswer             <-  hello           an inquiry ends here
+//	                            last-seen   ->  CheckRollback, Supersedes, joinCluster
+//	CheckRollback,          <-  last-seen
+//	Supersedes
+//
+// CheckRollback tests the own volume against the peer's record, and Supersedes tests the peer against the own record.
+//
+// Invariant: no Raft message passes before both sides have compared the last-seen messages. Otherwise a member on a
+// restored volume could vote a second time in a term before it is detected.
 type handshaker struct {
 	cfg     *Config
 	records records
@@ -53,7 +65,7 @@ func (h *handshaker) dial(ctx context.Context, c net.Conn, kind uint8, intended 
 // answer answers the hello of a dialer, with the result of checkHello. It also sets the run ID of the dialer.
 // After an error nothing may be read from the connection. It matches ErrRolledBack if the dialer has seen a newer state
 // of this member.
-func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error {
+func (h *handshaker) answer(c net.Conn, in *hello, r refusal, mayJoin bool) error {
 	answer := hello{
 		kind:     kindAccepted,
 		versions: h.cfg.Versions(),
@@ -70,7 +82,7 @@ func (h *handshaker) answer(c net.Conn, in *hello, r refusal, adopt bool) error 
 
 	if r == notRefused && !isInquiry(in.kind) {
 		var err error
-		if r, err = h.answerLastSeen(c, in, adopt); err != nil {
+		if r, err = h.answerLastSeen(c, in, mayJoin); err != nil {
 			return err
 		}
 	}
@@ -129,17 +141,19 @@ func (h *handshaker) exchangeLastSeen(c net.Conn, answer *hello) error {
 
 // answerLastSeen exchanges last-seen messages with a dialer whose hello this member has accepted. This member answers
 // last and has both last-seen messages. It therefore decides here whether to refuse the dialer, or whether to join its
-// cluster if adopt is set. After an error nothing more may be sent or read on the connection.
-func (h *handshaker) answerLastSeen(c net.Conn, in *hello, adopt bool) (refusal, error) {
+// cluster if mayJoin is set. After an error nothing more may be sent or read on the connection.
+func (h *handshaker) answerLastSeen(c net.Conn, in *hello, mayJoin bool) (refusal, error) {
 	if _, err := h.readLastSeenOf(c, &in.Identity); err != nil {
 		return notRefused, err
 	}
 
+	// A member joins only here, after both comparisons, because joining is durable. A volume from before the member
+	// joined looks like a new member's volume: only the dialer's record shows that it has voted since.
 	mine := lastSeen{RunID: h.cfg.Self().RunID, Record: h.records.of(in.Member)}
 	switch {
 	case mine.Record.Supersedes(in.Identity):
 		mine.Refusal = refusedRollback
-	case adopt:
+	case mayJoin:
 		mine.Refusal = h.joinCluster(in.Cluster)
 	}
 

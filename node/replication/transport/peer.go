@@ -17,7 +17,14 @@ import (
 )
 
 // peer is the sending side of the connections to one member: two lanes, each with a bounded queue and a goroutine that
-// sends from it.
+// sends from it. run takes it through these states:
+//
+//	dialing     messages are dropped, and the handler is notified once
+//	connected   messages are queued. Heartbeats are dropped while the data lane is stalled (ping.go)
+//	waiting     as dialing; after a failed dial or a lost connection
+//
+// Invariant: no queued message outlives its connection. After an outage the peer gets what the core sends then, and
+// not first a backlog of outdated messages.
 type peer struct {
 	t      *Transport
 	id     raft.MemberID
@@ -32,9 +39,9 @@ type peer struct {
 	contact contactRecord
 
 	// Guarded by the transport's lock.
-	isMember bool     // in the membership
-	hints    []string // from the membership
-	reported string   // the address in its hello
+	isMember       bool     // in the membership
+	hints          []string // from the membership
+	claimedAddress string   // from its hello; see Transport.addresses
 
 	mu struct {
 		sync.Mutex
@@ -45,7 +52,7 @@ type peer struct {
 		obstacle     Obstacle  // of the last dial
 		answer       hello     // to the last successful dial
 		queues       [lanes]queue
-		reported     bool // the handler was notified that messages are lost
+		lossReported bool // Handler.Unreachable was called for the current outage
 	}
 }
 
@@ -140,8 +147,8 @@ func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, no
 	defer p.mu.Unlock()
 
 	if !p.mu.connected {
-		notify = !p.mu.reported
-		p.mu.reported = true
+		notify = !p.mu.lossReported
+		p.mu.lossReported = true
 		return queued, notify
 	}
 
@@ -153,11 +160,13 @@ func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, no
 		}
 		_, isHeartbeat := m.Body.(raft.Heartbeat)
 
+		// The new message is not counted, so that an empty queue accepts a message of any size.
 		q := &p.mu.queues[l]
+		isFull := len(q.msgs) >= maxQueueMessages || q.bytes >= maxBytes
 		switch {
 		case isHeartbeat && p.stalled[dataLane].Load():
 			// A leader whose entries do not arrive must not keep its followers from electing another one.
-		case len(q.msgs) >= maxQueueMessages || q.bytes >= maxBytes:
+		case isFull:
 			notify = true // every time, because each time messages are missing
 		default:
 			q.msgs = append(q.msgs, *m)
@@ -168,13 +177,13 @@ func (p *peer) enqueue(msgs []raft.Message, maxBytes int) (queued [lanes]int, no
 	return queued, notify
 }
 
-// takeQueue returns the queued messages of a lane. The queue continues in the memory of spare.
-func (p *peer) takeQueue(l lane, spare []raft.Message) []raft.Message {
+// takeQueue returns the queued messages of a lane. The queue continues in the memory of sent.
+func (p *peer) takeQueue(l lane, sent []raft.Message) []raft.Message {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	msgs := p.mu.queues[l].msgs
-	p.mu.queues[l] = queue{msgs: spare[:0]}
+	p.mu.queues[l] = queue{msgs: sent[:0]}
 	return msgs
 }
 
@@ -200,8 +209,11 @@ func (p *peer) verifyAddress(answer *hello) {
 	answer.unknownAddress = ""
 }
 
+// messageBytes estimates the size of a message, for the limit of its queue.
 func messageBytes(m *raft.Message) int {
-	n := 64
+	const perMessage, perProposal = 64, 16 // besides the payloads
+
+	n := perMessage
 	switch b := m.Body.(type) {
 	case raft.Append:
 		n += entrySizes(b.Entries)
@@ -209,7 +221,7 @@ func messageBytes(m *raft.Message) int {
 		n += entrySizes(b.Entries)
 	case raft.Forward:
 		for i := range b.Proposals {
-			n += len(b.Proposals[i].Payload) + 16
+			n += len(b.Proposals[i].Payload) + perProposal
 		}
 	}
 	return n
@@ -241,7 +253,7 @@ func (p *peer) run() {
 		if p.ctx.Err() == nil {
 			p.recordFailure(err)
 			p.t.cfg.Log("connection to peer lost", "peer", p.id.String(), "error", err.Error())
-			_ = wait.Sleep(p.ctx, minBackoff)
+			_ = wait.Sleep(p.ctx, minBackoff) // or a peer that closes every connection is dialed without a pause
 		}
 	}
 }
@@ -257,6 +269,7 @@ func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
 	if err != nil {
 		return conns, hello{}, errors.Join(err, control.Close())
 	}
+	// Each dial searches for the peer anew. The peer may have restarted in between, and only one boot is reported.
 	if second.Identity != answer.Identity {
 		return conns, hello{}, errors.Join(errors.New("the peer has changed meanwhile"), control.Close(), data.Close())
 	}
@@ -287,9 +300,10 @@ func (p *peer) use(conns [lanes]net.Conn, answer hello) error {
 		p.boot.Store(uint64(answer.Boot))
 	}
 	p.contact.forgetRoundTrips()
-	p.setConnected(true, answer)
+	p.setConnected(true, answer) // first, or the messages with which the handler reacts would be dropped
 	p.t.cfg.Handler.Connected(p.id, answer.Boot)
 
+	// The first failure ends both lanes. Closing a connection is what interrupts a blocked read or write.
 	group, ctx := errgroup.WithContext(p.ctx)
 	for l, c := range conns {
 		context.AfterFunc(ctx, func() { c.Close() })
@@ -311,7 +325,7 @@ func (p *peer) setConnected(up bool, answer hello) {
 	p.mu.connected = up
 	p.mu.changed = time.Now()
 	p.mu.answer = answer
-	p.mu.reported = !up
+	p.mu.lossReported = !up // use reports the loss
 	p.mu.queues = [lanes]queue{}
 }
 
@@ -319,11 +333,12 @@ func (p *peer) setConnected(up bool, answer hello) {
 // no deadline: it may take long on a slow link, and watch ends a connection that delivers nothing.
 func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) error {
 	enc := newEncoder()
-	var spare []raft.Message
+	var sent []raft.Message
 	ping := time.NewTimer(wait.Aligned(p.t.cfg.PingInterval))
 	defer ping.Stop()
 
-	for idle := true; ; {
+	idle := true // no wakeup since the last ping
+	for {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -344,13 +359,13 @@ func (p *peer) write(ctx context.Context, l lane, c net.Conn, answer hello) erro
 			p.verifyAddress(&answer)
 		}
 
-		msgs := p.takeQueue(l, spare)
+		msgs := p.takeQueue(l, sent)
 		if err := p.flush(c, enc, msgs); err != nil {
 			return err
 		}
 
-		clear(msgs)
-		spare = msgs
+		clear(msgs) // or the reused slice would keep their payloads in memory
+		sent = msgs
 	}
 }
 

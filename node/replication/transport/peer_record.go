@@ -61,8 +61,14 @@ func (r *PeerRecord) RecordRun(boot raft.Boot, runID uint64) {
 // in. An acknowledged entry may later be replaced by an entry of another leader, unless it was committed in a term up
 // to the term of the reply: the leader of that term had the entry, and the reply says that both logs agree up to there.
 // The commit index of a leader says nothing about its own disk, which may be the slowest one.
+//
+//	the member's reply   committed     recorded
+//	term 3, match 9      7 in term 3   7: a later leader may still replace 8 and 9, and shorten the log
+//	term 3, match 9      9 in term 4   no index: the leader of term 4 may have committed other entries there
+//
+// Invariant: a volume that was never rolled back holds all that is recorded. A false record stops a healthy member.
 func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raft.Term) {
-	kept := raft.Index(0)
+	durable := raft.Index(0)
 	switch b := m.Body.(type) {
 	case raft.VoteRequest:
 		if b.Pre {
@@ -77,12 +83,12 @@ func (r *PeerRecord) RecordMessage(m *raft.Message, committed raft.Index, at raf
 			return
 		}
 		if at <= m.Term {
-			kept = min(b.Match, committed)
+			durable = min(b.Match, committed)
 		}
 	default:
 		return
 	}
-	r.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: kept})
+	r.Reported.raise(ReportedState{Boot: m.FromBoot, Term: m.Term, DurableIndex: durable})
 }
 
 func (r *ReportedState) raise(to ReportedState) {
@@ -98,8 +104,15 @@ func (r PeerRecord) Supersedes(id Identity) bool {
 }
 
 // CheckRollback returns an error that matches ErrRolledBack if a member runs on an older copy of its volume, else nil.
-// id is its identity, and held is what its disk held when its boot began. State that was reported in the same boot is
-// not compared, because it is newer than held.
+// id is its identity, and held is what its disk held when its boot began. For a member that ran as boots 10, 20 and 30:
+//
+//	the volume is                      held                 id        the peer has seen
+//	up to date                         boot 30, term 5      boot 40   boot 30, term 5    accepted
+//	from boot 20                       boot 20              boot 40   boot 30            a boot that the disk lacks
+//	from boot 20, and started again    boot 40, gap 20-40   boot 50   boot 30            a boot within a gap
+//	from early in boot 30              boot 30, term 4      boot 40   boot 30, term 5    a term that the disk lacks
+//
+// In the last row the boots agree, so only the reported state shows the rollback.
 func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	for _, gap := range held.Gaps {
 		if gap[0] < r.Boot && r.Boot < gap[1] {
@@ -114,6 +127,7 @@ func (r PeerRecord) CheckRollback(id Identity, held DiskState) error {
 	case r.Supersedes(id):
 		return fmt.Errorf("%w: another process with the same boot %d has been seen", ErrRolledBack, id.Boot)
 	case r.Reported.Boot >= id.Boot:
+		// The member has written more since held was taken, so a healthy member would fail the next two cases.
 		return nil
 	case r.Reported.Term > held.Term:
 		return fmt.Errorf("%w: in boot %d it was in term %d, but at the start of boot %d its disk held only term %d",

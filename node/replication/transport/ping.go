@@ -72,7 +72,7 @@ func (p *peer) watch(l lane, c net.Conn) error {
 	defer p.stalled[l].Store(false)
 
 	var pong [frameHeader + pingBodyBytes]byte
-	filled := 0
+	filled := 0 // a deadline may expire in the middle of a pong
 	for silent := 0; silent < lostIntervals; {
 		p.stalled[l].Store(silent >= stalledIntervals)
 		if err := c.SetReadDeadline(time.Now().Add(p.t.cfg.PingInterval)); err != nil {
@@ -101,6 +101,7 @@ func (p *peer) watch(l lane, c net.Conn) error {
 // receivePong checks a frame, and records the round-trip time of the control lane. The error matches ErrFrame.
 func (p *peer) receivePong(l lane, frame []byte) error {
 	clock, report := decodePing(frame[frameHeader:])
+	// A pong has a fixed size, so one comparison checks its length, kind and checksum.
 	if !bytes.Equal(frame, pingFrame(framePong, clock, report)) {
 		return fmt.Errorf("the peer sends %x instead of a pong: %w", frame, ErrFrame)
 	}
@@ -122,7 +123,7 @@ type pongingConn struct {
 	lastPong time.Time
 }
 
-// Read implements net.Conn.
+// Read implements net.Conn. It sends the pongs itself, because one frame may take many reads and a long time.
 func (c *pongingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	pingIsOverdue := time.Since(c.lastPing) >= c.peer.t.cfg.PingInterval+progressInterval

@@ -23,7 +23,7 @@ const (
 type PollResult struct {
 	// Supported: at least one member says that the report is true. Denied: at least one says that it is false.
 	Supported, Denied bool
-	// DeniedBy are those that say that it is false.
+	// DeniedBy are the members that say that it is false.
 	DeniedBy []raft.MemberID
 	// Confirmed: a quorum says that it is true. This member does not count.
 	Confirmed bool
@@ -50,7 +50,16 @@ func (t *Transport) pollForDialer(cluster raft.ClusterID, q raft.Question) (resu
 	return (&poll{t: t, cluster: cluster, question: q}).run(t.ctx), true
 }
 
-// poll is one question to the members of a cluster.
+// poll is one question to the members of a cluster. The sender of a report cannot choose who is asked: the poll dials
+// only known addresses, and the addresses in the memberships that the members there return.
+//
+// Member 1 of three voters asks whether its state differs:
+//
+//	2 says   3 says
+//	yes      yes       Confirmed
+//	yes      unknown   only Supported: member 1 is the suspect, so it is no part of a confirming quorum
+//	yes      no        Supported and Denied
+//	no       unknown   Refuted: members 1 and 2 are a quorum
 type poll struct {
 	t        *Transport
 	cluster  raft.ClusterID
@@ -76,6 +85,7 @@ func (p *poll) run(ctx context.Context) (result PollResult) {
 	p.replies = make(chan reply, maxPolled)
 	result.alone = p.askKnown(ctx) == nil
 
+	// Verdicts are counted by member, because one member may answer at several addresses.
 	yes := map[raft.MemberID]bool{}
 	no := map[raft.MemberID]bool{p.t.cfg.Self().Member: true}
 	for received := 0; received < len(p.asked); received++ { // a reply may add addresses
@@ -157,6 +167,7 @@ func (p *poll) ask(ctx context.Context, addresses ...string) {
 
 // askAt finds out which member answers at an address, and asks it if it is another member of the cluster.
 func (p *poll) askAt(ctx context.Context, address string) reply {
+	// A question needs the ID of its receiver, and an address from discovery comes without an ID.
 	c, peer, err := p.t.open(ctx, kindIdentity, address, 0)
 	if err != nil {
 		return reply{}
@@ -173,6 +184,7 @@ func (p *poll) askAt(ctx context.Context, address string) reply {
 
 	c, peer, err = p.t.open(ctx, kindQuestion, address, peer.Member)
 	if err != nil {
+		// A rolled-back or copied member never gets to ask. The failure of its handshake is the answer.
 		if p.t.handleRefusal(peer, err) == p.question.Report {
 			r.Verdict = raft.VerdictYes
 		}

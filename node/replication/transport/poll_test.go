@@ -140,7 +140,7 @@ func TestReportFromAnUnknownAddress(t *testing.T) {
 	liar, b := startTwo(t, version.Supported(), version.Supported(), 1, DiskState{})
 	liar.handshaker.records.update(Identity{Member: 2, Boot: 99}, ReportedState{})
 	b.know(1)
-	b.Transport.mu.peers[1].reported = liar.address
+	b.Transport.mu.peers[1].claimedAddress = liar.address
 	_, _, in := liar.connect(t.Context(), kindMessages, b.address, 2)
 	_, _, out := b.dialPeer(t.Context(), kindMessages, 1)
 	if in == nil || out == nil || len(b.rolledBack) > 0 || b.ctx.Err() != nil {

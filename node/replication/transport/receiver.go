@@ -16,12 +16,25 @@ const (
 	// readBufferBytes is the read buffer of a connection. Frames that fit into it are not charged to
 	// Config.ReceiveBytes, so that heartbeats and votes never wait for the budget.
 	readBufferBytes = 64 << 10
-	maxBatch        = 256
-	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member.
+	// maxBatch bounds the messages of one Handler.Receive.
+	maxBatch = 256
+	// maxUnconfirmedTerm bounds the term that a member accepts if it can ask no other member. Terms never fall, so a
+	// term near the largest valid term would end all elections. This bound leaves nearly all terms unused.
 	maxUnconfirmedTerm = 1 << 48
 )
 
 // receiver is the receiving side of one connection for messages.
+//
+// Handler.Receive only queues, so a fast sender could fill the memory. The receiver therefore stops reading until the
+// handler has caught up, and TCP passes this backpressure on to the sender:
+//
+//	frame    unhandled   reserved
+//	40 KiB   40 KiB      0          passed on
+//	40 KiB   80 KiB      0          passed on; more than readBufferBytes, so wait for the handler
+//	1 MiB    1 MiB       1 MiB      wait for the budget, read, pass on, wait for the handler, release
+//
+// Invariant: a receiver never waits for the budget while it holds a part of it. Otherwise receivers could wait for each
+// other. This holds because a frame with a reservation exceeds readBufferBytes, and so ends its batch.
 type receiver struct {
 	t    *Transport
 	peer *peer
@@ -57,25 +70,34 @@ func (t *Transport) readMessages(c net.Conn, from Identity) error {
 		from: from,
 		self: t.cfg.Self().Member,
 	}
-	defer func() {
-		t.budget.Release(r.reserved)
-		if boot := p.verifiedBoot(); !r.verified && boot != 0 && boot != from.Boot {
-			t.cfg.Handler.Connected(from.Member, boot) // a false boot must not lock out the real member
-		}
-		if r.verified {
-			t.wg.Go(func() { t.reportIfStopped(from, &p.contact) })
-		}
-	}()
+	defer r.finish()
 
 	for {
 		batch, err := r.readBatch()
 		if err != nil {
 			return err
 		}
+		// The connection in the other direction may come later than the first messages.
 		r.verified = r.verified || p.verifiedBoot() == from.Boot
 		if err := r.deliver(batch); err != nil {
 			return err
 		}
+	}
+}
+
+// finish runs when the connection has ended, after the last Handler.Receive.
+func (r *receiver) finish() {
+	t := r.t
+	t.budget.Release(r.reserved)
+	if r.verified {
+		t.wg.Go(func() { t.reportIfStopped(r.from, &r.peer.contact) })
+		return
+	}
+
+	// The messages may have raised the peer's boot in the core to a false value. The core would then drop all messages
+	// of the real member, so it gets the verified boot again.
+	if boot := r.peer.verifiedBoot(); boot != 0 && boot != r.from.Boot {
+		t.cfg.Handler.Connected(r.from.Member, boot)
 	}
 }
 
@@ -130,8 +152,8 @@ func (r *receiver) readBatch() (batch []raft.Message, err error) {
 	}
 }
 
-// admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. A frame that
-// needs a reservation ends its batch, so a receiver never waits for the budget while it holds a part of it.
+// admitFrame waits for the header of the next frame, reserves memory for the frame, and sets its deadline. Without the
+// deadline, a sender that stops within a frame would keep the reservation from all other peers.
 func (r *receiver) admitFrame() error {
 	head, err := r.in.Peek(frameHeader)
 	if err != nil {
@@ -148,7 +170,7 @@ func (r *receiver) admitFrame() error {
 	if size > readBufferBytes {
 		ctx, cancel := context.WithDeadline(r.t.ctx, deadline)
 		defer cancel()
-		need := min(size, r.t.cfg.ReceiveBytes)
+		need := min(size, r.t.cfg.ReceiveBytes) // more than the whole budget would never be granted
 		if err := r.t.budget.Acquire(ctx, need); err != nil {
 			return fmt.Errorf("wait for memory for a frame of %d bytes: %w", size, err)
 		}
@@ -192,11 +214,12 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 		if err := r.checkJumps(m, term); err != nil {
 			return err
 		}
-		if m.FromBoot == r.from.Boot {
+		if m.FromBoot == r.from.Boot { // the handshake has checked no other boot
 			r.seen.RecordMessage(m, committed, term)
 		}
 	}
 
+	// An unverified sender is not recorded: a false report would make the real member stop as rolled back.
 	if r.verified {
 		// A term counts once this member has reached it. The real member may never reach the term of a message which
 		// the core ignores, and would be taken for a rollback after its next start.
@@ -207,7 +230,8 @@ func (r *receiver) checkAndRecord(batch []raft.Message) error {
 	return nil
 }
 
-// checkJumps bounds the boot and the term of a message. own is the term of this member.
+// checkJumps bounds the boot and the term of a message, because the core adopts higher values of both. own is the term
+// of this member. A term far above it is still correct if this member was away for long, so the others are asked.
 func (r *receiver) checkJumps(m *raft.Message, own raft.Term) error {
 	if m.FromBoot > r.from.Boot {
 		return fmt.Errorf("member %v sends a message of boot %d on a connection of boot %d: %w",

@@ -56,7 +56,7 @@ type streams struct {
 }
 
 // replace ends the previous stream of the same member. The sender has abandoned it, but the connection may still look
-// open.
+// open. replace returns only after the handler has, because the handler allows one call for each sender at a time.
 func (s *streams) replace(ctx context.Context, from raft.MemberID, next *stream) error {
 	s.mu.Lock()
 	old := s.byMember[from]
@@ -114,6 +114,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, to raft.MemberID, protocol
 
 // readResult reads the result of the receiver.
 func readResult(c net.Conn, to raft.MemberID) error {
+	// The receiver makes the snapshot durable before it answers, and no progress shows meanwhile.
 	var n [1]byte
 	if err := c.SetReadDeadline(time.Now().Add(2 * streamTimeout)); err != nil {
 		return err

@@ -30,6 +30,7 @@ type Handler interface {
 	Connected(peer raft.MemberID, boot raft.Boot)
 	// Accepted reports that a peer has opened a connection for its messages. Its earlier messages may be lost.
 	Accepted(peer raft.MemberID)
+	// Unreachable reports that messages to a peer were dropped, or may have been lost with a connection.
 	Unreachable(peer raft.MemberID)
 	// PeerStopped reports that the process of a peer seems to have ended, after the last Receive of its messages. The
 	// report may be false, and none is made if the peer's machine or the network fails.
@@ -82,22 +83,31 @@ type Config struct {
 	frameTimeout time.Duration
 }
 
-// The limits of the transport.
+// The limits of the sending side.
 const (
+	// A queue is full at either limit. They bound the memory that a slow peer costs.
 	maxQueueBytes    = 64 << 20
-	maxWriteBytes    = 1 << 20 // encoded frames are written once they have this size
 	maxQueueMessages = 8192
-	maxNonMembers    = 64              // with this many peers, no further sender outside the membership is accepted
-	dialTimeout      = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
-	helloTimeout     = 5 * time.Second
-	writeTimeout     = 5 * time.Second // of a pong
-	streamTimeout    = 30 * time.Second
-	identityTimeout  = time.Second      // for the check which process answers at the address of a member
-	frameTimeout     = 10 * time.Second // from the header of a frame to its end
-	idleTimeout      = time.Minute      // of an accepted connection; a dialer sends pings
-	maxBootLead      = time.Hour        // of a boot over this member's clock, unless it answers at a known address
-	minBackoff       = 50 * time.Millisecond
-	maxBackoff       = time.Second
+	// With maxNonMembers peers, no further sender outside the membership is accepted. Any dialer can become such a
+	// peer, so all of them together may queue only as much as one member.
+	maxNonMembers          = 64
+	maxNonMemberQueueBytes = maxQueueBytes / maxNonMembers
+	// maxWriteBytes is the size at which encoded frames are written, so that a full queue is not copied as a whole.
+	maxWriteBytes = 1 << 20
+)
+
+// The limits in time.
+const (
+	dialTimeout     = 5 * time.Second // with TLS; Config.Dial should give up sooner if nothing answers
+	helloTimeout    = 5 * time.Second
+	writeTimeout    = 5 * time.Second  // of a pong
+	streamTimeout   = 30 * time.Second // of a snapshot without progress
+	identityTimeout = time.Second      // to find out who answers at an address; a dialer may wait in its handshake
+	frameTimeout    = 10 * time.Second // from the header of a frame to its end
+	idleTimeout     = time.Minute      // of an accepted connection; a dialer sends pings
+	maxBootLead     = time.Hour        // of a boot over this member's clock, unless it answers at a known address
+	minBackoff      = 50 * time.Millisecond
+	maxBackoff      = time.Second
 )
 
 // Peer is a member to connect to.
@@ -126,6 +136,8 @@ type PeerStatus struct {
 }
 
 // Transport carries messages between this member and its peers.
+//
+// Lock order: records.mu, Transport.mu, peer.mu, contactRecord.mu. No method of the Handler is called under them.
 type Transport struct {
 	cfg  Config
 	ctx  context.Context
@@ -229,7 +241,9 @@ func (t *Transport) ensureLocked(id raft.MemberID) *peer {
 	return p
 }
 
-// sweepLocked stops peers that are not in the membership and have no connection to this member.
+// sweepLocked stops peers that are not in the membership and have no connection to this member. A peer with a
+// connection still needs answers: it may be a leader that this member's membership lacks yet, or a removed member that
+// has to learn of its removal.
 func (t *Transport) sweepLocked() {
 	connected := map[raft.MemberID]bool{}
 	for _, id := range t.mu.conns {
@@ -247,6 +261,7 @@ func (t *Transport) sweepLocked() {
 // Handler.Unreachable is called.
 func (t *Transport) Send(msgs []raft.Message) {
 	for len(msgs) > 0 {
+		// Consecutive messages to one peer are queued together, so that they can share one write.
 		to := msgs[0].To
 		n := 1
 		for n < len(msgs) && msgs[n].To == to {
@@ -267,7 +282,7 @@ func (t *Transport) queueOf(id raft.MemberID) (p *peer, maxBytes int) {
 
 	p = t.mu.peers[id]
 	if p != nil && !p.isMember {
-		return p, maxQueueBytes / maxNonMembers
+		return p, maxNonMemberQueueBytes
 	}
 	return p, maxQueueBytes
 }
