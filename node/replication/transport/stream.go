@@ -2,6 +2,7 @@ package transport
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,8 +36,8 @@ func (t *Transport) receiveSnapshot(c net.Conn, in hello) error {
 	err := t.cfg.Handler.ReceiveSnapshot(in.Member, deadlineConn{c})
 	result := []byte{0}
 	if err != nil {
-		reason := clip(err.Error())
-		result = append([]byte{byte(max(1, len(reason)))}, reason...)
+		reason := clip(cmp.Or(err.Error(), "no reason given")) // the length 0 would mean success
+		result = append([]byte{byte(len(reason))}, reason...)
 	}
 	if err := c.SetWriteDeadline(time.Now().Add(helloTimeout)); err != nil {
 		return err

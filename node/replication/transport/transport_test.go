@@ -320,12 +320,14 @@ func TestSnapshotStream(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	b.snapshot = func(r io.ReadWriter) error {
-		_, err := io.ReadFull(r, make([]byte, len(data)))
-		return errors.Join(err, errors.New("no room"))
-	}
-	if err := a.SendSnapshot(t.Context(), 2, write); !errors.Is(err, ErrRejected) {
-		t.Fatalf("refused: %v", err)
+	for _, reason := range []string{"no room", ""} {
+		b.snapshot = func(r io.ReadWriter) error {
+			_, err := io.ReadFull(r, make([]byte, len(data)))
+			return errors.Join(err, errors.New(reason))
+		}
+		if err := a.SendSnapshot(t.Context(), 2, write); !errors.Is(err, ErrRejected) {
+			t.Fatalf("a snapshot that is rejected with %q ends with %v, want %v", reason, err, ErrRejected)
+		}
 	}
 
 	broken := errors.New("source is gone")
