@@ -70,7 +70,7 @@ func FuzzBody(f *testing.F) {
 
 		again, _, err := newDecoder().message(kind, bytes.Clone(enc.buf.Bytes()[frameHeader:]))
 		if err != nil || !sameMessage(again, m) {
-			t.Fatalf("%+v is decoded as %+v, error %v", m, again, err)
+			t.Fatalf("%+v is encoded and decoded as %+v with error %v, want the same message", m, again, err)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func TestLengthsAllocateNothing(t *testing.T) {
 		for kind := uint8(frameVoteRequest); kind <= frameSnapshotRequest; kind++ {
 			dec := newDecoder()
 			if n := allocated(func() { _, _, _ = dec.message(kind, claim) }); n > decoderBytes {
-				t.Errorf("kind %d, body %x: %d bytes allocated", kind, claim, n)
+				t.Errorf("kind %d, body %x: %d bytes allocated, want at most %d", kind, claim, n, decoderBytes)
 			}
 		}
 	}
@@ -166,10 +166,10 @@ func TestSmallElementsAllocateLittle(t *testing.T) {
 		var err error
 		grown := allocated(func() { _, _, err = newDecoder().message(c.kind, c.body) })
 		if bound := uint64(maxGrowth*len(c.body) + freeGrowth + decoderBytes); grown > bound {
-			t.Errorf("%s: %d bytes allocated for a body of %d", name, grown, len(c.body))
+			t.Errorf("%s: %d bytes allocated for a body of %d, want at most %d", name, grown, len(c.body), bound)
 		}
 		if c.good != (err == nil) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: decoding returns the error %v, want accepted %t", name, err, c.good)
 		}
 	}
 }

@@ -80,7 +80,7 @@ func TestDamagedRepairIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m, _, err := newDecoder().message(kind, body); !errors.Is(err, ErrFrame) {
-			t.Errorf("%+v was accepted as %+v (%v)", e, m, err)
+			t.Errorf("the damaged entry %+v is decoded as %+v with error %v, want %v", e, m, err, ErrFrame)
 		}
 	}
 }

@@ -70,19 +70,19 @@ func TestCopyIsRefusedWhileTheOriginalAnswers(t *testing.T) {
 
 		conn, _, err := dialer.connect(t.Context(), kindMessages, a.address, 1)
 		if (err != nil) != c.refused || (c.refused && !errors.Is(err, ErrHandshake)) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: the dial returns %v, want refused in the handshake %t", name, err, c.refused)
 		}
 
 		if c.refused {
 			if reason := await(t, "the call of Copied", dialer.copied); !strings.Contains(reason.Error(), "(a)") {
-				t.Errorf("%s: %v", name, reason)
+				t.Errorf("%s: the reason for Copied is %q, want it to name member a", name, reason)
 			}
 		} else if conn != nil {
 			conn.Close()
 		}
 
 		if len(dialer.copied) > 0 {
-			t.Errorf("%s: %v", name, <-dialer.copied)
+			t.Errorf("%s: unexpected call of Copied: %v", name, <-dialer.copied)
 		}
 	}
 }
@@ -116,7 +116,7 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}})
 	if boot := await(t, "the original", a.connected); boot != 5 {
-		t.Fatalf("connected to boot %d", boot)
+		t.Fatalf("connected to boot %d, want the original, boot 5", boot)
 	}
 
 	// The search for member 3 reaches the copy of member 2.
@@ -126,7 +126,7 @@ func TestCopyDoesNotReplaceTheOriginal(t *testing.T) {
 
 	a.SetPeers([]Peer{{ID: 2, Addresses: []string{original.address}}, {ID: 3, Addresses: []string{copied.address}}})
 	if _, _, err := a.dialPeer(t.Context(), kindMessages, 3); err == nil {
-		t.Fatal("member 3 is found")
+		t.Fatal("the dial of member 3 succeeds, although only member 2 answers at its address")
 	}
 	if at, _, _ := a.addresses(2); at != original.address {
 		t.Errorf("member 2 is expected at %s, want %s", at, original.address)

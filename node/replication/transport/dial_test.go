@@ -70,7 +70,7 @@ func TestStatusNamesObstacle(t *testing.T) {
 		_, _, err := p.dial()
 		p.recordFailure(err)
 		if got := p.status().Obstacle; got != c.want {
-			t.Errorf("%s: got %q, want %q", name, got, c.want)
+			t.Errorf("%s: the obstacle is %q, want %q", name, got, c.want)
 		}
 	}
 }

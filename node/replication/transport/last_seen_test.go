@@ -53,7 +53,7 @@ func TestGoldenLastSeen(t *testing.T) {
 		"0c0000000000000005b97b3894"
 	b := r.encode()
 	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("the last-seen message has changed (version 7 is frozen): %s", got)
+		t.Errorf("the last-seen message has changed, and this needs a new version: %s", got)
 	}
 	if got, err := readLastSeen(bytes.NewReader(b)); err != nil || got != r {
 		t.Errorf("decoded as %+v, %v; want %+v", got, err, r)
@@ -63,7 +63,7 @@ func TestGoldenLastSeen(t *testing.T) {
 		flipped := bytes.Clone(b)
 		flipped[i] ^= 1
 		if _, err := readLastSeen(bytes.NewReader(flipped)); !errors.Is(err, ErrHandshake) {
-			t.Errorf("byte %d is changed: %v", i, err)
+			t.Errorf("a message with a changed byte %d is read with error %v, want %v", i, err, ErrHandshake)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func FuzzLastSeen(f *testing.F) {
 		case err != nil && !errors.Is(err, ErrHandshake):
 			t.Fatalf("error %v does not match %v", err, ErrHandshake)
 		case err == nil && !bytes.HasPrefix(b, r.encode()):
-			t.Fatalf("%x was read as %+v", b, r)
+			t.Fatalf("%x was read as %+v, which is encoded as %x", b, r, r.encode())
 		}
 	})
 }
@@ -128,7 +128,7 @@ func TestMixedVersions(t *testing.T) {
 			a.SetPeers([]Peer{{ID: 2, Addresses: []string{b.address}}})
 			b.SetPeers([]Peer{{ID: 1, Addresses: []string{a.address}}})
 			if boot := await(t, "a connection", a.connected); boot != 5 {
-				t.Errorf("connected to boot %d", boot)
+				t.Errorf("connected to boot %d, want 5", boot)
 			}
 
 			a.Send([]raft.Message{{
@@ -167,7 +167,7 @@ func TestMixedVersions(t *testing.T) {
 				t.Errorf("known run IDs are %v, want %v", got, runIDs)
 			}
 			if s := a.handshaker.records.of(2); s.Boot != 5 || s.Reported.Term != 3 {
-				t.Errorf("the record of the other member is %+v", s)
+				t.Errorf("the record of the other member is %+v, want boot 5 and term 3", s)
 			}
 		})
 	}
@@ -229,10 +229,11 @@ func TestJoinWithMixedVersions(t *testing.T) {
 				c.Close()
 			}
 			if (err == nil) != willing || (!willing && !strings.Contains(err.Error(), "belongs to cluster")) {
-				t.Errorf("%s, willing %v: %v", name, willing, err)
+				t.Errorf("%s, willing %v: the dial returns %v, want nil if willing, else the cluster as the reason",
+					name, willing, err)
 			}
 			if len(adopted) != 1 {
-				t.Errorf("%s: Adopt was called %d times", name, len(adopted))
+				t.Errorf("%s: Join was called %d times, want once", name, len(adopted))
 			}
 		}
 	}
@@ -248,11 +249,11 @@ func TestNoCommonVersion(t *testing.T) {
 
 	_, _, err := a.connect(t.Context(), kindMessages, b.address, 2)
 	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "run Raftsman 1.5 on this member") {
-		t.Errorf("the old member dials: %v", err)
+		t.Errorf("the old member dials and gets %v, want a handshake error that says to upgrade this member", err)
 	}
 	_, _, err = b.connect(t.Context(), kindMessages, a.address, 1)
 	if !errors.Is(err, ErrHandshake) || !strings.Contains(err.Error(), "run Raftsman 1.5 on that member") {
-		t.Errorf("the old member answers: %v", err)
+		t.Errorf("the new member dials and gets %v, want a handshake error that says to upgrade that member", err)
 	}
 }
 
@@ -284,7 +285,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 
 	r, err := readLastSeen(c)
 	if err != nil || r.Refusal != refusedRollback || r.RunID != 10 || r.Record.Boot != 5 {
-		t.Errorf("last-seen message %+v, %v", r, err)
+		t.Errorf("last-seen message %+v with error %v, want a refusal for a rollback, run ID 10 and boot 5", r, err)
 	}
 
 	_, _ = c.Write(frames(t, nil)) // may fail, because the connection may be closed already
@@ -292,7 +293,7 @@ func TestLastSeenComesFirst(t *testing.T) {
 		t.Error("the connection stays open after a refusal")
 	}
 	if len(a.received) > 0 {
-		t.Errorf("%+v was received", <-a.received)
+		t.Errorf("%+v was received from a refused dialer", <-a.received)
 	}
 }
 
@@ -321,7 +322,7 @@ func dialHello(t *testing.T, to *testMember) net.Conn {
 
 	answer, err := readHello(c)
 	if err != nil || answer.kind != kindAccepted || answer.versions != version.Supported() {
-		t.Fatalf("answer %+v, %v", answer, err)
+		t.Fatalf("the answer to the hello is %+v with error %v, want accepted with the supported versions", answer, err)
 	}
 	return c
 }

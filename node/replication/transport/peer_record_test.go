@@ -46,7 +46,8 @@ func TestCheckRollback(t *testing.T) {
 		err := c.seen.CheckRollback(Identity{Member: 2, Boot: 7, RunID: 70}, held)
 		if (c.says == "" && err != nil) ||
 			(c.says != "" && (!errors.Is(err, ErrRolledBack) || !strings.Contains(err.Error(), c.says))) {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: CheckRollback returns %v, want a rollback that says %q, or nil if that is empty",
+				c.name, err, c.says)
 		}
 	}
 }
@@ -78,7 +79,8 @@ func TestReportedState(t *testing.T) {
 		var s PeerRecord
 		s.RecordMessage(&raft.Message{FromBoot: 2, Term: 3, Body: c.body}, c.committed, c.at)
 		if s.Reported != c.want {
-			t.Errorf("%+v with %d committed in term %d: %+v, want %+v", c.body, c.committed, c.at, s.Reported, c.want)
+			t.Errorf("%+v with %d committed in term %d is recorded as %+v, want %+v",
+				c.body, c.committed, c.at, s.Reported, c.want)
 		}
 	}
 }
@@ -103,12 +105,12 @@ func TestReportedStateOnlyGrows(t *testing.T) {
 		if s.Boot < before.Boot || (s.Boot == before.Boot && s.RunID != before.RunID && before.Boot > 0) ||
 			s.Reported.Boot < before.Reported.Boot || s.Reported.Term < before.Reported.Term ||
 			s.Reported.DurableIndex < before.Reported.DurableIndex {
-			t.Fatalf("from %+v to %+v", before, s)
+			t.Fatalf("the record went from %+v to %+v, want no field to fall and one run ID for each boot", before, s)
 		}
 	}
 
 	if s.Boot != 19 || s.Reported != (ReportedState{19, 49, most}) {
-		t.Errorf("in the end %+v", s)
+		t.Errorf("the final record is %+v, want boots 19, term 49 and index %d", s, most)
 	}
 }
 
@@ -189,13 +191,13 @@ func TestOlderCopyIsDetected(t *testing.T) {
 				conn.Close()
 			}
 			if (err != nil) != c.older {
-				t.Errorf("%s, dials %v: %v", c.name, dials, err)
+				t.Errorf("%s, dials %v: the handshake returns %v, want failure %t", c.name, dials, err, c.older)
 			}
 
 			if c.older {
 				reason := await(t, "the call of RolledBack", again.rolledBack)
 				if !errors.Is(reason, ErrRolledBack) || !strings.Contains(reason.Error(), "(a)") {
-					t.Errorf("%s: %v", c.name, reason)
+					t.Errorf("%s: the reason for RolledBack is %q, want a rollback that names member a", c.name, reason)
 				}
 
 				right := startWithDisk(t, Identity{
@@ -208,12 +210,12 @@ func TestOlderCopyIsDetected(t *testing.T) {
 
 				conn, _, err := right.connect(t.Context(), kindMessages, a.address, 1)
 				if err != nil {
-					t.Fatalf("%s, dials %v: the right volume after that: %v", c.name, dials, err)
+					t.Fatalf("%s, dials %v: the right volume is refused after the copy: %v", c.name, dials, err)
 				}
 
 				conn.Close()
 			} else if len(again.rolledBack) > 0 {
-				t.Errorf("%s: refuted", c.name)
+				t.Errorf("%s: RolledBack was called for a volume that is up to date", c.name)
 			}
 		}
 	}
@@ -256,10 +258,10 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 
 	if conn, _, err := third.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
-		t.Error("it accepts a connection")
+		t.Error("the rolled-back member accepts a connection")
 	}
 	if len(third.received) > 0 {
-		t.Errorf("it has sent %+v", <-third.received)
+		t.Errorf("the rolled-back member has sent %+v", <-third.received)
 	}
 }
 
@@ -267,10 +269,13 @@ func TestRolledBackMemberDisconnects(t *testing.T) {
 func TestUnjoinedCopyIsDetected(t *testing.T) {
 	a, _ := connectedPair(t)
 	old := startWithDisk(t, Identity{Member: 2, Boot: 1, RunID: 11, Name: "b"}, DiskState{})
-	old.adopt = func(raft.ClusterID) error { t.Error("adopted"); return nil }
+	old.adopt = func(raft.ClusterID) error {
+		t.Error("the older copy joins the cluster")
+		return nil
+	}
 	if conn, _, err := a.connect(t.Context(), kindMessages, old.address, 2); err == nil {
 		conn.Close()
-		t.Error("connected")
+		t.Error("the older copy accepts a connection")
 	}
 	await(t, "the call of RolledBack", old.rolledBack)
 }
@@ -286,6 +291,6 @@ func TestMemoryIsBounded(t *testing.T) {
 		t.Error("the record of a peer was removed")
 	}
 	if n := len(a.handshaker.records.byMember); n != maxRecords {
-		t.Errorf("%d records are kept", n)
+		t.Errorf("%d records are kept, want %d", n, maxRecords)
 	}
 }

@@ -73,7 +73,7 @@ func TestPoll(t *testing.T) {
 		}
 		got := a.Poll(t.Context(), raft.Question{Report: c.report}, votersOf(1, 2, 3))
 		if got.Confirmed != c.confirmed || got.Refuted != c.refuted {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: the poll returns %+v, want confirmed %t and refuted %t", name, got, c.confirmed, c.refuted)
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestTermJump(t *testing.T) {
 	await(t, "the end of the connection", a.unreachable)
 	send(raft.VerdictYes, 1<<50)
 	if m := await(t, "the confirmed term", b.received); m.Term != 1<<50 {
-		t.Errorf("received term %d", m.Term)
+		t.Errorf("received term %d, want only the confirmed term 2^50", m.Term)
 	}
 }
 
@@ -127,7 +127,7 @@ func TestBootJump(t *testing.T) {
 
 		conn, _, err := dialer.open(t.Context(), kindMessages, a.address, 1)
 		if (err == nil) != c.accepted {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: the handshake returns %v, want accepted %t", name, err, c.accepted)
 		}
 		if err == nil {
 			conn.Close()
@@ -144,14 +144,15 @@ func TestReportFromAnUnknownAddress(t *testing.T) {
 	_, _, in := liar.connect(t.Context(), kindMessages, b.address, 2)
 	_, _, out := b.dialPeer(t.Context(), kindMessages, 1)
 	if in == nil || out == nil || len(b.rolledBack) > 0 || b.ctx.Err() != nil {
-		t.Errorf("accepting: %v; dialing: %v; %d calls of RolledBack", in, out, len(b.rolledBack))
+		t.Errorf("accepting returns %v, dialing %v, with %d calls of RolledBack and isolated %t; want only two errors",
+			in, out, len(b.rolledBack), b.ctx.Err() != nil)
 	}
 }
 
 func TestGoldenQuestion(t *testing.T) {
 	b := encodeQuestion(raft.Question{Report: raft.ReportConflict, Index: 4, Term: 5, Sum: 6})
 	if got := hex.EncodeToString(b[:len(b)-sumSize]); got != "030400000000000000050000000000000006000000" {
-		t.Errorf("the question has changed (version 5 is frozen): %s", got)
+		t.Errorf("the question has changed, and this needs a new version: %s", got)
 	}
 }
 
@@ -165,11 +166,11 @@ func FuzzQuestionAndAnswer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content []byte) {
 		b := appendSum(bytes.Clone(content))
 		if q, err := readQuestion(bytes.NewReader(b)); err == nil && !bytes.HasPrefix(b, encodeQuestion(q)) {
-			t.Fatalf("%x was read as %+v", b, q)
+			t.Fatalf("%x was read as %+v, which is encoded as %x", b, q, encodeQuestion(q))
 		}
 		if a, err := readAnswer(bytes.NewReader(b)); err == nil {
 			if again, err := readAnswer(bytes.NewReader(encodeAnswer(a))); err != nil || !reflect.DeepEqual(again, a) {
-				t.Fatalf("%+v became %+v: %v", a, again, err)
+				t.Fatalf("%+v is encoded and read as %+v with error %v, want the same answer", a, again, err)
 			}
 		}
 	})

@@ -25,7 +25,7 @@ func dialMessages(t *testing.T, to *testMember) net.Conn {
 		t.Fatal(err)
 	}
 	if theirs, err := readLastSeen(c); err != nil || theirs.Refusal != notRefused {
-		t.Fatalf("last-seen message %+v, %v", theirs, err)
+		t.Fatalf("last-seen message %+v with error %v, want no refusal", theirs, err)
 	}
 	return c
 }

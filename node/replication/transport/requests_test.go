@@ -69,7 +69,7 @@ func TestRequestConnections(t *testing.T) {
 
 	b.Close()
 	if err := await(t, "the end of Accept", ended); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("Accept ends with %v", err)
+		t.Errorf("Accept ends with %v, want %v", err, net.ErrClosed)
 	}
 	if echo(c) == nil {
 		t.Error("the connection outlives the transport")

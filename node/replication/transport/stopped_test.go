@@ -51,7 +51,7 @@ func TestStopAfterSilenceProvesNothing(t *testing.T) {
 		c := contactRecord{interval: time.Minute, last: time.Now().Add(-silence)}
 		c.recordStop()
 		if got := c.get(); got.Recent || got.Stopped != stopped {
-			t.Errorf("after a silence of %v: %+v", silence, got)
+			t.Errorf("the contact after a silence of %v is %+v, want not recent and stopped %t", silence, got, stopped)
 		}
 
 		var peer Transport
@@ -59,7 +59,7 @@ func TestStopAfterSilenceProvesNothing(t *testing.T) {
 		c.recordReport(peer.report.Load())
 		want := Contact{Recent: true, Wait: MaxWait, QuorumRoundTrip: time.Second, AwaitsPong: true}
 		if got := c.get(); got != want {
-			t.Errorf("after another ping: %+v", got)
+			t.Errorf("the contact after another ping is %+v, want %+v", got, want)
 		}
 	}
 }

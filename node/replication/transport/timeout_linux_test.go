@@ -49,11 +49,11 @@ func TestSilentRequestConnectionFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("the connection to a slow member ends with %v", err)
+		t.Fatalf("the connection to a slow member ends with %v, want it open until the read deadline", err)
 	}
 
 	dropIncoming(t, c)
 	if err := echo(c); !errors.Is(err, unix.ETIMEDOUT) {
-		t.Errorf("the silent connection ends with %v", err)
+		t.Errorf("the silent connection ends with %v, want %v", err, unix.ETIMEDOUT)
 	}
 }

@@ -273,7 +273,7 @@ func TestWhoIsRefused(t *testing.T) {
 		}
 	}
 	if id, err := a.RequestIdentity(t.Context(), b.address); err != nil || id.Member != 2 || id.Name != "b" {
-		t.Errorf("Who returned %+v, %v", id, err)
+		t.Errorf("RequestIdentity returns %+v with error %v, want member 2 named b", id, err)
 	}
 }
 
@@ -341,7 +341,7 @@ func TestSnapshotStream(t *testing.T) {
 
 	err := a.SendSnapshot(t.Context(), 2, func(w io.ReadWriter) error { _, _ = w.Write(data[:10]); return broken })
 	if !errors.Is(err, broken) {
-		t.Fatalf("broken source: %v", err)
+		t.Fatalf("a snapshot whose source fails ends with %v, want %v", err, broken)
 	}
 	if err := await(t, "the receiver to return", result); err == nil {
 		t.Fatal("the receiver accepted an incomplete snapshot")
@@ -406,7 +406,7 @@ func FuzzHello(f *testing.F) {
 	f.Add(h.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, err := readHello(bytes.NewReader(b)); err == nil && !bytes.HasPrefix(b, h.encode()) {
-			t.Fatalf("%x was read as %+v", b, h)
+			t.Fatalf("%x was read as %+v, which is encoded as %x", b, h, h.encode())
 		}
 	})
 }

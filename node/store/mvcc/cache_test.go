@@ -50,7 +50,8 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 		}
 
 		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {
-			t.Fatalf("seed %d: %d hits, %d slots of %d, ring of %d bytes", seed, hits, s.size(), limit, len(s.ring))
+			t.Fatalf("seed %d: %d hits, %d slots, a ring of %d bytes; want some hits, at most %d slots, %d bytes",
+				seed, hits, s.size(), len(s.ring), limit, cacheKeyBytes*s.size())
 		}
 	}
 }
@@ -76,12 +77,12 @@ func TestCacheCapacity(t *testing.T) {
 		k, hash := key(i)
 		c.put(k, hash, Meta{Version: int64(i + 1)})
 		if i == slots/64 && size() > slots/2 {
-			t.Fatalf("for %d keys there are %d slots", i, size())
+			t.Fatalf("for %d keys there are %d slots, want at most %d", i, size(), slots/2)
 		}
 	}
 
 	if size() != slots {
-		t.Fatalf("it has grown to %d slots, want %d", size(), slots)
+		t.Fatalf("the cache has grown to %d slots, want %d", size(), slots)
 	}
 
 	missing := 0
@@ -93,7 +94,7 @@ func TestCacheCapacity(t *testing.T) {
 	}
 
 	if missing > slots*3/4/8 { // lost where eight consecutive slots are full before the shard grows
-		t.Fatalf("%d of %d keys are missing", missing, slots*3/4)
+		t.Fatalf("%d of %d keys are missing, want at most an eighth", missing, slots*3/4)
 	}
 }
 

@@ -91,7 +91,7 @@ func FuzzDecodeRows(f *testing.F) {
 		if kv, err := decodeStored(nil, b); err == nil {
 			again, err := decodeStored(nil, AppendStored(nil, &kv))
 			if err != nil || fmt.Sprint(again) != fmt.Sprint(kv) {
-				t.Fatalf("%+v became %+v: %v", kv, again, err)
+				t.Fatalf("%+v is encoded and decoded as %+v with error %v, want the same version", kv, again, err)
 			}
 		}
 	})
@@ -116,13 +116,13 @@ func TestRowsAreInOrder(t *testing.T) {
 
 		want := cmp.Or(bytes.Compare(a, b), cmp.Compare(bAt, aAt))
 		if got := bytes.Compare(row, VersionRow(nil, b, bAt)); got != want {
-			t.Fatalf("%q at %d compares to %q at %d as %d", a, aAt, b, bAt, got)
+			t.Fatalf("the row of %q at %d compares to the row of %q at %d as %d, want %d", a, aAt, b, bAt, got, want)
 		}
 		if below := bytes.Compare(row, rowBound(nil, b)) < 0; below != (bytes.Compare(a, b) < 0) {
-			t.Fatalf("%q at %d is below the bound of %q: %t", a, aAt, b, below)
+			t.Fatalf("the row of %q at %d is below the bound of %q: %t, want %t", a, aAt, b, below, !below)
 		}
 		if at, err := RevisionOf(row); err != nil || at != aAt || !bytes.Equal(KeyOf(row), a) {
-			t.Fatalf("%q at %d became %q at %d: %v", a, aAt, KeyOf(row), at, err)
+			t.Fatalf("the row of %q at %d is decoded as %q at %d with error %v", a, aAt, KeyOf(row), at, err)
 		}
 	}
 }

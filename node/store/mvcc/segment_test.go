@@ -71,7 +71,8 @@ func TestKeysThatWereDeletedOften(t *testing.T) {
 
 	s.moves = 0
 	if got := scanned(t, s.view().At(s.state.Revision-1), nil, nil); len(got) != 1 || s.moves > splitFactor*size {
-		t.Errorf("%v in %d moves", got, s.moves)
+		t.Errorf("the scan of the past finds %v in %d moves, want one key in at most %d",
+			got, s.moves, splitFactor*size)
 	}
 	s.wantScan(2, splitFactor*size)
 }
@@ -90,7 +91,7 @@ func TestPollingForDeletedKey(t *testing.T) {
 			reader.r = unreadable{errors.New("a row was read")}
 		}
 		if _, exists, err := reader.Find(numbered(1)); exists || err != nil {
-			t.Fatalf("read %d: %t, %v", i, exists, err)
+			t.Fatalf("read %d of a deleted key: exists %t with error %v, want neither", i, exists, err)
 		}
 	}
 }
@@ -111,7 +112,7 @@ func TestUnreadEntryIsDropped(t *testing.T) {
 		s.write("v", numbered(1))
 	}
 	if s.ranges.bytes != 0 {
-		t.Errorf("the range cache has %d bytes", s.ranges.bytes)
+		t.Errorf("the range cache has %d bytes after many commits without a scan, want 0", s.ranges.bytes)
 	}
 }
 
@@ -128,7 +129,7 @@ func TestQueueLeavesNoSegments(t *testing.T) {
 	}
 
 	if all, err := readSegments(s.db); err != nil || len(all) > 2*length/size {
-		t.Errorf("%d segments for %d keys: %v", len(all), length, err)
+		t.Errorf("%d segments for %d keys with error %v, want at most %d", len(all), length, err, 2*length/size)
 	}
 }
 
@@ -169,7 +170,8 @@ func TestSegmentsAgainstRows(t *testing.T) {
 			}
 
 			if err := errors.Join(s.view().CheckInvariants(), s.checkRangeCacheLocked()); err != nil {
-				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+				t.Fatalf("seed %d, step %d: an invariant of the store or its range cache is broken: %v",
+					seed, step, err)
 			}
 		}
 	}
@@ -190,7 +192,7 @@ func compareWithRows(t *testing.T, rng *rand.Rand, v *View) {
 
 	_, exists, err := v.At(0).Find(lo)
 	if _, want, _ := NewReader(v.Rows()).Find(lo); err != nil || exists != want {
-		t.Fatalf("%s at revision %d exists: %t, %v", lo, v.Revision(), exists, err)
+		t.Fatalf("%s at revision %d exists: %t with error %v, want %t", lo, v.Revision(), exists, err, want)
 	}
 
 	at := max(v.Revision()-Revision(rng.IntN(8)), v.Compacted(), 1)

@@ -24,7 +24,8 @@ func TestCoverage(t *testing.T) {
 				key := []byte{byte(i)}
 				got := slices.ContainsFunc(added, func(part Span) bool { return part.contains(key) })
 				if got != (!covered[i] && s.contains(key)) {
-					t.Fatalf("key %d of %v: added are %v, covered were %v", i, s, added, covered)
+					t.Fatalf("Add(%v) returns %v, which contains key %d: %t, want %t; covered were %v",
+						s, added, i, got, !got, covered)
 				}
 				covered[i] = covered[i] || s.contains(key)
 			}

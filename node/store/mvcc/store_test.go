@@ -151,7 +151,7 @@ func TestExampleOfGC(t *testing.T) {
 			return nil
 		}))
 		if got := strings.Join(rows, " "); got != want {
-			t.Errorf("compacted at %d: %s, want %s", 3+i, got, want)
+			t.Errorf("the rows after a compaction at %d are %s, want %s", 3+i, got, want)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func TestInvariantsFindMissingRows(t *testing.T) {
 		_, err := s.Begin(&s.state).Commit(func(rows *engine.Writer) { rows.Delete(row) })
 		must(t, err)
 		if err := s.view().CheckInvariants(); !errors.Is(err, ErrInvariant) {
-			t.Errorf("without row %q: %v", row, err)
+			t.Errorf("without row %q CheckInvariants returns %v, want %v", row, err, ErrInvariant)
 		}
 	}
 }
