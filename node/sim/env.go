@@ -109,10 +109,18 @@ func (h *host) diskTime() int64 {
 
 // ApplierReady schedules the applier, which then runs as long as there is work.
 func (h *host) ApplierReady() {
-	if !h.applying && !h.stopsHere() {
-		h.applying = true
-		h.later(h.w.between(10, 2000), h.apply)
+	if h.applying || h.stopsHere() {
+		return
 	}
+
+	// The switch to a snapshot takes longer than applying entries. The replica holds back its writes meanwhile.
+	delay := h.w.between(10, 2000)
+	if h.incoming != nil && h.incoming.installing {
+		delay += h.w.between(0, 100*millisecond)
+	}
+
+	h.applying = true
+	h.later(delay, h.apply)
 }
 
 func (h *host) apply() {
@@ -132,6 +140,7 @@ func (h *host) apply() {
 
 	if result.Installed {
 		h.w.countFault("snapshot installed")
+		h.strike(3*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log

@@ -51,6 +51,7 @@ func recurringFaults() []recurringFault {
 	return []recurringFault{
 		{"partition", 60, 2000, 20_000, func(w *World) { w.net.partition() }},
 		{"heal", 100, 500, 8500, func(w *World) { w.net.healPartitions() }},
+		{"follower left behind", 40, 3000, 10_000, onRunningHost(func(h *host) { h.w.net.leaveBehind(h) })},
 		{"clog", 40, 500, 10_000, onLink((*network).clog)},
 		{"throttle", 30, 1000, 15_000, onLink((*network).throttle)},
 		{"misdirect", 30, 500, 10_000, onLink((*network).misdirect)},

@@ -128,7 +128,10 @@ func (c *stateChecker) readBack(h *host) {
 	log.proven = before
 	log.provenTerm = log.hard.Term
 
-	if log.restarting && c.hasLogRestarted(h) {
+	if c.hasLogRestarted(h) {
+		if !log.restarting {
+			c.w.fail("member %d has restarted its log, but its store has not switched to a snapshot", h.id)
+		}
 		*log = durableLog{start: log.restartAt, appended: stats.Entries, repaired: stats.Repaired}
 		c.readEntries(h, log.start+1)
 		return
@@ -149,12 +152,11 @@ func (c *stateChecker) readBack(h *host) {
 	}
 }
 
-// hasLogRestarted reports whether the log restarts after the snapshot that the store has installed. It may also
-// continue, and be truncated there later.
+// hasLogRestarted reports whether the log has restarted after a snapshot. It may also continue after an installed
+// snapshot, and be compacted there later.
 func (c *stateChecker) hasLogRestarted(h *host) bool {
-	log := &h.checked.log
-	_, err := h.log.Read(log.start+1, 1)
-	return log.start < log.restartAt && errors.Is(err, wal.ErrCompacted)
+	_, err := h.log.Read(h.checked.log.start+1, 1)
+	return errors.Is(err, wal.ErrCompacted)
 }
 
 // readEntries updates the copy from an index on, and reports the entries to the rules.

@@ -22,6 +22,20 @@ func (n *network) partition() {
 	n.w.trace(0, "partition: %s", s.name)
 }
 
+// leaveBehind cuts the link from the leader to a member for a few seconds. The member stays in its term, and may need a
+// snapshot afterwards.
+func (n *network) leaveBehind(h *host) {
+	leader := n.w.leader()
+	if leader == nil || leader == h {
+		return
+	}
+
+	x := n.link(link{leader.id, h.id})
+	x.cut = true
+	n.w.countFault("follower left behind")
+	n.w.after(n.w.between(second, 5*second), func() { x.cut = false })
+}
+
 func (n *network) shapes() []shape {
 	one := pick(n.w, n.w.hosts).id
 	half := map[raft.MemberID]bool{}
