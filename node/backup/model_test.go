@@ -192,7 +192,9 @@ func (w *world) newLatency() time.Duration { return w.between(time.Millisecond, 
 
 // pause moves the simulated clock, and waits until all other goroutines have done what was due.
 func pause(d time.Duration) {
-	<-time.After(d)
+	if d > 0 {
+		<-time.After(d)
+	}
 	synctest.Wait()
 }
 

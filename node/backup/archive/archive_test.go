@@ -174,7 +174,9 @@ func (s failingStore) PutIfAbsent(ctx context.Context, name string, content []by
 	if s.failing.Load() {
 		return errUnreachable
 	}
-	<-time.After(time.Duration(s.delay.Load()))
+	if delay := time.Duration(s.delay.Load()); delay > 0 {
+		<-time.After(delay)
+	}
 	return s.Store.PutIfAbsent(ctx, name, content)
 }
 

@@ -21,6 +21,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"raftsman.dev/node/replication/wait"
 )
 
 // Link describes one direction between two hosts. The zero value delivers everything at once.
@@ -177,20 +179,12 @@ func (n *Network) shakeHands(ctx context.Context, out, in *pipe) error {
 	for timeout := connectTimeout; ; timeout *= 2 {
 		there, requestLost := n.transmit(out, timeout)
 		back, answerLost := n.transmit(in, timeout)
-
-		var answered <-chan time.Time
-		retry := time.After(timeout)
 		if !requestLost && !answerLost {
-			answered = time.After(there + back)
-			retry = nil
+			return wait.Sleep(ctx, there+back)
 		}
 
-		select {
-		case <-answered:
-			return nil
-		case <-retry:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := wait.Sleep(ctx, timeout); err != nil {
+			return err
 		}
 	}
 }

@@ -159,23 +159,22 @@ func (m *Manager) signal() {
 // when ctx ends and its last proposals have been answered.
 func (m *Manager) Run(ctx context.Context) {
 	var proposals sync.WaitGroup
-	next := m.clock.After(0)
-	for {
-		select {
-		case <-ctx.Done():
-			proposals.Wait()
-			return
-		case <-next:
-		case <-m.wake:
-		}
-
+	for ctx.Err() == nil {
 		all, wait := m.Decisions()
 		for _, d := range all {
 			proposals.Go(func() { m.propose(ctx, d) }) // the lessor bounds how many of these are in flight
 		}
+		if wait == 0 { // in virtual time, a timer of 0 can crash the race detector: see package nodetest
+			continue
+		}
 
-		next = m.clock.After(wait)
+		select {
+		case <-ctx.Done():
+		case <-m.clock.After(wait):
+		case <-m.wake:
+		}
 	}
+	proposals.Wait()
 }
 
 // propose proposes a decision and reports its outcome. If the disk has no space to delete the keys of all expired
