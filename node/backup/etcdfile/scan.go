@@ -33,15 +33,9 @@ func layoutError() error {
 // The error matches ErrInvalid for a file that is damaged, or that another program has written or changed. A file of
 // etcd is usually rejected at its first pages. Other errors are those of the stream and of Open.
 func Scan(stream io.Reader, again func(read func(io.Reader) error) error) (*File, error) {
-	key, err := newFingerprintKey()
-	if err != nil {
-		return nil, err
-	}
-
 	hash := sha256.New()
-	first := newFingerprint(key)
 	s := survey{File: &File{leases: map[int64]bool{}}, others: map[string][]record{}, keysOfLease: map[int64]int{}}
-	sum, err := readStream(stream, io.MultiWriter(hash, first), s.add)
+	sum, err := readStream(stream, hash, s.add)
 	if err != nil {
 		return nil, err
 	}
@@ -54,16 +48,18 @@ func Scan(stream io.Reader, again func(read func(io.Reader) error) error) (*File
 
 	f := s.File
 	f.Contents.Versions = sequence(func(visit func(kv.KeyValue) error) error {
-		return again(func(stream io.Reader) error { return f.rescan(stream, first, visit) })
+		return again(func(stream io.Reader) error { return f.rescan(stream, sum, visit) })
 	})
 	return f, nil
 }
 
-// rescan calls visit for the versions in a stream that must have the pages of the first stream.
-func (f *File) rescan(stream io.Reader, first *fingerprint, visit func(kv.KeyValue) error) error {
+// rescan calls visit for the versions in a stream that must have the pages of the first stream, whose SHA-256 is
+// firstSum. A cheaper checksum would not do: an attacker who controls the bucket could serve a signed backup first, and
+// then a forged backup with the same checksum.
+func (f *File) rescan(stream io.Reader, firstSum []byte, visit func(kv.KeyValue) error) error {
 	message := &mvccpb.KeyValue{}
-	second := newFingerprint(first.mac)
-	_, err := readStream(stream, second, func(bucket string, r record) error {
+	hash := sha256.New()
+	_, err := readStream(stream, hash, func(bucket string, r record) error {
 		if bucket != bucketKeys {
 			return nil
 		}
@@ -81,7 +77,7 @@ func (f *File) rescan(stream io.Reader, first *fingerprint, visit func(kv.KeyVal
 		return visit(v)
 	})
 
-	if err == nil && !bytes.Equal(second.sum(), first.sum()) {
+	if err == nil && !bytes.Equal(hash.Sum(nil), firstSum) {
 		return errors.New("the snapshot was replaced or damaged while it was read: try again")
 	}
 	return err
@@ -185,7 +181,7 @@ func readStream(stream io.Reader, hash io.Writer, visit func(bucket string, r re
 type pageReader struct {
 	in   io.Reader
 	next int64 // number of the next page
-	// hash receives all pages, in parts that depend only on their content and not on how they arrive.
+	// hash receives all pages.
 	hash io.Writer
 	// node has the pages that were read last.
 	node []byte
