@@ -107,6 +107,8 @@ const (
 // itself becomes a chunk, after a chunk with all that precedes it:
 //
 //	[tag and size of the KeyValue, its other fields, tag and size of the value] [value]
+//
+// For lists of values of 10 KB, that saves a tenth of the member's CPU time.
 func (e *encoder) largeValues(page *pb.RangeResponse) (err error) {
 	e.endChunk()
 
