@@ -131,7 +131,7 @@ func (d *deployment) prepareNamespace(t *testing.T) {
 func parseYAML(t *testing.T, text string) (object map[string]any) {
 	t.Helper()
 	if err := yaml.Unmarshal([]byte(text), &object); err != nil {
-		t.Fatalf("%v\n%s", err, text)
+		t.Fatalf("parse YAML: %v\n%s", err, text)
 	}
 	return object
 }
@@ -168,7 +168,7 @@ func (d *deployment) helm(t *testing.T, args ...string) {
 	d.say("  helm %s", strings.Join(args, " "))
 	args = append(args, "--namespace", d.namespace, "--timeout=4m")
 	if _, err := d.k.Run(t.Context(), d.k.Helm, args...); err != nil {
-		t.Fatalf("%v\n%s", err, d.describeData(t))
+		t.Fatalf("run helm: %v\n%s", err, d.describeData(t))
 	}
 }
 

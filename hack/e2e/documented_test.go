@@ -153,7 +153,7 @@ func (c cluster) runScript(t *testing.T, commands string) string {
 
 	out, err := c.k.Run(t.Context(), "bash", "-euc", setup+commands)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, c.describeData(t))
+		t.Fatalf("run the documented commands: %v\n%s", err, c.describeData(t))
 	}
 
 	return out

@@ -214,7 +214,7 @@ func TestFinalStage(t *testing.T) {
 		"1/udp\nENTRYPOINT [\"/p\", \"x\"]\n")
 	if err != nil || s.user != "1:1" || s.files["/p"] != "/out/p" ||
 		!slices.Equal(s.ports, []string{"1/udp", "2/tcp"}) || !slices.Equal(s.entrypoint, []string{"/p", "x"}) {
-		t.Errorf("%+v %v", s, err)
+		t.Errorf("the final stage is %+v (error %v), want the user, file, ports and entrypoint of the text", s, err)
 	}
 	for _, bad := range []string{
 		"FROM scratch\nVOLUME /x\n", "FROM scratch\nRUN x\n", "FROM scratch\nCOPY a b c\n",

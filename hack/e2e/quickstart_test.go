@@ -90,7 +90,7 @@ func mustRun(t *testing.T, in commander, argv ...string) string {
 	t.Helper()
 	text, err := in(t.Context(), argv...).CombinedOutput()
 	if err != nil {
-		t.Errorf("%s: %v\n%s", strings.Join(argv, " "), err, text)
+		t.Errorf("run %s: %v\n%s", strings.Join(argv, " "), err, text)
 	}
 	return string(text)
 }

@@ -157,7 +157,7 @@ func TestRowsAreJudged(t *testing.T) {
 	}
 	for _, c := range cases {
 		if err := c.row.checkLimits(); (err != nil) != c.bad {
-			t.Errorf("%+v: %v", c.row, err)
+			t.Errorf("the limits of %+v: got %v, want an error: %v", c.row, err, c.bad)
 		}
 	}
 }

@@ -295,7 +295,7 @@ func (c cluster) removeTightCluster(t *testing.T) {
 func (s *suite) onNode(t *testing.T, node int, line string) {
 	t.Helper()
 	if text, err := s.dev.Run(t.Context(), "exec", "--node", fmt.Sprint(node), "--", "sh", "-ec", line); err != nil {
-		t.Fatalf("%v: %s", err, text)
+		t.Fatalf("run %q on node %d: %v: %s", line, node, err, text)
 	}
 }
 

@@ -147,7 +147,7 @@ func (p *backupPage) output(script string) string {
 	command := p.shell(script)
 	out, err := exec.CommandContext(p.t.Context(), command[0], command[1:]...).CombinedOutput()
 	if err != nil {
-		p.t.Fatalf("%s\n%v\n%s", script, err, out)
+		p.t.Fatalf("run the script:\n%s\n%v\n%s", script, err, out)
 	}
 	return string(out)
 }

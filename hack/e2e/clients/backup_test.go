@@ -338,7 +338,7 @@ func testSameName(b *backupTest) {
 		if r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "/a.json") {
 			once.Do(func() {
 				if out, err := b.execute(b.create(b.location(), "a", "--request-id=winner")); err != nil {
-					b.Errorf("%v\n%s", err, out)
+					b.Errorf("create the backup that wins the name: %v\n%s", err, out)
 				}
 			})
 		}

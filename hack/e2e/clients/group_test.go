@@ -202,7 +202,7 @@ func (g *group) kill(members ...*member) {
 			continue
 		}
 		if err := m.process.Signal(syscall.SIGKILL); err != nil {
-			g.t.Errorf("%s: %v", m.Name, err)
+			g.t.Errorf("kill %s: %v", m.Name, err)
 		}
 
 		select {

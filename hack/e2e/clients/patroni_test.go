@@ -317,7 +317,7 @@ func (s *server) sql(text string) string {
 	out, err := s.command(postgresBin+"/psql", "-X", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", host, "-p", port, "-U",
 		"postgres", "-c", text).CombinedOutput()
 	if err != nil {
-		s.t.Fatalf("%s: %s: %v\n%s", s.name, text, err, out)
+		s.t.Fatalf("%s: run the SQL %q: %v\n%s", s.name, text, err, out)
 	}
 	return string(out)
 }

@@ -29,7 +29,7 @@ func TestPythonWatch(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		say("clients: Python: large events on %s: failed=%v", g.system, err != nil)
 		if err != nil && g.system == raftsman {
-			t.Errorf("%v\n%s", err, out)
+			t.Errorf("watch large events with Python: %v\n%s", err, out)
 		}
 	}
 }

@@ -92,7 +92,7 @@ func newStore(t *testing.T, p programs, system string) *store {
 func (s *store) must(err error) {
 	s.t.Helper()
 	if err != nil {
-		s.t.Fatalf("%s: %v", s.system, err)
+		s.t.Fatalf("unexpected error with %s: %v", s.system, err)
 	}
 }
 
@@ -126,7 +126,7 @@ func (s *store) command(program string, args ...string) {
 	s.t.Helper()
 	began := time.Now()
 	if out, err := exec.CommandContext(s.t.Context(), s.programs.path(program), args...).CombinedOutput(); err != nil {
-		s.t.Fatalf("%s %s: %v\n%s", program, strings.Join(args, " "), err, out)
+		s.t.Fatalf("run %s %s: %v\n%s", program, strings.Join(args, " "), err, out)
 	}
 	say("%s: %s %s took %v", s.system, program, strings.Join(args[:2], " "), time.Since(began).Round(time.Millisecond))
 }

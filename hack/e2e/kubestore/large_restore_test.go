@@ -112,7 +112,7 @@ func (c *largeCluster) startRestored(m launch.Member, args []string) {
 func (c *largeCluster) execute(program string, args ...string) []byte {
 	output, err := exec.CommandContext(c.t.Context(), program, args...).CombinedOutput()
 	if err != nil {
-		c.t.Fatalf("%s %v: %v\n%s", program, args, err, output)
+		c.t.Fatalf("run %s %v: %v\n%s", program, args, err, output)
 	}
 	return output
 }

@@ -143,7 +143,7 @@ func (k *kamaji) await(what string, check func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
 	defer cancel()
 	if err := k.group.Await(ctx, check); err != nil {
-		k.t.Fatalf("%s: %v", what, err)
+		k.t.Fatalf("wait for %q: %v", what, err)
 	}
 }
 

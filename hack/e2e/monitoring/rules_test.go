@@ -225,7 +225,7 @@ func runChecks(t *testing.T, promtool string, series, checks []any, ruleFiles ..
 	nodetest.WriteFile(t, file, text)
 	out, err := exec.CommandContext(t.Context(), promtool, "test", "rules", file).CombinedOutput()
 	if err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("promtool test rules: %v\n%s", err, out)
 	}
 }
 

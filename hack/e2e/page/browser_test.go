@@ -174,7 +174,7 @@ func (b *browser) checkAccessibility(state string) {
 	for _, screen := range screens {
 		b.setScreen(screen.width, screen.scheme)
 		for _, violation := range evaluate[[]string](b, axeExpression) {
-			b.t.Errorf("%s, %v: %s", state, screen, violation)
+			b.t.Errorf("%s, on the screen %v: accessibility violation: %s", state, screen, violation)
 		}
 
 		const overflows = `[document.documentElement, ...document.querySelectorAll(".card")]

@@ -167,7 +167,7 @@ func eventually(t *testing.T, what string, condition func(context.Context) error
 	defer cancel()
 
 	if err := members.Poll(ctx, waitLimit, condition); err != nil {
-		t.Fatalf("%s: %v", what, err)
+		t.Fatalf("wait for %q: %v", what, err)
 	}
 }
 

@@ -44,7 +44,7 @@ func TestCompare(t *testing.T) {
 
 	// The pair without a ratio is ignored: 0.5 and 1 remain.
 	if r := table[1]; r.Ratio != 0.75 {
-		t.Errorf("p99: %+v", r)
+		t.Errorf("the row of the p99 is %+v, want the ratio 0.75", r)
 	}
 	if r := table[2]; r.Raftsman != 1 || !math.IsNaN(float64(r.Other)) || !math.IsNaN(float64(r.Ratio)) {
 		t.Errorf("errors: %+v", r)

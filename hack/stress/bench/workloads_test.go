@@ -92,7 +92,7 @@ func TestTallySeveral(t *testing.T) {
 	sum := tally{elapsed: 3 * time.Second}
 	sum.merge(x)
 	if !slices.Equal(sum.latencies, []time.Duration{1, 2, 9}) || sum.perSecond() != 1 {
-		t.Errorf("%+v", sum)
+		t.Errorf("the merged tally is %+v, want the latencies 1, 2 and 9, and one a second", sum)
 	}
 
 	x.counted = 7

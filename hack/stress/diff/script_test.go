@@ -277,7 +277,7 @@ func TestJudge(t *testing.T) {
 			w.checkOrder(r)
 		}
 		if len(w.wrong) != c.wrong {
-			t.Errorf("%s: %q", c.name, w.wrong)
+			t.Errorf("%s: the violations of the order are %q, want %d", c.name, w.wrong, c.wrong)
 		}
 	}
 }
@@ -314,7 +314,7 @@ func TestDisputed(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := putsAndDeletesOpenRange(q); got != c.want {
-			t.Errorf("%s: %v", c.text, got)
+			t.Errorf("putsAndDeletesOpenRange(%s) = %v, want %v", c.text, got, c.want)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func TestObjects(t *testing.T) {
 			key, value := c.kind.Object(&buffer, serial, int64(serial))
 			decoded, _, err := scheme.Codecs.UniversalDeserializer().Decode(value, nil, nil)
 			if err != nil {
-				t.Fatalf("%s: %v", key, err)
+				t.Fatalf("decode %s: %v", key, err)
 			}
 
 			object := decoded.(metav1.Object)

@@ -19,7 +19,7 @@ func TestDisk(t *testing.T) {
 	until(t, "a byte is durable", func() bool {
 		files, err := os.ReadDir(dir)
 		if err != nil || len(files) != 1 {
-			t.Fatal(files, err)
+			t.Fatalf("the directory has %v (error %v), want one file", files, err)
 		}
 		info, err := files[0].Info()
 		return err == nil && info.Size() > 0

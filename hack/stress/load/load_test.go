@@ -225,7 +225,7 @@ func TestPlanIsRefused(t *testing.T) {
 		p := plan("http://127.0.0.1:1")
 		spoil(&p)
 		if _, err := Start(p); err == nil || !strings.Contains(err.Error(), what) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("Start returns %v, want an error with %q", err, what)
 		}
 	}
 }

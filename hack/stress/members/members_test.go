@@ -136,14 +136,14 @@ func TestCgroups(t *testing.T) {
 		all, err := cgroups("memory", "x", text, true)
 		if err != nil || all[0].dir != "/sys/fs/cgroup/memory"+want[0] ||
 			all[1].dir != "/sys/fs/cgroup/memory"+want[1] {
-			t.Errorf("%q: %v, %v", text, all, err)
+			t.Errorf("the cgroups for %q are %v (error %v), want %v", text, all, err, want)
 		}
 	}
 
 	all, err := cgroups("memory", "x", "0::/user.slice/y.scope\n", false)
 	if err != nil || all[0].dir != "/sys/fs/cgroup/user.slice/y.scope/x" ||
 		all[1].dir != "/sys/fs/cgroup/user.slice/x" || all[2].dir != "/sys/fs/cgroup/x" {
-		t.Errorf("%v, %v", all, err)
+		t.Errorf("the cgroups v2 are %v (error %v), want x below y.scope, user.slice and the root", all, err)
 	}
 	if _, err := cgroups("memory", "x", "0::/\n", true); err == nil {
 		t.Error("a group without the memory controller was found")

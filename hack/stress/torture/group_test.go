@@ -170,7 +170,7 @@ func (m *member) signal(s syscall.Signal) {
 
 	m.mu.killed = true
 	if err := m.mu.process.Signal(s); err != nil {
-		m.g.t.Errorf("%s: %v", m.Name, err)
+		m.g.t.Errorf("send %v to %s: %v", s, m.Name, err)
 	}
 }
 

@@ -56,7 +56,7 @@ func TestForgedFramesAreValid(t *testing.T) {
 	}.peerProbes(nil)
 
 	if result := probes[len(probes)-1].run(t.Context()); result.Outcome != Served {
-		t.Fatalf("%+v", result)
+		t.Fatalf("the result of the forged frame is %+v, want Served", result)
 	}
 
 	for _, want := range []string{"raft.TimeoutNow", "raft.VoteRequest", "raft.Heartbeat", "raft.NotMember"} {
