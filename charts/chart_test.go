@@ -63,7 +63,7 @@ func template(t *testing.T, args ...string) string {
 func TestLint(t *testing.T) {
 	for chart, image := range map[string]string{"raftsman": operatorImage, "raftcluster": testImage} {
 		if out, err := helm(t, "lint", "--strict", chart, image); err != nil {
-			t.Errorf("%v\n%s", err, out)
+			t.Errorf("helm lint %s: %v\n%s", chart, err, out)
 		}
 	}
 }

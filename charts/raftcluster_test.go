@@ -37,7 +37,7 @@ func asDependency(t *testing.T, args ...string) map[string]string {
 
 	out, err := helm(t, append([]string{"template", "shop", parent, "--namespace=prod"}, args...)...)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("helm template of the parent chart: %v\n%s", err, out)
 	}
 
 	documents := map[string]string{}
@@ -202,7 +202,7 @@ func TestRecipesAsValues(t *testing.T) {
 		out, err := helm(t, "template", "shop", "raftcluster", testImage, "--show-only=templates/cluster.yaml",
 			"--set-json=spec="+string(spec))
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", heading, err, out)
+			t.Fatalf("helm template of the recipe %q: %v\n%s", heading, err, out)
 		}
 
 		got := fields(t, out)["spec"].(map[string]any)
@@ -225,7 +225,7 @@ func TestAllReleaseNames(t *testing.T) {
 		out, err := helm(t, "template", release, "raftcluster", testImage, "--set=spec.backup.target.s3.bucket=abc",
 			"--set=schedules.nightly.schedule=@daily,schedules."+long+".schedule=@daily")
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", release, err, out)
+			t.Fatalf("helm template of the release %s: %v\n%s", release, err, out)
 		}
 
 		for _, text := range strings.Split(out, "\n---\n") {

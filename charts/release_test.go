@@ -82,7 +82,7 @@ func TestReleaseRequiresRegistryAndURL(t *testing.T) {
 func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 	out, dir, err := makeRelease(t, "IMG="+releaseImage, "REPOSITORY_URL="+releaseURL)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("make the release: %v\n%s", err, out)
 	}
 
 	version := chartVersion(t)

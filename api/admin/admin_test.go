@@ -124,7 +124,7 @@ func TestBadRequestsAreRefusedWithAReason(t *testing.T) {
 		response.Body.Close()
 		if err != nil || response.StatusCode != http.StatusBadRequest ||
 			!bytes.Contains(text, []byte(`"reason":"Invalid"`)) {
-			t.Errorf("%s: %s %s %v", name, response.Status, text, err)
+			t.Errorf("%s: got %s %s (error %v), want 400 with the reason Invalid", name, response.Status, text, err)
 		}
 	}
 

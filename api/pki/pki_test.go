@@ -53,7 +53,7 @@ func TestVerify(t *testing.T) {
 	} {
 		err := Verify(c.chain, []*x509.Certificate{one.Certificate, two.Certificate}, issuedAt.Add(c.after), member)
 		if (err == nil) != c.valid {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Verify returns %v, want valid: %v", name, err, c.valid)
 		}
 	}
 }

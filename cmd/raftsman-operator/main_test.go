@@ -22,7 +22,7 @@ func outputOf(t *testing.T, args ...string) string {
 	cmd.SetOut(&out)
 	cmd.SetArgs(args)
 	if err := cmd.ExecuteContext(t.Context()); err != nil {
-		t.Fatalf("%v: %v", args, err)
+		t.Fatalf("run the operator with %v: %v", args, err)
 	}
 	return out.String()
 }

@@ -32,7 +32,7 @@ func TestSalvage(t *testing.T) {
 	wantError(t, create, "--salvage")
 	out, err := execute(t.Context(), create+" --salvage --verify")
 	if err != nil || !strings.Contains(out, `lost: key "bad"`) || strings.Contains(out, old.Cluster.String()) {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("salvage: error %v, want the lost key and not the old cluster's ID in:\n%s", err, out)
 	}
 
 	cfg.DataDir = t.TempDir()
@@ -61,7 +61,7 @@ func TestProxyIsOnlyForTheBucket(t *testing.T) {
 		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		child.Env = []string{inChild + "=1", "TMPDIR=" + t.TempDir()}
 		if out, err := child.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("the test fails in its child process: %v\n%s", err, out)
 		}
 		return
 	}

@@ -87,7 +87,7 @@ func TestImportOfAPackedDatabase(t *testing.T) {
 
 	for _, args := range commands {
 		if _, err := runImport(t, args...); err == nil || !strings.Contains(err.Error(), "--skip-hash-check") {
-			t.Errorf("%v: %v", args, err)
+			t.Errorf("import with %v: got %v, want an error that names --skip-hash-check", args, err)
 		}
 
 		out, err := runImport(t, append(args, "--skip-hash-check")...)

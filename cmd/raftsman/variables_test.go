@@ -136,7 +136,7 @@ func TestRefusedSettings(t *testing.T) {
 		name, _, _ := strings.Cut(settings, "=")
 		got := fmt.Sprint(configure(settings).err)
 		if !strings.Contains(got, name) || strings.Contains(got, "secret") {
-			t.Errorf("%s: %s", settings, got)
+			t.Errorf("%s: got %q, want an error that names %s and hides the value", settings, got, name)
 		}
 	}
 }

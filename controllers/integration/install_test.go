@@ -38,7 +38,7 @@ func TestManifest(t *testing.T) {
 	render := exec.CommandContext(t.Context(), "../../hack/scripts/manifest.sh", "example.org:5000/raftsman:v9", file)
 	render.Env = append(os.Environ(), "PATH="+filepath.Dir(path)+":"+os.Getenv("PATH"))
 	if out, err := render.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("render the manifest: %v\n%s", err, out)
 	}
 
 	text, err := os.ReadFile(file)
@@ -74,7 +74,7 @@ func TestChartOnTheAPIServer(t *testing.T) {
 		var text, problems bytes.Buffer
 		render.Stdout, render.Stderr = &text, &problems
 		if err := render.Run(); err != nil {
-			t.Fatalf("%v\n%s", err, problems.String())
+			t.Fatalf("helm template: %v\n%s", err, problems.String())
 		}
 		checkInstall(t, text.String(), "localhost/raftsman:v9")
 		dryRun(t, text.Bytes())

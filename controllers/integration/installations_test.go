@@ -48,7 +48,7 @@ func (c *cluster) copyCAs(t *testing.T) {
 	cmd.Env = append(os.Environ(), "KUBECONFIG="+c.suite.plane.kubeconfig,
 		"PATH="+filepath.Dir(kubectl)+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v\n%s", script, err, out)
+		t.Fatalf("copy the CAs with %s: %v\n%s", script, err, out)
 	}
 }
 

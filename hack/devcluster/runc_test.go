@@ -278,7 +278,7 @@ func mustRun(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", cmd, err, out)
+		t.Fatalf("run %s: %v\n%s", cmd, err, out)
 	}
 	return string(out)
 }

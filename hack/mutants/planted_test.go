@@ -28,7 +28,7 @@ func TestSnippetsFitTheSource(t *testing.T) {
 		names[b.name] = true
 		dir := t.TempDir()
 		if _, err := plant(b, dir); err != nil {
-			t.Errorf("%s: %v", b.name, err)
+			t.Errorf("cannot plant %q: %v", b.name, err)
 			continue
 		}
 
@@ -39,7 +39,7 @@ func TestSnippetsFitTheSource(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := parser.ParseFile(token.NewFileSet(), at, text, 0); err != nil {
-				t.Errorf("%s: %v", b.name, err)
+				t.Errorf("the source does not parse with the bug %q: %v", b.name, err)
 			}
 		}
 	}

@@ -69,7 +69,7 @@ func TestValidate(t *testing.T) {
 		c.change(&cfg)
 		err := cfg.Validate()
 		if (c.flag == "" && err != nil) || (c.flag != "" && (err == nil || !strings.Contains(err.Error(), c.flag))) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: Validate returns %v, want an error for the flag %q, if any", name, err, c.flag)
 		}
 	}
 }

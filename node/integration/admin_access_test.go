@@ -62,7 +62,7 @@ func TestSetAccess(t *testing.T) {
 	} {
 		err, is := errors.AsType[*admin.Error](cluster.SetAccess("a", true, users...))
 		if !is || err.Reason != admin.ReasonInvalid {
-			t.Errorf("%+v: %v", users, err)
+			t.Errorf("SetAccess with %+v: got %v, want the reason Invalid", users, err)
 		}
 	}
 

@@ -197,7 +197,8 @@ func TestDamagedNewestBackup(t *testing.T) {
 		done := r.CheckRestore(restore.Request{}, want)
 		if !strings.Contains(done.Warnings[0], "backup newest cannot be used") || done.Time.Before(marked) ||
 			len(done.Unused) > 0 {
-			t.Errorf("%+v", done)
+			t.Errorf("restored %+v, want a warning about the newest backup, a time from %v on, and nothing unused",
+				done, marked)
 		}
 		_, err := restore.Verify(t.Context(), r.Repository, catalog.Point{}, t.TempDir())
 		if err == nil || !strings.Contains(err.Error(), "revision 3 can still be restored") {
@@ -295,7 +296,7 @@ func TestArchiveOfARolledBackVolume(t *testing.T) {
 	cluster.RestartWith("a", func(*node.Config) {})
 	awaitArchived(t, cluster)
 	if done := r.CheckRestore(restore.Request{}, current); done.Branch != status.Branch {
-		t.Errorf("%+v", done)
+		t.Errorf("restored %+v, want the branch %v", done, status.Branch)
 	}
 	r.CheckRestore(restore.Request{Point: catalog.Point{Branch: first}}, abandoned)
 	r.CheckRestoreFails(restore.Request{Point: catalog.Point{Revision: 4}}, "several histories")

@@ -45,7 +45,7 @@ func TestBackupAndRestore(t *testing.T) {
 	restoring.Target.Cluster = 9
 	first, err := restore.Run(t.Context(), r.Repository, restoring)
 	if err != nil || first.Revision != 3 || first.NewRevision < 1_000_000_000 {
-		t.Fatalf("%+v, %v", first, err)
+		t.Fatalf("restored %+v (error %v), want revision 3, raised to at least a billion", first, err)
 	}
 
 	// A repeated restore is recognized, even with an empty repository.
@@ -327,7 +327,7 @@ func TestReplacedSnapshot(t *testing.T) {
 
 	done := r.CheckRestore(restore.Request{}, cluster.LeaderState())
 	if !strings.Contains(done.Warnings[0], "the object is damaged") {
-		t.Errorf("%+v", done)
+		t.Errorf("restored %+v, want a warning that the object is damaged", done)
 	}
 }
 

@@ -68,7 +68,7 @@ func TestEtcdClientListsMembers(t *testing.T) {
 			t.Errorf("result %d comes from %s", i, m.Endpoint)
 		}
 		if failed := m.Err != nil; failed != (m.Endpoint == down) {
-			t.Errorf("%s: %v", m.Endpoint, m.Err)
+			t.Errorf("%s has the error %v, want one only for %s", m.Endpoint, m.Err, down)
 		}
 		if m.Leads() != (m.Endpoint == leader) {
 			t.Errorf("%s leads: %v, but the leader is %s", m.Endpoint, m.Leads(), leader)

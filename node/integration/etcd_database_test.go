@@ -83,7 +83,7 @@ func TestDatabaseOfAnEtcdMember(t *testing.T) {
 		for _, open := range []opener{etcdfile.Open, etcdfile.OpenWithoutChecksum} {
 			_, err := open(t.Context(), other, t.TempDir())
 			if !errors.Is(err, etcdfile.ErrInvalid) || errors.Is(err, etcdfile.ErrNoChecksum) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want ErrInvalid and not ErrNoChecksum", name, err)
 			}
 		}
 	}

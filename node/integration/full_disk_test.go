@@ -247,7 +247,7 @@ func TestOneFullDisk(t *testing.T) {
 
 		select {
 		case err := <-cluster.Member(victim).Failed():
-			t.Fatalf("%s: %v", victim, err)
+			t.Fatalf("%s has stopped because of its full disk: %v", victim, err)
 		default:
 		}
 

@@ -111,7 +111,7 @@ func TestWebPages(t *testing.T) {
 		{"a page under an address", 200, []string{"Host", "[::1]:2379", "Origin", "http://[::1]:2379"}},
 	} {
 		if p := nodetest.Fetch(t, http.DefaultClient, url, `{"key":"YQ=="}`, x.header...); p.Code != x.code {
-			t.Errorf("%s: %d %s", x.what, p.Code, p.Text)
+			t.Errorf("%s: got %d %s, want %d", x.what, p.Code, p.Text, x.code)
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestGatewayCaller(t *testing.T) {
 		client := &http.Client{Transport: &http.Transport{TLSClientConfig: as(c.certificate), DisableKeepAlives: true}}
 		p := nodetest.Fetch(t, client, "https://"+cluster.Member("a").ClientAddress()+"/v3/kv/put", c.body, c.header...)
 		if p.Code != c.want {
-			t.Errorf("%+v: %+v", c, p)
+			t.Errorf("put as %+v: got %+v, want status %d", c, p, c.want)
 		}
 	}
 }

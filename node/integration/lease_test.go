@@ -49,7 +49,7 @@ func testLeases(t *testing.T) {
 
 	granted, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 2})
 	if err != nil || granted.ID == 0 || granted.TTL != 2 {
-		t.Fatalf("%v, %v", granted, err)
+		t.Fatalf("granted %v (error %v), want an ID and a TTL of 2", granted, err)
 	}
 
 	_, err = leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{ID: granted.ID, TTL: 5})
@@ -83,7 +83,7 @@ func testLeases(t *testing.T) {
 			&pb.LeaseTimeToLiveRequest{ID: granted.ID, Keys: true})
 		if err != nil || remaining.GrantedTTL != 2 || remaining.TTL > 2 || remaining.TTL < 0 ||
 			len(remaining.Keys) != 1 || string(remaining.Keys[0]) != "leased" {
-			t.Errorf("%s: %v, %v", name, remaining, err)
+			t.Errorf("%s reports %v (error %v), want 0 to 2 of 2 seconds, and the leased key", name, remaining, err)
 		}
 	}
 

@@ -320,7 +320,7 @@ func TestQueuesOverHTTP(t *testing.T) {
 	} {
 		url := "http://" + cluster.Member("a").ClientAddress() + "/v3/" + c.path
 		if p := nodetest.Fetch(t, http.DefaultClient, url, c.body); !strings.Contains(p.Text, c.want) {
-			t.Errorf("%s %s: %d %s", c.path, c.body, p.Code, p.Text)
+			t.Errorf("%s %s: got %d %s, want %s in it", c.path, c.body, p.Code, p.Text, c.want)
 		}
 	}
 }

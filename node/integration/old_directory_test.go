@@ -74,7 +74,7 @@ func TestOldDirectoryIsRefused(t *testing.T) {
 	} {
 		err := use()
 		if !errors.Is(err, datadir.ErrVersion) || storage.IsUnusable(err) {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: got %v, want ErrVersion, which does not make the storage unusable", name, err)
 		}
 
 		for _, want := range []string{cfg.DataDir, "etcdctl snapshot save", "raftsman snapshot import"} {

@@ -92,7 +92,7 @@ func (m *crashedMember) salvage(what string) (losses []kv.Loss, missing int) {
 	scratch := m.t.TempDir()
 	stopped, err := newcluster.Salvage(m.dir, scratch, func(l kv.Loss) { losses = append(losses, l) })
 	if err != nil {
-		m.t.Fatalf("%s: %v", what, err)
+		m.t.Fatalf("%s: salvage: %v", what, err)
 	}
 
 	got := map[string]string{}

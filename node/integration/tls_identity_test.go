@@ -352,7 +352,7 @@ func TestServerCertificateNeedsNoClientUsage(t *testing.T) {
 		p := nodetest.Fetch(t, nodetest.HTTPClient(cluster.ClientTLS),
 			"https://"+m.ClientAddress()+"/v3/lease/timetolive", `{"ID":7}`)
 		if !strings.Contains(p.Text, `"grantedTTL":"600"`) {
-			t.Errorf("%s: %d %s", name, p.Code, p.Text)
+			t.Errorf("%s answers %d %s, want a granted TTL of 600", name, p.Code, p.Text)
 		}
 	}
 }

@@ -265,7 +265,7 @@ func TestOfferedProtocols(t *testing.T) {
 	for path, body := range map[string]string{"/health": "", "/v3/kv/put": `{"key":"YQ=="}`} {
 		p := nodetest.Fetch(t, browser, "https://"+cluster.Member("a").ClientAddress()+path, body)
 		if p.Code != http.StatusOK || p.Proto != "HTTP/2.0" {
-			t.Errorf("%s: %d %s %s", path, p.Code, p.Proto, p.Text)
+			t.Errorf("%s: got %d %s %s, want 200 in HTTP/2", path, p.Code, p.Proto, p.Text)
 		}
 	}
 }
@@ -286,7 +286,8 @@ func TestPagesOverTLS(t *testing.T) {
 		c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: len(protocols) == 2}}
 		p := nodetest.Fetch(t, c, "https://"+address+"/v3/kv/range", `{"key":"YQ=="}`)
 		if p.Code != 200 || (p.Proto == "HTTP/2.0") != (len(protocols) == 2) {
-			t.Errorf("%q: %d %s %s", protocols, p.Code, p.Proto, p.Text)
+			t.Errorf("offering %q: got %d %s %s, want 200, in HTTP/2 only if offered",
+				protocols, p.Code, p.Proto, p.Text)
 		}
 		c.CloseIdleConnections()
 	}

@@ -38,6 +38,6 @@ func (v Volume) Resize(mib int) {
 func (v Volume) run(command string, args ...string) {
 	v.t.Helper()
 	if out, err := exec.Command(command, args...).CombinedOutput(); err != nil {
-		v.t.Fatalf("%s %v: %v: %s", command, args, err, out)
+		v.t.Fatalf("run %s %v: %v: %s", command, args, err, out)
 	}
 }

@@ -51,7 +51,7 @@ func TestNewClusterNeedsTheWholeLog(t *testing.T) {
 		"an entry is lost": {LogStart: LogStart{Position: Position{3, 2}}, Entries: lost},
 	} {
 		if _, err := NewCluster(found, Member{ID: 77}); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrMalformed", name, err)
 		}
 	}
 }

@@ -267,7 +267,7 @@ func TestRepairIsAnsweredFromMemoryAndLog(t *testing.T) {
 			Term:     1,
 			Body:     bad,
 		}); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%+v: %v", bad, err)
+			t.Errorf("request %+v: got %v, want ErrMalformed", bad, err)
 		}
 	}
 	if err := l.Step(Message{

@@ -56,7 +56,7 @@ func TestNoFaultsAfterChaosPhase(t *testing.T) {
 
 		w.close()
 		if w.failed != nil {
-			t.Error(w.failed)
+			t.Errorf("seed %d fails: %v", seed, w.failed)
 		}
 	}
 }

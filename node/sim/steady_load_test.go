@@ -109,7 +109,7 @@ func TestSimSteadyLoadIsServedAgain(t *testing.T) {
 	for _, name := range slices.Sorted(maps.Keys(disturbances)) {
 		for seed := range uint64(seeds.Count(20)) {
 			if err := disturbSteadyLoad(seed, name); err != nil {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("steady load after %q: %v", name, err)
 			}
 		}
 	}

@@ -18,7 +18,7 @@ func TestParse(t *testing.T) {
 		"0.03":  0,
 	} {
 		if got, err := Parse(text); got != want || (err == nil) != (want != 0) {
-			t.Errorf("%q: %v, %v", text, got, err)
+			t.Errorf("Parse(%q) = %v (error %v), want %v", text, got, err, want)
 		}
 	}
 }

@@ -289,10 +289,10 @@ func TestRows(t *testing.T) {
 
 	rows := w.view().Members
 	if b := rows[1]; !slices.Equal([]uint64{b.Applied, b.Committed, b.Held, *b.Lag}, []uint64{100, 100, 103, 0}) {
-		t.Errorf("b: %+v", b)
+		t.Errorf("the row of b is %+v, want 100 applied and committed, 103 held, and no lag", b)
 	}
 	if c := rows[2]; c.Held != 40 || *c.Lag != 60 || c.Note != "its node is not ready" || c.Level != levelCritical {
-		t.Errorf("c: %+v", c)
+		t.Errorf("the row of c is %+v, want 40 held, a lag of 60, and a critical note about its node", c)
 	}
 }
 

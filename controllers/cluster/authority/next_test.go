@@ -26,7 +26,7 @@ func TestClusterOutlivesItsCertificatesAndCAs(t *testing.T) {
 		w.settle()
 		s := w.tls.Status
 		if s.Problem != "" || s.CertificatesExpireAt.Sub(w.Now) < 30*day || s.RootsExpireAt.Sub(w.Now) < 1000*day {
-			t.Fatalf("%s: %+v", w.Now, s)
+			t.Fatalf("at %s the status is %+v, want no problem, certificates for 30 days and CAs for 1000", w.Now, s)
 		}
 	}
 
@@ -374,7 +374,7 @@ func TestMembersThatLoadNothingAreReported(t *testing.T) {
 	w.reconcile()
 	s := w.tls.Status
 	if s.CertificatesExpireAt.Sub(w.Now) != 10*day || !strings.Contains(s.Problem, "demo-1 still uses") {
-		t.Errorf("%+v", s)
+		t.Errorf("the status is %+v, want certificates for 10 days, and that demo-1 still uses them", s)
 	}
 }
 

@@ -149,7 +149,7 @@ func TestNewClusterOpensWithAuthentication(t *testing.T) {
 
 	check := func(state string, seen Observation, opens bool) {
 		if step := Next(w.want, seen, w.now); (step.Kind() == "OpenToClients") != opens {
-			t.Errorf("%s: %s", state, step)
+			t.Errorf("%s: the step is %s, want OpenToClients: %v", state, step, opens)
 		}
 	}
 

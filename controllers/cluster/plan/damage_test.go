@@ -23,7 +23,7 @@ func TestCorruptMemberOutlivesADamagedLeader(t *testing.T) {
 		t.Errorf("with a damaged leader: %s", step)
 	}
 	if text := describeDamage(seen); !strings.Contains(text, leader.Name+" reports: use --salvage") {
-		t.Error(text)
+		t.Errorf("the description is %q, want the leader's report in it", text)
 	}
 }
 

@@ -63,7 +63,7 @@ func (w *world) requireDone(t *testing.T) {
 		err = w.checkDone()
 	}
 	if err != nil {
-		t.Fatalf("%v\n%s", err, w.recentLog())
+		t.Fatalf("the cluster does not reach its spec: %v\n%s", err, w.recentLog())
 	}
 }
 
@@ -313,7 +313,7 @@ func checkSeeds(t *testing.T, all []fault, named map[string]uint64) {
 	t.Helper()
 	for name, seed := range named {
 		if w, err := runWorld(seed, all, newTally(), true); err != nil {
-			t.Errorf("%s: %v\n%s", name, err, w.recentLog())
+			t.Errorf("world %q fails: %v\n%s", name, err, w.recentLog())
 		}
 	}
 }

@@ -85,7 +85,7 @@ func TestScripts(t *testing.T) {
 			before := len(w.log)
 			out := w.script(t, d) + strings.Join(w.log[before:], "\n")
 			if len(w.violations) > 0 {
-				t.Fatalf("%s: %v", d.Pos, w.violations)
+				t.Fatalf("%s: invariants are violated: %v", d.Pos, w.violations)
 			}
 			return out
 		})

@@ -33,7 +33,7 @@ func TestFallbackInALongArchive(t *testing.T) {
 			done, err := restore.Into(t.Context(), m.repository.Repository, nodetest.NewMemoryLoader(t),
 				restore.Request{Scratch: t.TempDir()})
 			if err != nil || done.Revision != int64(m.store.Revision()) {
-				t.Errorf("%+v, %v", done, err)
+				t.Errorf("restored %+v (error %v), want revision %d", done, err, m.store.Revision())
 			}
 		})
 	})

@@ -128,6 +128,6 @@ func TestCheckAfterPrune(t *testing.T) {
 	must(t, err)
 
 	if findings, _ := f.check(ReadEverything); pruned.Segments != 2 || len(findings.Problems) > 0 {
-		t.Errorf("%+v, %+v", pruned, findings)
+		t.Errorf("pruned %+v and found %+v, want 2 segments and no problem", pruned, findings)
 	}
 }

@@ -24,7 +24,7 @@ func TestDelete(t *testing.T) {
 	} {
 		_, err := f.Delete(t.Context(), step.cluster, step.name)
 		if (err == nil) != (step.wantError == "") || (err != nil && !strings.Contains(err.Error(), step.wantError)) {
-			t.Errorf("%+v: %v", step, err)
+			t.Errorf("delete %+v: got the error %v, want %q", step, err, step.wantError)
 		}
 	}
 

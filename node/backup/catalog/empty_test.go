@@ -58,7 +58,7 @@ func TestLocationIsALevelOff(t *testing.T) {
 	for _, dir := range []string{"../other", "../../other/db", "default/demo"} {
 		warnings, err := f.at(dir).CheckEmpty(t.Context())
 		if err != nil || len(warnings) > 0 {
-			t.Errorf("%s: %q, %v", dir, warnings, err)
+			t.Errorf("CheckEmpty of %s: warnings %q, error %v, want none", dir, warnings, err)
 		}
 		f.at(dir).wantRoutes(map[Point]string{{}: "has no backup: check the location"})
 	}

@@ -95,7 +95,7 @@ func TestPruneKeepsALaterState(t *testing.T) {
 	f := newFixture(t)
 	f.add("later", format.AnySchedule, 20, time.Minute)
 	if p, err := f.Prune(t.Context(), f.add("slow", "own", 10, 0), Keep{Count: 1}); err != nil || len(p.Backups) > 0 {
-		t.Errorf("%+v, %v", p, err)
+		t.Errorf("pruned %+v (error %v), want no backup", p, err)
 	}
 }
 

@@ -66,7 +66,7 @@ func TestScanRejectsOtherFiles(t *testing.T) {
 		"changed":     edit(t, good, func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte(bucketLeases)) }),
 	} {
 		if _, err := scan(file, file); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
 		}
 	}
 }

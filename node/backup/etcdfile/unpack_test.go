@@ -74,7 +74,7 @@ func TestUnpack(t *testing.T) {
 		scratch := t.TempDir()
 		plain, err := Unpack(t.Context(), save(t, packed), scratch, nil)
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("unpack %s: %v", name, err)
 			continue
 		}
 
@@ -118,7 +118,7 @@ func TestUnpackRejectsDamage(t *testing.T) {
 	for name, packed := range invalid {
 		scratch := t.TempDir()
 		if _, err := Unpack(t.Context(), save(t, packed), scratch, nil); !errors.Is(err, ErrInvalid) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrInvalid", name, err)
 		}
 		wantFiles(t, scratch, 0)
 	}

@@ -70,7 +70,7 @@ func TestForgedManifest(t *testing.T) {
 		forged, err := forger.EncodeManifest(m)
 		must(t, err)
 		if _, err := keys.DecodeManifest(forged, testCluster, "b"); !errors.Is(err, ErrUntrusted) {
-			t.Errorf("%s: %v", forged, err)
+			t.Errorf("decode %s: got %v, want ErrUntrusted", forged, err)
 		}
 	}
 

@@ -84,7 +84,7 @@ func TestIncompleteSegment(t *testing.T) {
 		d.events = events.events
 
 		if err := f.readEvents(d); !errors.Is(err, kv.ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrMalformed", name, err)
 		}
 	}
 }

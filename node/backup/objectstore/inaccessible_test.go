@@ -51,7 +51,8 @@ func TestInaccessibleObject(t *testing.T) {
 
 			_, err := download(t.Context(), store)
 			if errors.Is(err, objectstore.ErrInaccessible) != (test.remedy != "") || (err == nil) != test.ends {
-				t.Errorf("%+v: %v", test, err)
+				t.Errorf("%+v: got %v, want ErrInaccessible only with a remedy, and success only if the fault ends",
+					test, err)
 			}
 			if test.remedy != "" {
 				wantError(t, err, test.remedy)
@@ -69,7 +70,7 @@ func TestInaccessibleFile(t *testing.T) {
 	for location, want := range map[string]bool{loop: true, unreadable: true, tempFile(t, nil): false} {
 		_, err := download(t.Context(), open(t, location))
 		if err == nil || errors.Is(err, objectstore.ErrInaccessible) != want {
-			t.Errorf("%s: %v", location, err)
+			t.Errorf("download %s: got %v, want an error, ErrInaccessible: %v", location, err, want)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (w *world) putWithoutTicks(h *host, key string) {
 		select {
 		case o := <-p.Done():
 			if o.Err != nil {
-				w.t.Fatalf("%s: %v", key, o.Err)
+				w.t.Fatalf("put %s: %v", key, o.Err)
 			}
 			return
 		default:

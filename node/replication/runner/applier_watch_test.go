@@ -25,7 +25,7 @@ func TestStuckApplierIsReported(t *testing.T) {
 	await := func(what string, condition func(*Status) bool) {
 		t.Helper()
 		if s, err := r.AwaitStatus(ctx, condition); err != nil {
-			t.Fatalf("%s: %+v: %v", what, s.Applier, err)
+			t.Fatalf("wait for %q: %v; the applier is %+v", what, err, s.Applier)
 		}
 	}
 

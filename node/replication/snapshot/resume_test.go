@@ -301,7 +301,7 @@ func TestHeld(t *testing.T) {
 		t.Errorf("the format has changed (version 3 is frozen): %s", got)
 	}
 	if got, err := ReadHeldChunks(bytes.NewReader(b)); err != nil || got != h {
-		t.Errorf("%+v, %v", got, err)
+		t.Errorf("decoded %+v (error %v), want %+v", got, err, h)
 	}
 	if _, err := ReadHeldChunks(bytes.NewReader(encodeHeld(t, HeldChunks{}, true))); !errors.Is(err, ErrBusy) {
 		t.Errorf("busy: %v", err)

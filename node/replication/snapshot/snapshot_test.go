@@ -69,7 +69,7 @@ func TestRoundTrip(t *testing.T) {
 	m, chunks, err := readAll(sample(t))
 	if err != nil || len(chunks) != 2 || chunks[1] != "two" || m.Cluster != 5 || m.LogStart.Position.Index != 9 ||
 		m.LogStart.Membership.Members[0].Name != "a" {
-		t.Fatalf("%+v %q %v", m, chunks, err)
+		t.Fatalf("read %+v with the chunks %q (error %v), want those of the sample", m, chunks, err)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestChunkOrder(t *testing.T) {
 		"two footer": {head, foot, a, b, foot},
 	} {
 		if _, _, err := readAll(bytes.Join(parts, nil)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrMalformed", name, err)
 		}
 	}
 }

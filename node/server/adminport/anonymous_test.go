@@ -54,7 +54,7 @@ func TestLargeRequestNeedsCertificate(t *testing.T) {
 	for url, accepted := range map[string]bool{"http://10.0.0.1/": false, "https://10.0.0.1/": true} {
 		postTo(Protect(read, nil, logr.Discard()), url, strings.Repeat("{},", 100_000))
 		if (err == nil) != accepted {
-			t.Errorf("%s: %v", url, err)
+			t.Errorf("read a large body at %s: got %v, want accepted: %v", url, err, accepted)
 		}
 	}
 }

@@ -235,7 +235,7 @@ func TestDialPeerVerifies(t *testing.T) {
 
 		c, err := f.DialPeer(t.Context(), new(net.Dialer).DialContext, l.Addr().String())
 		if (err == nil) != (name == "member") {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("DialPeer to %q returns %v, want success only for a member", name, err)
 		}
 		if err == nil {
 			c.Close()

@@ -59,6 +59,6 @@ func TestKeysOnlyReturnsMetadata(t *testing.T) {
 	got := toTxn(&kv.Result{Responses: []kv.OpResult{{Txn: nested}}}, &pb.ResponseHeader{})
 	x := got.GetResponses()[0].GetResponseTxn().GetResponses()[0].GetResponseRange().GetKvs()[0]
 	if x.GetLease() != 7 || x.GetVersion() != 2 || x.GetModRevision() != 5 || x.GetCreateRevision() != 4 {
-		t.Errorf("%v", x)
+		t.Errorf("the key is %v, want lease 7, version 2, created at 4 and modified at 5", x)
 	}
 }

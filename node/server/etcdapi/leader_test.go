@@ -174,7 +174,7 @@ func TestLeaderConn(t *testing.T) {
 	for range 9 {
 		a.release <- struct{}{}
 		if got := <-responses; got.name != "a" || got.err != nil {
-			t.Fatal(got)
+			t.Fatalf("the response comes from %q (error %v), want a", got.name, got.err)
 		}
 	}
 	if n, m := a.accepts.Load(), a.requests.Load(); n != 1 || m != 10 {
@@ -185,7 +185,7 @@ func TestLeaderConn(t *testing.T) {
 		t.Fatalf("a request to the previous leader ended with %q, %v", got.name, got.err)
 	}
 	if name, err := promote(ctx, l); name != "b" || err != nil {
-		t.Fatal(name, err)
+		t.Fatalf("the response comes from %q (error %v), want the new leader b", name, err)
 	}
 	f.setLeader("")
 	go func() {
@@ -199,7 +199,7 @@ func TestLeaderConn(t *testing.T) {
 	}
 	f.setLeader(addressB)
 	if got := <-responses; got.name != "b" || got.err != nil {
-		t.Fatal(got)
+		t.Fatalf("once a leader is known, the response comes from %q (error %v), want b", got.name, got.err)
 	}
 }
 
@@ -361,7 +361,7 @@ func TestLeaseRequestsLeaveHungLeader(t *testing.T) {
 		} {
 			f.setLeader(address)
 			if ttl, err := request(); ttl != 7 || err != nil {
-				t.Fatalf("%s: %d, %v", name, ttl, err)
+				t.Fatalf("%s returns the TTL %d (error %v), want 7", name, ttl, err)
 			}
 
 			(*f.dialed.Load()).Close()

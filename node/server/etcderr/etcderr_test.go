@@ -19,7 +19,7 @@ import (
 func TestAppliedErrorIsUnavailable(t *testing.T) {
 	got := status.Convert(ToStatus(fmt.Errorf("propose: %w", &AppliedError{Revision: 17})))
 	if got.Code() != codes.Unavailable || !strings.Contains(got.Message(), "was applied at revision 17") {
-		t.Errorf("%v: %s", got.Code(), got.Message())
+		t.Errorf("got %v: %s, want Unavailable with the revision", got.Code(), got.Message())
 	}
 }
 
@@ -27,7 +27,7 @@ func TestAppliedErrorIsUnavailable(t *testing.T) {
 // a copy of it may still be applied.
 func TestNoSpaceOnTheLeader(t *testing.T) {
 	if got := ToStatus(errors.Join(outcome.ErrNoSpace, outcome.ErrUnknown)); !errors.Is(got, rpctypes.ErrGRPCNoSpace) {
-		t.Errorf("%v", got)
+		t.Errorf("got %v, want ErrGRPCNoSpace", got)
 	}
 }
 
@@ -41,7 +41,7 @@ func TestLimitsAreFinal(t *testing.T) {
 		got := status.Convert(ToStatus(fmt.Errorf("apply: %w", err)))
 		final := got.Code() == codes.InvalidArgument || got.Code() == codes.FailedPrecondition
 		if !final || got.Message() != "raftsman: "+err.Error() {
-			t.Errorf("%v: %s", got.Code(), got.Message())
+			t.Errorf("got %v: %s, want a final code with the message %q", got.Code(), got.Message(), err)
 		}
 	}
 }

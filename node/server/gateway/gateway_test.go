@@ -199,7 +199,7 @@ func TestSlowBody(t *testing.T) {
 		end := time.AfterFunc(x.rest, func() { _, _ = io.WriteString(c, "}") })
 		response, err := io.ReadAll(c)
 		if !strings.HasSuffix(strings.TrimSpace(string(response)), x.want) {
-			t.Errorf("%s: %q, %v", x.what, response, err)
+			t.Errorf("%s: got %q (error %v), want it to end with %q", x.what, response, err, x.want)
 		}
 
 		end.Stop()

@@ -329,7 +329,7 @@ func TestHealthyWithFirstRead(t *testing.T) {
 	a.assess(o)
 
 	if v := a.assess(follower(0, waits(0), waits(0))); v.Unhealthy != nil {
-		t.Errorf("%+v", v.Unhealthy)
+		t.Errorf("after its first read the member is unhealthy: %+v", v.Unhealthy)
 	}
 }
 

@@ -37,7 +37,7 @@ func must(t testing.TB, s *State, changes ...Change) *State {
 	for _, c := range changes {
 		var err error
 		if s, err = apply(t, s, c); err != nil {
-			t.Fatalf("%+v: %v", c, err)
+			t.Fatalf("apply %+v: %v", c, err)
 		}
 	}
 	return s
@@ -211,7 +211,7 @@ func TestSetManagedKeepsOtherUsers(t *testing.T) {
 	s = must(t, s, want)
 	got, intact := s.Managed("s:")
 	if !intact || !got.equal(want.Managed) || !slices.Equal(s.User("u").Roles, []string{"r", "s:a"}) {
-		t.Fatalf("%+v", s)
+		t.Fatalf("the state is %+v, want the managed users %+v, and u with its roles", s, want.Managed)
 	}
 }
 

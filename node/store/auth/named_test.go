@@ -84,7 +84,7 @@ func TestInvalidNamedUsers(t *testing.T) {
 		named(NamedUser{Name: "a", Permissions: []Permission{{}}}),
 	} {
 		if _, err := apply(t, New(), c); !errors.Is(err, ErrInvalidChange) {
-			t.Errorf("%+v: %v", c, err)
+			t.Errorf("apply %+v: got %v, want ErrInvalidChange", c, err)
 		}
 	}
 }

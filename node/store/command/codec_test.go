@@ -158,7 +158,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 	} {
 		c := Command{Txn: ok}
 		if err := c.Check(); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s fails the check: %v", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); err != nil {
 			t.Errorf("%s cannot be decoded: %v", name, err)
@@ -177,7 +177,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 	} {
 		c := Command{Txn: bad}
 		if err := c.Check(); !errors.Is(err, ErrMalformed) && !errors.Is(err, limit.ErrOperations) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrMalformed or ErrOperations", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s was decoded: %v", name, err)
@@ -227,7 +227,7 @@ func TestInvalidCompressedValues(t *testing.T) {
 			t.Errorf("%s passes the check: %v", name, err)
 		}
 		if _, err := Decode(c.AppendTo(nil)); !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("decode %s: got %v, want ErrMalformed", name, err)
 		}
 	}
 }

@@ -55,7 +55,7 @@ func TestDuplicateWriteRules(t *testing.T) {
 	} {
 		both, err := (&Txn{Success: x.ops}).CheckDuplicateWrites(t.Context())
 		if (err == nil) != x.ok || (err != nil && !errors.Is(err, ErrDuplicateKey)) || (err == nil && both != x.both) {
-			t.Errorf("%s: %v, %v", name, both, err)
+			t.Errorf("%s: got both: %v, error %v; want both: %v, accepted: %v", name, both, err, x.both, x.ok)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestParseRetention(t *testing.T) {
 	} {
 		got, err := ParseRetention(c.mode, c.retention)
 		if got != c.want || (err != nil) != c.bad {
-			t.Errorf("%s %q: %+v, %v", c.mode, c.retention, got, err)
+			t.Errorf("%s %q: got %+v, error %v; want %+v, an error: %v", c.mode, c.retention, got, err, c.want, c.bad)
 		}
 	}
 }

@@ -125,7 +125,7 @@ func TestLongReadsTakeSteps(t *testing.T) {
 		"lease":        v.Within(ctx, b).LeaseKeys(1, func([]byte) bool { return true }),
 	} {
 		if !errors.Is(err, refused) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want the budget's refusal", name, err)
 		}
 	}
 }

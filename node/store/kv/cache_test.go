@@ -23,7 +23,7 @@ func testPutsDoNotReadTheDatabase(t *testing.T, g testEngine) {
 		c := Command{ID: CommandID{Origin: 1, Boot: 1, Seq: index}, Floor: index, Txn: Txn{Success: ops}}
 		r := mustApply(t, s, []Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}})[0]
 		if r.Err != nil || r.Duplicate {
-			t.Fatalf("%+v", r)
+			t.Fatalf("the result is %+v, want no error and no duplicate", r)
 		}
 		return r
 	}

@@ -72,13 +72,13 @@ func TestCommandsRoundTrip(t *testing.T) {
 
 	for _, c := range commands {
 		if err := c.Check(); err != nil {
-			t.Fatalf("%+v: %v", c, err)
+			t.Fatalf("%+v fails the check: %v", c, err)
 		}
 
 		b := c.AppendTo([]byte("before"))
 		got, err := command.Decode(b[len("before"):])
 		if err != nil {
-			t.Fatalf("%+v: %v", c, err)
+			t.Fatalf("decode %+v: %v", c, err)
 		}
 		if again := got.AppendTo([]byte("before")); !bytes.Equal(again, b) {
 			t.Fatalf("decoded as %+v from %+v", got, c)

@@ -130,7 +130,7 @@ func TestReadsWhileDiskHangs(t *testing.T) {
 		before := s.Applied().Index
 		for _, txn := range []Txn{get("a"), everything()} {
 			if r, err := s.Read(t.Context(), txn); err != nil || r.Revision > 201 {
-				t.Fatalf("%s: %v", show(&r), err)
+				t.Fatalf("read %s (error %v), want a revision up to 201", show(&r), err)
 			}
 		}
 

@@ -197,7 +197,7 @@ func TestImportRejectsUnsortedRows(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := in.Add(all[order[1]].rows); !errors.Is(err, ErrMalformed) {
-				t.Errorf("%s: %v", name, err)
+				t.Errorf("%s: got %v, want ErrMalformed", name, err)
 			}
 
 			if err := in.Discard(); err != nil {

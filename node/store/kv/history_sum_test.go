@@ -14,7 +14,7 @@ func applyCommands(t *testing.T, s *Store, commands ...Command) {
 		c.ID = CommandID{Origin: 1, Boot: 1, Seq: index}
 		results, err := s.Apply([]Entry{{Index: index, Term: 1, Command: c.AppendTo(nil)}}, 0, nil)
 		if err != nil || results[0].Err != nil {
-			t.Fatal(results, err)
+			t.Fatalf("apply %+v: results %+v, error %v", c, results, err)
 		}
 	}
 }

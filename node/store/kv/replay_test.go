@@ -126,7 +126,7 @@ func TestReplayChecksEvents(t *testing.T) {
 			err = errors.Join(err, l.Replay(e))
 		}
 		if err = errors.Join(err, l.Commit()); !errors.Is(err, test.want) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want %v", name, err, test.want)
 		}
 		l.Close()
 		mustClose(t, s)

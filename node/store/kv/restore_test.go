@@ -224,7 +224,7 @@ func TestRestoreRejectsInvalidContents(t *testing.T) {
 		s := mustOpen(t, "s", small(vfs.NewMem()))
 		err := restore(s, Contents{Revision: 9, Auth: auth.New(), Versions: versions(all...)})
 		if !errors.Is(err, ErrMalformed) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrMalformed", name, err)
 		}
 		mustClose(t, s)
 	}

@@ -107,7 +107,7 @@ func testFailedApplyChangesNothing(t *testing.T, g testEngine) {
 		"a broken command": {entries[0], {Index: 4, Term: 1, Command: []byte{2}}},
 	} {
 		if _, err := s.Apply(bad, 9, []byte("m")); !errors.Is(err, ErrMalformed) {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("%s: got %v, want ErrMalformed", name, err)
 		}
 		if got := hashOf(t, s); got != before || s.Applied().ConfigIndex != 0 {
 			t.Fatalf("%s changed the state from %s to %s", name, before, got)
@@ -403,7 +403,7 @@ func TestSystemErrorsAreNotCorruption(t *testing.T) {
 			return nil
 		}))
 		if _, err := Open("s", small(full)); !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) {
-			t.Fatalf("%v: %v", errno, err)
+			t.Fatalf("Open returns %v, want %v and not ErrCorrupt", err, errno)
 		}
 	}
 }

@@ -115,7 +115,7 @@ func TestMissingValueIsCorruption(t *testing.T) {
 			"backup":  v.CurrentByRevision(extsort.Resources{}, t.Context().Err, func(KeyValue) error { return nil }),
 		} {
 			if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), `"a" of revision 2`) {
-				t.Errorf("%s: %v", how, err)
+				t.Errorf("%s: got %v, want ErrCorrupt with the key and its revision", how, err)
 			}
 		}
 
@@ -141,7 +141,7 @@ func TestWrongValueIsCorruption(t *testing.T) {
 		must(t, errors.Join(rows.Set(mvcc.ValueRow(nil, 2, []byte("a")), row), rows.Commit(), rows.Close()))
 		must(t, s.adopt(s.gen))
 		if _, err := s.Read(t.Context(), get("a")); !errors.Is(err, ErrCorrupt) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want ErrCorrupt", name, err)
 		}
 	}
 }

@@ -139,7 +139,7 @@ func TestFruitlessReadsEndWithTheRequest(t *testing.T) {
 		_, err := v.readRange(r, Budget{})
 		mustClose(t, v)
 		if !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want context.Canceled", name, err)
 		}
 	}
 }

@@ -232,7 +232,8 @@ func TestOnlyLeaderCountsLeases(t *testing.T) {
 		w, next := k.Work(time.Hour)
 		if !errors.Is(err, outcome.ErrNotLeader) || !errors.Is(err2, outcome.ErrNotLeader) || !w.Empty() ||
 			next != never {
-			t.Fatalf("%v, %v, %+v, %v", err, err2, w, next)
+			t.Fatalf("Renew: %v, TimeLeft: %v, work %+v at %v; want ErrNotLeader twice, and no work ever",
+				err, err2, w, next)
 		}
 	}
 
@@ -262,7 +263,7 @@ func TestTheLongestLease(t *testing.T) {
 		t.Fatalf("%+v, next %v", w, next)
 	}
 	if _, left, err := k.TimeLeft(1, now+time.Second); left < 8_000_000_000 || err != nil {
-		t.Fatal(left, err)
+		t.Fatalf("%d seconds are left (error %v), want at least 8 billion", left, err)
 	}
 }
 

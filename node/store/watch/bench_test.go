@@ -48,7 +48,7 @@ func watchMore(b *testing.B, s *Stream, r Request) {
 		b.Fatal(err)
 	}
 	if r, err := s.Next(context.Background()); err != nil || !r.Created {
-		b.Fatal(r, err)
+		b.Fatalf("the first response is %+v (error %v), want Created", r, err)
 	}
 }
 

@@ -344,7 +344,7 @@ func TestSlowStreamReadsHistory(t *testing.T) {
 	}
 
 	if s := b.hub.Stats(); s.Behind != 1 || s.RingBytes > 5*value || s.RingBytes == 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("the statistics are %+v, want one watcher behind, and 1 to %d bytes in the ring", s, 5*value)
 	}
 
 	next := kv.Revision(2)
@@ -670,7 +670,7 @@ func TestEventsCountUntilSent(t *testing.T) {
 	b.write(put(1, "value"))
 	b.runUntilIdle()
 	if _, ok, err := b.stream.take(); !ok || err != nil {
-		t.Fatal(ok, err)
+		t.Fatalf("take returns %v (error %v), want a response", ok, err)
 	}
 
 	b.stream.Close()

@@ -217,7 +217,7 @@ func TestLargeRevisionIsCompactedInTheQueue(t *testing.T) {
 	r := b.next()
 	err := b.stream.ReadLarge(&r, func(*kv.Event, *kv.KeyValue) error { return errors.New("an event") })
 	if !errors.Is(err, ErrCanceled) || !r.Canceled || r.CompactRevision != 4 {
-		t.Errorf("%s, %v", describe(r), err)
+		t.Errorf("got %s (error %v), want ErrCanceled with the compact revision 4", describe(r), err)
 	}
 
 	b.wantResponses()

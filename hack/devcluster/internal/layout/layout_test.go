@@ -63,7 +63,7 @@ func TestAddressesLieInTheirRanges(t *testing.T) {
 func TestNames(t *testing.T) {
 	for _, good := range []string{"a", "raftsman", "e2e-2", "abcdefghijklmnopqrst"} {
 		if err := CheckName(good); err != nil {
-			t.Errorf("%s: %v", good, err)
+			t.Errorf("the valid name %q is rejected: %v", good, err)
 		}
 	}
 

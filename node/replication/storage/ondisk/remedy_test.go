@@ -15,9 +15,9 @@ import (
 func TestRemedy(t *testing.T) {
 	text := ondisk.Remedy(fmt.Errorf("make a segment: %w", os.NewSyscallError("open", syscall.EMFILE)))
 	if strings.Contains(text, "disk") {
-		t.Error(text)
+		t.Errorf("the remedy for EMFILE is %q, want no mention of the disk", text)
 	}
 	if text := ondisk.Remedy(syscall.EIO); !strings.Contains(text, "disk") {
-		t.Error(text)
+		t.Errorf("the remedy for EIO is %q, want it to mention the disk", text)
 	}
 }

@@ -88,7 +88,7 @@ func timeBehind(t *testing.T, r resource, measured, repeated job, users, clients
 		began := time.Now()
 		time.AfterFunc(partTime, blocker.Done)
 		if err := measured.run(ctx, q, User{"0", Normal}); err != nil {
-			t.Errorf("%+v: %v", r, err)
+			t.Errorf("run the measured job with %+v: %v", r, err)
 		}
 		took = time.Since(began) - partTime
 

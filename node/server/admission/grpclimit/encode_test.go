@@ -48,7 +48,7 @@ func TestEncode(t *testing.T) {
 		want, size := proto.Clone(m), proto.Size(m)
 		chunks, err := encode(m, size)
 		if err != nil {
-			t.Fatalf("%s: %v", name, err)
+			t.Fatalf("encode %s: %v", name, err)
 		}
 
 		got := m.ProtoReflect().New().Interface()

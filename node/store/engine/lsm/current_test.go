@@ -27,7 +27,7 @@ func FuzzDecodeCurrent(f *testing.F) {
 			t.Fatalf("%q names generation %d", b, n)
 		}
 		if err != nil && !errors.Is(err, engine.ErrCorrupt) {
-			t.Fatalf("%q: %v", b, err)
+			t.Fatalf("decode %q: got %v, want ErrCorrupt", b, err)
 		}
 	})
 }

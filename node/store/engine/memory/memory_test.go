@@ -300,7 +300,7 @@ func TestCorrupt(t *testing.T) {
 		"after a loss of power": open(t, d.Crash(rng), 1, true).NewIter,
 	} {
 		if got := formatState(t, newIter, nil, nil); !strings.Contains(got, engine.ErrCorrupt.Error()) {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("%s: read %s, want ErrCorrupt", name, got)
 		}
 		if got := formatState(t, newIter, nil, bad[:1]); strings.Count(got, "=") != int(bad[0]) {
 			t.Errorf("%s before the damage: %s", name, got)
