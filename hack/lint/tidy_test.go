@@ -5,7 +5,9 @@ import (
 	"go/token"
 	"go/types"
 	"path"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -64,4 +66,38 @@ func isConstant(e ast.Expr) bool {
 		return slices.Contains(constant, types.ExprString(x.Fun))
 	}
 	return false
+}
+
+// TestFailuresHaveWords rejects a failure that prints only values, such as t.Fatalf("%v, %v", got, err).
+func TestFailuresHaveWords(t *testing.T) {
+	verb := regexp.MustCompile(`%[^a-zA-Z%]*[a-zA-Z%]`)
+	word := regexp.MustCompile(`[a-zA-Z]{2}`)
+
+	for _, file := range sources(t) {
+		for node := range ast.Preorder(file.syntax) {
+			format, ok := failureFormat(node)
+			if ok && !word.MatchString(verb.ReplaceAllString(format, " ")) {
+				t.Errorf("%s: the failure %q has no word: say what was checked, and what was expected",
+					file.set.Position(node.Pos()), format)
+			}
+		}
+	}
+}
+
+// failureFormat returns the format of a call of Fatalf or Errorf that fails a test, if the format is a literal.
+func failureFormat(node ast.Node) (format string, ok bool) {
+	call, ok := node.(*ast.CallExpr)
+	if !ok || len(call.Args) == 0 {
+		return "", false
+	}
+
+	name := types.ExprString(call.Fun)
+	fails := strings.HasSuffix(name, ".Fatalf") || strings.HasSuffix(name, ".Errorf")
+	literal, isLiteral := call.Args[0].(*ast.BasicLit)
+	if !fails || !isLiteral || name == "fmt.Errorf" {
+		return "", false
+	}
+
+	format, err := strconv.Unquote(literal.Value)
+	return format, err == nil
 }
