@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/raft"
@@ -18,7 +19,8 @@ import (
 // not changed.
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
-	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "log"), wal.Options{Create: true, SegmentBytes: 1 << 20})
+	options := wal.Options{Create: true, Random: datadir.Random64, SegmentBytes: 1 << 20}
+	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "log"), options)
 	if err != nil {
 		t.Fatal(err)
 	}

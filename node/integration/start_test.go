@@ -209,7 +209,7 @@ func testDamagedLog(t *testing.T) {
 	}
 }
 
-// damageLog overwrites the first half of what the log's first segment holds with zeros, except the first 40 bytes.
+// damageLog overwrites the first half of what the log's first segment holds with zeros, except for its header.
 func damageLog(t *testing.T, dir string) {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, "log", "*.log"))
@@ -219,7 +219,7 @@ func damageLog(t *testing.T, dir string) {
 	content, err := os.ReadFile(names[0])
 	nodetest.NoError(t, err)
 
-	clear(content[40 : len(bytes.TrimRight(content, "\x00"))/2]) // too much to be repaired from the rest
+	clear(content[48 : len(bytes.TrimRight(content, "\x00"))/2]) // too much to be repaired from the rest
 	nodetest.WriteFile(t, names[0], content)
 }
 

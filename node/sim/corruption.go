@@ -16,10 +16,9 @@ const (
 	block  = 512
 )
 
-// openLog opens the log with the options of a member, on any disk.
-func openLog(fsys vfs.FS, create bool, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
+// openLog opens an existing log with the options of a member, on any disk.
+func openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
 	return wal.Open(fsys, logDir, wal.Options{
-		Create:       create,
 		SegmentBytes: segmentBytes,
 		Covered:      covered,
 		KeepBytes:    keepBytes,
@@ -111,7 +110,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 
 	start, err := h.coveredByStore()
 	h.failOnError("open the store while the process is down", err)
-	log, found, err := openLog(disk.Clone(), false, start)
+	log, found, err := openLog(disk.Clone(), start)
 	if err != nil {
 		if !errors.Is(err, wal.ErrCorrupt) && !errors.Is(err, wal.ErrMissing) {
 			h.w.countFault("damage taken for another format version")
@@ -140,7 +139,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 // The log checker does not see a write in which the process ended: its entries may have been acknowledged, and be
 // committed only later.
 func (h *host) differsFromIntact(start raft.LogStart, found raft.Restored) bool {
-	log, whole, err := openLog(h.disk.Clone(), false, start)
+	log, whole, err := openLog(h.disk.Clone(), start)
 	if err != nil {
 		return false // the log does not open without the damage either
 	}

@@ -191,7 +191,7 @@ func createLog(dir *datadir.Dir, start raft.LogStart) error {
 		return err
 	}
 
-	options := wal.Options{Create: true, SegmentBytes: storage.SegmentBytes(volumeBytes)}
+	options := wal.Options{Create: true, Random: datadir.Random64, SegmentBytes: storage.SegmentBytes(volumeBytes)}
 	log, _, err := wal.Open(vfs.OS(), dir.Log(), options)
 	if err != nil {
 		return err

@@ -141,7 +141,8 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 
 	// A missing log is created only once the old identity is gone. With an empty log the old member could start, and
 	// would have forgotten its votes.
-	log, restored, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Covered: covered, Create: unfinished})
+	options := wal.Options{Covered: covered, Create: unfinished, Random: datadir.Random64}
+	log, restored, err := wal.Open(vfs.OS(), dir.Log(), options)
 	switch {
 	case err == nil:
 		defer func() { err = errors.Join(err, log.Close()) }()

@@ -28,7 +28,8 @@ type laterHead struct {
 }
 
 // candidates returns every aligned offset at or after from at which a record of a kind and size may begin: its kind
-// byte matches. After damage no length field can be trusted, so the search cannot go from record to record.
+// byte matches. After damage no length field can be trusted, so the search cannot go from record to record. It
+// therefore passes through the values of clients, which cannot imitate a record because they lack the salt.
 func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] {
 	return func(yield func(int64) bool) {
 		for at := from; at+size <= s.size; at++ {
@@ -47,33 +48,14 @@ func (s *segment) candidates(from int64, kind byte, size int64) iter.Seq[int64] 
 }
 
 // heads returns every valid head record at or after from, with its offset.
-//
-// It does not search inside the write of a valid head. Entries hold the values of clients, and a client that guesses
-// the location of its value can put a head with a valid checksum there. Open would take term, vote and last index from
-// that head.
 func (s *segment) heads(from int64) iter.Seq2[int64, head] {
 	return func(yield func(int64, head) bool) {
-		writeEnd := from
 		for at := range s.candidates(from, kindHead, recordHeaderSize+headBodySize) {
-			if at < writeEnd {
-				continue
-			}
-			h, _, ok := s.headAt(at)
-			if !ok {
-				continue
-			}
-
-			if !yield(at, h) {
+			if h, _, ok := s.headAt(at); ok && !yield(at, h) {
 				return
 			}
-			writeEnd = s.endOfWrite(at, h)
 		}
 	}
-}
-
-// endOfWrite returns the offset after the write whose head is at an offset, at most the size of the file.
-func (s *segment) endOfWrite(at int64, h head) int64 {
-	return at + int64(min(h.size, uint64(s.size-at)))
 }
 
 // hasNextRecord reports whether a next record stands at or after from.
@@ -107,10 +89,7 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 			proven = proven || (seg.headerOK && seg.firstWrite > r.write)
 		}
 
-		afterWrites := from // a next record before this offset would be part of a value, see heads
 		for at, h := range seg.heads(from) {
-			afterWrites = seg.endOfWrite(at, h)
-
 			// This number belongs to the next segment, so the head describes a write that is not part of the log.
 			abandoned := i == r.i && r.nextFirstWrite() != unknownWrite && h.number > r.nextFirstWrite()
 			if h.number <= r.write || abandoned {
@@ -125,7 +104,7 @@ func (r *replay) findLaterHead() (first *laterHead, proven bool, err error) {
 			}
 		}
 
-		proven = proven || seg.hasNextRecord(afterWrites)
+		proven = proven || seg.hasNextRecord(from)
 	}
 	return first, proven, nil
 }
@@ -235,8 +214,8 @@ func (r *replay) findEnd(bad int64) error {
 	}
 
 	switch {
-	case r.write == unknownWrite: // no head verifies
-		return r.unknownErr
+	case r.write == unknownWrite:
+		return r.seg.corruption(0, "no write of the log verifies")
 	case r.write == firstWriteNumber && r.l.opts.Create && r.seg.creationInterrupted():
 		r.neverCreated = true
 	case r.write == firstWriteNumber && !r.l.opts.Create:
@@ -280,6 +259,11 @@ func (s *segment) creationInterrupted() bool {
 	lacksHeader := !s.headerOK && s.unreadableReason(0) == ""
 	if !s.truncated && !lacksHeader {
 		return false
+	}
+
+	// Without the salt no head verifies, so any byte after the header may be part of one.
+	if s.salt == noSalt {
+		return s.endFrom(segmentHeaderSize) == segmentHeaderSize
 	}
 
 	for range s.heads(segmentHeaderSize) {

@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -194,56 +193,6 @@ func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
 		}
 	}
 	return all
-}
-
-// TestValueIsNotTakenForARecord: a client's value holds a record with the right checksum for its place in the segment,
-// and the write of this value fails verification. Open must return the same as for any other value.
-func TestValueIsNotTakenForARecord(t *testing.T) {
-	filler := bytes.Repeat([]byte("x"), 2000)
-	valueAt := bytes.Index(logWithValue(t, filler, false)[segmentName(1)], filler)
-	recordAt := padded(valueAt)
-
-	for name, record := range map[string][]byte{
-		"head":        appendHead(openRecord(nil, kindHead), head{number: 1000, size: 72, durable: 999}),
-		"next record": appendNumbers(openRecord(nil, kindNext), 2),
-	} {
-		value := bytes.Clone(filler)
-		copy(value[recordAt-valueAt:], closeRecord(record, 0, location{1, int64(recordAt)}))
-
-		// Without a seal the write is torn and dropped. With a seal it is damaged, and its entry is lost.
-		for sealed, wantEntries := range map[bool]int{false: 1, true: 2} {
-			files := logWithValue(t, value, sealed)
-			clear(files[segmentName(1)][valueAt+1000 : valueAt+len(value)])
-
-			l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192})
-			if err != nil {
-				t.Errorf("%s in a value, sealed %v: Open fails: %v", name, sealed, err)
-				continue
-			}
-			if len(got.Entries) != wantEntries || got.Hard.Term != 1 {
-				t.Errorf("%s in a value, sealed %v: got %d entries and term %d, want %d entries and term 1",
-					name, sealed, len(got.Entries), got.Hard.Term, wantEntries)
-			}
-			must(t, l.Close())
-		}
-	}
-}
-
-// logWithValue returns a log of term 1 with two entries, each in its own write. The second entry holds the value.
-func logWithValue(t *testing.T, value []byte, sealed bool) image {
-	t.Helper()
-	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 8192, Create: true})
-	must(t, err)
-
-	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1}, Entries: []raft.Entry{entry(1, 1, "first")}}}))
-	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, string(value))}}}))
-	if sealed {
-		must(t, l.Seal())
-	}
-
-	must(t, l.Close())
-	return imageOf(t, disk)
 }
 
 // TestPowerLossInRepair interrupts Open at each operation with which it changes a damaged disk. The next Open must

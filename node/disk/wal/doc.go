@@ -13,8 +13,9 @@
 //   - Proven write: a write of which later data on the disk shows that it was durable.
 //   - Torn write: a write that a crash interrupted before its sync, so that only parts of it are on the disk.
 //   - Seal: a write that only proves the write before it. It is not synced.
+//   - Salt: 56 random bits, not all zero, that are drawn when a log is created. They never leave its files.
 //
-// # Format (version 2, frozen; integers are little-endian)
+// # Format (version 3, frozen; integers are little-endian)
 //
 // A log is a directory of segments. The file name of a segment is its number in 16 hex digits and ".log". Numbers start
 // at 1 and have no gap; the oldest segments are removed when they are no longer needed. The file "spare", if present,
@@ -22,14 +23,15 @@
 // another. Every record starts at a multiple of 8. The rest of a segment is zeros: preallocated, or written ahead of
 // the records so that a sync needs no commit of the file system's journal (zeros.go).
 //
-//	segment header (40 bytes)
+//	segment header (48 bytes)
 //	offset size
-//	0      8    magic "RAFTWAL\x02": the last byte is the version
+//	0      8    magic "RAFTWAL\x03": the last byte is the version
 //	8      8    segment number
 //	16     8    number of the first write in this segment
 //	24     8    size of the file in bytes
-//	32     4    CRC-32C of the first 32 bytes
-//	36     4    zero
+//	32     8    salt
+//	40     4    CRC-32C of the first 40 bytes
+//	44     4    zero
 //
 //	record (a write is a head record and the records that belong to it)
 //	0      4    n, the length of the body
@@ -37,7 +39,7 @@
 //	            the record, and its bytes from offset 8 to the end of the body. A record that was moved, or that is
 //	            left over from earlier use, fails this checksum
 //	8      1    kind: 1 head, 2 hard state, 3 entries, 4 restart, 5 cut, 6 fill, 7 next
-//	9      7    zero
+//	9      7    salt. A record with another salt than its log fails verification
 //	16     n    body, then zeros up to a multiple of 8
 //
 //	head (56 bytes and the summary)
@@ -103,14 +105,15 @@
 //	the store, segments that hold nothing else
 //	entries after that position, without a summary         damage
 //	a restart after it, without a later log start          damage
-//	a segment header and the first head, unless the        damage
-//	segment was being created when power was lost
+//	a segment header and the first head, unless the        the write counts as damaged. Damage if no other segment
+//	segment was being created when power was lost          has the salt, or no later head verifies
 //	the last segment, missing or too short                 damage
 //	an unreadable range at the end                         damage: it may have held acknowledged writes
 //	the first write of a log, if nothing verifies after    damage, unless the log was being created
 //	it
 //	a head that contradicts the writes before it, or a     damage: an old or foreign copy replaced a part of the log
-//	write number that is too low
+//	write number that is too low, or a segment with
+//	another salt
 //
 // CorruptionError is returned with file and offset, and Open leaves the disk unchanged.
 //
@@ -123,8 +126,17 @@
 // Two kinds of damage are not detected, because they leave no trace: the loss of the last writes together with the head
 // that proves them, and the loss of a new last segment together with the next record that names it.
 //
-// The checksums contain no secret. If the head of a write is torn or damaged, Open searches the rest of this write for
-// records, and takes a value that imitates a record for one. Its author must have guessed its segment and offset.
+// # The salt
+//
+// After a write that fails verification, Open searches all bytes for heads and next records, also the values of
+// clients. A client can guess the segment and offset of its value, and so compute a checksum. If Open took its value
+// for a head, the client would choose the term, the vote and the end of the log. But it cannot know the salt, and each
+// imitation has the right one with a chance of 2^-56. The salt is compared as a whole, so that this bound does not
+// depend on the CRC, which is linear and has only 32 bits.
+//
+// Open takes the salt from a segment header or from the record right after one, where no value can be. All segments of
+// a log have the same salt, so one of them is enough. If the last segment has lost it, Open starts a new segment before
+// any older one can be removed. A copy of a log keeps the salt.
 //
 // # An example of a repair
 //

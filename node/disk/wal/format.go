@@ -11,10 +11,10 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// The constants of format version 2, frozen.
+// The constants of format version 3, frozen.
 const (
-	magic             = "RAFTWAL\x02"
-	segmentHeaderSize = 40
+	magic             = "RAFTWAL\x03"
+	segmentHeaderSize = 48
 	recordHeaderSize  = 16
 	headBodySize      = 56
 	itemSize          = 20
@@ -23,10 +23,11 @@ const (
 	hardStateSize     = 24
 	logStartFixedSize = 24 // without the membership
 	firstWriteNumber  = 1
+	maxSalt           = 1<<56 - 1
 
 	// Offsets in a record. Its length is at 0.
 	checksumOffset  = 4
-	kindOffset      = 8
+	kindOffset      = 8                    // the salt follows
 	writeSizeOffset = recordHeaderSize + 8 // in a head
 
 	kindHead    = 1
@@ -44,6 +45,9 @@ const (
 	itemShift   = 62
 	maxIndex    = 1<<itemShift - 1
 )
+
+// noSalt stands for a salt that is not known. No log has it, and no record verifies with it.
+const noSalt = 0
 
 // Errors that callers match.
 var (
@@ -95,9 +99,12 @@ func checksum(p location, record []byte) uint32 {
 }
 
 // openRecord reserves a record's header at the end of b.
-func openRecord(b []byte, kind byte) []byte {
-	return append(b, 0, 0, 0, 0, 0, 0, 0, 0, kind, 0, 0, 0, 0, 0, 0, 0)
+func openRecord(b []byte, kind byte, salt uint64) []byte {
+	return appendNumbers(b, 0, salt<<8|uint64(kind))
 }
+
+// saltOf returns the salt in the record header at the start of b, without verifying it.
+func saltOf(b []byte) uint64 { return binary.LittleEndian.Uint64(b[kindOffset:]) >> 8 }
 
 // closeRecord completes the record that begins at b[start:] and will be written at p: it fills in length and checksum,
 // and pads.
@@ -115,9 +122,15 @@ func pad(b []byte) []byte {
 	return b
 }
 
-// readRecord verifies the record at the start of b, which was read from p. size includes the padding.
-func readRecord(b []byte, p location) (kind byte, body []byte, size int, ok bool) {
+// readRecord verifies the record at the start of b, which was read from p in a log with that salt. size includes the
+// padding.
+func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size int, ok bool) {
 	if len(b) < recordHeaderSize {
+		return 0, nil, 0, false
+	}
+
+	// A client can compute a checksum for the place of its value. Only the salt tells a record from such an imitation.
+	if salt == noSalt || saltOf(b) != salt {
 		return 0, nil, 0, false
 	}
 
@@ -252,12 +265,12 @@ func readLogStart(body []byte) (raft.LogStart, error) {
 
 // header is the content of a segment header.
 type header struct {
-	number, firstWrite, size uint64
+	number, firstWrite, size, salt uint64
 }
 
 func appendSegmentHeader(b []byte, h header) []byte {
 	start := len(b)
-	b = appendNumbers(append(b, magic...), h.number, h.firstWrite, h.size)
+	b = appendNumbers(append(b, magic...), h.number, h.firstWrite, h.size, h.salt)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli()))
 	return append(b, 0, 0, 0, 0)
 }
@@ -269,23 +282,30 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		return header{}, false, 0
 	}
 
-	verifies := binary.LittleEndian.Uint32(b[32:]) == crc32.Checksum(b[:32], castagnoli())
-	if v := b[7]; v != magic[7] {
-		// The header of version 1 was shorter.
-		isVersion1 := v == 1 && binary.LittleEndian.Uint32(b[24:]) == crc32.Checksum(b[:24], castagnoli())
-		if isVersion1 || verifies {
-			return header{}, false, v
-		}
+	version, covered := b[7], 40
+	switch version { // the headers of earlier versions were shorter
+	case 1:
+		covered = 24
+	case 2:
+		covered = 32
+	}
+
+	if binary.LittleEndian.Uint32(b[covered:]) != crc32.Checksum(b[:covered], castagnoli()) {
 		return header{}, false, 0
+	}
+	if version != magic[7] {
+		return header{}, false, version
 	}
 
 	h = header{
 		number:     binary.LittleEndian.Uint64(b[8:]),
 		firstWrite: binary.LittleEndian.Uint64(b[16:]),
 		size:       binary.LittleEndian.Uint64(b[24:]),
+		salt:       binary.LittleEndian.Uint64(b[32:]),
 	}
 
-	return h, verifies && h.number == number && h.firstWrite >= firstWriteNumber, 0
+	isSalt := h.salt != noSalt && h.salt <= maxSalt
+	return h, h.number == number && h.firstWrite >= firstWriteNumber && isSalt, 0
 }
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x.log", number) }

@@ -42,7 +42,7 @@ func corpus(f *testing.F) [][]byte {
 	for seed := range uint64(3) {
 		t := &testing.T{}
 		o, disk := newWorkload(t, seed)
-		if err := o.session(t, disk, Options{SegmentBytes: 2048, Create: true}, 30); err != nil {
+		if err := o.session(t, disk, Options{SegmentBytes: 2048, Create: true, Random: fixedSalt}, 30); err != nil {
 			f.Fatal(err)
 		}
 		for _, b := range imageOf(t, disk) {
@@ -73,7 +73,7 @@ func FuzzOpen(f *testing.F) {
 		var disk *vfstest.Mem
 		var l *Log
 		var err error
-		opts := Options{SegmentBytes: 1024, Create: number%2 == 0}
+		opts := Options{SegmentBytes: 1024, Create: number%2 == 0, Random: fixedSalt}
 		checkAllocation(t, len(b), func() func() {
 			disk = before.disk(t)
 			return func() { l, _, err = Open(disk, "log", opts) }
@@ -92,19 +92,20 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// fixChecksums corrects the checksums of a segment header and of the records after it, so that their content is
-// decoded.
+// fixChecksums corrects the salts and checksums of a segment header and of the records after it, so that their content
+// is decoded.
 func fixChecksums(b []byte, number uint64) {
 	if len(b) < segmentHeaderSize {
 		return
 	}
-	copy(b, appendSegmentHeader(nil, header{number: number, firstWrite: uint64(b[16]), size: uint64(len(b))}))
+	h := header{number: number, firstWrite: uint64(b[16]), size: uint64(len(b)), salt: testSalt}
+	copy(b, appendSegmentHeader(nil, h))
 	for at := segmentHeaderSize; at+recordHeaderSize <= len(b); {
 		n := int(b[at]) | int(b[at+1])<<8
 		if at+recordHeaderSize+n > len(b) {
 			return
 		}
-		b[at+2], b[at+3] = 0, 0
+		copy(b[at:], openRecord(nil, b[at+kindOffset], testSalt))
 		closeRecord(b[:at+recordHeaderSize+n:at+recordHeaderSize+n], at, location{number, int64(at)})
 		at += (recordHeaderSize + n + align - 1) / align * align
 	}
@@ -117,7 +118,7 @@ func FuzzDecoders(f *testing.F) {
 	f.Add(appendItem(appendHead(nil, head{number: 3}), itemFill, raft.Position{Index: 9, Term: 2}, 5))
 	f.Add(appendHard(nil, raft.HardState{Term: 1, Vote: 2, Commit: 3}))
 	f.Add(appendLogStart(nil, startAt(raft.Position{Index: 9, Term: 2})))
-	f.Add(appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096}))
+	f.Add(appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096, salt: testSalt}))
 	e := entry(1, 1, "put")
 	f.Add(e.AppendTo(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -149,7 +150,9 @@ func decodeAll(t *testing.T, b []byte) {
 	if start, err := readLogStart(b); err == nil && len(appendLogStart(nil, start)) > len(b) {
 		t.Fatalf("log start %x has a longer encoding", b)
 	}
-	if h, ok, _ := readSegmentHeader(b, 1); ok && string(appendSegmentHeader(nil, h)[:36]) != string(b[:36]) {
+
+	h, ok, _ := readSegmentHeader(b, 1)
+	if ok && !bytes.HasPrefix(b, appendSegmentHeader(nil, h)[:checkedHeaderBytes]) {
 		t.Fatalf("segment header %x has a different encoding", b)
 	}
 
@@ -161,7 +164,7 @@ func decodeAll(t *testing.T, b []byte) {
 		same("entries", again)
 	}
 
-	kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize})
+	kind, body, size, ok := readRecord(b, location{1, segmentHeaderSize}, testSalt)
 	if ok && (len(body) > len(b) || size > len(b) || kind > kindNext) {
 		t.Fatalf("a record of kind %d and %d bytes in %d", kind, size, len(b))
 	}

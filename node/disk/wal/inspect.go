@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -36,14 +37,23 @@ func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 		return fmt.Errorf("log %s: %w", dir, err)
 	}
 
-	for _, number := range numbers {
-		name := segmentName(number)
-		b, err := vfs.ReadFile(fsys, filepath.Join(dir, name), math.MaxInt64)
+	// A segment that has lost its salt is read with the salt of the log, as in Open.
+	salt := uint64(noSalt)
+	for i := 0; i < len(numbers) && salt == noSalt; i++ {
+		s, err := loadSegment(fsys, dir, numbers[i])
 		if err != nil {
-			return fmt.Errorf("read segment %s: %w", name, err)
+			return err
 		}
-		for _, info := range inspectSegment(number, b) {
-			info.Segment = name
+		salt = s.salt
+	}
+
+	for _, number := range numbers {
+		s, err := loadSegment(fsys, dir, number)
+		if err != nil {
+			return err
+		}
+		for _, info := range inspectSegment(number, s.window.data, cmp.Or(s.salt, salt)) {
+			info.Segment = segmentName(number)
 			if err := show(info); err != nil {
 				return err
 			}
@@ -53,8 +63,17 @@ func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 	return nil
 }
 
+// loadSegment reads a whole segment into memory.
+func loadSegment(fsys vfs.FS, dir string, number uint64) (*segment, error) {
+	b, err := vfs.ReadFile(fsys, filepath.Join(dir, segmentName(number)), math.MaxInt64)
+	if err != nil {
+		return nil, fmt.Errorf("read segment %s: %w", segmentName(number), err)
+	}
+	return inMemory(number, b), nil
+}
+
 // inspectSegment checks every aligned offset of one segment for a record.
-func inspectSegment(number uint64, b []byte) (all []RecordInfo) {
+func inspectSegment(number uint64, b []byte, salt uint64) (all []RecordInfo) {
 	if _, ok, _ := readSegmentHeader(b, number); !ok {
 		all = append(all, RecordInfo{Bytes: min(segmentHeaderSize, int64(len(b))), Kind: kindDamaged})
 	}
@@ -71,7 +90,7 @@ func inspectSegment(number uint64, b []byte) (all []RecordInfo) {
 
 	write, bad := uint64(0), int64(0) // the number of the last head, and the first offset of a damaged range
 	for at := int64(segmentHeaderSize); at < int64(len(b)); {
-		kind, body, n, ok := readRecord(b[at:], location{number, at})
+		kind, body, n, ok := readRecord(b[at:], location{number, at}, salt)
 		if !ok {
 			if bad == 0 && len(bytes.Trim(b[at:min(at+align, int64(len(b)))], "\x00")) > 0 {
 				bad = at

@@ -11,7 +11,7 @@ import (
 // damaged.
 func TestInspect(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{Create: true, SegmentBytes: 1 << 20})
+	l, _, err := Open(disk, "log", Options{Create: true, Random: fixedSalt, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,7 +25,7 @@ func TestModel(t *testing.T) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 1))}
 		for restart := range 8 {
-			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 			if err != nil {
 				t.Fatalf("seed %d, restart %d: Open fails: %v", seed, restart, err)
 			}
@@ -61,7 +61,7 @@ func TestModelWithCorruption(t *testing.T) {
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
 		ever := map[raft.Position]uint32{}
 		for range 10 {
-			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 			must(t, err)
 			for range 8 {
 				must(t, o.step(l))
@@ -94,12 +94,6 @@ func TestModelWithCorruption(t *testing.T) {
 	if lost < 50 || damaged > 200 || filled < 50 {
 		t.Errorf("%d entries lost, %d filled, %d times damaged", lost, filled, damaged)
 	}
-}
-
-// inMemory returns a segment that is completely in memory.
-func inMemory(number uint64, data []byte) *segment {
-	all := view{data: data}
-	return &segment{number: number, size: int64(len(data)), window: all, scanned: all}
 }
 
 // corruptWrite flips a bit in a random write that is not the last one.
@@ -188,7 +182,7 @@ func (noSync) Sync() error { return errors.New("simulated power loss") }
 
 // TestFailedSyncIsFinal: after a failed fsync every later append fails.
 func TestFailedSyncIsFinal(t *testing.T) {
-	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +207,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 // unreadable.
 func TestGapIsRefused(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{Create: true})
+	l, _, err := Open(disk, "log", Options{Create: true, Random: fixedSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -249,7 +243,7 @@ func TestMissing(t *testing.T) {
 // TestGolden pins the bytes of two segments that contain records of every kind.
 func TestGolden(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true, Random: fixedSalt})
 	must(t, err)
 	one, two := entry(1, 1, "put"), entry(2, 1, "another")
 	must(t, l.Append([]raft.Batch{
@@ -279,25 +273,28 @@ func TestGolden(t *testing.T) {
 
 	want, err := os.ReadFile("testdata/segments.hex")
 	if err != nil || dump.String() != string(want) {
-		t.Fatalf("the format has changed (version 2 is frozen):\n%s\nwant:\n%s", dump.String(), want)
+		t.Fatalf("the format has changed (version 3 is frozen):\n%s\nwant:\n%s", dump.String(), want)
 	}
 }
 
-// TestOldVersion: a log of version 1 is rejected because of its version, not as damage.
-func TestOldVersion(t *testing.T) {
-	b := make([]byte, 4096)
-	copy(b, "RAFTWAL\x01\x01\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00")
-	binary.LittleEndian.PutUint32(b[24:], crc32.Checksum(b[:24], castagnoli()))
-	disk := image{segmentName(1): b}.disk(t)
-	_, _, err := Open(disk, "log", Options{})
-	if err == nil || errors.Is(err, ErrCorrupt) || !contains(err, "format version 1") {
-		t.Fatalf("Open of a log of version 1: got %v, want an error that names the version and is no damage", err)
+// TestOtherVersion: a log of an earlier or a later version is rejected because of its version, not as damage.
+func TestOtherVersion(t *testing.T) {
+	for version, checksumAt := range map[byte]int{1: 24, 2: 32, 4: 40} {
+		b := make([]byte, 4096)
+		copy(b, appendNumbers(append([]byte("RAFTWAL"), version), 1, 1))
+		binary.LittleEndian.PutUint32(b[checksumAt:], crc32.Checksum(b[:checksumAt], castagnoli()))
+
+		_, _, err := Open(image{segmentName(1): b}.disk(t), "log", Options{})
+		if errors.Is(err, ErrCorrupt) || !contains(err, fmt.Sprint("format version ", version)) {
+			t.Errorf("Open of a log of version %d: got %v, want an error that names the version and is no damage",
+				version, err)
+		}
 	}
 }
 
 // TestDamagedVersion: a header with a flipped bit in its version byte is damaged, not of another version.
 func TestDamagedVersion(t *testing.T) {
-	complete := appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096})
+	complete := appendSegmentHeader(nil, header{number: 1, firstWrite: 1, size: 4096, salt: testSalt})
 	for bit := range 8 {
 		b := bytes.Clone(complete)
 		b[7] ^= 1 << bit
@@ -348,7 +345,7 @@ func TestFillIsRefused(t *testing.T) {
 func BenchmarkAppend(b *testing.B) {
 	for _, group := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint("entries=", group), func(b *testing.B) {
-			l, _, err := Open(vfs.OS(), b.TempDir(), Options{Create: true})
+			l, _, err := Open(vfs.OS(), b.TempDir(), Options{Create: true, Random: fixedSalt})
 			if err != nil {
 				b.Fatal(err)
 			}

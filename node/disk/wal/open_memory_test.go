@@ -41,7 +41,7 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 		committed = 180
 	)
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true, Random: fixedSalt})
 	must(t, err)
 	for i := range raft.Index(entries) {
 		e := raft.Entry{Index: i + 1, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte{byte(i)}, payload)}

@@ -66,7 +66,7 @@ func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 func (o *workload) loseWrite(t *testing.T) image {
 	t.Helper()
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 	must(t, err)
 
 	write := func(batch raft.Batch) int64 {
@@ -116,7 +116,7 @@ func TestPowerLoss(t *testing.T) {
 		for after := 0; ; after++ {
 			o, disk := newWorkload(t, seed)
 			faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0})
-			opts := Options{SegmentBytes: 4096, Create: true}
+			opts := Options{SegmentBytes: 4096, Create: true, Random: fixedSalt}
 			err := o.session(t, faulty, opts, steps)
 			if err != nil && !errors.Is(err, errPower) {
 				t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
@@ -140,7 +140,8 @@ func TestPowerLoss(t *testing.T) {
 func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after int) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
-	opts := Options{SegmentBytes: 4096, Create: o.model.last().Index == 0 && o.model.hard == raft.HardState{}}
+	isNew := o.model.last().Index == 0 && o.model.hard == raft.HardState{}
+	opts := Options{SegmentBytes: 4096, Create: isNew, Random: rng.Uint64}
 	if n := rng.IntN(8); n < 6 {
 		l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
 			Ops:   vfstest.OpChange,
@@ -185,7 +186,7 @@ func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, aft
 func TestFailedSyncNamesTheFile(t *testing.T) {
 	for _, op := range []vfstest.Op{vfstest.OpSync, vfstest.OpWrite} {
 		faulty := vfstest.NewFaulty(vfstest.NewMem())
-		l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
+		l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 		must(t, err)
 		faulty.Set(vfstest.Rule{Ops: op, Err: syscall.EIO})
 		err = l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}})

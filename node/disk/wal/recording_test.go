@@ -12,6 +12,9 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+// checkedHeaderBytes is the size of a segment header without its padding.
+const checkedHeaderBytes = 44
+
 // recordedWrite is one write as it is stored on an undamaged disk.
 type recordedWrite struct {
 	segment  uint64
@@ -35,7 +38,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 3))}
 	disk := vfstest.NewMem()
 	r := &recording{states: map[uint64]model{}, segs: map[uint64]header{}}
-	opts := Options{SegmentBytes: 4096, Create: true}
+	opts := Options{SegmentBytes: 4096, Create: true, Random: fixedSalt}
 	var l *Log
 
 	note := func() {
@@ -112,7 +115,7 @@ type byteRange struct {
 func (r *recording) parts() []byteRange {
 	var all []byteRange
 	for number := range r.segs {
-		all = append(all, byteRange{number, 0, 36})
+		all = append(all, byteRange{number, 0, checkedHeaderBytes})
 	}
 
 	for _, w := range r.writes {
@@ -176,7 +179,7 @@ func (x *corruptedLog) proven() uint64 {
 	}
 
 	for number, h := range x.recording.segs {
-		if x.isIntact(byteRange{number, 0, 36}) {
+		if x.isIntact(byteRange{number, 0, checkedHeaderBytes}) {
 			proven = max(proven, h.firstWrite-1)
 		}
 	}
@@ -213,6 +216,11 @@ func (m knownEntries) cutFrom(first raft.Index) {
 // expected returns the expected result of Open. It implements the rules of the package documentation in the simplest
 // way.
 func (x *corruptedLog) expected(covered raft.LogStart) expectation {
+	saltKnown := slices.ContainsFunc(slices.Collect(maps.Keys(x.recording.segs)), x.headerKnown)
+	if !saltKnown {
+		return expectation{damaged: true}
+	}
+
 	proven, last := x.proven(), uint64(0)
 	known, start := knownEntries{}, raft.LogStart{}
 	membershipUnknown := false
@@ -358,7 +366,7 @@ func (x *corruptedLog) endIsUnknown(last uint64) bool {
 }
 
 func (x *corruptedLog) headerKnown(number uint64) bool {
-	if x.isIntact(byteRange{number, 0, 36}) {
+	if x.isIntact(byteRange{number, 0, checkedHeaderBytes}) {
 		return true
 	}
 	for i := range x.recording.writes {

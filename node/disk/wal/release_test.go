@@ -16,7 +16,7 @@ func TestRelease(t *testing.T) {
 	for _, atOnce := range []bool{false, true} {
 		disk := vfstest.NewMem()
 		truncated := &truncateRecorder{FS: disk, least: map[string]int64{}}
-		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true})
+		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true, Random: fixedSalt})
 		if err != nil {
 			t.Fatal(err)
 		}

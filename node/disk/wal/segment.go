@@ -18,6 +18,7 @@ import (
 type segment struct {
 	replay     *replay
 	number     uint64
+	salt       uint64 // of the log
 	file       vfs.File
 	size       int64  // 0 if the file cannot be opened
 	lostReason string // why the whole segment is unusable, "" if it is not
@@ -35,6 +36,14 @@ type view struct {
 	data []byte
 }
 
+// inMemory returns a segment that is completely in memory. It has its own salt, if that verifies.
+func inMemory(number uint64, data []byte) *segment {
+	all := view{data: data}
+	s := &segment{number: number, size: int64(len(data)), window: all, scanned: all}
+	s.salt = s.ownSalt()
+	return s
+}
+
 // windowBytes is the size of one read from a segment. A larger record is read at once.
 const windowBytes = 256 << 10
 
@@ -50,7 +59,7 @@ func isDataLoss(err error) bool {
 
 // readSegment opens a segment and verifies its header.
 func (r *replay) readSegment(number uint64) (*segment, error) {
-	s := &segment{replay: r, number: number}
+	s := &segment{replay: r, number: number, salt: r.salt}
 	err := s.open()
 	if isDataLoss(err) {
 		s.lostReason = err.Error()
@@ -58,6 +67,11 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+
+	// No record of another log verifies, so such a segment would pass for an empty one at the end of the log.
+	if own := s.ownSalt(); own != noSalt && r.salt != noSalt && own != r.salt {
+		return nil, s.corruption(0, "the segment belongs to another log than the segments before it")
 	}
 
 	h, ok, other := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number)
@@ -78,6 +92,26 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	}
 
 	return s, r.readErr
+}
+
+// ownSalt returns the salt in the header of the segment, else in its first record, or noSalt if neither verifies. No
+// other record can tell the salt: only at this offset is it certain that the bytes are not a client's value.
+func (s *segment) ownSalt() uint64 {
+	if h, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), s.number); ok {
+		return h.salt
+	}
+
+	b := s.bytesAt(segmentHeaderSize, recordHeaderSize)
+	if b == nil {
+		return noSalt
+	}
+
+	salt := saltOf(b)
+	b = s.bytesAt(segmentHeaderSize, recordHeaderSize+int64(binary.LittleEndian.Uint32(b)))
+	if _, _, _, ok := readRecord(b, location{s.number, segmentHeaderSize}, salt); !ok {
+		return noSalt
+	}
+	return salt
 }
 
 // open opens the file of a segment, unless it is open. A segment that cannot be opened stays in the log without a file.
@@ -187,7 +221,7 @@ func (s *segment) record(at, end int64) (kind byte, body []byte, size int, ok bo
 	}
 
 	n = min(padded(n), end-at)
-	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at})
+	return readRecord(s.bytesAt(at, n)[:n], location{s.number, at}, s.salt)
 }
 
 // headAt decodes the head record at an offset. size is the size of this record with padding. h is zero if there is

@@ -17,7 +17,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(8)) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 9)), lostContent: map[raft.Index]raft.Entry{}}
-		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -56,7 +56,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 func TestNoSpace(t *testing.T) {
 	disk := vfstest.NewMem()
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,7 +120,7 @@ func TestNoSpace(t *testing.T) {
 func TestNoSpaceAndNoRemoval(t *testing.T) {
 	disk := vfstest.NewMem()
 	faulty := vfstest.NewFaulty(disk)
-	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true})
+	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
 	if err != nil {
 		t.Fatal(err)
 	}

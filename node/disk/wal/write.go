@@ -24,6 +24,7 @@ const shortSegmentBytes = 64 << 10
 type pendingWrite struct {
 	b        []byte
 	at       location // of the first byte
+	salt     uint64   // of the log
 	runs     []run    // its entries
 	restarts bool     // the log restarts at its start
 }
@@ -35,7 +36,7 @@ func (w *pendingWrite) location(i int) location {
 // add appends a record. body appends its content.
 func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 	start := len(w.b)
-	w.b = closeRecord(body(openRecord(w.b, kind)), start, w.location(start))
+	w.b = closeRecord(body(openRecord(w.b, kind, w.salt)), start, w.location(start))
 }
 
 // addEntries appends entries or fills as records of bounded size. A record of entries is one run. Each fill is a run of
@@ -43,7 +44,7 @@ func (w *pendingWrite) add(kind byte, body func([]byte) []byte) {
 func (w *pendingWrite) addEntries(kind byte, entries []raft.Entry) {
 	for len(entries) > 0 {
 		start, n := len(w.b), 0
-		w.b = openRecord(w.b, kind)
+		w.b = openRecord(w.b, kind, w.salt)
 		body := len(w.b)
 		for n < len(entries) && len(w.b)-body < maxRecordBytes {
 			at := len(w.b)
@@ -118,7 +119,7 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 		}
 	}
 
-	w := &pendingWrite{b: l.buf[:0], at: location{l.number, l.offset}}
+	w := &pendingWrite{b: l.buf[:0], at: location{l.number, l.offset}, salt: l.salt}
 	h := head{
 		number:    l.write,
 		durable:   l.durable,
@@ -128,7 +129,7 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 	}
 
 	// The head stays open: finishWrite adds the size of the write, and then the checksum.
-	w.b = appendHead(openRecord(w.b, kindHead), h)
+	w.b = appendHead(openRecord(w.b, kindHead, w.salt), h)
 	binary.LittleEndian.PutUint32(w.b, uint32(len(w.b)-recordHeaderSize))
 	w.b = pad(w.b)
 	l.summary = l.summary[:0]
@@ -167,7 +168,7 @@ func (l *Log) createSegment(need int64) error {
 	l.mu.segments[number] = file
 	l.mu.Unlock()
 
-	h := appendSegmentHeader(nil, header{number: number, firstWrite: l.write, size: uint64(size)})
+	h := appendSegmentHeader(nil, header{number: number, firstWrite: l.write, size: uint64(size), salt: l.salt})
 	if _, err := file.WriteAt(h, 0); err != nil {
 		return err
 	}
@@ -199,7 +200,7 @@ func (l *Log) createSegment(need int64) error {
 // writeNextRecord ends a segment with a next record. The record is not synced: it only serves to detect later that the
 // next segment is missing.
 func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
-	b := openRecord(nil, kindNext)
+	b := openRecord(nil, kindNext, l.salt)
 	b = closeRecord(binary.LittleEndian.AppendUint64(b, at.segment+1), 0, at)
 	if _, err := file.WriteAt(b, at.offset); err != nil {
 		return fmt.Errorf("name the next segment in %s: %w", l.path(at.segment), err)

@@ -31,7 +31,7 @@ func TestZerosAhead(t *testing.T) {
 
 			for range 2 {
 				journal.FS = disk
-				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true})
+				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true, Random: fixedSalt})
 				must(t, err)
 				want.check(t, got, "after a restart")
 

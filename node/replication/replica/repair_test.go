@@ -28,9 +28,12 @@ func (h *host) intact() bool {
 	return h.up() && h.replica.BasicStatus().Lost == 0 && !h.replica.BasicStatus().Rebuilding && !h.loseEntries
 }
 
+// fixedSalt keeps the bytes of the logs the same in every run.
+func fixedSalt() uint64 { return 0x5a17 }
+
 // walOptions returns the log's options, with the position that the store covers.
 func (h *host) walOptions() wal.Options {
-	o := wal.Options{Create: h.boot == 1, SegmentBytes: 16 << 10, KeepBytes: 256}
+	o := wal.Options{Create: h.boot == 1, Random: fixedSalt, SegmentBytes: 16 << 10, KeepBytes: 256}
 	if applied := h.store.Applied(); applied.Index > 0 {
 		start, err := LogStartOf(applied)
 		h.must(err)

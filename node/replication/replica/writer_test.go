@@ -69,7 +69,7 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	entries := seeds.Count(20_000)
 
 	disk := vfstest.NewMem()
-	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, SegmentBytes: 256 << 10})
+	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Random: fixedSalt, SegmentBytes: 256 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,0 +1,158 @@
+package wal
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"raftsman.dev/node/disk/vfs/vfstest"
+	"raftsman.dev/node/raft"
+)
+
+// logWithValue returns a log of term 1 with two entries, each in its own write. The second entry holds the value, and
+// its write begins at offset headAt. A value of 8 KiB or more goes to a second segment.
+func logWithValue(t *testing.T, random func() uint64, value []byte, sealed bool) (files image, headAt int64) {
+	t.Helper()
+	disk := vfstest.NewMem()
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 8192, Create: true, Random: random})
+	must(t, err)
+
+	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1}, Entries: []raft.Entry{entry(1, 1, "first")}}}))
+	headAt = l.offset
+	must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, string(value))}}}))
+	if sealed {
+		must(t, l.Seal())
+	}
+
+	must(t, l.Close())
+	return imageOf(t, disk), headAt
+}
+
+// logWithImitation is logWithValue for a value that holds a record with the right checksum for its place.
+func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, headAt, valueAt int64) {
+	t.Helper()
+	value := bytes.Repeat([]byte("x"), 2000)
+	files, _ = logWithValue(t, fixedSalt, value, sealed)
+	valueAt = int64(bytes.Index(files[segmentName(1)], value))
+
+	recordAt := padded(valueAt)
+	copy(value[recordAt-valueAt:], closeRecord(record, 0, location{1, recordAt}))
+	files, headAt = logWithValue(t, fixedSalt, value, sealed)
+	return files, headAt, valueAt
+}
+
+// imitations returns the records for which Open searches.
+func imitations(salt uint64) map[string][]byte {
+	return map[string][]byte{
+		"head":        appendHead(openRecord(nil, kindHead, salt), head{number: 1000, size: 72, durable: 999}),
+		"next record": appendNumbers(openRecord(nil, kindNext, salt), 2),
+	}
+}
+
+// openAndDescribe returns the term and the entries of a log, or the error of Open.
+func openAndDescribe(t *testing.T, files image) string {
+	t.Helper()
+	l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192})
+	if err != nil {
+		return err.Error()
+	}
+	must(t, l.Close())
+	return fmt.Sprintf("term %d: %s", got.Hard.Term, strings.Join(list(got.Entries), " "))
+}
+
+// TestValueIsNotTakenForARecord: a client's value imitates a record, and the write of this value fails verification.
+// Open must return the same as for any other value, whether the head of that write is lost or not.
+func TestValueIsNotTakenForARecord(t *testing.T) {
+	// Without a seal the write is torn and dropped. With a seal it is damaged, and its entry is lost.
+	for sealed, want := range map[bool]string{false: "term 1: 1@1", true: "term 1: 1@1 [2@1]"} {
+		for _, guess := range []uint64{noSalt, testSalt ^ 1, testSalt ^ 1<<55} {
+			for name, record := range imitations(guess) {
+				files, headAt, valueAt := logWithImitation(t, record, sealed)
+				for part, lost := range map[string]byteRange{
+					"head": {from: headAt, to: valueAt},
+					"end":  {from: valueAt + 1000, to: valueAt + 2000},
+				} {
+					damaged := files.clone()
+					clear(damaged[segmentName(1)][lost.from:lost.to])
+					if got := openAndDescribe(t, damaged); got != want {
+						t.Errorf("%s with salt %x in a write that lost its %s, sealed %v: got %q, want %q",
+							name, guess, part, sealed, got, want)
+					}
+				}
+			}
+		}
+	}
+
+	// The cases above show something only if the imitations lack nothing but the salt.
+	for name, record := range imitations(testSalt) {
+		files, headAt, valueAt := logWithImitation(t, record, false)
+		clear(files[segmentName(1)][headAt:valueAt])
+		if got := openAndDescribe(t, files); got == "term 1: 1@1" {
+			t.Errorf("%s with the salt of the log: got %q, want it to mislead Open", name, got)
+		}
+	}
+}
+
+// TestLostSalt: the only segment has lost its header and its first head. That is damage, also with Create. Open must
+// not take the salt from a value, believe a record without a salt, or create a new log over the writes that remain.
+func TestLostSalt(t *testing.T) {
+	for _, guess := range []uint64{noSalt, 1} {
+		files, _, valueAt := logWithImitation(t, imitations(guess)["head"], true)
+		clear(files[segmentName(1)][:valueAt])
+
+		for _, create := range []bool{false, true} {
+			disk := files.disk(t)
+			_, _, err := Open(disk, "log", Options{Create: create, Random: fixedSalt})
+			if !errors.Is(err, ErrCorrupt) || !imageOf(t, disk).equal(files) {
+				t.Errorf("head with salt %x, Create %v: got %v, want damage and an unchanged disk", guess, create, err)
+			}
+		}
+	}
+}
+
+// TestSaltOfOtherPlaces: Open and Inspect find the salt in the first head, and in a later segment.
+func TestSaltOfOtherPlaces(t *testing.T) {
+	for name, c := range map[string]struct{ valueBytes, lostBytes int }{
+		"first head":     {valueBytes: 10, lostBytes: segmentHeaderSize},
+		"second segment": {valueBytes: 8192, lostBytes: segmentHeaderSize + recordHeaderSize},
+	} {
+		files, _ := logWithValue(t, fixedSalt, make([]byte, c.valueBytes), true)
+		clear(files[segmentName(1)][:c.lostBytes])
+		if got, want := openAndDescribe(t, files), "term 1: 1@1 2@1"; got != want {
+			t.Errorf("salt in the %s: got %q, want %q", name, got, want)
+		}
+
+		entries := 0
+		must(t, Inspect(files.disk(t), "log", func(r RecordInfo) error {
+			if r.Kind == "entries" {
+				entries++
+			}
+			return nil
+		}))
+		if entries != 2 {
+			t.Errorf("salt in the %s: Inspect shows %d records of entries, want 2", name, entries)
+		}
+	}
+}
+
+// TestSegmentOfAnotherLog: the last segment comes from a log that differs only in its salt. It must not pass for a
+// segment with a torn write.
+func TestSegmentOfAnotherLog(t *testing.T) {
+	value := make([]byte, 8192)
+	files, _ := logWithValue(t, fixedSalt, value, true)
+	other, _ := logWithValue(t, func() uint64 { return testSalt + 1 }, value, true)
+	files[segmentName(2)] = other[segmentName(2)]
+
+	if _, _, err := Open(files.disk(t), "log", Options{}); !errors.Is(err, ErrCorrupt) {
+		t.Errorf("Open: got %v, want damage", err)
+	}
+}
+
+// TestCreateRequiresRandom: a caller that forgets the random source gets an error, not a log with a known salt.
+func TestCreateRequiresRandom(t *testing.T) {
+	if _, _, err := Open(vfstest.NewMem(), "log", Options{Create: true}); !contains(err, "Options.Random") {
+		t.Errorf("Open: got %v, want an error that names Options.Random", err)
+	}
+}
