@@ -5,7 +5,6 @@ package main
 import (
 	"archive/tar"
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -68,23 +67,14 @@ func (d tool) must(args ...string) string {
 // await runs the tool until its output satisfies ok.
 func (d tool) await(what string, ok func(out string, err error) bool, args ...string) string {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(d.t.Context(), settle)
-	defer cancel()
-
-	again := time.NewTicker(200 * time.Millisecond)
-	defer again.Stop()
-
-	for {
-		out, err := d.run(args...)
-		if ok(out, err) {
-			return out
+	var out string
+	eventually(d.t, func() (err error) {
+		if out, err = d.run(args...); ok(out, err) {
+			return nil
 		}
-		select {
-		case <-ctx.Done():
-			d.t.Fatalf("waited %s for %s; last: devcluster %s: %v\n%s", settle, what, strings.Join(args, " "), err, out)
-		case <-again.C:
-		}
-	}
+		return fmt.Errorf("waiting for %s: devcluster %s: %s\n%s", what, strings.Join(args, " "), fmt.Sprint(err), out)
+	})
+	return out
 }
 
 // TestReal takes a cluster through start, use, an unclean end and removal, next to another cluster. It compares the

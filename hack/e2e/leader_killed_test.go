@@ -35,7 +35,7 @@ func (c cluster) killLeaderAt(ctx context.Context, moment string) (bool, error) 
 
 	// Do not wait longer: the Pod may be removed by the operation.
 	const enough = 40 * time.Second
-	err = kube.Until(ctx, enough, c.out, leader.Name+" is ready again", func(ctx context.Context) error {
+	err = kube.Wait(enough, c.out).For(leader.Name+" is ready again").Until(ctx, func(ctx context.Context) error {
 		now, err := c.k.Member(ctx, c.podNamed(leader.Name), admin.StatusOptions{})
 		if err == nil && ((now.Boot == leader.Boot && now.MemberID == leader.MemberID) || !now.Ready) {
 			err = fmt.Errorf("boot %d, ready %v", now.Boot, now.Ready)

@@ -56,7 +56,7 @@ func TestQuickstartLeavesNothing(t *testing.T) {
 	if text, err := down(t.Context()); err != nil {
 		t.Fatalf("make quickstart-down: %v\n%s", err, text)
 	}
-	err = kube.Until(t.Context(), 20*time.Second, os.Stderr, "the machine is in the same state as before",
+	err = kube.Wait(20*time.Second, os.Stderr).For("the machine is in the same state as before").Until(t.Context(),
 		func(context.Context) error {
 			after := machineNow(t, before.processes)
 			var left []string

@@ -307,9 +307,7 @@ func (s *suite) apply(t *testing.T, yaml string, args ...string) {
 // until polls check until it returns nil. For changes of a RaftCluster, use awaitState, which watches it.
 func (s *suite) until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	if err := kube.Until(t.Context(), waitLimit, s.out, what, check); err != nil {
-		t.Fatal(err)
-	}
+	kube.Wait(waitLimit, s.out).Require(t, what, check)
 }
 
 // cluster is one RaftCluster.

@@ -232,9 +232,5 @@ func (g *group) close(ports *members.Ports) {
 // until polls is until it returns nil. It fails the test after a minute.
 func (g *group) until(what string, is func(context.Context) error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), waitLimit)
-	defer cancel()
-	if err := members.Poll(ctx, each, is); err != nil {
-		g.t.Fatalf("%s: timeout after %v: %s: %v", g.system, waitLimit, what, err)
-	}
+	members.Wait{Limit: waitLimit, Attempt: each}.Require(g.t, what+" ("+g.system+")", is)
 }

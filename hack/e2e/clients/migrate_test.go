@@ -32,6 +32,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/stress/members"
 )
 
 // The sections of the guide whose commands these tests run, and a line that `raftsman migrate` prints.
@@ -514,12 +515,7 @@ func (w *writer) awaitRejection() {
 
 func (s *store) eventually(what string, holds func() bool) {
 	s.t.Helper()
-	s.until(what, func(context.Context) error {
-		if !holds() {
-			return errors.New("it has not happened")
-		}
-		return nil
-	})
+	s.until(what, members.Holds(holds))
 }
 
 // migration is a running `raftsman migrate`.

@@ -239,15 +239,8 @@ func (s *server) kill() {
 
 	// SIGQUIT is PostgreSQL's immediate shutdown. The next start runs crash recovery, and no shared memory remains.
 	_ = syscall.Kill(pid, syscall.SIGQUIT)
-	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
-	defer cancel()
-
-	err = members.Poll(ctx, each, func(context.Context) error {
-		if syscall.Kill(pid, 0) == nil {
-			return fmt.Errorf("process %d still runs", pid)
-		}
-		return nil
-	})
+	hasExited := members.Holds(func() bool { return syscall.Kill(pid, 0) != nil })
+	err = members.Wait{Limit: waitLimit}.Until(context.Background(), hasExited)
 	if err != nil {
 		s.t.Errorf("%s: PostgreSQL does not exit: %v", s.name, err)
 	}
@@ -289,19 +282,13 @@ func (s *server) ask(ctx context.Context) (st state, err error) {
 // until polls the server's state until is returns true.
 func (s *server) until(what string, is func(state) bool) (st state) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), failover)
-	defer cancel()
-
-	err := members.Poll(ctx, each, func(ctx context.Context) (err error) {
+	wait := members.Wait{Limit: failover, Attempt: each}
+	wait.Require(s.t, what+" ("+s.name+")", func(ctx context.Context) (err error) {
 		if st, err = s.ask(ctx); err == nil && !is(st) {
 			err = fmt.Errorf("it is %+v", st)
 		}
 		return err
 	})
-	if err != nil {
-		s.t.Fatalf("%s: %s: timeout after %v: %v", s.name, what, failover, err)
-	}
-
 	return st
 }
 

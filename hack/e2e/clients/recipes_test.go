@@ -70,7 +70,7 @@ func (s *session) owns(m *concurrency.Mutex) bool {
 // and only the owner of the mutex changes the number.
 func (s *session) increment(m *concurrency.Mutex, times int) error {
 	for range times {
-		if err := members.Poll(s.ctx, 0, m.Lock); err != nil {
+		if err := (members.Wait{}).Until(s.ctx, m.Lock); err != nil {
 			return fmt.Errorf("lock: %w", err)
 		}
 
@@ -84,14 +84,14 @@ func (s *session) increment(m *concurrency.Mutex, times int) error {
 			return err
 		}
 
-		err = members.Poll(s.ctx, each, func(ctx context.Context) error {
+		err = members.Wait{Attempt: each}.Until(s.ctx, func(ctx context.Context) error {
 			_, err := s.c.Put(ctx, "mutex/n", strconv.Itoa(n+1))
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		if err := members.Poll(s.ctx, 0, m.Unlock); err != nil {
+		if err := (members.Wait{}).Until(s.ctx, m.Unlock); err != nil {
 			return fmt.Errorf("unlock: %w", err)
 		}
 	}

@@ -230,9 +230,7 @@ func (s *stage) ready(t *testing.T) {
 
 func (s *stage) until(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
-	if err := kube.Until(t.Context(), waitLimit, s.out, what, check); err != nil {
-		t.Fatal(err)
-	}
+	kube.Wait(waitLimit, s.out).Require(t, what, check)
 }
 
 // ctl runs etcdctl inside the node, with the endpoints of all members.

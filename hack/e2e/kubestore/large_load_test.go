@@ -23,6 +23,7 @@ import (
 
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/stress/members"
 )
 
 const (
@@ -161,7 +162,7 @@ func (c *largeCluster) startRolling() (stop func()) {
 	rolling.Go(func() {
 		for n := 0; ctx.Err() == nil; n++ {
 			patch := mergePatch(`{"spec": {"template": {"metadata": {"annotations": {"rollout": "%d"}}}}}`, n)
-			err := kube.Until(ctx, allTries, c.out, "a rollout begins", func(ctx context.Context) error {
+			err := kube.Wait(allTries, c.out).For("a rollout begins").Until(ctx, func(ctx context.Context) error {
 				return errors.Join(c.api.Patch(ctx, newDeployment(n%deployments), patch), c.retryPendingPods(ctx))
 			})
 			if err != nil && ctx.Err() == nil {
@@ -228,11 +229,8 @@ func (c *largeCluster) unfinishedRollouts(ctx context.Context) (int, error) {
 
 // awaitSettled polls settled, with pauses: its lists would otherwise take the CPU time that the rollouts need.
 func (c *largeCluster) awaitSettled(what string, limit time.Duration) error {
-	tick := time.Tick(sampleEvery / 2)
-	return kube.Until(c.t.Context(), limit, c.out, what, func(ctx context.Context) error {
-		<-tick
-		return c.settled(ctx)
-	})
+	wait := members.Wait{Limit: limit, Interval: sampleEvery / 2, Progress: c.out}
+	return wait.For(what).Until(c.t.Context(), c.settled)
 }
 
 // settled returns an error unless all rollouts have ended and all nodes are ready.

@@ -181,9 +181,7 @@ func (c *largeCluster) logPath(name string) string {
 // await polls a condition. Each attempt has its own time limit, because a fault can leave a request without a response.
 func (c *largeCluster) await(what string, check func(context.Context) error) {
 	c.t.Helper()
-	must(c.t, kube.Until(c.t.Context(), startTimeout, c.out, what, func(ctx context.Context) error {
-		ctx, cancel := context.WithTimeout(ctx, oneTry)
-		defer cancel()
-		return check(ctx)
-	}))
+	wait := kube.Wait(startTimeout, c.out)
+	wait.Attempt = oneTry
+	wait.Require(c.t, what, check)
 }

@@ -16,6 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/stress/members"
 )
 
 const (
@@ -159,25 +160,15 @@ func (s *stage) lists(t *testing.T, names map[string][]string, c *kube.StoreKill
 // tick modifies an object of a third kind and returns its version. Watches of the listed kinds do not receive this
 // event, so that the cache needs a progress request to confirm that it is up to date.
 func (s *stage) tick(ctx context.Context) (version uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, allTries)
-	defer cancel()
-
-	retry := time.NewTicker(between)
-	defer retry.Stop()
-
-	for {
-		o := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}
+	o := &corev1.Namespace{ObjectMeta: metav1.ObjectMeta{Name: namespace}}
+	err = members.Wait{Limit: allTries, Interval: between}.Until(ctx, func(ctx context.Context) error {
 		patch := fmt.Sprintf(`{"metadata":{"annotations":{"tick":%q}}}`, strconv.FormatInt(time.Now().UnixNano(), 10))
-		err := s.api.Patch(ctx, o, client.RawPatch(types.MergePatchType, []byte(patch)))
-		if err == nil {
-			return strconv.ParseUint(o.ResourceVersion, 10, 64)
-		}
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
-			return 0, err
-		}
+		return s.api.Patch(ctx, o, client.RawPatch(types.MergePatchType, []byte(patch)))
+	})
+	if err != nil {
+		return 0, err
 	}
+	return strconv.ParseUint(o.ResourceVersion, 10, 64)
 }
 
 // wrong marks an incorrect response. Such a request is not retried.

@@ -108,20 +108,8 @@ func (s *filledStore) must(err error) {
 // await polls a condition. It fails the test at once if a member exits.
 func (s *filledStore) await(what string, check func(context.Context) error) {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), startTimeout)
-	defer cancel()
-
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
-	for err := check(ctx); err != nil; err = check(ctx) {
-		s.must(s.group.Ended())
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			s.t.Fatalf("timeout after %v: %s: %v", startTimeout, what, err)
-		}
-	}
-	s.must(s.group.Ended())
+	wait := members.Wait{Limit: startTimeout, Interval: 250 * time.Millisecond, Abort: s.group.Ended}
+	wait.Require(s.t, what, check)
 }
 
 // awaitCached waits until the cache behind a path lists an object.

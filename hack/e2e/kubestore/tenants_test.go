@@ -140,11 +140,7 @@ func newKamaji(t *testing.T, binary string) *kamaji {
 
 func (k *kamaji) await(what string, check func(context.Context) error) {
 	k.t.Helper()
-	ctx, cancel := context.WithTimeout(k.t.Context(), startTimeout)
-	defer cancel()
-	if err := k.group.Await(ctx, check); err != nil {
-		k.t.Fatalf("wait for %q: %v", what, err)
-	}
+	members.Wait{Limit: startTimeout, Attempt: 2 * time.Second, Abort: k.group.Ended}.Require(k.t, what, check)
 }
 
 // store writes the files of a client.

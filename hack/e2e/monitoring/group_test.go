@@ -198,7 +198,5 @@ func (g *group) job() prometheus.Job {
 
 func (g *group) until(what string, check func(context.Context) error) {
 	g.t.Helper()
-	if err := kube.Until(g.t.Context(), waitLimit, g.t.Output(), what, check); err != nil {
-		g.t.Fatal(err)
-	}
+	kube.Wait(waitLimit, g.t.Output()).Require(g.t, what, check)
 }

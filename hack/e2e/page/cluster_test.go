@@ -163,12 +163,7 @@ func keepWriting(ctx context.Context, client *clientv3.Client) {
 
 func eventually(t *testing.T, what string, condition func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
-	defer cancel()
-
-	if err := members.Poll(ctx, waitLimit, condition); err != nil {
-		t.Fatalf("wait for %q: %v", what, err)
-	}
+	members.Wait{Limit: waitLimit}.Require(t, what, condition)
 }
 
 func must(t *testing.T, err error) {

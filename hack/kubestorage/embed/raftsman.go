@@ -81,7 +81,7 @@ func (r *raftsman) add(settings node.Config) error {
 	}
 	defer conn.Close()
 
-	return members.Poll(ctx, 0, func(ctx context.Context) error {
+	return members.Wait{}.Until(ctx, func(ctx context.Context) error {
 		_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("ready")})
 		return err
 	})
@@ -104,7 +104,7 @@ func join(ctx context.Context, through, m *node.Member) error {
 		return err
 	}
 
-	return members.Poll(ctx, 0, func(ctx context.Context) error {
+	return members.Wait{}.Until(ctx, func(ctx context.Context) error {
 		_, err := client.MemberPromote(ctx, &pb.MemberPromoteRequest{ID: added.Member.ID})
 		return err
 	})

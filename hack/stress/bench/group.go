@@ -221,12 +221,9 @@ func (g *group) profile(ctx context.Context, workload string, d time.Duration) (
 		name := strings.NewReplacer(",", "", " ",
 			"-").Replace(fmt.Sprintf("%s %s %s.pprof", g.system.Name, workload, m.Name))
 		all.Go(func() error {
-			// The member may be about to start.
-			ctx, cancel := context.WithTimeout(ctx, d+10*time.Second)
-			defer cancel()
-
 			var text []byte
-			err := members.Poll(ctx, 0, func(ctx context.Context) (err error) {
+			wait := members.Wait{Limit: d + 10*time.Second} // the member may be about to start
+			err := wait.Until(ctx, func(ctx context.Context) (err error) {
 				text, err = members.Get(ctx, url)
 				return err
 			})

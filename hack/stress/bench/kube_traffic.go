@@ -170,10 +170,7 @@ func compactTo(ctx context.Context, conn *grpc.ClientConn, request *pb.Compactio
 
 // insist calls do until it succeeds, for at most writeTimeout. An overloaded member may reject any request.
 func insist(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
-	defer cancel()
-
-	return members.Poll(ctx, 0, do)
+	return members.Wait{Limit: writeTimeout}.Until(ctx, do)
 }
 
 // readInFull reads the cached types at a fixed revision, once in every interval. A read that is due while the previous
@@ -273,7 +270,7 @@ func (tr *traffic) receive(ctx context.Context, w *typeWatch, progress func(stri
 			if tr.watchRestarts.Add(1)%watchedTypes == 1 { // a member may end all at once
 				progress("    the watch of %s has ended: compacted at %d, error %v", w.prefix, n.compacted, err)
 			}
-			err = members.Poll(ctx, 0, func(ctx context.Context) error {
+			err = members.Wait{}.Until(ctx, func(ctx context.Context) error {
 				w.cancel()
 				return w.open(ctx)
 			})

@@ -11,6 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
+
+	"raftsman.dev/node/replication/wait"
 )
 
 // batch is the number of keys that are put in one transaction.
@@ -116,14 +118,7 @@ func (g *group) run(ctx context.Context, wl workload, seed uint64, warm, measure
 }
 
 // pause waits for the duration d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-	case <-timer.C:
-	}
-}
+func pause(ctx context.Context, d time.Duration) { _ = wait.Sleep(ctx, d) }
 
 // add counts one operation. If several latencies are given, they are recorded instead of took.
 func (t *tally) add(took time.Duration, err error, several ...time.Duration) {

@@ -212,11 +212,8 @@ func (l *writeLog) add(w timedWrite, err error) {
 }
 
 func (r *watchedRun) awaitEvents(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, eventGrace)
-	defer cancel()
-
 	// Missing events are a result, not an error.
-	_ = members.Poll(ctx, 0, func(context.Context) error {
+	_ = members.Wait{Limit: eventGrace}.Until(ctx, func(context.Context) error {
 		if updates, other := r.deliveries(time.Since(r.began)); updates.missing+other.missing > 0 {
 			return errors.New("events are missing")
 		}

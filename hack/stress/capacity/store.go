@@ -127,7 +127,7 @@ func (s *store) explain(ctx context.Context, err error) error {
 	// The connections of a process close before its exit is reported.
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()
-	_ = members.Poll(ctx, 0, func(context.Context) error { // a member that continues is no further error
+	_ = members.Wait{}.Until(ctx, func(context.Context) error { // a member that continues is no further error
 		if ended := s.group.Ended(); ended != nil {
 			err = ended
 			return nil

@@ -259,10 +259,13 @@ func prepareUsers(ctx context.Context, process *launch.Process, owner intruder, 
 	}
 	defer conn.Close()
 
-	err = members.Poll(ctx, 0, func(ctx context.Context) error {
-		if _, ended := process.State(); ended {
-			cancel()
+	exited := func() error {
+		if state, done := process.State(); done {
+			return fmt.Errorf("it has exited: %s", state)
 		}
+		return nil
+	}
+	err = members.Wait{Abort: exited}.Until(ctx, func(ctx context.Context) error {
 		conn.ResetConnectBackoff()
 		return errorOf(pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte(secretKey)}))
 	})

@@ -191,7 +191,7 @@ func keepAlive(ctx context.Context, s *side, o op) (proto.Message, error) {
 // awaitExpiry waits until a lease has expired.
 func awaitExpiry(ctx context.Context, s *side, o op) (proto.Message, error) {
 	var r *pb.LeaseTimeToLiveResponse
-	err := members.Poll(ctx, 0, func(ctx context.Context) (err error) {
+	err := members.Wait{}.Until(ctx, func(ctx context.Context) (err error) {
 		r, err = pb.NewLeaseClient(s.conn(o.Member)).LeaseTimeToLive(ctx, o.Req.(*pb.LeaseTimeToLiveRequest))
 		if err == nil && r.GetTTL() != -1 {
 			err = errors.New("the lease has not expired")

@@ -113,7 +113,7 @@ func (s *side) release(ctx context.Context, o op, returned <-chan struct{}) erro
 	isOwn := func(x *mvccpb.KeyValue) bool { return string(x.Key) == fmt.Sprintf("%s/%x", q.GetName(), q.GetLease()) }
 
 	var earlier []*mvccpb.KeyValue
-	err := members.Poll(ctx, 0, func(ctx context.Context) error {
+	err := members.Wait{}.Until(ctx, func(ctx context.Context) error {
 		select {
 		case <-returned:
 			return nil

@@ -23,26 +23,19 @@ type step struct {
 // asRoot runs steps in order. It retries each on the members in turn, and fails if one takes more than repairLimit.
 func (r *run) asRoot(ctx context.Context, steps ...step) error {
 	for _, s := range steps {
-		var last error // of a try that the time limit has not ended
 		tries := 0
-
-		limited, cancel := context.WithTimeout(ctx, repairLimit)
-		err := members.Poll(limited, 0, func(ctx context.Context) error {
+		err := members.Wait{Limit: repairLimit}.Until(ctx, func(ctx context.Context) error {
 			tries++
 			err := s.do(ctx, r.cluster.conns[root][tries%members.Size])
 			r.repairs.add(s.name, outcomeOf(err))
-			if ctx.Err() == nil || last == nil {
-				last = err
-			}
 			return err
 		})
-		cancel()
 
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err != nil {
-			return fmt.Errorf("root cannot %s within %v: %w", s.name, repairLimit, last)
+			return fmt.Errorf("root cannot %s within %v: %w", s.name, repairLimit, err)
 		}
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/node/replication/wait"
 )
 
 // What the members must achieve.
@@ -268,15 +269,7 @@ func (r *run) watched(ctx context.Context, part func(context.Context) error) err
 // watch probes until ctx ends. It fails if a member exits, or if the probe does not succeed for stallLimit.
 func (r *run) watch(ctx context.Context, stalled string, probe func(context.Context) error) error {
 	for ; ctx.Err() == nil; pause(ctx, probeEvery) {
-		limited, cancel := context.WithTimeout(ctx, stallLimit)
-		err := members.Poll(limited, 0, func(ctx context.Context) error {
-			if r.cluster.Ended() != nil {
-				return nil
-			}
-			return probe(ctx)
-		})
-		cancel()
-
+		err := members.Wait{Limit: stallLimit, Abort: r.cluster.Ended}.Until(ctx, probe)
 		if ended := r.cluster.Ended(); ended != nil {
 			return ended
 		}
@@ -335,17 +328,8 @@ func background(ctx context.Context, functions ...func(context.Context)) (stop f
 
 // await waits until a condition holds, the time limit is reached, or ctx ends.
 func await(ctx context.Context, limit time.Duration, holds func() bool) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for ctx.Err() == nil && !holds() {
-		pause(ctx, 20*time.Millisecond)
-	}
+	_ = members.Wait{Limit: limit}.Until(ctx, members.Holds(holds)) // the caller checks what it needs
 }
 
 // pause waits for the duration d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-}
+func pause(ctx context.Context, d time.Duration) { _ = wait.Sleep(ctx, d) }

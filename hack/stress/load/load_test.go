@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/stress/history"
+	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/nodetest"
 )
 
@@ -38,16 +39,7 @@ func plan(endpoint string) Plan {
 // until waits for a condition, for at most 20 s.
 func until(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	deadline := time.After(20 * time.Second)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !is() {
-		select {
-		case <-deadline:
-			t.Fatalf("timeout after 20s: %s", what)
-		case <-tick.C:
-		}
-	}
+	members.Wait{Limit: 20 * time.Second}.Require(t, what, members.Holds(is))
 }
 
 func TestLoadOnARealMember(t *testing.T) {

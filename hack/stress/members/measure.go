@@ -1,6 +1,7 @@
 package members
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -234,14 +235,7 @@ func (c *Cgroup) Anonymous() (uint64, error) {
 
 // Remove removes the group. It retries, because processes that were killed may still be exiting.
 func (c *Cgroup) Remove() error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for began := time.Now(); ; <-tick.C {
-		err := os.Remove(c.dir)
-		if err == nil || time.Since(began) > stopTimeout {
-			return err
-		}
-	}
+	return Wait{Limit: stopTimeout}.Until(context.Background(), func(context.Context) error { return os.Remove(c.dir) })
 }
 
 // RemoveCgroups removes all control groups whose names begin with prefix.

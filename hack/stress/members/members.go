@@ -25,11 +25,10 @@ import (
 // Size is the number of members in a group, unless it is an etcd with a single one.
 const Size = 3
 
-// The time limits for starting and stopping a group, and the interval at which Poll checks.
+// The time limits for starting and stopping a group.
 const (
 	startTimeout = time.Minute
 	stopTimeout  = 30 * time.Second
-	pollEvery    = 20 * time.Millisecond
 )
 
 // System is a program that runs the members of a group.
@@ -255,13 +254,7 @@ func (g *Group) awaitMember(ctx context.Context, m launch.Member) error {
 // Await calls is until it returns nil, with a time limit of two seconds for each call. It fails when ctx ends or a
 // process exits.
 func (g *Group) Await(ctx context.Context, is func(context.Context) error) error {
-	err := Poll(ctx, 2*time.Second, func(ctx context.Context) error {
-		if g.Ended() != nil {
-			return nil
-		}
-		return is(ctx)
-	})
-	return errors.Join(err, g.Ended())
+	return Wait{Attempt: 2 * time.Second, Abort: g.Ended}.Until(ctx, is)
 }
 
 // ready checks that a member reports the complete membership and serves a linearizable read.
@@ -309,31 +302,4 @@ func (g *Group) Tails() error {
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// Poll calls is until it returns nil. If ctx ends first, it returns the last error. each is the time limit of one call;
-// 0 means no limit other than ctx.
-func Poll(ctx context.Context, each time.Duration, is func(context.Context) error) error {
-	tick := time.NewTicker(pollEvery)
-	defer tick.Stop()
-	for {
-		err := once(ctx, each, is)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return err
-		case <-tick.C:
-		}
-	}
-}
-
-func once(ctx context.Context, each time.Duration, is func(context.Context) error) error {
-	if each > 0 {
-		var cancel func()
-		ctx, cancel = context.WithTimeout(ctx, each)
-		defer cancel()
-	}
-	return is(ctx)
 }

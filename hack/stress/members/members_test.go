@@ -1,7 +1,6 @@
 package members
 
 import (
-	"context"
 	"errors"
 	"net"
 	"os"
@@ -52,32 +51,6 @@ func TestPortsInUse(t *testing.T) {
 
 	if _, err := Reserve(p.base); err == nil || !strings.Contains(err.Error(), last) {
 		t.Errorf("%s is in use: %v", last, err)
-	}
-}
-
-// TestPoll: Poll retries until there is no error, and returns the last error when ctx ends.
-func TestPoll(t *testing.T) {
-	asked := 0
-	err := Poll(t.Context(), time.Minute, func(context.Context) error {
-		asked++
-		if asked < 3 {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-	if err != nil || asked != 3 {
-		t.Errorf("after %d calls: %v", asked, err)
-	}
-
-	ctx, cancel := context.WithCancel(t.Context())
-	never := errors.New("never")
-	if err := Poll(ctx, 0, func(context.Context) error { cancel(); return never }); !errors.Is(err, never) {
-		t.Errorf("%v is not the last error", err)
-	}
-
-	once := func(ctx context.Context) error { <-ctx.Done(); return nil }
-	if err := Poll(t.Context(), time.Millisecond, once); err != nil {
-		t.Errorf("a call has no time limit: %v", err)
 	}
 }
 

@@ -16,7 +16,7 @@ func (l *Limited) RemoveMember(ctx context.Context, client pb.ClusterClient, i i
 		return err
 	}
 
-	err := Poll(ctx, 0, func(ctx context.Context) error {
+	err := Wait{}.Until(ctx, func(ctx context.Context) error {
 		_, err := client.MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
 		return err
 	})
@@ -42,7 +42,7 @@ func (l *Limited) AddLearner(
 
 	// etcd starts a member that was added, and Raftsman adds a member that runs.
 	if l.Name == "etcd" {
-		if err := Poll(ctx, 0, add); err != nil {
+		if err := (Wait{}).Until(ctx, add); err != nil {
 			return 0, began, err
 		}
 		return id, time.Now(), l.StartMember(i, "--initial-cluster-state=existing")
@@ -52,6 +52,6 @@ func (l *Limited) AddLearner(
 	if err := l.StartMember(i); err != nil {
 		return 0, began, err
 	}
-	err = Poll(ctx, 0, add)
+	err = Wait{}.Until(ctx, add)
 	return id, began, err
 }

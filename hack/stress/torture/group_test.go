@@ -17,6 +17,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/node/replication/wait"
 )
 
 // The size of the group and the time limits.
@@ -213,25 +214,14 @@ func (g *group) tails() {
 // until polls a condition until it returns nil. It fails the test after 30 s.
 func (g *group) until(what string, is func(context.Context) error) {
 	g.t.Helper()
-	ctx, cancel := context.WithTimeout(g.t.Context(), waitLimit)
-	defer cancel()
-	if err := members.Poll(ctx, 0, is); err != nil {
-		g.t.Fatalf("timeout after %v: %s: %v", waitLimit, what, err)
-	}
+	members.Wait{Limit: waitLimit}.Require(g.t, what, is)
 }
 
 // pause waits for the duration d.
 func (g *group) pause(d time.Duration) { pause(g.t.Context(), d) }
 
 // pause waits for the duration d or until ctx ends.
-func pause(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
+func pause(ctx context.Context, d time.Duration) { _ = wait.Sleep(ctx, d) }
 
 // status returns the status of a member.
 func (m *member) status(ctx context.Context, options admin.StatusOptions) (admin.Status, error) {

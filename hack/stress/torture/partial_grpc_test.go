@@ -46,7 +46,7 @@ func openAt[S grpc.ClientStream](
 	address string,
 	open func(context.Context, ...grpc.CallOption) (S, error),
 ) (call S, err error) {
-	err = members.Poll(ctx, 0, func(context.Context) error {
+	err = members.Wait{}.Until(ctx, func(context.Context) error {
 		attempt, cancel := context.WithCancel(ctx)
 		context.AfterFunc(ctx, cancel)
 

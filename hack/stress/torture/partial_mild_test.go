@@ -112,7 +112,7 @@ func (x *trial) queueForLock(ctx context.Context) error {
 		})
 	}
 
-	return members.Poll(ctx, 0, func(ctx context.Context) error {
+	return members.Wait{}.Until(ctx, func(ctx context.Context) error {
 		queue, err := holder.Get(ctx, name+"/", clientv3.WithPrefix())
 		if err == nil && len(queue.Kvs) <= len(x.witnesses) {
 			return errors.New("a Lock call has no key")

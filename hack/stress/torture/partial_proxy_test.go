@@ -78,7 +78,7 @@ func (x *trial) startProxy(ctx context.Context) error {
 	}
 	x.removals.add(func() error { return launch.Stop(0, process) })
 
-	return members.Poll(ctx, 0, func(context.Context) error {
+	return members.Wait{}.Until(ctx, func(context.Context) error {
 		log, err := os.ReadFile(x.proxyLog())
 		if err == nil && strings.Count(string(log), " succeeded") < x.size() {
 			return fmt.Errorf("not all members pass the checks of HAProxy: %s", log)
@@ -90,7 +90,7 @@ func (x *trial) startProxy(ctx context.Context) error {
 
 // connectThroughProxy returns a client that HAProxy has connected to member i.
 func (x *trial) connectThroughProxy(ctx context.Context, i int) (c *clientv3.Client, err error) {
-	err = members.Poll(ctx, requestTimeout, func(ctx context.Context) error {
+	err = members.Wait{Attempt: requestTimeout}.Until(ctx, func(ctx context.Context) error {
 		c, err = x.connect([]string{"https://" + x.proxyAddress()})
 		if err != nil {
 			return err

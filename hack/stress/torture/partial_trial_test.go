@@ -412,15 +412,13 @@ func (x *trial) checkLocalReads(ctx context.Context, timeout time.Duration) {
 
 // awaitWitnesses waits until a condition holds for all witnesses, and records a miss if that takes too long.
 func (x *trial) awaitWitnesses(ctx context.Context, miss string, holds func(*witness) bool) {
-	ctx, cancel := context.WithTimeout(ctx, waitLimit)
-	defer cancel()
-
-	for range ticks(ctx, 100*time.Millisecond) {
-		if !slices.ContainsFunc(x.witnesses, func(w *witness) bool { return !holds(w) }) {
-			return
-		}
+	wait := members.Wait{Limit: waitLimit, Interval: 100 * time.Millisecond}
+	err := wait.Until(ctx, members.Holds(func() bool {
+		return !slices.ContainsFunc(x.witnesses, func(w *witness) bool { return !holds(w) })
+	}))
+	if err != nil {
+		x.miss(miss)
 	}
-	x.miss(miss)
 }
 
 // connections returns how many connections the witnesses have opened.
@@ -434,7 +432,7 @@ func (x *trial) connections() (n int) {
 // countLeases counts a lease as lost if its client has given it up, or if the cluster no longer has it.
 func (x *trial) countLeases(ctx context.Context) error {
 	exists := map[clientv3.LeaseID]bool{}
-	err := members.Poll(ctx, requestTimeout, func(ctx context.Context) error {
+	err := members.Wait{Attempt: requestTimeout}.Until(ctx, func(ctx context.Context) error {
 		list, err := x.witnesses[x.size()].client.Leases(ctx)
 		if err != nil {
 			return fmt.Errorf("list the leases: %w", err)

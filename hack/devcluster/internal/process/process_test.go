@@ -4,6 +4,7 @@ package process
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"raftsman.dev/hack/devcluster/internal/retry"
 )
 
 func store(t *testing.T) *Store {
@@ -94,19 +97,15 @@ func awaitLog(t *testing.T, file, word string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 
-	again := time.NewTicker(10 * time.Millisecond)
-	defer again.Stop()
-
-	for {
+	err := retry.Until(ctx, 10*time.Millisecond, func() error {
 		data, err := os.ReadFile(file)
-		if err == nil && strings.Contains(string(data), word) {
-			return
+		if err == nil && !strings.Contains(string(data), word) {
+			err = fmt.Errorf("%s does not contain %q: %s", file, word, data)
 		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("%s does not contain %q: %v: %s", file, word, err, data)
-		case <-again.C:
-		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

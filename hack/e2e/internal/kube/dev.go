@@ -5,7 +5,6 @@ package kube
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -15,6 +14,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"raftsman.dev/hack/stress/members"
 )
 
 // Dev is a development cluster.
@@ -136,40 +137,8 @@ func (d Dev) Thaw(ctx context.Context, process string) error {
 	return d.do(ctx, "thaw", process)
 }
 
-// Until polls check until it returns nil, for at most limit. It regularly prints what it is waiting for.
-func Until(
-	ctx context.Context,
-	limit time.Duration,
-	out io.Writer,
-	what string,
-	check func(context.Context) error,
-) error {
-	const pause, progress = 200 * time.Millisecond, 15 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-
-	tick := time.NewTicker(pause)
-	defer tick.Stop()
-
-	began, said := time.Now(), time.Now()
-	var last error
-	for {
-		err := check(ctx)
-		if err == nil {
-			return nil
-		}
-		if last == nil || !errors.Is(err, context.DeadlineExceeded) { // the cause is more useful than the timeout
-			last = err
-		}
-		if time.Since(said) > progress {
-			said = time.Now()
-			fmt.Fprintf(out, "  waiting for %ds: %s (%v)\n", int(time.Since(began).Seconds()), what, last)
-		}
-
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%s: still waiting after %v: %w", what, time.Since(began).Round(time.Second), last)
-		case <-tick.C:
-		}
-	}
+// Wait returns how to wait for a Kubernetes cluster: slowly, because a check often starts a program, and with lines
+// of progress.
+func Wait(limit time.Duration, progress io.Writer) members.Wait {
+	return members.Wait{Limit: limit, Interval: 200 * time.Millisecond, Progress: progress}
 }

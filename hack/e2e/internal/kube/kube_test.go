@@ -1,43 +1,15 @@
 package kube
 
 import (
-	"context"
-	"errors"
-	"io"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
 )
-
-func TestUntil(t *testing.T) {
-	asked := 0
-	err := Until(t.Context(), time.Minute, io.Discard, "the third time", func(context.Context) error {
-		asked++
-		if asked < 3 {
-			return errors.New("not yet")
-		}
-		return nil
-	})
-	if err != nil || asked != 3 {
-		t.Errorf("%d calls: %v", asked, err)
-	}
-
-	err = Until(t.Context(), 300*time.Millisecond, io.Discard, "never so", func(ctx context.Context) error {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		return errors.New("the reason")
-	})
-	if err == nil || !strings.Contains(err.Error(), "the reason") || !strings.Contains(err.Error(), "never so") {
-		t.Errorf("the reason is not given: %v", err)
-	}
-}
 
 func TestSightings(t *testing.T) {
 	s := NewRecorder()

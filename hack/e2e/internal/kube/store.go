@@ -92,7 +92,7 @@ func (k *StoreKiller) once(ctx context.Context) error {
 
 // leader returns the number of the leader.
 func (k *StoreKiller) leader(ctx context.Context) (number string, err error) {
-	err = Until(ctx, leaderless, k.dev.Out, "the store has a leader", func(ctx context.Context) error {
+	err = Wait(leaderless, k.dev.Out).For("the store has a leader").Until(ctx, func(ctx context.Context) error {
 		text, err := k.dev.Run(ctx, "members")
 		if err != nil {
 			return err
