@@ -19,8 +19,6 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/backup/format"
 	"raftsman.dev/node/server/certs"
 )
@@ -89,18 +87,14 @@ func TestBackupPage(t *testing.T) {
 }
 
 func newBackupPage(t *testing.T, p programs, s3 *s3Server) *backupPage {
-	page := &backupPage{group: &group{t: t, system: raftsman, dir: t.TempDir()}, used: map[string]bool{}}
+	page := &backupPage{group: reserveGroup(t, raftsman, 1), used: map[string]bool{}}
 	for _, path := range []string{"docs/guides/standalone-backup.md", "docs/guides/snapshots.md"} {
 		for _, block := range blocksOf(t, path) {
 			page.blocks = append(page.blocks, strings.TrimSpace(block.Text))
 		}
 	}
-	ports, err := members.Reserve(0)
-	must(t, err)
-	t.Cleanup(func() { page.close(ports) })
-	m := ports.Members(page.dir)[0]
+	m := page.members[0]
 	in := func(path ...string) string { return filepath.Join(page.dir, filepath.Join(path...)) }
-	page.members = []*member{{Member: m}}
 	page.replace = []string{
 		"HOST-A:2379", m.Client, "HOST-A:2380", m.Peer, "127.0.0.1:2380", m.Peer, "S3-HOST:9000", s3.address, "/etc/s3",
 		s3.secrets,
@@ -161,7 +155,7 @@ func (p *backupPage) run(text string) string {
 func (p *backupPage) startMember(flags string) {
 	p.t.Helper()
 	m := p.members[0]
-	m.command = p.shell(fmt.Sprintf(
+	m.Command = p.shell(fmt.Sprintf(
 		"%s --archive-interval=1s --listen-metrics-urls=https://%s --listen-admin-urls=https://%s %s",
 		p.block("raftsman node"), m.Metrics, m.Admin, flags))
 	p.start(m)
@@ -228,16 +222,12 @@ func (p *backupPage) checkLocal() {
 	p.t.Helper()
 	p.kill(p.members...)
 	m := p.members[0]
-	_, port, _ := strings.Cut(m.Client, ":")
-	process, err := launch.Start(m.Log, p.shell(p.block("raftsman local")+" --base-port="+port)...)
-	must(p.t, err)
-	defer func() { must(p.t, launch.Stop(waitLimit, process)) }()
-
-	base, err := strconv.Atoi(port)
-	must(p.t, err)
+	m.Command = p.shell(fmt.Sprint(p.block("raftsman local"), " --base-port=", p.ports.Base()))
+	m.Start()
+	defer m.Stop()
 
 	p.until("the last member has the keys", func(ctx context.Context) error {
-		c := p.dial(&member{Member: launch.Layout(p.dir, base, size)[size-1]})
+		c := p.dial(&member{Member: p.ports.Members(p.dir)[size-1]})
 		defer c.Close()
 		r, err := c.Get(ctx, "key/snapshot")
 		if err == nil && r.Count != 1 {

@@ -4,10 +4,9 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
+
+	external "raftsman.dev/hack/programs"
 )
 
 // The systems to compare.
@@ -16,12 +15,8 @@ const (
 	raftsman = "raftsman"
 )
 
-// Environment variables: the Raftsman binary under test, and a directory that contains etcd, etcdctl, etcdutl and
-// versitygw. Without the latter, hack/devcluster builds them.
-const (
-	envBinary   = "RAFTSMAN_CLIENTS"
-	envPrograms = "RAFTSMAN_PROGRAMS"
-)
+// envBinary is the environment variable that names the Raftsman binary under test.
+const envBinary = "RAFTSMAN_CLIENTS"
 
 // flags are the command-line flags for the extent of the test.
 type flags struct {
@@ -54,7 +49,7 @@ func need(t *testing.T, names ...string) programs {
 
 	p := programs{raftsman: binary}
 	for _, name := range names {
-		path, err := program(t, name)
+		path, err := external.Path(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,28 +57,6 @@ func need(t *testing.T, names ...string) programs {
 	}
 
 	return p
-}
-
-// program returns the path of etcd, etcdctl, etcdutl, versitygw or minio.
-func program(t *testing.T, name string) (string, error) {
-	if dir := os.Getenv(envPrograms); dir != "" {
-		path := filepath.Join(dir, name)
-		if _, err := os.Stat(path); err != nil {
-			return "", fmt.Errorf("%s names a directory without %s: %w", envPrograms, name, err)
-		}
-		return path, nil
-	}
-
-	build := exec.CommandContext(t.Context(), "go", "run", ".", "tool", name)
-	build.Dir = filepath.Join("..", "..", "devcluster")
-	build.Stderr = os.Stderr
-	out, err := build.Output()
-	if err != nil {
-		return "", fmt.Errorf("build %s with hack/devcluster: %w (or set %s to a directory that has it)",
-			name, err, envPrograms)
-	}
-
-	return strings.TrimSpace(string(out)), nil
 }
 
 // both starts a group of each system, etcd first.

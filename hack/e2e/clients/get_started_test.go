@@ -57,20 +57,12 @@ func TestFirstSteps(t *testing.T) {
 
 // startLocal runs a script that ends with `raftsman local` on free ports, and waits for the members.
 func startLocal(t *testing.T, p programs, script string) *group {
-	g := &group{t: t, system: raftsman, dir: t.TempDir()}
-	ports, err := members.Reserve(0)
-	must(t, err)
-	t.Cleanup(func() { must(t, ports.Release()) })
-	for _, m := range ports.Members(g.dir) {
-		g.members = append(g.members, &member{Member: m})
-	}
-
-	_, port, _ := strings.Cut(g.members[0].Client, ":")
+	g := reserveGroup(t, raftsman, size)
 	script = strings.Replace(strings.TrimSpace(script), "make build\nbin/raftsman", "exec "+p.path(raftsman), 1)
-	process, err := launch.Start(filepath.Join(g.dir, "local.log"),
-		"env", "BROWSER=true", "TMPDIR="+g.dir, "bash", "-ec", script+" --base-port="+port)
-	must(t, err)
-	t.Cleanup(func() { must(t, launch.Stop(waitLimit, process)) })
+	local := members.NewProcess(t, filepath.Join(g.dir, "local.log"),
+		"env", "BROWSER=true", "TMPDIR="+g.dir, "bash", "-ec", fmt.Sprint(script, " --base-port=", g.ports.Base()))
+	local.Start()
+	t.Cleanup(local.Stop) // after SIGKILL it would not wait for its members
 
 	g.identify()
 	return g

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"testing"
 	"time"
 
@@ -34,6 +33,7 @@ type group struct {
 	t       *testing.T
 	system  string
 	dir     string
+	ports   *members.Ports
 	cluster uint64
 	members []*member
 	// root and tls are nil in plain text. tls is for the clients of dial.
@@ -44,34 +44,40 @@ type group struct {
 // member is one member of the group.
 type member struct {
 	launch.Member
-	id      uint64
-	command []string
-	process *launch.Process // nil if it is not running
+	*members.Process
+	id uint64
+}
+
+// reserveGroup returns n members that have a directory and ports, but no command yet. They are killed when the test
+// ends.
+func reserveGroup(t *testing.T, system string, n int) *group {
+	t.Helper()
+	g := &group{t: t, system: system, dir: t.TempDir(), ports: members.ReserveFor(t)}
+	for _, m := range g.ports.Members(g.dir)[:n] {
+		g.members = append(g.members, &member{Member: m, Process: members.NewProcess(t, m.Log)})
+	}
+	return g
+}
+
+// setCommands gives the members the commands with which they form one cluster.
+func (g *group) setCommands(p programs, etcdFlags ...string) {
+	all := g.ports.Members(g.dir)[:len(g.members)]
+	for _, m := range g.members {
+		args := m.Args(all)
+		if g.system == etcd {
+			args = slices.Concat(members.EtcdArgs(m.Member, all), []string{"--unsafe-no-fsync"}, etcdFlags)
+		}
+		m.Command = append([]string{p.path(g.system)}, args...)
+	}
 }
 
 // newGroup starts three members, with the first one as the leader. They are killed when the test ends.
 func newGroup(t *testing.T, system string, p programs) *group {
 	t.Helper()
-	g := &group{t: t, system: system, dir: t.TempDir()}
-	ports, err := members.Reserve(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	all := ports.Members(g.dir)
-	for _, m := range all {
-		args := m.Args(all)
-		if system == etcd {
-			args = append(members.EtcdArgs(m, all), "--unsafe-no-fsync")
-		}
-		g.members = append(g.members, &member{Member: m, command: append([]string{p.path(system)}, args...)})
-	}
-
-	t.Cleanup(func() { g.close(ports) })
+	g := reserveGroup(t, system, size)
+	g.setCommands(p)
 	if system == raftsman {
-		if err := ports.Bootstrap(t.Context(), p.path(system), g.dir); err != nil {
-			t.Fatal(err)
-		}
+		must(t, g.ports.Bootstrap(t.Context(), p.path(system), g.dir))
 	}
 
 	g.start(g.members...)
@@ -188,44 +194,14 @@ func (g *group) revive(m *member) {
 func (g *group) start(members ...*member) {
 	g.t.Helper()
 	for _, m := range members {
-		var err error
-		if m.process, err = launch.Start(m.Log, m.command...); err != nil {
-			g.t.Fatal(err)
-		}
+		m.Start()
 	}
 }
 
 // kill kills the given members and waits until they have exited.
 func (g *group) kill(members ...*member) {
 	for _, m := range members {
-		if m.process == nil {
-			continue
-		}
-		if err := m.process.Signal(syscall.SIGKILL); err != nil {
-			g.t.Errorf("kill %s: %v", m.Name, err)
-		}
-
-		select {
-		case <-m.process.Ended():
-		case <-time.After(waitLimit):
-			g.t.Errorf("%s does not exit", m.Name)
-		}
-
-		m.process = nil
-	}
-}
-
-// close kills the members. If the test has failed, it prints the ends of their logs.
-func (g *group) close(ports *members.Ports) {
-	g.kill(g.members...)
-	if err := ports.Release(); err != nil {
-		g.t.Error(err)
-	}
-	if !g.t.Failed() {
-		return
-	}
-	for _, m := range g.members {
-		g.t.Logf("the end of the log of %s member %s:\n%s", g.system, m.Name, m.Tail(2000))
+		m.Kill()
 	}
 }
 

@@ -110,7 +110,7 @@ func migrateRandomWrites(t *testing.T, p programs) {
 	source.kill(source.members...)
 	member := target.members[0]
 	member.Client = source.members[0].Client
-	member.command = append(member.command, "--listen-client-urls=http://"+member.Client)
+	member.Command = append(member.Command, "--listen-client-urls=http://"+member.Client)
 	target.expect(want, last, rootPassword)
 	target.connect("shop", "changed")
 	ok(target.client.Put(ctx, "a/new", ""))
@@ -196,7 +196,7 @@ func migrateKilled(t *testing.T, p programs) {
 	m.kill()
 	resume(nil)
 	source.expectFrozen(true)
-	out, err := exec.CommandContext(t.Context(), p.path(raftsman), target.members[0].command[1:]...).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), p.path(raftsman), target.members[0].Command[1:]...).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "has not finished") {
 		t.Errorf("a member on the unfinished copy: %v: %s", err, out)
 	}

@@ -39,16 +39,7 @@ func TestPatroni(t *testing.T) {
 	t.Parallel()
 	began := time.Now()
 	g := newGroup(t, raftsman, p)
-	ports, err := members.Reserve(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := ports.Release(); err != nil {
-			t.Error(err)
-		}
-	})
-	servers := newServers(t, g, ports)
+	servers := newServers(t, g, members.ReserveFor(t))
 	primary, standby := servers[0], servers[1]
 	primary.start()
 	primary.until("it is the primary", func(s state) bool { return s.Role == "master" && s.State == "running" })

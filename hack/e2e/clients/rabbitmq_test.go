@@ -32,16 +32,7 @@ func TestRabbitMQ(t *testing.T) {
 	user := g.followRecipe("RabbitMQ")
 	files := g.issue(pki.Leaf{CommonName: user, Client: true}, t.TempDir())
 
-	ports, err := members.Reserve(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := ports.Release(); err != nil {
-			t.Error(err)
-		}
-	})
-	reserved := ports.Members("")
+	reserved := members.ReserveFor(t).Members("")
 
 	// Erlang would start its port mapper as a daemon, which would outlive the test.
 	mapperPort := portOf(reserved[2].Client)

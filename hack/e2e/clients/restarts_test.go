@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"raftsman.dev/cmd/raftsman/launch"
 )
 
 const (
@@ -124,17 +122,11 @@ func startLoad(g *group, prefix string, command []string) (stop func() losses) {
 	}
 }
 
-// stop shuts a member down gracefully.
-func (g *group) stop(m *member) {
-	must(g.t, launch.Stop(waitLimit, m.process))
-	m.process = nil
-}
-
 // rollingRestart restarts each member, beginning with the leader.
 func rollingRestart(g *group) func() {
 	return func() {
 		for _, m := range g.members {
-			g.stop(m)
+			m.Stop()
 			<-time.After(restartPause)
 			g.revive(m)
 			<-time.After(restartPause)
@@ -148,7 +140,7 @@ func catchUp(g *group) func() {
 	follower := g.members[1]
 
 	return func() {
-		g.stop(follower)
+		follower.Stop()
 		c := g.dial(g.members[0])
 		defer c.Close()
 
@@ -174,7 +166,7 @@ func (g *group) proxyPeers() (slow *atomic.Bool) {
 
 	for _, m := range g.members {
 		hidden := strings.Replace(m.Peer, "127.0.0.1", "127.0.0.2", 1)
-		m.command = append(m.command,
+		m.Command = append(m.Command,
 			"--listen-peer-urls=http://"+hidden, "--initial-advertise-peer-urls=http://"+m.Peer)
 
 		listener, err := net.Listen("tcp", m.Peer)

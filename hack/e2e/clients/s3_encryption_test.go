@@ -62,7 +62,7 @@ func newMinIO(t *testing.T, p programs) *s3Server {
 
 	key := make([]byte, 32)
 	rand.Read(key)
-	m.command = []string{
+	m.Command = []string{
 		"env",
 		"HOME=" + s.dir,
 		"MINIO_ROOT_USER=" + accessKey,
@@ -97,7 +97,7 @@ func testEncryptingServer(b *backupTest, algorithm, key string) {
 	location := b.location("sse", algorithm, "kmsKeyID", key)
 	b.source = newStore(b.T, b.programs, raftsman)
 	m := b.source.members[0]
-	m.command = append(m.command, "--archive="+location, "--archive-interval=1s")
+	m.Command = append(m.Command, "--archive="+location, "--archive-interval=1s")
 	b.source.run("")
 	b.source.fillRandom(18) // three parts
 	b.succeeds(b.create(location, "first", "--verify"))

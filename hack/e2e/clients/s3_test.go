@@ -19,7 +19,6 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"
 )
 
@@ -42,15 +41,8 @@ type s3Server struct {
 // reserveS3Server returns a server that does not run yet, and its only member. They have a directory and a port.
 func reserveS3Server(t *testing.T, system string) (*s3Server, *member) {
 	t.Helper()
-	s := &s3Server{group: &group{t: t, system: system, dir: t.TempDir()}}
-	ports, err := members.Reserve(0)
-	must(t, err)
-	t.Cleanup(func() { s.close(ports) })
-
-	m := &member{Member: ports.Members(s.dir)[0]}
-	s.members = []*member{m}
-	s.address = m.Client
-	return s, m
+	g := reserveGroup(t, system, 1)
+	return &s3Server{group: g, address: g.members[0].Client}, g.members[0]
 }
 
 // newS3Server starts a server without buckets. wrapper is a command that runs it, with its objects in the directory
@@ -78,7 +70,7 @@ func newS3Server(t *testing.T, p programs, wrapper ...string) *s3Server {
 	})
 	must(t, err)
 
-	m.command = slices.Concat([]string{"env", "OBJECTS=" + s.objects}, wrapper, []string{
+	m.Command = slices.Concat([]string{"env", "OBJECTS=" + s.objects}, wrapper, []string{
 		p.path("versitygw"), "--port=" + s.address, "--access=" + accessKey, "--secret=" + secretKey,
 		"--cert=" + own.Cert, "--key=" + own.Key,
 		"posix", "--versioning-dir=" + versions, s.objects,

@@ -72,20 +72,8 @@ type store struct {
 }
 
 func newStore(t *testing.T, p programs, system string) *store {
-	s := &store{group: &group{t: t, system: system, dir: t.TempDir()}, programs: p}
-	ports, err := members.Reserve(0)
-	s.must(err)
-	t.Cleanup(func() { s.close(ports) })
-	all := ports.Members(s.dir)
-	m := &member{Member: all[0]}
-	m.command = append([]string{p.path(system)}, m.Args(all[:1])...)
-	if system == etcd {
-		m.command = slices.Concat(m.command[:1], members.EtcdArgs(m.Member, all[:1]), []string{
-			"--unsafe-no-fsync", "--quota-backend-bytes=17179869184",
-		})
-	}
-
-	s.members = []*member{m}
+	s := &store{group: reserveGroup(t, system, 1), programs: p}
+	s.setCommands(p, "--quota-backend-bytes=17179869184")
 	return s
 }
 

@@ -31,7 +31,7 @@ func (g *group) followRecipe(heading string) (user string) {
 	// Only the members of an operator accept its requests.
 	g.kill(g.members...)
 	for _, m := range g.members {
-		m.command = append(m.command, "--managed", "--initial-cluster=")
+		m.Command = append(m.Command, "--managed", "--initial-cluster=")
 	}
 	g.start(g.members...)
 	g.identify()
@@ -65,7 +65,7 @@ func (g *group) requireCertificates() {
 
 	g.kill(g.members...)
 	for _, m := range g.members {
-		m.command = append(m.command, "--tls-min-version=TLS1.3", "--client-cert-auth",
+		m.Command = append(m.Command, "--tls-min-version=TLS1.3", "--client-cert-auth",
 			"--listen-client-urls=https://"+m.Client, "--advertise-client-urls=https://"+m.Client,
 			"--cert-file="+server.Cert, "--key-file="+server.Key, "--trusted-ca-file="+server.CA)
 	}

@@ -21,10 +21,7 @@ import (
 // checkRestore restores the newest state into a new member, and compares its keys, values, revisions and lease IDs with
 // every member of the store. All reads name a revision, because Events go on expiring on both sides.
 func (c *largeCluster) checkRestore() {
-	ports, err := members.Reserve(0)
-	must(c.t, err)
-	c.t.Cleanup(func() { must(c.t, ports.Release()) })
-	m := ports.Members(c.t.TempDir())[0]
+	m := members.ReserveFor(c.t).Members(c.t.TempDir())[0]
 
 	c.makeLeader(survivor)
 	revision := c.status(survivor).Header.Revision
@@ -94,13 +91,12 @@ func (c *largeCluster) restoreSnapshot(m launch.Member) {
 }
 
 func (c *largeCluster) startRestored(m launch.Member, args []string) {
-	process, err := launch.Start(m.Log, append([]string{c.binary}, args...)...)
-	must(c.t, err)
-	c.t.Cleanup(func() { must(c.t, launch.Stop(0, process)) })
+	process := members.NewProcess(c.t, m.Log, append([]string{c.binary}, args...)...)
+	process.Start()
 
 	c.await("the restored member is ready", func(ctx context.Context) error {
-		if state, done := process.State(); done {
-			c.t.Fatalf("the restored member has exited (%s):\n%s", state, m.Tail(1000))
+		if state, crashed := process.Crashed(); crashed {
+			c.t.Fatalf("the restored member has exited (%s)", state)
 		}
 
 		_, err := members.Get(ctx, "http://"+m.Client+"/readyz")

@@ -109,10 +109,7 @@ func newKamaji(t *testing.T, binary string) *kamaji {
 	system := members.Raftsman([]string{binary},
 		"--auto-compaction-retention="+string(c.Spec.AutoCompaction.Retention),
 		"--watch-progress-notify-interval="+string(c.Spec.WatchProgressNotifyInterval))
-	system.TLS = true
-	group, err := members.StartLimited(t.Context(), system, t.TempDir(), members.Limits{})
-	must(t, err)
-	t.Cleanup(func() { must(t, group.Close()) })
+	group := startGroup(t, system, members.Limits{})
 
 	// Only the members of an operator accept its requests.
 	must(t, group.Kill())

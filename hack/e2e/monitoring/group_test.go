@@ -40,16 +40,13 @@ type group struct {
 	binary    string
 	dir       string
 	members   []launch.Member
-	processes map[string]*launch.Process
+	processes []*members.Process // by member
 	client    *clientv3.Client
 }
 
 func startGroup(t *testing.T) *group {
-	g := &group{t: t, binary: binary(t), dir: t.TempDir(), processes: map[string]*launch.Process{}}
-	ports, err := members.Reserve(0)
-	nodetest.NoError(t, err)
-	t.Cleanup(func() { nodetest.NoError(t, ports.Release()) })
-
+	g := &group{t: t, binary: binary(t), dir: t.TempDir()}
+	ports := members.ReserveFor(t)
 	g.members = ports.Members(g.dir)
 	nodetest.NoError(t, ports.Bootstrap(t.Context(), g.binary, g.dir))
 	hosts := []string{"127.0.0.1", clusterName + "." + namespace + ".svc"}
@@ -62,16 +59,10 @@ func startGroup(t *testing.T) *group {
 		nodetest.NoError(t, os.CopyFS(m.Dir, os.DirFS(m.Dir+".before")))
 	}
 
-	t.Cleanup(func() {
-		for _, m := range g.members {
-			g.kill(m)
-			if t.Failed() {
-				t.Logf("the log of %s ends with:\n%s", m.Name, m.Tail(2000))
-			}
-		}
-	})
 	for _, m := range g.members {
-		g.start(m)
+		process := members.NewProcess(t, m.Log, g.command(m)...)
+		process.Start()
+		g.processes = append(g.processes, process)
 	}
 
 	g.connect()
@@ -89,22 +80,13 @@ func (g *group) mount(dir string) {
 	g.t.Cleanup(func() { nodetest.NoError(g.t, syscall.Unmount(dir, 0)) })
 }
 
-func (g *group) start(m launch.Member) {
+func (g *group) command(m launch.Member) []string {
 	m.ClientTLS = true
 	m.PeerTLS = true
 
 	command := append([]string{g.binary}, m.Args(g.members)...)
-	process, err := launch.Start(m.Log, append(command, "--listen-metrics-urls=https://"+m.Metrics,
-		"--tls-dir="+g.path("certs", certs.DirMember), "--archive="+g.archive(), "--archive-interval=1s")...)
-	nodetest.NoError(g.t, err)
-	g.processes[m.Name] = process
-}
-
-func (g *group) kill(m launch.Member) {
-	if p := g.processes[m.Name]; p != nil {
-		nodetest.NoError(g.t, p.Signal(os.Kill))
-		<-p.Ended()
-	}
+	return append(command, "--listen-metrics-urls=https://"+m.Metrics,
+		"--tls-dir="+g.path("certs", certs.DirMember), "--archive="+g.archive(), "--archive-interval=1s")
 }
 
 func (g *group) clientFiles() certs.Files {

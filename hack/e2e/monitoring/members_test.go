@@ -135,16 +135,16 @@ func etcdQueries() []string {
 }
 
 func (m monitored) killMembers() {
-	m.kill(m.members[0])
+	m.processes[0].Kill()
 	m.fires("one member is killed", "RaftsmanMemberDown")
 
-	m.kill(m.members[1])
+	m.processes[1].Kill()
 	m.fires("two members are killed", "RaftsmanMemberDown", "RaftsmanUnavailable")
 
-	m.start(m.members[0])
+	m.processes[0].Start()
 	m.fires("a majority is back", "RaftsmanMemberDown")
 
-	m.start(m.members[1])
+	m.processes[1].Start()
 	m.fires("all members are back")
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -34,7 +33,7 @@ const waitLimit = 90 * time.Second
 // cluster is a running `raftsman local`.
 type cluster struct {
 	t       *testing.T
-	process *launch.Process
+	process *members.Process
 	layout  []launch.Member // has room for added members
 	tempDir string          // of the process
 	pageURL string
@@ -55,7 +54,6 @@ func startCluster(t *testing.T, memberFlags ...string) *cluster {
 
 	base := reservePorts(t)
 	c := &cluster{t: t, layout: launch.Layout(dir, base, 2*members.Size), tempDir: t.TempDir()}
-	log := launch.Member{Log: filepath.Join(dir, "local.log")}
 
 	args := []string{"env", "BROWSER=" + opener, "TMPDIR=" + c.tempDir}
 	args = append(args, binary, "local", fmt.Sprint("--base-port=", base))
@@ -63,16 +61,9 @@ func startCluster(t *testing.T, memberFlags ...string) *cluster {
 		args = append(args, "--")
 	}
 
-	var err error
-	c.process, err = launch.Start(log.Log, append(args, memberFlags...)...)
-	must(t, err)
-
-	t.Cleanup(func() {
-		c.stop()
-		if t.Failed() {
-			t.Logf("output of raftsman local:\n%s", log.Tail(8<<10))
-		}
-	})
+	c.process = members.NewProcess(t, filepath.Join(dir, "local.log"), append(args, memberFlags...)...)
+	c.process.Start()
+	t.Cleanup(c.process.Stop) // after SIGKILL it would not wait for its members
 
 	eventually(t, "the browser is opened", func(context.Context) error {
 		text, err := os.ReadFile(opener + ".url")
@@ -90,27 +81,16 @@ func startCluster(t *testing.T, memberFlags ...string) *cluster {
 // reservePorts reserves two adjacent ranges, so that members can be added, and returns the first port.
 func reservePorts(t *testing.T) (base int) {
 	t.Helper()
-	reserve := func(base int) (int, error) {
-		ports, err := members.Reserve(base)
-		if err != nil {
-			return 0, err
-		}
-		t.Cleanup(func() { must(t, ports.Release()) })
-
-		_, port, _ := net.SplitHostPort(ports.Members("")[0].Client)
-		return strconv.Atoi(port)
-	}
-
-	eventually(t, "free ports", func(context.Context) (err error) {
-		if base, err = reserve(0); err == nil {
-			_, err = reserve(base + members.Size*launch.PortsPerMember)
+	eventually(t, "free ports", func(context.Context) error {
+		base = members.ReserveFor(t).Base()
+		next, err := members.Reserve(base + members.Size*launch.PortsPerMember)
+		if err == nil {
+			t.Cleanup(func() { must(t, next.Release()) })
 		}
 		return err
 	})
 	return base
 }
-
-func (c *cluster) stop() { must(c.t, launch.Stop(waitLimit, c.process)) }
 
 // status asks a member itself, without the page.
 func (c *cluster) status(name string) (admin.Status, error) {

@@ -155,7 +155,7 @@ func TestLostQuorum(t *testing.T) {
 	// The command ends although a member is frozen, and leaves no data.
 	b.click("Freeze " + frozen)
 	b.await(rowOf(frozen), "Frozen")
-	c.stop()
+	c.process.Stop()
 	b.await("#verdict", "^This page has lost its connection")
 
 	if left, err := os.ReadDir(c.tempDir); err != nil || len(left) > 0 {

@@ -15,6 +15,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
+
+	"raftsman.dev/hack/programs"
 )
 
 // raftsman returns the program in RAFTSMAN_DIFF, or builds one.
@@ -35,13 +37,11 @@ func raftsman(t *testing.T) string {
 // etcd returns the path of the etcd program, and builds it if necessary.
 func etcd(t *testing.T) string {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "run", "-C", "../../devcluster", ".", "tool", "etcd")
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	path, err := programs.Path(t.Context(), "etcd")
 	if err != nil {
-		t.Fatalf("build etcd with hack/devcluster: %v", err)
+		t.Fatal(err)
 	}
-	return strings.TrimSpace(string(out))
+	return path
 }
 
 // TestScripts replays every sequence that once showed a difference. The scripts run one after the other on the same

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"testing"
 
 	"raftsman.dev/cmd/raftsman/launch"
 )
@@ -41,6 +42,22 @@ func Reserve(base int) (*Ports, error) {
 	return nil, last
 }
 
+// ReserveFor reserves free ports until a test ends.
+func ReserveFor(t testing.TB) *Ports {
+	t.Helper()
+	ports, err := Reserve(0)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	t.Cleanup(func() {
+		if err := ports.Release(); err != nil {
+			t.Error(err)
+		}
+	})
+	return ports
+}
+
 func reserve(base int) (*Ports, error) {
 	listen := func(port int) (net.Listener, error) {
 		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
@@ -70,6 +87,9 @@ func reserve(base int) (*Ports, error) {
 
 // Release releases the ports. Call it when no member uses them any more.
 func (p *Ports) Release() error { return p.guard.Close() }
+
+// Base returns the first port.
+func (p *Ports) Base() int { return p.base }
 
 // Members returns the members that use the ports, with their data below dir.
 func (p *Ports) Members(dir string) []launch.Member { return launch.Layout(dir, p.base, Size) }

@@ -27,12 +27,7 @@ func copied(t *testing.T) {
 		t.Fatalf("copy the group: %v: %s", err, out)
 	}
 
-	ports, err := members.Reserve(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	t.Cleanup(func() { _ = ports.Release() })
+	ports := members.ReserveFor(t)
 	reserved := ports.Members(dir)
 	r := g.load()
 	for range 2 {

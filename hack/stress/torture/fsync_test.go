@@ -79,7 +79,7 @@ func handsOverSlowly(t *testing.T) {
 		g.ready(g.members...)
 		leader := g.leading()
 		r := g.load()
-		leader.signal(syscall.SIGTERM)
+		leader.End(syscall.SIGTERM)
 		g.pause(time.Duration(round%16) * 250 * time.Microsecond) // a transfer takes some milliseconds
 		for _, d := range disks {
 			d.hang()
@@ -91,7 +91,7 @@ func handsOverSlowly(t *testing.T) {
 		}
 
 		r.more(50)
-		leader.await()
+		leader.AwaitExit()
 		figures := r.stop()
 		r.steady(figures, hang+promised)
 		worst = max(worst, figures.Gap.Length())
@@ -118,14 +118,14 @@ func fsyncFails(t *testing.T) {
 	d.failing(syscall.EIO)
 
 	g.until("the member stops", func(context.Context) error {
-		if _, gone := m.gone(); !gone {
+		if _, gone := m.Crashed(); !gone {
 			return errors.New("it still runs")
 		}
 		return nil
 	})
 
 	stopped := time.Since(began)
-	m.expectExit()
+	m.ExpectExit()
 	last := lastLine(m.Tail(4000))
 	if !strings.Contains(last, syscall.EIO.Error()) || !strings.Contains(last, m.Dir) {
 		t.Errorf("the last message does not contain the file and the error:\n%s", last)

@@ -4,12 +4,10 @@ package torture
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"slices"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -30,7 +28,6 @@ const (
 type group struct {
 	t       *testing.T
 	dir     string
-	ports   *members.Ports
 	members []*member
 	layout  []launch.Member
 	flags   []string // for every member
@@ -44,15 +41,10 @@ type group struct {
 // member is one member of the group.
 type member struct {
 	launch.Member
+	*members.Process
 	g      *group
 	memory *members.Cgroup // control group of its process; nil for the test's group
 	files  int             // its limit of open files; 0 for the test's limit
-
-	mu struct {
-		sync.Mutex
-		process *launch.Process
-		killed  bool // by the test
-	}
 }
 
 // newGroup forms a cluster of three members with `raftsman local`, stops it, and returns it. The members are killed
@@ -60,20 +52,14 @@ type member struct {
 func newGroup(t *testing.T, flags ...string) *group {
 	t.Helper()
 	g := &group{t: t, dir: t.TempDir(), flags: flags, admin: admin.Client{HTTP: &http.Client{Timeout: 5 * time.Second}}}
-	ports, err := members.Reserve(0)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	g.ports = ports
+	ports := members.ReserveFor(t)
 	g.layout = ports.Members(g.dir)
 	for _, m := range g.layout {
-		g.members = append(g.members, &member{g: g, Member: m})
+		g.members = append(g.members, &member{Member: m, Process: members.NewProcess(t, m.Log), g: g})
 	}
 
 	if err := ports.Bootstrap(t.Context(), os.Getenv(envBinary), g.dir, flags...); err != nil {
-		g.tails()
-		t.Fatal(errors.Join(err, ports.Release()))
+		t.Fatal(err)
 	}
 
 	t.Cleanup(g.close)
@@ -84,7 +70,7 @@ func newGroup(t *testing.T, flags ...string) *group {
 // exit while its fsync hangs.
 func (g *group) close() {
 	for _, m := range g.members {
-		m.signal(syscall.SIGKILL)
+		m.End(syscall.SIGKILL)
 	}
 
 	for _, heal := range g.heals {
@@ -92,20 +78,13 @@ func (g *group) close() {
 	}
 
 	for _, m := range g.members {
-		m.await()
+		m.AwaitExit()
 	}
 
 	for _, unmount := range g.unmounts {
 		if err := unmount(); err != nil {
 			g.t.Error(err)
 		}
-	}
-
-	if err := g.ports.Release(); err != nil {
-		g.t.Error(err)
-	}
-	if g.t.Failed() {
-		g.tails()
 	}
 }
 
@@ -134,80 +113,18 @@ func (g *group) start(members ...*member) {
 			}, command...)
 		}
 
-		started, err := launch.Start(m.Log, m.memory.Command(command)...)
-		if err != nil {
-			g.t.Fatal(err)
-		}
-
-		m.mu.Lock()
-		m.mu.process, m.mu.killed = started, false
-		m.mu.Unlock()
+		m.Command = m.memory.Command(command)
+		m.Start()
 	}
 }
 
 // kill sends SIGKILL to all given members and then waits until they have exited.
 func (g *group) kill(members ...*member) {
 	for _, m := range members {
-		m.signal(syscall.SIGKILL)
+		m.End(syscall.SIGKILL)
 	}
 	for _, m := range members {
-		m.await()
-	}
-}
-
-// signal sends a signal that ends the process. It is a test error if the process has already exited by itself.
-func (m *member) signal(s syscall.Signal) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	if m.mu.process == nil || m.mu.killed {
-		return
-	}
-	if state, done := m.mu.process.State(); done {
-		m.g.t.Errorf("%s exited unexpectedly: %s; the end of its log:\n%s", m.Name, state, m.Tail(2000))
-		m.mu.killed = true
-		return
-	}
-
-	m.mu.killed = true
-	if err := m.mu.process.Signal(s); err != nil {
-		m.g.t.Errorf("send %v to %s: %v", s, m.Name, err)
-	}
-}
-
-// await waits until the process, if there is one, has exited.
-func (m *member) await() {
-	m.mu.Lock()
-	process := m.mu.process
-	m.mu.Unlock()
-	if process == nil {
-		return
-	}
-	select {
-	case <-process.Ended():
-	case <-time.After(waitLimit):
-		m.g.t.Errorf("%s does not exit", m.Name)
-	}
-}
-
-// gone reports whether the process has exited by itself, and how.
-func (m *member) gone() (state string, gone bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	state, done := m.mu.process.State()
-	return state, done && !m.mu.killed
-}
-
-// expectExit marks an exit of the process as expected.
-func (m *member) expectExit() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.mu.killed = true
-}
-
-func (g *group) tails() {
-	for _, m := range g.members {
-		g.t.Logf("the end of the log of %s:\n%s", m.Name, m.Tail(3000))
+		m.AwaitExit()
 	}
 }
 
@@ -233,8 +150,8 @@ func (g *group) ready(members ...*member) {
 	g.t.Helper()
 	for _, m := range members {
 		g.until(m.Name+" is ready", func(ctx context.Context) error {
-			if state, gone := m.gone(); gone {
-				m.expectExit()
+			if state, gone := m.Crashed(); gone {
+				m.ExpectExit()
 				g.t.Fatalf("%s exited unexpectedly: %s; the end of its log:\n%s", m.Name, state, m.Tail(2000))
 			}
 			s, err := m.status(ctx, admin.StatusOptions{Quorum: true})

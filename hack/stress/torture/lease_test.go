@@ -234,14 +234,9 @@ func (g *group) disruptLeader(rng *rand.Rand) {
 
 // freeze stops the processes with SIGSTOP for the duration d.
 func (g *group) freeze(d time.Duration, members ...*member) {
-	g.t.Helper()
 	for _, s := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
 		for _, m := range members {
-			m.mu.Lock()
-			if err := m.mu.process.Signal(s); err != nil {
-				g.t.Errorf("send %v to %s: %v", s, m.Name, err)
-			}
-			m.mu.Unlock()
+			m.Signal(s)
 		}
 		if s == syscall.SIGSTOP {
 			g.pause(d)

@@ -55,7 +55,7 @@ func smallMembers(t *testing.T) {
 	each := time.Since(began) / time.Duration(max(*asked.cycles, 1))
 	g.until("a put is served", c.put("key"))
 	for _, m := range g.members {
-		if state, gone := m.gone(); gone {
+		if state, gone := m.Crashed(); gone {
 			t.Errorf("%s exited unexpectedly: %s", m.Name, state)
 		}
 	}

@@ -75,7 +75,7 @@ func greedyClients(t *testing.T) {
 	s.clients.Wait()
 
 	for _, m := range g.members {
-		if state, gone := m.gone(); gone {
+		if state, gone := m.Crashed(); gone {
 			t.Errorf("%s exited: %s", m.Name, state)
 		}
 	}

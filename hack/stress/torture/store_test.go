@@ -90,12 +90,12 @@ func (g *group) rebuilt(members ...*member) {
 	for _, m := range members {
 		restarts := 0
 		g.until("the store of "+m.Name+" is rebuilt", func(ctx context.Context) error {
-			if state, gone := m.gone(); gone {
+			if state, gone := m.Crashed(); gone {
 				restarts++
 				if restarts > maxRestarts {
 					g.t.Fatalf("%s has stopped %d times (%s): %s", m.Name, restarts, state, lastLine(m.Tail(4000)))
 				}
-				m.expectExit()
+				m.ExpectExit()
 				g.start(m)
 			}
 
