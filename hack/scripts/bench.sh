@@ -23,7 +23,7 @@ usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
               CLUSTERS=20    number of RaftClusters (default 100)
               IDLE=1m        duration of the idle phase (default 10m)
 
-FLAGS=--help lists the flags of the first six. See also doc.go in hack/stress/bench and hack/stress/capacity.
+FLAGS=--help lists the flags of the first six. See also doc.go in hack/stress/bench and hack/stress/hostile.
 END
 }
 
@@ -79,8 +79,8 @@ case $name in
     ;;
 
   capacity)
-    build capacity
-    "$bin/capacity" --raftsman "$bin/raftsman" "$@"
+    build hostile
+    "$bin/hostile" --capacity --raftsman "$bin/raftsman" "$@"
     ;;
 
   keys)

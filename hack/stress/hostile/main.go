@@ -21,8 +21,12 @@ type config struct {
 	raftsman string
 	seed     uint64
 	lasts    time.Duration
-	only     *regexp.Regexp // nil for all attacks
+	only     *regexp.Regexp // nil for all attacks or rows
 	verbose  bool
+
+	capacity bool
+	memory   int // MiB; 0 for both usual limits
+	members  int
 }
 
 func main() {
@@ -31,7 +35,10 @@ func main() {
 	flag.Uint64Var(&c.seed, "seed", 0, "seed of the attacks (0: random)")
 	flag.DurationVar(&c.lasts, "for", 20*time.Minute, "time after which the last round fills the disks")
 	flag.BoolVar(&c.verbose, "verbose", false, "print each attack, and each slow request of the well-behaved user")
-	flag.Func("only", "run only the attacks whose names match this regular expression", func(text string) (err error) {
+	flag.BoolVar(&c.capacity, "capacity", false, "send the largest legitimate requests instead of attacks")
+	flag.IntVar(&c.memory, "memory", 0, "with --capacity: memory limit of a member in MiB (default: 256 and 1024)")
+	flag.IntVar(&c.members, "members", 1, "with --capacity: number of members, 1 to 3")
+	flag.Func("only", "regular expression for the names of the attacks or rows to run", func(text string) (err error) {
 		c.only, err = regexp.Compile(text)
 		return err
 	})
@@ -42,6 +49,8 @@ func main() {
 	switch {
 	case os.Getenv(envCustomer) != "":
 		err = runCustomer(context.Background(), os.Getenv(envCustomer))
+	case os.Getenv(envInner) != "" && c.capacity:
+		err = checkCapacity(context.Background(), c, os.Getenv(envInner))
 	case os.Getenv(envInner) != "":
 		err = execute(context.Background(), c, os.Getenv(envInner))
 	default:

@@ -36,8 +36,8 @@ func suites() []suite {
 
 	return []suite{
 		{pods, thirdOfPods, []row{
-			{name: "page of Pods at an earlier revision", request: page},
-			{name: "list of Pods", request: list},
+			{name: "page of Pods at an earlier revision", request: listPage},
+			{name: "list of Pods", request: listAll},
 			{name: "list of Pods in a transaction", request: listInTxn},
 			{name: "list of Pods in four parts at once", request: listInParts},
 			{name: "list of Pods as a stream", request: listAsStream},
@@ -50,12 +50,12 @@ func suites() []suite {
 			{"delete Pods that are watched", deleteWatched, true},
 		}},
 		{small, 290_000, []row{
-			{name: "list of small keys", request: list},
+			{name: "list of small keys", request: listAll},
 			{"delete small keys", deleteAll, true},
 		}},
 		{data{small.valueBytes, true}, 160_000, []row{
 			{name: "list of a lease's keys", request: listLease},
-			{"revoke a lease", revoke, true},
+			{"revoke a lease", revokeLease, true},
 		}},
 		{data{}, 100_000, []row{
 			{name: "watchers on 10 streams", request: watchersOnFewStreams},
@@ -69,8 +69,8 @@ func suites() []suite {
 	}
 }
 
-func everything() *pb.RangeRequest {
-	return &pb.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd)}
+func allPods() *pb.RangeRequest {
+	return &pb.RangeRequest{Key: []byte(podPrefix), RangeEnd: []byte(podPrefixEnd)}
 }
 
 // complete returns the error of a request, or one that says that its response is incomplete.
@@ -81,9 +81,9 @@ func complete(err error, got, want int) error {
 	return err
 }
 
-// page reads as a kube-apiserver does.
-func page(ctx context.Context, s *store, size int) error {
-	request := everything()
+// listPage reads as a kube-apiserver does.
+func listPage(ctx context.Context, s *store, size int) error {
+	request := allPods()
 	request.Limit = int64(size)
 	request.Revision = s.revision
 
@@ -91,13 +91,13 @@ func page(ctx context.Context, s *store, size int) error {
 	return complete(err, len(response.GetKvs()), size)
 }
 
-func list(ctx context.Context, s *store, size int) error {
-	response, err := pb.NewKVClient(s.conn).Range(ctx, everything())
+func listAll(ctx context.Context, s *store, size int) error {
+	response, err := pb.NewKVClient(s.conn).Range(ctx, allPods())
 	return complete(err, len(response.GetKvs()), size)
 }
 
 func listInTxn(ctx context.Context, s *store, size int) error {
-	read := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: everything()}}
+	read := rangeOp(allPods())
 	response, err := pb.NewKVClient(s.conn).Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{read}})
 	if err != nil {
 		return err
@@ -111,7 +111,8 @@ func listInParts(ctx context.Context, s *store, size int) error {
 	for part := range parts {
 		first, end := size*part/parts, size*(part+1)/parts
 		readers.Go(func() error {
-			response, err := pb.NewKVClient(s.conn).Range(ctx, &pb.RangeRequest{Key: key(first), RangeEnd: key(end)})
+			request := &pb.RangeRequest{Key: podKey(first), RangeEnd: podKey(end)}
+			response, err := pb.NewKVClient(s.conn).Range(ctx, request)
 			return complete(err, len(response.GetKvs()), end-first)
 		})
 	}
@@ -119,7 +120,7 @@ func listInParts(ctx context.Context, s *store, size int) error {
 }
 
 func listAsStream(ctx context.Context, s *store, size int) error {
-	stream, err := pb.NewKVClient(s.conn).RangeStream(ctx, everything())
+	stream, err := pb.NewKVClient(s.conn).RangeStream(ctx, allPods())
 	got := 0
 	for err == nil {
 		var chunk *pb.RangeStreamResponse
@@ -134,30 +135,30 @@ func listAsStream(ctx context.Context, s *store, size int) error {
 }
 
 func watchHistory(ctx context.Context, s *store, size int) error {
-	request := &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), StartRevision: 1}
-	stream, err := watch(ctx, s.conn, request, 1)
+	request := &pb.WatchCreateRequest{Key: []byte(podPrefix), RangeEnd: []byte(podPrefixEnd), StartRevision: 1}
+	stream, err := openWatchers(ctx, s.conn, request, 1)
 	if err != nil {
 		return err
 	}
-	return receive(stream, size)
+	return receiveEvents(stream, size)
 }
 
 func deleteAll(ctx context.Context, s *store, size int) error {
-	request := &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd)}
+	request := &pb.DeleteRangeRequest{Key: []byte(podPrefix), RangeEnd: []byte(podPrefixEnd)}
 	response, err := pb.NewKVClient(s.conn).DeleteRange(ctx, request)
 	return complete(err, int(response.GetDeleted()), size)
 }
 
 func deleteWithValues(ctx context.Context, s *store, size int) error {
-	request := &pb.DeleteRangeRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), PrevKv: true}
+	request := &pb.DeleteRangeRequest{Key: []byte(podPrefix), RangeEnd: []byte(podPrefixEnd), PrevKv: true}
 	response, err := pb.NewKVClient(s.conn).DeleteRange(ctx, request)
 	return complete(err, len(response.GetPrevKvs()), size)
 }
 
 // deleteWatched deletes keys that are watched as a kube-apiserver does: with previous values, and without fragments.
 func deleteWatched(ctx context.Context, s *store, size int) error {
-	request := &pb.WatchCreateRequest{Key: []byte(prefix), RangeEnd: []byte(prefixEnd), PrevKv: true}
-	stream, err := watch(ctx, s.conn, request, 1)
+	request := &pb.WatchCreateRequest{Key: []byte(podPrefix), RangeEnd: []byte(podPrefixEnd), PrevKv: true}
+	stream, err := openWatchers(ctx, s.conn, request, 1)
 	if err != nil {
 		return err
 	}
@@ -165,20 +166,21 @@ func deleteWatched(ctx context.Context, s *store, size int) error {
 	if err := deleteAll(ctx, s, size); err != nil {
 		return err
 	}
-	return receive(stream, size)
+	return receiveEvents(stream, size)
 }
 
 func listLease(ctx context.Context, s *store, size int) error {
-	response, err := pb.NewLeaseClient(s.conn).LeaseTimeToLive(ctx, &pb.LeaseTimeToLiveRequest{ID: leaseID, Keys: true})
+	request := &pb.LeaseTimeToLiveRequest{ID: storedLease, Keys: true}
+	response, err := pb.NewLeaseClient(s.conn).LeaseTimeToLive(ctx, request)
 	return complete(err, len(response.GetKeys()), size)
 }
 
-func revoke(ctx context.Context, s *store, _ int) error {
-	if _, err := pb.NewLeaseClient(s.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: leaseID}); err != nil {
+func revokeLease(ctx context.Context, s *store, _ int) error {
+	if _, err := pb.NewLeaseClient(s.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: storedLease}); err != nil {
 		return err
 	}
 
-	request := everything()
+	request := allPods()
 	request.CountOnly = true
 	response, err := pb.NewKVClient(s.conn).Range(ctx, request)
 	return complete(err, int(response.GetCount()), 0)
@@ -210,12 +212,13 @@ func (s *store) notifyWatchers(ctx context.Context, connections, streams, watche
 		conns[i] = conn
 	}
 
+	request := &pb.WatchCreateRequest{Key: podKey(0)}
 	open := make([]pb.Watch_WatchClient, streams)
 	openers, opening := errgroup.WithContext(ctx)
 	openers.SetLimit(8)
 	for i := 0; i < streams && opening.Err() == nil; i++ {
 		openers.Go(func() (err error) {
-			open[i], err = watch(ctx, conns[i%connections], &pb.WatchCreateRequest{Key: key(0)}, watchersEach)
+			open[i], err = openWatchers(ctx, conns[i%connections], request, watchersEach)
 			return err
 		})
 	}
@@ -223,31 +226,34 @@ func (s *store) notifyWatchers(ctx context.Context, connections, streams, watche
 		return err
 	}
 
-	if _, err := pb.NewKVClient(s.conn).Put(ctx, &pb.PutRequest{Key: key(0), Value: []byte("changed")}); err != nil {
+	change := &pb.PutRequest{Key: podKey(0), Value: []byte("changed")}
+	if _, err := pb.NewKVClient(s.conn).Put(ctx, change); err != nil {
 		return err
 	}
 
 	var receivers errgroup.Group
 	for _, stream := range open {
-		receivers.Go(func() error { return receive(stream, watchersEach) })
+		receivers.Go(func() error { return receiveEvents(stream, watchersEach) })
 	}
 	return receivers.Wait()
 }
 
-// watch opens a stream, and creates a number of equal watchers on it, a hundred at a time.
-func watch(ctx context.Context, conn *grpc.ClientConn, r *pb.WatchCreateRequest, n int) (pb.Watch_WatchClient, error) {
+// openWatchers opens a stream, and creates a number of equal watchers on it, a hundred at a time.
+func openWatchers(
+	ctx context.Context, conn *grpc.ClientConn, r *pb.WatchCreateRequest, n int,
+) (pb.Watch_WatchClient, error) {
 	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	request := &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: r}}
+	request := createWatch(r)
 	for ; n > 0; n -= 100 {
 		for range min(n, 100) {
 			_ = stream.Send(request) // Recv returns the reason of a failure
 		}
 		for range min(n, 100) {
-			if _, err := next(stream); err != nil {
+			if _, err := nextResponse(stream); err != nil {
 				return nil, err
 			}
 		}
@@ -255,11 +261,11 @@ func watch(ctx context.Context, conn *grpc.ClientConn, r *pb.WatchCreateRequest,
 	return stream, nil
 }
 
-// receive reads a number of events.
-func receive(stream pb.Watch_WatchClient, want int) error {
+// receiveEvents reads a number of events.
+func receiveEvents(stream pb.Watch_WatchClient, want int) error {
 	got := 0
 	for got < want {
-		response, err := next(stream)
+		response, err := nextResponse(stream)
 		if err != nil {
 			return err
 		}
@@ -268,8 +274,8 @@ func receive(stream pb.Watch_WatchClient, want int) error {
 	return complete(nil, got, want)
 }
 
-// next returns the next response of a stream. The cancellation of a watcher is an error.
-func next(stream pb.Watch_WatchClient) (*pb.WatchResponse, error) {
+// nextResponse returns the next response of a stream. The cancellation of a watcher is an error.
+func nextResponse(stream pb.Watch_WatchClient) (*pb.WatchResponse, error) {
 	response, err := stream.Recv()
 	if response.GetCanceled() {
 		return nil, fmt.Errorf("a watcher was canceled: %s", response.CancelReason)

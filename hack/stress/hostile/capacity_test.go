@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// TestOnlyLastRowsRemoveKeys holds what check relies on: a later row would find no keys.
+// TestOnlyLastRowsRemoveKeys holds what store.run relies on: a later row would find no keys.
 func TestOnlyLastRowsRemoveKeys(t *testing.T) {
 	for _, s := range suites() {
 		for _, r := range s.rows[:len(s.rows)-1] {
