@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/docpage"
 )
 
 // section is a heading of a page in docs/.

@@ -7,7 +7,7 @@ usage() {
   cat << 'END'
 usage: make suite RUN=NAME [OPTION=VALUE ...]
 
-  clients        compare etcd and Raftsman with etcdctl, the Go client and HTTP; backups and migration
+  clients        compare etcd and Raftsman with etcdctl, the Go client and HTTP; backups
                    ONLY=Backup  only the tests whose names begin with TestBackup
                    PERF=yes     also run etcdctl check perf, for two minutes
   clients-extra  clients for Node (needs npm) and Python; Patroni and RabbitMQ (root); MinIO (needs micromamba)

@@ -3,105 +3,19 @@
 package integration
 
 import (
-	"context"
-	"errors"
-	"io"
-	"net"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
-
 	"raftsman.dev/api/admin"
-	"raftsman.dev/node/backup/etcdclient"
 	"raftsman.dev/node/nodetest"
 )
 
-// oldEtcd is a proxy that makes a real etcd report another version.
-type oldEtcd struct {
-	source         *migrationSource
-	conn           *grpc.ClientConn
-	endpoint       string
-	version        atomic.Value
-	storageVersion string
-}
-
-func disguiseVersion(source *migrationSource, version, storageVersion string) *oldEtcd {
-	t := source.t
-	address := strings.TrimPrefix(source.endpoint(), "http://")
-	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	nodetest.NoError(t, err)
-	t.Cleanup(func() { conn.Close() })
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	nodetest.NoError(t, err)
-
-	old := &oldEtcd{
-		source:         source,
-		conn:           conn,
-		endpoint:       "http://" + listener.Addr().String(),
-		storageVersion: storageVersion,
-	}
+// disguiseVersion returns a proxy that makes a real etcd report another version.
+func disguiseVersion(source *migrationSource, version, storageVersion string) *sourceProxy {
+	old := &sourceProxy{source: source, storageVersion: storageVersion}
 	old.version.Store(version)
-	server := grpc.NewServer(grpc.UnknownServiceHandler(old.forward))
-	go func() { _ = server.Serve(listener) }() // ends with Stop
-	t.Cleanup(server.Stop)
-	return old
-}
-
-// config names the proxy, with the credentials of root. etcd's client ignores them while authentication is disabled.
-func (o *oldEtcd) config() etcdclient.Config {
-	return etcdclient.Config{Endpoints: []string{o.endpoint}, User: "root", Password: nodetest.Password}
-}
-
-// forward relies on an empty message keeping the fields that it does not know.
-func (o *oldEtcd) forward(_ any, in grpc.ServerStream) error {
-	method, _ := grpc.MethodFromServerStream(in)
-	headers, _ := metadata.FromIncomingContext(in.Context())
-	ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(in.Context(), headers))
-	defer cancel()
-	out, err := o.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
-	if err != nil {
-		return err
-	}
-
-	go func() {
-		for request := new(emptypb.Empty); in.RecvMsg(request) == nil; {
-			_ = out.SendMsg(request) // RecvMsg reports the error
-		}
-		_ = out.CloseSend() // never fails
-	}()
-	return o.forwardResponses(method, out, in)
-}
-
-func (o *oldEtcd) forwardResponses(method string, from grpc.ClientStream, to grpc.ServerStream) error {
-	for {
-		var response proto.Message = new(emptypb.Empty)
-		if method == pb.Maintenance_Status_FullMethodName {
-			response = new(pb.StatusResponse)
-		}
-		err := from.RecvMsg(response)
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-
-		if status, ok := response.(*pb.StatusResponse); ok {
-			status.Version = o.version.Load().(string)
-			status.StorageVersion = o.storageVersion
-		}
-		if err := to.SendMsg(response); err != nil {
-			return err
-		}
-	}
+	return startSourceProxy(old)
 }
 
 // addSilentMember adds a member that never starts. A learner does not count for the quorum.
@@ -167,7 +81,7 @@ func TestAuthBypassArisesDuringTheCopy(t *testing.T) {
 	})
 }
 
-func wantNoCutOver(t *testing.T, old *oldEtcd, whenReady func()) {
+func wantNoCutOver(t *testing.T, old *sourceProxy, whenReady func()) {
 	t.Helper()
 	steps := &migrationScript{
 		whenReady:    whenReady,

@@ -5,6 +5,7 @@ package integration
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -25,35 +26,83 @@ import (
 // startEtcd starts an empty etcd. Two with the same token have the same IDs, and pass for members of one cluster.
 func startEtcd(t *testing.T, token string) *migrationSource {
 	t.Helper()
-	e := &migrationSource{
-		t:       t,
-		config:  etcdclient.Config{Endpoints: []string{"http://" + nodetest.FreeAddress(t)}},
-		token:   token,
-		dataDir: t.TempDir(),
+	const advertisedPeer = "http://127.0.0.1:1" // the IDs depend on it, and no member dials it
+	e := newEtcd(t)
+	e.flags = []string{
+		"--initial-advertise-peer-urls=" + advertisedPeer,
+		"--initial-cluster=default=" + advertisedPeer,
+		"--initial-cluster-token=" + token,
+		"--heartbeat-interval=20",
+		"--election-timeout=200",
 	}
 	e.start()
 	return e
 }
 
+// startEtcdCluster starts three members of etcd. It returns the cluster, and its members with the leader first.
+func startEtcdCluster(t *testing.T) (cluster *migrationSource, members []*migrationSource) {
+	t.Helper()
+	cluster = &migrationSource{t: t}
+	var peers []string
+	for i := range 3 {
+		m := newEtcd(t)
+		m.flags = []string{fmt.Sprint("--name=m", i), "--initial-advertise-peer-urls=" + m.peerURL}
+		members = append(members, m)
+		peers = append(peers, fmt.Sprintf("m%d=%s", i, m.peerURL))
+	}
+
+	for _, m := range members {
+		m.flags = append(m.flags, "--initial-cluster="+strings.Join(peers, ","))
+		m.launch()
+	}
+	for i, m := range members {
+		m.connect()
+		status, err := m.client.Status(m.ctx(), m.endpoint())
+		nodetest.NoError(t, err)
+		if status.Leader == status.Header.MemberId {
+			members[0], members[i] = m, members[0]
+		}
+	}
+
+	for _, m := range members {
+		cluster.config.Endpoints = append(cluster.config.Endpoints, m.endpoint())
+	}
+	cluster.client = dialEtcdClient(t, cluster.config, cluster.config.Endpoints...)
+	return cluster, members
+}
+
+// newEtcd returns a member that does not run yet.
+func newEtcd(t *testing.T) *migrationSource {
+	return &migrationSource{
+		t:       t,
+		config:  endpointsOf("http://" + nodetest.FreeAddress(t)),
+		peerURL: "http://" + nodetest.FreeAddress(t),
+		dataDir: t.TempDir(),
+	}
+}
+
 // start starts the process, and waits until it serves reads.
 func (e *migrationSource) start() {
 	e.t.Helper()
-	const advertisedPeer = "http://127.0.0.1:1" // the IDs depend on it, and no member dials it
-	e.stop = programs.Start(e.t, "etcd",
+	e.launch()
+	e.connect()
+}
+
+func (e *migrationSource) launch() {
+	e.t.Helper()
+	e.stop = programs.Start(e.t, "etcd", append(e.flags,
 		"--data-dir="+e.dataDir,
 		"--listen-client-urls="+e.endpoint(),
 		"--advertise-client-urls="+e.endpoint(),
-		"--listen-peer-urls=http://"+nodetest.FreeAddress(e.t),
-		"--initial-advertise-peer-urls="+advertisedPeer,
-		"--initial-cluster=default="+advertisedPeer,
-		"--initial-cluster-token="+e.token,
-		"--heartbeat-interval=20",
-		"--election-timeout=200",
+		"--listen-peer-urls="+e.peerURL,
 		"--bcrypt-cost=4",
 		"--unsafe-no-fsync",
 		"--log-level=error",
-	)
+	)...)
+}
 
+func (e *migrationSource) connect() {
+	e.t.Helper()
 	nodetest.Eventually(e.t, "etcd answers", func() error {
 		_, err := e.config.Members(e.t.Context())
 		return err
@@ -244,7 +293,7 @@ func TestUsersChangeDuringTheCutOver(t *testing.T) {
 	steps := &migrationScript{beforeFreeze: func() { source.addUser("late") }}
 	steps.onProblem = func() {
 		wantError(t, errors.New(steps.status.Problem), "users or roles have changed")
-		source.put("writable again", "v")
+		source.wantWritable()
 		interrupt()
 	}
 	to := newMigrationTarget(t)
@@ -284,7 +333,7 @@ func TestRepeatedMigration(t *testing.T) {
 		return killed
 	}))
 
-	steps := &migrationScript{afterSnapshot: func() { source.put("writable again", "v") }}
+	steps := &migrationScript{afterSnapshot: source.wantWritable}
 	nodetest.Expect(t, nil)(steps.run(nodetest.Context(t), source.config, to))
 
 	nodetest.Expect(t, datadir.ErrImported)(new(migrationScript).run(nodetest.Context(t), source.config, to))

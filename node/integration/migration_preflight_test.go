@@ -66,7 +66,6 @@ func TestMigrationRefusesMembersWithDifferentData(t *testing.T) {
 	wantMigrationRefused(t, endpointsOf(one.endpoint(), other.endpoint()), "different data at revision 2")
 }
 
-// TestMigrationRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
 // TestMigrationRefusesDataBeyondTheLimits: the migration reads the snapshot, and stops before it loads a key.
 func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 	t.Parallel()
@@ -80,6 +79,7 @@ func TestMigrationRefusesDataBeyondTheLimits(t *testing.T) {
 	source.wantAlarms()
 }
 
+// TestMigrationRefusesAFrozenSource: another cluster may have taken over, so the alarm must stay.
 func TestMigrationRefusesAFrozenSource(t *testing.T) {
 	t.Parallel()
 	const otherMember = 0xabc

@@ -14,16 +14,17 @@ import (
 	"raftsman.dev/node/nodetest"
 )
 
-// migrationSource is a cluster of one member that a test migrates: a real etcd (see startEtcd), or Raftsman.
+// migrationSource is a cluster that a test migrates: a real etcd (see startEtcd), or Raftsman.
 type migrationSource struct {
 	t *testing.T
 	// config is how to connect to it, and client is connected that way.
 	config etcdclient.Config
 	client *clientv3.Client
 
-	// The other fields are only for etcd. token determines the IDs of cluster and member.
-	token   string
+	// The other fields are only for one member of etcd.
+	peerURL string
 	dataDir string
+	flags   []string // besides the usual ones
 	stop    func()
 }
 
@@ -122,6 +123,12 @@ func (e *migrationSource) wantFrozen() {
 	wantError(e.t, err, "corrupt")
 }
 
+// wantWritable checks that the source accepts a write.
+func (e *migrationSource) wantWritable() {
+	e.t.Helper()
+	e.put("writable", "v")
+}
+
 // describeKeys returns one line for each key at a revision; 0 is the current one.
 func describeKeys(t *testing.T, client *clientv3.Client, revision int64) []string {
 	t.Helper()
@@ -148,9 +155,10 @@ func describeCluster(t *testing.T, client *clientv3.Client) []string {
 	leases, err := client.Leases(ctx)
 	nodetest.NoError(t, err)
 	for _, l := range leases.Leases {
-		lease, err := client.TimeToLive(ctx, l.ID)
+		lease, err := client.TimeToLive(ctx, l.ID, clientv3.WithAttachedKeys())
 		nodetest.NoError(t, err)
-		lines = append(lines, fmt.Sprintf("lease %x for %d s", l.ID, lease.GrantedTTL))
+		slices.SortFunc(lease.Keys, slices.Compare)
+		lines = append(lines, fmt.Sprintf("lease %x for %d s has %q", l.ID, lease.GrantedTTL, lease.Keys))
 	}
 
 	return append(lines, describeAuth(t, client)...)
@@ -191,7 +199,7 @@ func wantSameState(t *testing.T, copied, source []string) {
 
 	for i := range min(len(copied), len(source)) {
 		if copied[i] != source[i] {
-			t.Errorf("the copy differs from the source:\n have %s\n want %s", copied[i], source[i])
+			t.Errorf("the copy differs from the source:\n have %.500s\n want %.500s", copied[i], source[i])
 			return
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/docpage"
 	"raftsman.dev/hack/stress/members"
 )
 

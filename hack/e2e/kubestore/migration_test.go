@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
-	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/docpage"
 )
 
 const (

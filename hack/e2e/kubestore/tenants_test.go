@@ -31,7 +31,7 @@ import (
 	"raftsman.dev/api/admin"
 	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/authority"
-	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/docpage"
 	"raftsman.dev/hack/recipes"
 	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/hack/e2e/internal/docpage"
+	"raftsman.dev/hack/docpage"
 	"raftsman.dev/hack/e2e/internal/prometheus"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/certs"

@@ -1,0 +1,556 @@
+//go:build integration
+
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"raftsman.dev/hack/docpage"
+	"raftsman.dev/hack/programs"
+	"raftsman.dev/node/nodetest"
+)
+
+// The sections of the guide whose commands these tests run, and a line that `raftsman migrate` prints.
+const (
+	sectionMigrate  = "Copy and cut over"
+	sectionUnfreeze = "If a migration fails"
+	readyForCutOver = "ready for the cut-over"
+)
+
+func migrationPage(t *testing.T) map[string][]string {
+	t.Helper()
+	page, err := docpage.Commands("../../docs/guides/standalone-migration.md")
+	nodetest.NoError(t, err)
+	return page
+}
+
+// TestMigrationPage fails if the guide has a command that no test runs. hack/e2e/kubestore runs the commands of the
+// example and of the way back, and the end-to-end tests cover the operator.
+func TestMigrationPage(t *testing.T) {
+	t.Parallel()
+	got := map[string]int{}
+	for section, commands := range migrationPage(t) {
+		got[section] = len(commands)
+	}
+	want := map[string]int{sectionMigrate: 1, sectionUnfreeze: 1, "Example: a kube-apiserver": 2, "The way back": 3}
+	if !maps.Equal(got, want) {
+		t.Errorf("the page has the commands %v, but the tests run %v", got, want)
+	}
+}
+
+// TestMigrationCommand runs `raftsman migrate` as a process, so that it has input, output, signals and a guard.
+func TestMigrationCommand(t *testing.T) {
+	t.Parallel()
+	binary := buildRaftsman(t)
+
+	for name, test := range map[string]func(*commandTest){
+		"random writes":        migrateRandomWrites,
+		"leader lost":          migrateWithoutLeader,
+		"compacted":            migrateCompacted,
+		"killed":               migrateKilled,
+		"signals":              migrateSignals,
+		"closed output":        migrateWithoutOutput,
+		"lost connection":      migrateLostConnection,
+		"late freeze":          migrateLateFreeze,
+		"failed cut-over":      migrateFailedCutOver,
+		"cut-over tried again": migrateRetriedCutOver,
+		"bad input":            migrateBadInput,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			source := startEtcd(t, "source")
+			source.putMany(2500) // more than one page of the comparison
+			source.grant(10 * time.Minute)
+			source.put("leased", "", clientv3.WithLease(source.grant(15*time.Minute)))
+
+			test(&commandTest{T: t, binary: binary, source: source, target: newMigrationTarget(t)})
+		})
+	}
+}
+
+func buildRaftsman(t *testing.T) (binary string) {
+	// Go reuses the result of a test until a file changes that the test itself has read.
+	const dir = "../../cmd/raftsman"
+	nodetest.Expect(t, nil)(os.ReadDir(dir))
+
+	binary = filepath.Join(t.TempDir(), "raftsman")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", binary, dir)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("build raftsman: %v\n%s", err, out)
+	}
+	return binary
+}
+
+// commandTest is a case of TestMigrationCommand. Its source has keys, and leases with and without a key.
+type commandTest struct {
+	*testing.T
+	binary string
+	source *migrationSource
+	target *migrationTarget
+}
+
+// migrateRandomWrites changes keys, leases and users until etcd is frozen. The member then takes etcd's address.
+func migrateRandomWrites(c *commandTest) {
+	source := c.source
+	writer := newRandomWriter(source)
+	writer.writeHistory()
+	addShop(source)
+	source.enableAuth()
+
+	first := source.revision()
+	watch := func() clientv3.WatchChan {
+		return source.client.Watch(c.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(first+1),
+			clientv3.WithPrevKV())
+	}
+	oldWatcher := watch()
+
+	writer.start()
+	m := c.migrate(source.endpoint(), nodetest.Password, "--user=root")
+	m.await(readyForCutOver)
+	source.requireSuccess(source.client.UserChangePassword(source.ctx(), "shop", "changed"))
+	source.requireSuccess(source.client.RoleAdd(source.ctx(), "late"))
+	source.requireSuccess(source.client.UserDelete(source.ctx(), "certificate"))
+	writer.await(100)
+	m.cutOver()
+	m.succeeds()
+	writer.awaitRejection()
+
+	want := describeCluster(c.T, source.client)
+	last := source.revision()
+	source.stop()
+	c.target.config.ListenClient = strings.TrimPrefix(source.endpoint(), "http://")
+	wantSameState(c.T, describeCluster(c.T, c.target.start(source.config)), want)
+	nodetest.Expect(c, nil)(c.target.dial("shop", "changed").Put(nodetest.Context(c), "a/new", ""))
+
+	history := eventsUpTo(c.T, watch(), last+1)
+	if resumed := eventsUpTo(c.T, oldWatcher, last+1); !slices.Equal(resumed, history) {
+		c.Errorf("the watcher that began on etcd has %d events, and they differ from the %d in Raftsman's history",
+			len(resumed), len(history))
+	}
+}
+
+// addShop adds a user with each kind of permission, and one without a password.
+func addShop(source *migrationSource) {
+	ctx, client := source.ctx(), source.client
+	grant := func(key, end string, access clientv3.PermissionType) {
+		source.requireSuccess(client.RoleGrantPermission(ctx, "shop", key, end, access))
+	}
+
+	source.addUser("shop")
+	grant("a/", "a0", clientv3.PermissionType(clientv3.PermReadWrite))
+	grant("b/", "", clientv3.PermissionType(clientv3.PermRead))
+	grant("x", "\x00", clientv3.PermissionType(clientv3.PermWrite))
+	source.requireSuccess(client.UserAddWithOptions(ctx, "certificate", "", &clientv3.UserAddOptions{NoPassword: true}))
+}
+
+// eventsUpTo returns the events of a watch up to a revision.
+func eventsUpTo(t *testing.T, watch clientv3.WatchChan, last int64) (events []string) {
+	t.Helper()
+	limit := time.After(nodetest.Timeout)
+	for revision := int64(0); revision < last; {
+		select {
+		case r, open := <-watch:
+			if !open || r.Err() != nil {
+				t.Fatalf("the watch has ended after revision %d: %v", revision, r.Err())
+			}
+			for _, e := range r.Events {
+				events = append(events, fmt.Sprint(e.Type, e.Kv, e.PrevKv))
+				revision = e.Kv.ModRevision
+			}
+		case <-limit:
+			t.Fatalf("the watch is at revision %d of %d", revision, last)
+		}
+	}
+	return events
+}
+
+// migrateWithoutLeader kills the leader of three members, then the quorum, and cuts over while one member is still
+// down.
+func migrateWithoutLeader(c *commandTest) {
+	source, members := startEtcdCluster(c.T)
+	writer := newRandomWriter(source)
+	writer.start()
+	m := c.migrate(strings.Join(source.config.Endpoints, ","), "")
+	m.await(readyForCutOver)
+
+	members[0].stop()
+	writer.await(50)
+	members[1].stop()
+	m.await("check that the source has a leader")
+	members[0].start()
+	writer.await(50)
+
+	m.cutOver()
+	m.succeeds()
+	writer.awaitRejection()
+	c.target.wantCopyOf(source)
+}
+
+// migrateCompacted compacts the source before its snapshot, which is harmless, and while the watch is disconnected,
+// which is not.
+func migrateCompacted(c *commandTest) {
+	source := c.source
+	compact := func() error {
+		var r *clientv3.PutResponse
+		var err error
+		for i := 0; i < 3 && err == nil; i++ {
+			r, err = source.client.Put(c.Context(), "compacted", "")
+		}
+		if err == nil {
+			_, err = source.client.Compact(c.Context(), r.Header.Revision, clientv3.WithCompactPhysical())
+		}
+		return err
+	}
+
+	m := c.migrate(source.endpoint(), "")
+	m.await(readyForCutOver)
+	m.signal(syscall.SIGSTOP)
+	source.stop()
+	source.start()
+	nodetest.NoError(c, compact())
+	m.signal(syscall.SIGCONT)
+	m.fails("has compacted", "run the migration again")
+
+	c.migrateThrough(func(method string) error {
+		if method == "Snapshot" {
+			return compact()
+		}
+		return nil
+	}).succeeds()
+	c.target.wantCopyOf(source)
+}
+
+// migrateKilled kills the command during the copy, and together with its guard while the source is frozen.
+func migrateKilled(c *commandTest) {
+	source := c.source
+	m, resume := c.migrateUntil(func(method string) bool { return method == "Snapshot" })
+	m.kill()
+	resume(nil)
+	source.wantWritable()
+
+	m, resume = c.migrateUntilFrozen()
+	guard := regexp.MustCompile(`process (\d+) unfreezes the source`).FindStringSubmatch(m.output())
+	pid, err := strconv.Atoi(guard[1])
+	nodetest.NoError(c, err)
+	nodetest.NoError(c, syscall.Kill(pid, syscall.SIGKILL))
+	m.kill()
+	resume(nil)
+	source.wantFrozen()
+	_, err = c.target.cluster.TryStart(c.target.config)
+	wantError(c.T, err, "has not finished")
+
+	other := *c
+	other.target = newMigrationTarget(c.T)
+	other.migrate(source.endpoint(), "", "--cut-over").fails("another migration has frozen it", "etcdctl alarm disarm")
+	source.wantFrozen()
+
+	m = c.migrate(source.endpoint(), "")
+	m.await(readyForCutOver)
+	source.wantWritable()
+	m.cutOver()
+	m.succeeds()
+	c.migrate(source.endpoint(), "", "--cut-over").fails("holds member", "start the member")
+	c.target.wantCopyOf(source)
+
+	c.disarm()
+	source.wantWritable()
+}
+
+// migrateSignals ends the command in every way while the source is frozen. SIGSEGV stands for a crash.
+func migrateSignals(c *commandTest) {
+	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGHUP, syscall.SIGTERM, syscall.SIGQUIT} {
+		m, resume := c.migrateUntilFrozen()
+		m.signal(syscall.SIGTSTP)
+		m.signal(signal)
+		m.fails("interrupted", "run the migration again")
+		resume(nil)
+		c.source.wantWritable()
+	}
+
+	for _, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGSEGV} {
+		m, resume := c.migrateUntilFrozen()
+		m.signal(signal)
+		_ = m.wait() // it reports the signal
+		m.await("has died during the cut-over; its alarm is removed")
+		resume(nil)
+		c.source.wantWritable()
+	}
+}
+
+// migrateWithoutOutput runs the command with a pipe that has no reader.
+func migrateWithoutOutput(c *commandTest) {
+	reader, writer, err := os.Pipe()
+	nodetest.NoError(c, errors.Join(err, reader.Close()))
+	defer writer.Close()
+
+	cmd := c.command(c.source.endpoint(), "", "--cut-over")
+	cmd.Stdout = writer
+	cmd.Stderr = writer
+	nodetest.NoError(c, cmd.Run())
+	c.source.wantFrozen()
+}
+
+// migrateLostConnection fails all requests from the freeze on. The command says so, and waits for the source.
+func migrateLostConnection(c *commandTest) {
+	var repaired atomic.Bool
+	m := c.migrateThrough(func(string) error {
+		if !repaired.Load() && c.isFrozen() {
+			return status.Error(codes.Internal, "injected")
+		}
+		return nil
+	})
+
+	m.await("is unfrozen as soon as it answers")
+	m.signal(syscall.SIGHUP)
+	repaired.Store(true)
+	m.fails("interrupted")
+	c.source.wantWritable()
+}
+
+// migrateLateFreeze fails the request that freezes the source. It may still take effect after one that unfreezes the
+// source, so the command must repeat that one.
+func migrateLateFreeze(c *commandTest) {
+	const activation = 3 // the checks before the copy and before the cut-over list the alarms
+	var requests atomic.Int32
+	m := c.migrateThrough(func(method string) error {
+		if method == "Alarm" && requests.Add(1) == activation {
+			return status.Error(codes.Internal, "injected")
+		}
+		return nil
+	})
+
+	m.await("the cut-over has failed and is tried again")
+	if unfreezes := requests.Load() - activation; unfreezes < 2 {
+		c.Errorf("the command has unfrozen the source %d times", unfreezes)
+	}
+	m.kill()
+	m.await("its alarm is removed")
+}
+
+// migrateFailedCutOver makes the cut-over fail in several ways while the source is frozen.
+func migrateFailedCutOver(c *commandTest) {
+	m, resume := c.migrateUntilFrozen()
+	c.disarm()
+	resume(nil)
+	m.fails("unfrozen", "run the migration again")
+	c.source.wantWritable()
+
+	const otherMember = 7
+	m, resume = c.migrateUntilFrozen()
+	c.source.freeze(otherMember)
+	resume(nil)
+	m.fails("another migration has frozen it")
+	c.source.wantAlarms(otherMember)
+	c.disarm()
+
+	m, resume = c.migrateUntilFrozen()
+	identity := filepath.Join(c.target.DataDir, "identity")
+	nodetest.NoError(c, errors.Join(os.Remove(identity), os.MkdirAll(filepath.Join(identity, "in the way"), 0o700)))
+	resume(nil)
+	m.fails("write the identity")
+	c.source.wantWritable()
+}
+
+// migrateRetriedCutOver fails one request while the source is frozen.
+func migrateRetriedCutOver(c *commandTest) {
+	m, resume := c.migrateUntilFrozen()
+	resume(status.Error(codes.Internal, "injected"))
+	m.await("the cut-over has failed and is tried again")
+	c.source.wantWritable()
+	m.succeeds()
+	c.target.wantCopyOf(c.source)
+}
+
+func migrateBadInput(c *commandTest) {
+	endpoint := c.source.endpoint()
+	c.migrate(endpoint+","+startEtcd(c.T, "other").endpoint(), "").fails("different clusters", "correct the endpoints")
+	c.migrate("http://"+nodetest.FreeAddress(c), "").fails("connection refused", "check the endpoints")
+	c.migrate(c.source.peerURL, "").fails("check the endpoints")
+
+	m := c.migrate(endpoint, "")
+	nodetest.NoError(c, m.input.Close())
+	m.fails("the input has ended", "--cut-over")
+
+	addShop(c.source)
+	c.source.enableAuth()
+	c.migrate(endpoint, "").fails("user name is empty", "credentials")
+	c.migrate(endpoint, "wrong", "--user=root").fails("invalid user ID or password", "credentials")
+	c.migrate(endpoint, nodetest.Password, "--user=shop").fails("permission denied", "role root")
+	c.migrate(endpoint, "", "--user=root").fails("RAFTSMAN_PASSWORD")
+	c.source.wantWritable()
+}
+
+// isFrozen reports whether the source has an alarm. A proxy calls it, so it must not end the test.
+func (c *commandTest) isFrozen() bool {
+	r, err := pb.NewMaintenanceClient(c.source.client.ActiveConnection()).Alarm(c.Context(), &pb.AlarmRequest{})
+	return err == nil && len(r.Alarms) > 0
+}
+
+// disarm unfreezes the source with the command of the page.
+func (c *commandTest) disarm() {
+	c.Helper()
+	line := migrationPage(c.T)[sectionUnfreeze][0]
+	words := strings.Fields(strings.ReplaceAll(line, "http://ETCD-A:2379", c.source.endpoint()))
+
+	program, err := programs.Path(c.Context(), words[0])
+	nodetest.NoError(c, err)
+	if out, err := exec.CommandContext(c.Context(), program, words[1:]...).CombinedOutput(); err != nil {
+		c.Fatalf("unfreeze the source with %q: %v\n%s", line, err, out)
+	}
+}
+
+// command returns the command of the page with additional flags.
+func (c *commandTest) command(endpoints, password string, flags ...string) *exec.Cmd {
+	adapt := strings.NewReplacer(
+		"http://ETCD-A:2379,http://ETCD-B:2379,http://ETCD-C:2379", endpoints,
+		"/var/lib/raftsman", c.target.DataDir,
+		"HOST-A:2380", c.target.PeerAddress,
+		"raftsman migrate", c.binary+" migrate",
+	)
+	words := strings.Fields(adapt.Replace(migrationPage(c.T)[sectionMigrate][0]))
+
+	cmd := exec.CommandContext(c.Context(), words[0], append(words[1:], flags...)...)
+	cmd.Env = []string{"RAFTSMAN_PASSWORD=" + password}
+	return cmd
+}
+
+// migrate starts the command.
+func (c *commandTest) migrate(endpoints, password string, flags ...string) *migrationProcess {
+	c.Helper()
+	log, err := os.Create(filepath.Join(c.TempDir(), "output"))
+	nodetest.NoError(c, err)
+	defer log.Close()
+
+	m := &migrationProcess{t: c.T, cmd: c.command(endpoints, password, flags...), log: log.Name()}
+	m.cmd.Stdout = log
+	m.cmd.Stderr = log
+	m.input, err = m.cmd.StdinPipe()
+	nodetest.NoError(c, err)
+	nodetest.NoError(c, m.cmd.Start())
+
+	c.Cleanup(func() {
+		_ = m.cmd.Wait() // the end of the test's context has killed it
+		c.Logf("raftsman migrate %s:\n%s", strings.Join(flags, " "), m.output())
+	})
+	return m
+}
+
+// migrateThrough starts the command with --cut-over, behind a proxy that calls before for each request.
+func (c *commandTest) migrateThrough(before func(method string) error) *migrationProcess {
+	c.Helper()
+	proxy := startSourceProxy(&sourceProxy{source: c.source, before: before})
+	return c.migrate(proxy.endpoint, "", "--cut-over")
+}
+
+// migrateUntil starts the command with --cut-over, and returns when it sends the first request that meets a condition.
+// That request waits for resume, and fails with its argument unless that is nil.
+func (c *commandTest) migrateUntil(condition func(method string) bool) (m *migrationProcess, resume func(error)) {
+	c.Helper()
+	var paused atomic.Bool
+	result := make(chan error, 1)
+
+	m = c.migrateThrough(func(method string) error {
+		if paused.Load() || !condition(method) || paused.Swap(true) {
+			return nil
+		}
+		select {
+		case err := <-result:
+			return err
+		case <-c.Context().Done():
+			return context.Canceled
+		}
+	})
+
+	awaitTrue(c.T, "the command sends the request at which it is paused", paused.Load)
+	return m, func(err error) { result <- err }
+}
+
+// migrateUntilFrozen is migrateUntil for a request in the middle of the cut-over.
+func (c *commandTest) migrateUntilFrozen() (m *migrationProcess, resume func(error)) {
+	c.Helper()
+	return c.migrateUntil(func(method string) bool { return method == "LeaseLeases" && c.isFrozen() })
+}
+
+func awaitTrue(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	nodetest.Eventually(t, what, func() error {
+		if !holds() {
+			return errors.New("it has not happened")
+		}
+		return nil
+	})
+}
+
+// migrationProcess is a running `raftsman migrate`.
+type migrationProcess struct {
+	t     *testing.T
+	cmd   *exec.Cmd
+	input io.WriteCloser
+	log   string
+}
+
+func (m *migrationProcess) output() string {
+	text, err := os.ReadFile(m.log)
+	nodetest.NoError(m.t, err)
+	return string(text)
+}
+
+func (m *migrationProcess) await(text string) {
+	m.t.Helper()
+	awaitTrue(m.t, "the command prints "+text, func() bool { return strings.Contains(m.output(), text) })
+}
+
+func (m *migrationProcess) cutOver() {
+	nodetest.Expect(m.t, nil)(io.WriteString(m.input, "cut over\n"))
+}
+
+func (m *migrationProcess) signal(s os.Signal) { nodetest.NoError(m.t, m.cmd.Process.Signal(s)) }
+
+func (m *migrationProcess) wait() error {
+	limit := time.AfterFunc(time.Minute, func() { _ = m.cmd.Process.Kill() }) // Wait reports the signal
+	defer limit.Stop()
+	return m.cmd.Wait()
+}
+
+func (m *migrationProcess) kill() {
+	m.signal(os.Kill)
+	_ = m.wait() // it reports the signal
+}
+
+func (m *migrationProcess) succeeds() {
+	m.t.Helper()
+	nodetest.NoError(m.t, m.wait())
+}
+
+// fails checks that the command exits with an error whose message contains all texts.
+func (m *migrationProcess) fails(texts ...string) {
+	m.t.Helper()
+	err := m.wait()
+	lines := strings.Split(strings.TrimSpace(m.output()), "\n")
+	last := lines[len(lines)-1]
+
+	isMissing := func(text string) bool { return !strings.Contains(last, text) }
+	if m.cmd.ProcessState.ExitCode() <= 0 || slices.ContainsFunc(texts, isMissing) {
+		m.t.Fatalf("the command ends with %v and %q, want an error with %q", err, last, texts)
+	}
+}
