@@ -1,9 +1,9 @@
 // Package ports serves the operator's own ports: probes and metrics.
 //
 // Each port is a manager.Server of controller-runtime, with limits. The servers that a manager opens by itself have
-// none: they accept any number of connections with 1 MiB of headers each, so that some 250 anonymous connections exhaust
-// the operator's memory. Their filter for metrics has no limit on reviews of tokens, and serves a user for up to five
-// minutes after the permission is revoked.
+// none: they accept any number of connections with 1 MiB of headers each, so that some 250 anonymous connections
+// exhaust the operator's memory. Their filter for metrics has no limit on reviews of tokens, and serves a user for up
+// to five minutes after the permission is revoked.
 package ports
 
 import (

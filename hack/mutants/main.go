@@ -7,7 +7,8 @@
 // and compiles them.
 //
 // The bugs in bugs/safety.txt break the safety of Raft. Tests that were written for them prove little, so only the
-// searches run, which must find each within a minute. The output names the search, the seed and the broken rule.
+// searches run, which must find each within a minute. They begin at fixed seeds, so that a second run finds the bug in
+// the same way. The output names the search, the seed and the broken rule.
 //
 // All bugs take about 90 minutes, so select those of the code that you have changed: `make mutants RUN=node/raft`.
 //
@@ -26,6 +27,7 @@
 //
 //	make mutants RUN='without a pre-vote' FLAGS=-check      checks that it applies and compiles
 //	make mutants RUN='without a pre-vote'                   prints which suite catches it
+//	make mutants RUN='without a pre-vote' FLAGS=-v          also prints the failure
 //	make mutants RUN='without a pre-vote' FLAGS=-sim-only   runs only the simulator
 package main
 
@@ -52,6 +54,7 @@ type options struct {
 	timeout time.Duration
 	simOnly bool
 	all     bool
+	verbose bool
 	check   bool
 }
 
@@ -61,6 +64,7 @@ func main() {
 	flag.DurationVar(&o.timeout, "timeout", 5*time.Minute, "time limit of the simulator for each bug")
 	flag.BoolVar(&o.simOnly, "sim-only", false, "run only the simulator")
 	flag.BoolVar(&o.all, "all", false, "run every suite, even after one has caught the bug")
+	flag.BoolVar(&o.verbose, "v", false, "print the output of the suite that fails")
 	flag.BoolVar(&o.check, "check", false, "only plant and compile: checks that the snippets still match the source")
 	flag.Parse()
 	if err := run(o); err != nil {
@@ -243,6 +247,9 @@ func tryBug(b bug, o options) (caught []string, err error) {
 			return nil, fmt.Errorf("the tests do not compile with the planted bug:\n%s", out)
 		}
 
+		if o.verbose {
+			fmt.Printf("%s", out)
+		}
 		caught = append(caught, s.name+describeFailure(out))
 		if !o.all {
 			break
@@ -272,8 +279,12 @@ func describeFailure(out []byte) string {
 
 	what := cmp.Or(find(`(FAIL: \S+|panic: .{1,60})`), "failed outside a test")
 	if seed := find(`replay: .*(?:-chaos\.from |SEED=)(\d+)`); seed != "" {
-		reason := cmp.Or(find(`breaks the rule "(.+?)"`), find(`(panic: .{1,80})`), find(`_test\.go:\d+: ((?:member|seed) .{1,100})`))
-		what = fmt.Sprintf("seed %s: %s", seed, cmp.Or(reason, "the cluster does not recover"))
+		what = "seed " + seed + ": " + cmp.Or(
+			find(`breaks the rule "(.+?)"`),
+			find(`(?:invariant does not hold|seed \d+ at \S+): (.{1,120})`),
+			find(`(panic: .{1,80})`),
+			"see -v",
+		)
 	}
 	return fmt.Sprintf(" after %s (%s)", cmp.Or(find(`(?m)^FAIL\t\S+\t(\S+)$`), "an unknown time"), what)
 }

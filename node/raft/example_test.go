@@ -40,6 +40,8 @@ func Example() {
 	cores[2].Propose([]raft.Proposal{{Ref: 1, Payload: []byte("x=1")}})
 	run(cores, 2)
 
+	// 3@2 is index 3 of term 2. Entry 2 is the empty entry with which the leader has begun its term.
+
 	// Unordered output:
 	// member 1 leads term 2
 	// member 1 applies "x=1" at 3@2
@@ -56,7 +58,7 @@ func run(cores map[raft.MemberID]*raft.Core, id raft.MemberID) {
 		if e.Kind == raft.EntryCommand {
 			fmt.Printf("member %d applies %q at %v\n", id, e.Payload, e.Position())
 		}
-		core.Applied(e.Index, nil, false)
+		core.Applied(e.Index, nil, false) // without checksums of the state, and not from a snapshot
 	}
 
 	// A real member writes the batch and syncs its log here. Only then may votes and acks leave.

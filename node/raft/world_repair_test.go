@@ -2,14 +2,6 @@ package raft
 
 import "slices"
 
-// damageCount counts entries and stores that disks have lost, or that were restored.
-type damageCount struct{ entries, stores int }
-
-func (d *damageCount) add(x damageCount) {
-	d.entries += x.entries
-	d.stores += x.stores
-}
-
 // repair restores the content of lost entries on a disk.
 func (n *node) repair(repairs []Entry) {
 	if len(repairs) == 0 {
@@ -68,7 +60,6 @@ func (w *world) damage(n *node) {
 	for _, e := range n.disk.Entries {
 		if e.Index > n.applied && w.rng.IntN(3) == 0 && w.mayLose(n, e) {
 			n.lose(e.Index)
-			w.damaged.entries++
 		}
 	}
 }
@@ -141,8 +132,6 @@ func (w *world) loseStore(n *node) {
 			}
 		}
 	}
-
-	w.damaged.stores++
 }
 
 // committedLoss reports whether all lost entries of a disk are committed.

@@ -32,7 +32,7 @@ type world struct {
 	tuning       Config                           // settings of all members; ID, Boot and Rand are filled in
 	trace        func(format string, args ...any) // receives the trace; nil: no trace
 
-	damaged, repaired damageCount
+	repaired struct{ entries, stores int } // how many that disks had lost were restored
 }
 
 // Rules is rules.Checker. That package imports this one, so only the external test package can import it, and it sets

@@ -235,7 +235,8 @@ func TestAccessErrorsAreNotCorruption(t *testing.T) {
 	}
 
 	for errno, damage := range map[syscall.Errno]bool{syscall.EACCES: false, syscall.EMFILE: false, syscall.EIO: true} {
-		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpOpen, Err: errno}), "data", "a", 0, seededRandom(1))
+		faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpOpen, Err: errno})
+		_, err := Open(faulty, "data", "a", 0, seededRandom(1))
 		if !errors.Is(err, errno) || errors.Is(err, ErrCorrupt) != damage {
 			t.Errorf("Open after %q: got %v, want that error, and ErrCorrupt: %v", errno, err, damage)
 		}
@@ -390,8 +391,8 @@ func TestQuarantineSurvivesPowerLoss(t *testing.T) {
 		}
 
 		quarantined := "data/aside-" + d.Identity().Member.String()
-		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss}), "data", "a", 0,
-			seededRandom(5))
+		faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: cut, Err: powerLoss})
+		_, err := Open(faulty, "data", "a", 0, seededRandom(5))
 		for coin := range uint64(40) {
 			after := disk.Crash(rand.New(rand.NewPCG(coin, uint64(cut))))
 			for _, file := range []string{"/log/1", "/store/current"} {
@@ -425,7 +426,8 @@ func TestErrorsNameTheCause(t *testing.T) {
 	}
 
 	denied := func(ops vfstest.Op) error {
-		_, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{Ops: ops, Err: syscall.EACCES}), "data", "a", 0, seededRandom(1))
+		faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: ops, Err: syscall.EACCES})
+		_, err := Open(faulty, "data", "a", 0, seededRandom(1))
 		return err
 	}
 	_, name := Open(disk, "data", "b", 0, seededRandom(1))

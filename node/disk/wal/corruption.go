@@ -17,6 +17,8 @@ import (
 //	yes                         yes            damaged: the replay continues at that head (continueAt)
 //	yes                         no             damaged, and the term and vote after it are unknown: Open fails
 //
+// doc.go defines the terms: head, seal, summary, cut, fill, next record and salt.
+//
 // Nothing here writes to the disk. An Open that reports damage must leave the evidence as it was.
 
 // laterHead is a valid head record after a write that fails verification. The rest of its own write may fail too.

@@ -115,7 +115,8 @@ func TestPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(9)) {
 		for after := 0; ; after++ {
 			o, disk := newWorkload(t, seed)
-			faulty := vfstest.NewFaulty(disk, vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0})
+			powerLoss := vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0}
+			faulty := vfstest.NewFaulty(disk, powerLoss)
 			opts := Options{SegmentBytes: 4096, Create: true, Random: fixedSalt}
 			err := o.session(t, faulty, opts, steps)
 			if err != nil && !errors.Is(err, errPower) {

@@ -15,7 +15,7 @@ import (
 const Departures = 28
 
 // Departure returns the name under which Checker.Reached counts a departure.
-func Departure(row int) string { return fmt.Sprintf("departure %02d", row) }
+func Departure(row int) string { return fmt.Sprintf("departure %02d of divergence.md", row) }
 
 // recent is what the counts need to remember about a member.
 type recent struct {

@@ -4,7 +4,8 @@
 //
 // This file has all rules. It uses the data types of package raft, and none of its logic. Sections (§) are those of
 // the thesis (Ongaro, "Consensus: Bridging Theory and Practice", 2014), whose §3.3 to §3.6 are §5.1 to §5.4 of the Raft
-// paper. A "departure" is a numbered row of ../divergence.md.
+// paper. A "departure" is a numbered row of ../divergence.md. A rule is a call of require, with its text and its
+// condition. The calls of note methods only count departures, and can be skipped.
 //
 // # The model
 //
@@ -13,9 +14,12 @@
 // the disk is left, and the member begins a new boot. So the rules restrict both what a member decides in a step, and
 // what must be on its disk before it tells others.
 //
+// The paper's AppendEntries is two messages here. An append carries entries, and an ack is its successful reply. A
+// heartbeat carries none. While reads wait, a leader numbers its heartbeats: those with one number are a round.
+//
 // 7@3 is the position of the entry with index 7 and term 3. Each term has one leader, which only appends to the log
 // with which it was elected: its base. So all entries that ever existed form a tree, and each log is a path from its
-// root:
+// root. The root holds the first membership, and is committed from the start:
 //
 //	1@1 ── 2@1 ─┬─ 3@2 ── 4@2    the base of term 2 is 2@1
 //	            └─ 3@3 ── 4@4    the base of term 3 is 2@1, and the base of term 4 is 3@3
@@ -65,6 +69,8 @@ type member struct {
 	id     raft.MemberID
 	memory state
 	disk   state
+	// history is its memory at the end of each term that it has been in during this boot, and in its current term.
+	history map[raft.Term]state
 	// lost lists the entries of which a damaged disk has kept only the position (departure 13).
 	lost []raft.Index
 	// applied is the index up to which its store, the state machine of the paper, has applied the log.
@@ -106,6 +112,7 @@ type origin struct {
 func (c *Checker) Started(s raft.Status, applied raft.Index) {
 	m := c.member(s.ID)
 	m.memory = stateOf(s)
+	m.history = map[raft.Term]state{s.Term: m.memory}
 	m.applied = applied
 	m.inbox = newInbox(s.Boot)
 	c.noteStart(s)
@@ -128,7 +135,8 @@ func (c *Checker) Received(msg raft.Message) {
 		delete(in.acks, origin{msg.From, m.memory.term})
 	}
 
-	// A message from an earlier boot, or for an earlier boot, allows nothing (departure 7).
+	// A message from an earlier boot, or for an earlier boot, allows nothing (departure 7). ToBoot is 0 if the
+	// sender knows no boot of the receiver yet.
 	forThisBoot := msg.ToBoot == 0 || msg.ToBoot == in.boot
 	if !forThisBoot || msg.FromBoot < in.peerBoots[msg.From] {
 		return
@@ -164,6 +172,7 @@ func (c *Checker) Stepped(s raft.Status) {
 	before := m.memory
 	m.memory = stateOf(s)
 	now := m.memory
+	m.history[now.term] = now
 	c.noteStep(m, s)
 
 	// A leader that commits its own removal steps down in the same step, so the role before the step counts.
@@ -186,6 +195,8 @@ func (c *Checker) Stepped(s raft.Status) {
 	}
 	c.checkCommitIndex(m)
 
+	// s.Membership is the membership that the member uses, and s.Config the index of its entry. If the member leads and
+	// has just appended that entry, the entry is of its term.
 	inForce := membershipOf(raft.Position{Index: s.Config, Term: now.term}, s.Membership)
 	if led && s.Config > before.log.Index {
 		c.checkMembershipChange(m, before, inForce)
@@ -221,13 +232,16 @@ func (c *Checker) Sent(msg raft.Message) {
 	switch b := msg.Body.(type) {
 	case raft.VoteRequest:
 		if !b.Pre {
-			c.checkVoteIsDurable(m, msg.Term, m.id)
+			c.checkSentVote(m, msg.Term, m.id)
+
+			// A request waits for the disk, and its sender may have become a follower and taken entries meanwhile.
+			stillCampaigns := m.memory.role == raft.RoleCandidate && m.memory.term == msg.Term
 			c.require(m, "a candidate names the last entry of its log (§3.6.1)",
-				m.disk.term > msg.Term || m.memory.role != raft.RoleCandidate || b.Last == m.memory.log)
+				!stillCampaigns || b.Last == m.memory.log)
 		}
 	case raft.VoteReply:
 		if b.Granted && !b.Pre {
-			c.checkVoteIsDurable(m, msg.Term, msg.To)
+			c.checkSentVote(m, msg.Term, msg.To)
 		}
 	case raft.Append:
 		c.checkLeads(m, msg.Term)
@@ -236,6 +250,11 @@ func (c *Checker) Sent(msg raft.Message) {
 	case raft.AppendReply:
 		if !b.Rejected {
 			c.checkAck(m, msg.Term, b.Match)
+		}
+	case raft.HeartbeatReply:
+		if b.Read != 0 {
+			c.require(m, "a member answers a read round only while it is in the term of that round (§3.3, §6.4)",
+				msg.Term == m.memory.term && c.terms[msg.Term] != nil && c.terms[msg.Term].leader == msg.To)
 		}
 	}
 }
@@ -272,9 +291,12 @@ func (c *Checker) checkVote(m *member, before state) {
 		requested && (laterTerm || notShorter))
 }
 
-// checkVoteIsDurable checks a member that tells others about its vote. If its disk has reached a later term by now, it
-// can never vote in this term again.
-func (c *Checker) checkVoteIsDurable(m *member, t raft.Term, candidate raft.MemberID) {
+// checkSentVote checks a member that tells others about its vote in a term.
+func (c *Checker) checkSentVote(m *member, t raft.Term, candidate raft.MemberID) {
+	c.require(m, "a member sends only the vote that it has cast while it was in that term (§3.3, §3.4)",
+		m.history[t].vote == candidate)
+
+	// If its disk has reached a later term by now, it can never vote in this term again.
 	c.require(m, "a vote is on the disk before it is sent (§3.8)",
 		m.disk.term > t || (m.disk.term == t && m.disk.vote == candidate))
 }
@@ -290,6 +312,8 @@ func (c *Checker) checkElection(m *member, before state) {
 	})
 	c.require(m, "a member leads when its own vote is on its disk, and a quorum has voted for it in this term (§3.4)",
 		votedForItself && won)
+
+	// The core is stricter, and also waits for the repair of entries that it has applied.
 	c.require(m, "a member leads only if it can read the entries that it has not applied (departure 14)",
 		!m.hasLost(m.applied, before.log.Index))
 
@@ -367,12 +391,18 @@ func (c *Checker) mayDrop(e raft.Position, from, to raft.Term) bool {
 }
 
 // checkAck checks a follower that tells the leader of a term that it holds this leader's log up to an index.
-//
-// One write to the disk may cover several steps. So an entry may be replaced for a later leader before the ack of it
-// leaves. That ack is harmless: the quorum that has elected the later leader lacks the entry and will not acknowledge
-// it, so the earlier leader cannot commit it.
 func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
-	missing, found := c.firstMissing(m.disk.log, c.entryAt(logOfLeader(t), index))
+	entry := c.entryAt(logOfLeader(t), index)
+
+	// A member that has left the term may have voted for a candidate that lacks the entry.
+	missing, found := c.firstMissing(m.history[t].log, entry)
+	c.require(m, "a follower acknowledges only entries that it held while it was in its leader's term (§3.3, §3.5)",
+		!found || c.mayDrop(missing, t, t))
+
+	// One write to the disk may cover several steps, so a later leader's entries may replace an entry before its ack
+	// leaves. That ack is harmless. The earlier leader can only commit entries of its own term that follow this entry,
+	// and the first later leader without them was elected by a quorum that lacks them and will not acknowledge them.
+	missing, found = c.firstMissing(m.disk.log, entry)
 	c.require(m, "a follower acknowledges only entries of its leader that are on its disk (§3.8, departure 3)",
 		m.disk.term >= t && (!found || c.mayDrop(missing, t, m.disk.term)))
 
@@ -409,15 +439,15 @@ func (c *Checker) checkCommit(m *member, before state) {
 	voters := c.membershipIn(before.log)
 
 	// Figure 3.7 of the thesis (figure 8 of the paper): an older entry can be replaced although a quorum holds it.
-	c.require(m, "a leader commits by counting copies only an entry of its own term (§3.6.2)", entry.Term == t)
+	c.require(m, "a leader counts copies only to commit an entry of its own term (§3.6.2)", entry.Term == t)
 
 	acknowledged := voters.isQuorum(func(id raft.MemberID) bool {
 		if id == m.id {
-			return c.holds(m.disk.log, entry) // a leader sends entries before it has written them
+			return c.holds(m.disk.log, entry) // its own copy counts only when it is durable
 		}
 		return m.inbox.acks[origin{id, t}] >= entry.Index
 	})
-	c.require(m, "a leader commits what a quorum has acknowledged in its term, itself by its disk (§3.5, departure 3)",
+	c.require(m, "a leader commits only what a quorum has acknowledged in its term (§3.5, departure 3)",
 		acknowledged)
 
 	// The next three should follow from the rules, too.
@@ -471,8 +501,8 @@ func (c *Checker) checkMembershipChange(m *member, before state, next membership
 	c.require(m, "a leader appends a membership only when it has committed the previous one (§4.1, §4.3)",
 		previous.at.Index <= m.memory.commit)
 
-	// Until then, a member that holds another change of an earlier leader could still be elected. The thesis lacks this
-	// rule; its author published it as a correction in 2015.
+	// This settles any change that an earlier leader has begun. Ongaro added the rule in 2015, since changes of a single
+	// server are unsafe without it. With joint consensus it is a precaution.
 	c.require(m, "a leader appends a membership only when it has committed an entry of its term (departure 5)",
 		c.terms[m.memory.term].committed.Index != 0)
 

@@ -43,14 +43,18 @@ func (r Reservation) Release() {
 
 // ReserveFor reserves the disk space that a command needs in log and store.
 //
-// Two counters hold the bytes of the commands in flight. Each has its own room, so that neither kind of command can
-// keep the other kind out. With three members, and 160 MiB free of 1 GiB:
+// A volume is low on space below Space.LowBound, and out of space below Space.OutBound. Then the cluster accepts only
+// repairs: commands of the user root, the operator or the leader that do not add data (kv.Store.Repairs). The last
+// part, Space.FlushBound, is left to the store's own files.
 //
-//	counter                                  room                                  headroom
-//	deletions of ranges or leases that       all space above FlushBound: 128 MiB   none
-//	repair the cluster, such as expiries
-//	all other commands                       this member's part of the space       the command's size again, so that
-//	                                         above OutBound: 32 MiB                large commands let small ones in
+// Two counters hold the bytes of the commands in flight. Each has its own room, so that neither kind of command can
+// keep the other kind out. With three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
+//
+//	counter                            room                                 headroom
+//	repairs that delete ranges or      all space above FlushBound:          none
+//	leases, such as expiries           160 - 32 = 128 MiB
+//	all other commands                 this member's part of the space      the command's size again, so that large
+//	                                   above OutBound: (160-64)/3 = 32 MiB  commands let small ones in
 //
 // The rule: a command and its headroom must fit into what the other commands of its counter leave of the room. A
 // command that is alone has nothing to wait for, and neverWaits names the commands that are exempt.
@@ -124,8 +128,8 @@ func (d *Disk) room(free int64, repairs bool, cluster Cluster) int64 {
 		room = free - d.Space.OutBound()
 	}
 
-	// The disks that are low are smaller than this one. They hold the same store, which tells the size of their
-	// reserve.
+	// The disks that are low are smaller than this one. They hold the same store, so their size is about the
+	// store's, and their OutBound about a sixteenth of it.
 	if cluster.Space.Low && !d.Space.State().Low {
 		room = min(room, d.Store.Size()/16)
 	}

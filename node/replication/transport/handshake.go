@@ -15,13 +15,14 @@ import (
 const handshakeMagic = "RAFTPEER"
 
 // The kinds of a hello, frozen. The dialer names the purpose of the connection, and the answer has one of the last two.
+// doc.go describes the whole exchange.
 const (
-	kindMessages    = 1
-	kindSnapshot    = 2
-	kindIdentity    = 3
-	kindRequests    = 4
-	kindQuestion    = 5
-	kindDescription = 6
+	kindMessages    = 1 // Raft messages
+	kindSnapshot    = 2 // one snapshot
+	kindIdentity    = 3 // only to learn which member answers at an address
+	kindRequests    = 4 // requests of clients that a follower forwards
+	kindQuestion    = 5 // one raft.Question
+	kindDescription = 6 // only to get the member's description
 	kindAccepted    = 128
 	kindRefused     = 129
 )
@@ -73,7 +74,9 @@ type hello struct {
 	intended raft.MemberID
 	refusal  refusal
 
-	unknownAddress string // not sent: the address of an answer, if only the peer itself has named it
+	// unknownAddress is not sent. In an answer, it is the address that was dialed if neither the membership nor
+	// discovery names that address, but only an earlier hello of the peer. Such an answer is not trusted yet.
+	unknownAddress string
 }
 
 // helloHeader is how a hello begins on the wire. The three strings and a checksum follow.
