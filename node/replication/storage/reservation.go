@@ -47,14 +47,15 @@ func (r Reservation) Release() {
 // repairs: commands of the user root, the operator or the leader that do not add data (kv.Store.Repairs). The last
 // part, Space.FlushBound, is left to the store's own files.
 //
-// Two counters hold the bytes of the commands in flight. Each has its own room, so that neither kind of command can
-// keep the other kind out. With three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
+// Two counters hold the bytes of the commands in flight, so that deletions and puts cannot keep each other out. With
+// three members, 160 MiB free, an OutBound of 64 MiB and a FlushBound of 32 MiB:
 //
-//	counter                            room                                 headroom
-//	repairs that delete ranges or      all space above FlushBound:          none
-//	leases, such as expiries           160 - 32 = 128 MiB
-//	all other commands                 this member's part of the space      the command's size again, so that large
-//	                                   above OutBound: (160-64)/3 = 32 MiB  commands let small ones in
+//	command                        counter     room                          headroom
+//	a repair that deletes ranges   deletions   all space above FlushBound:   none
+//	or leases, such as an expiry               160 - 32 = 128 MiB
+//	any other large deletion       deletions   this member's part of the     its size again, so that large commands
+//	all other commands             commands    space above OutBound:         let small ones in
+//	                                           (160 - 64) / 3 = 32 MiB
 //
 // The rule: a command and its headroom must fit into what the other commands of its counter leave of the room. A
 // command that is alone has nothing to wait for, and neverWaits names the commands that are exempt.
@@ -88,8 +89,12 @@ func (d *Disk) ReserveFor(ctx context.Context, c *command.Command, cluster Clust
 	r := Reservation{counter: &d.Space.reservedByCommands, bytes: ownBytes + deletion}
 	headroom := r.bytes
 	if repairs && deletesMany {
-		r.counter = &d.Space.reservedByRepairs
 		headroom = 0
+	}
+
+	// All large deletions share a counter. Each may need most of the free space, which must not be promised twice.
+	if deletion > smallDeletion || (repairs && deletesMany) {
+		r.counter = &d.Space.reservedByDeletions
 	}
 
 	// The bytes are added before they are checked. Otherwise two concurrent commands could both take the last room.

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"testing"
@@ -167,6 +168,19 @@ func TestLargeExpiryKeepsNoWriteOut(t *testing.T) {
 
 	if _, err := d.ReserveFor(t.Context(), smallPut(), Cluster{Members: 3}); err != nil {
 		t.Errorf("a put beside expiries that need all their room is refused: %v", err)
+	}
+}
+
+// The same free space is not promised to a repair and to another large deletion.
+func TestLargeDeletionsShareTheirRoom(t *testing.T) {
+	d := newLeasedDisk(t, 400)
+	d.fillWithExpiries(150 << 20)
+
+	// Without authentication, a command of this size is no repair.
+	all := command.DeleteRequest{Key: []byte("0"), End: bytes.Repeat([]byte("9"), 8<<10)}
+	deletion := &command.Command{Txn: command.Txn{Success: []command.Op{{Delete: &all}}}}
+	if _, err := d.ReserveFor(t.Context(), deletion, Cluster{Members: 3}); !errors.Is(err, outcome.ErrBusy) {
+		t.Errorf("a large deletion beside expiries that need all the room: got %v, want ErrBusy", err)
 	}
 }
 

@@ -49,9 +49,9 @@ type Space struct {
 	measuredAtBytes uint64
 
 	// In bytes, see Disk.ReserveFor.
-	reservedByRepairs  atomic.Int64 // by the deletions in flight that repair the cluster
-	reservedByCommands atomic.Int64 // by all other commands in flight
-	expired            atomic.Int64 // by all expiries since the cluster is out of space, also those that have ended
+	reservedByDeletions atomic.Int64 // by the deletions in flight that are large or repair the cluster
+	reservedByCommands  atomic.Int64 // by all other commands in flight
+	expired             atomic.Int64 // by all expiries since the cluster is out of space, also those that have ended
 }
 
 // NewSpace returns the space of a volume that was not measured yet. Open does so for its Disk.
