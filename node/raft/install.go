@@ -4,6 +4,9 @@ package raft
 // committed state and gives its sender no authority: receiving it does not make the sender the leader. The core answers
 // with Output.Install, or ignores the snapshot if it does not need it or if it is impossible.
 // A leader ignores it: its log holds everything that is committed.
+//
+// It must be the only input between two calls of Take. An installation compacts the log, which would drop entries that
+// an earlier input has appended and the log writer has not got. And Output.Commit would begin before the snapshot.
 func (c *Core) SnapshotReceived(from MemberID, start LogStart) {
 	if !c.isPossibleSnapshot(start) {
 		return

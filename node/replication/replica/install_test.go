@@ -87,3 +87,37 @@ func TestCompactionWaitsForQueuedBatches(t *testing.T) {
 		t.Fatal("the log is not compacted after the batch is written")
 	}
 }
+
+// TestSnapshotFollowsAppendInOneIteration: a member that waits for a store receives entries, and a snapshot that covers
+// them, before the owner calls Pump. The snapshot must not compact entries that the log has not got yet.
+func TestSnapshotFollowsAppendInOneIteration(t *testing.T) {
+	w := newCluster(t, 12, 3, Tuning{KeepEntries: 8})
+	w.load(60)
+	leader, h := w.leader(), w.followers()[0]
+	h.crash()
+	h.loseStore()
+
+	p, err := leader.put("missed", "v")
+	leader.must(err)
+	w.outcome(p)
+
+	h.start()
+	missed, err := leader.replica.log.Read(h.replica.BasicStatus().Last+1, 1<<20)
+	leader.must(err)
+	s := leader.replica.Status()
+	h.replica.Receive([]raft.Message{{
+		From:     leader.id,
+		To:       h.id,
+		FromBoot: s.Boot,
+		Term:     s.Term,
+		Body:     raft.Append{Prev: missed.Prev, Commit: s.Commit, Entries: missed.Entries},
+	}})
+
+	for attempt := 0; h.installed == 0; attempt++ { // a transfer may fail at random
+		if attempt == 20 {
+			t.Fatal("the snapshot is never installed")
+		}
+		leader.transferSnapshot(h)
+	}
+	w.checkEqual()
+}

@@ -340,8 +340,12 @@ func (r *Replica) InstallSnapshot(from raft.MemberID, start raft.LogStart, image
 		done <- fmt.Errorf("another snapshot is being installed: %w", outcome.ErrBusy)
 		return
 	}
+
+	// A snapshot must be the only input between two calls of Take, and the owner passes several inputs at a time.
+	r.Pump()
 	r.received = &receivedSnapshot{image: image, start: start, done: done}
 	r.core.SnapshotReceived(from, start)
+	r.Pump()
 }
 
 // HandleWritten handles the result of an iteration of the Writer.
