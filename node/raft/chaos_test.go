@@ -17,10 +17,12 @@ func Chaos(t *testing.T, seed uint64) (reached map[string]int) {
 		w.add(MemberID(id), Restored{})
 	}
 
+	w.batching = seed%3 != 0
 	for step := range 3000 {
 		w.chaosStep(step)
 	}
 
+	w.batching = false
 	w.heal()
 	w.settle(200)
 	w.checkConverged()
@@ -81,7 +83,8 @@ func (w *world) chaosStep(step int) {
 	case dice < 92:
 		w.propose(n, fmt.Sprintf("%d:%d", n.id, step))
 	case dice < 95:
-		w.read(n)
+		n.reads++
+		w.readWithRef(n, uint64(n.id)<<32|n.reads) // each boot uses the same refs again, as a real member does
 	case dice < 98:
 		w.deliverAgain()
 	default:
@@ -175,6 +178,10 @@ func (w *world) fault(n *node, dice int) {
 	case dice < 58: // the others replace it at once, and a leader goes on accepting entries that they never get
 		w.isolate(n.id, true)
 		w.reportStopped(n)
+		n.hung = w.rng.IntN(3) == 0
+		for range w.rng.IntN(30) {
+			report(func(core *Core) { core.Propose([]Proposal{{Payload: []byte("cut off")}}) })
+		}
 	case dice < 62: // one direction of one link
 		w.cut[[2]MemberID{n.id, other}] = true
 	case dice < 68:
@@ -191,6 +198,8 @@ func (w *world) fault(n *node, dice int) {
 		report(func(core *Core) { core.ReportDelay(w.rng.IntN(2 * w.tuning.ElectionTicks)) })
 	case dice < 86:
 		report(func(core *Core) { core.ReportSpace(Space{Out: w.rng.IntN(2) == 0}) })
+	case dice < 93:
+		w.isolate(n.id, false)
 	default:
 		n.hung = false
 		w.isolate(n.id, false)

@@ -302,6 +302,9 @@ func (c *Core) handleAppend(from MemberID, a Append) {
 
 	// The ack waits for the fsync (thesis §3.8). Otherwise leader A could commit an entry on B's ack and answer the
 	// client, and B could lose the entry in a power failure. B and C could then elect a leader that overwrites it.
+	//
+	// The ack includes all committed entries. A deposed leader may have other entries there, if a snapshot has shown
+	// this member a later commit. It cannot commit those on such acks: the later leader's quorum has left its term.
 	c.sendAfterPersist(from, AppendReply{Match: c.ackLimit(max(last, c.commit))})
 }
 

@@ -253,7 +253,6 @@ func (s *script) cluster() {
 
 // fillLogs adds commands of the given terms to the members' logs, after the first entry.
 func (s *script) fillLogs() {
-	s.w.handMade = true
 	for line := range strings.Lines(s.d.Input) {
 		id, terms, _ := strings.Cut(strings.TrimSpace(line), ":")
 		n := s.member(id)
@@ -267,13 +266,13 @@ func (s *script) fillLogs() {
 			n.disk.Hard.Term = max(n.disk.Hard.Term, Term(term))
 		}
 
+		s.w.rules.Assume(n.disk.Entries)
 		s.w.start(n.id)
 	}
 }
 
 // bootstrap bootstraps a cluster of one on an empty member.
 func (s *script) bootstrap(n *node) {
-	s.w.handMade = true
 	n.write(BootstrapBatch(Member{ID: n.id}))
 	s.w.start(n.id)
 }
@@ -371,7 +370,7 @@ func (s *script) send() {
 		Body:     bodies[i],
 	}
 
-	s.w.handMade = true
+	s.w.forged = true
 	s.w.inflight = append(s.w.inflight, m)
 	s.w.deliver(len(s.w.inflight) - 1)
 }

@@ -3,6 +3,7 @@ package raft
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -16,7 +17,8 @@ type world struct {
 	inflight     []Message
 	cut          map[[2]MemberID]bool
 	rules        Rules
-	handMade     bool    // a script has made up a log or a message, so the rules no longer apply
+	forged       bool    // a script has made up a message, so the rules no longer apply
+	batching     bool    // several inputs of a member may share one Take
 	committed    []Entry // committed entries by index-1, as first applied by any member
 	nextRef      uint64
 	granted      map[uint64]Index
@@ -38,6 +40,7 @@ type world struct {
 // Rules is rules.Checker. That package imports this one, so only the external test package can import it, and it sets
 // NewRules.
 type Rules interface {
+	Assume(log []Entry)
 	Started(s Status, applied Index)
 	Received(Message)
 	Stepped(Status)
@@ -70,6 +73,7 @@ type node struct {
 	disk       Restored // durable
 	queue      []job    // given to the writer, not durable
 	applied    Index
+	reads      uint64 // requested by chaosStep in this boot
 	removed    bool
 	hung       bool   // the disk answers nothing
 	commit     Index  // as last traced
@@ -109,8 +113,12 @@ func emptyWorld(t testing.TB, seed uint64, tuning Config) *world {
 
 // populate adds members that share the membership as their first, committed entry.
 func (w *world) populate(m Membership) {
-	w.rules = NewRules(m, func(err error) {
-		if !w.handMade {
+	first := m
+	if len(m.Members) == 0 {
+		first = voters(1) // a script will bootstrap member 1
+	}
+	w.rules = NewRules(first, func(err error) {
+		if !w.forged {
 			w.t.Fatal(err)
 		}
 	})
@@ -145,6 +153,7 @@ func (w *world) start(id MemberID) {
 	n.core = c
 	n.up = true
 	n.queue = nil
+	n.reads = 0
 	n.commit = c.BasicStatus().Commit
 	w.reportDisk(n, n.disk.Entries)
 	w.rules.Started(c.Status(), n.applied)
@@ -230,9 +239,13 @@ func (w *world) send(messages []Message) {
 	w.inflight = append(w.inflight, messages...)
 }
 
-// input passes in an input of a member itself.
+// input passes in an input of a member. A real member often handles several inputs before it calls Take.
 func (w *world) input(n *node, pass func(*Core)) {
 	pass(n.core)
+	if w.batching && w.rng.IntN(2) == 0 {
+		w.rules.Stepped(n.core.Status())
+		return
+	}
 	w.drain(n)
 }
 
@@ -340,7 +353,9 @@ func (w *world) endStream(i int, ok bool) {
 	var at Position
 	if ok = ok && to.up && !w.cut[[2]MemberID{s.from, s.to}]; ok {
 		w.tracef("%v->%v snapshot of %v", s.from, s.to, s.start.Position)
-		w.input(to, func(core *Core) { core.SnapshotReceived(s.from, s.start) })
+		w.drain(to) // SnapshotReceived shares its Take with no other input
+		to.core.SnapshotReceived(s.from, s.start)
+		w.drain(to)
 		at = s.start.Position
 	} else {
 		w.tracef("%v->%v snapshot of %v fails", s.from, s.to, s.start.Position)
@@ -412,6 +427,13 @@ func (w *world) check(n *node, out Output) {
 		}
 	}
 
+	for _, m := range out.Messages {
+		ack, isAck := m.Body.(AppendReply)
+		if strings.HasPrefix(kind(m.Body), "Vote") || (isAck && !ack.Rejected) {
+			w.t.Fatalf("member %v: %T does not wait for the disk", n.id, m.Body)
+		}
+	}
+
 	if rule := n.core.violatedInvariant(); rule != "" {
 		w.t.Fatalf("member %v: this invariant does not hold: %s\n%+v", n.id, rule, n.core.Status())
 	}
@@ -428,11 +450,11 @@ func (w *world) deliver(i int) {
 
 	w.tracef("%v", traced{m})
 	w.rules.Received(m)
-	if err := n.core.Step(m); err != nil {
-		w.t.Fatalf("member %v: %T from %v: %v", n.id, m.Body, m.From, err)
-	}
-
-	w.drain(n)
+	w.input(n, func(core *Core) {
+		if err := core.Step(m); err != nil {
+			w.t.Fatalf("member %v: %T from %v: %v", n.id, m.Body, m.From, err)
+		}
+	})
 }
 
 // settle syncs disks and delivers messages in order until nothing is left to do, then ticks, for the given number of
@@ -498,9 +520,13 @@ func (w *world) propose(n *node, payload string) uint64 {
 
 func (w *world) read(n *node) uint64 {
 	w.nextRef++
-	w.reads[w.nextRef] = w.rules.ReadBegan()
-	w.input(n, func(core *Core) { core.Read(w.nextRef) })
+	w.readWithRef(n, w.nextRef)
 	return w.nextRef
+}
+
+func (w *world) readWithRef(n *node, ref uint64) {
+	w.reads[ref] = w.rules.ReadBegan()
+	w.input(n, func(core *Core) { core.Read(ref) })
 }
 
 func (w *world) change(n *node, c Change) uint64 {

@@ -70,6 +70,12 @@ func (h *host) injectDiskFault() {
 		h.fillDisk()
 	}
 
+	if fault.full { // so that the end of the last segment is reached with several batches in the queue
+		for range 4 {
+			w.injectAfter(w.between(0, second), w.writeBurst)
+		}
+	}
+
 	h.backend().Set(fault.store)
 	if !fault.forever {
 		w.after(w.between(second, 15*second), func() { h.endDiskFault(fault.kind) })

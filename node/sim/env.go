@@ -140,7 +140,7 @@ func (h *host) apply() {
 
 	if result.Installed {
 		h.w.countFault("snapshot installed")
-		h.strike(3*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
+		h.strike(5*h.w.plan.TargetedFault, 200, "power lost between the switch of the store and of the log", h.crash)
 		h.storeCorrupt = false
 		h.endAlteration()
 		log := &h.checked.log
@@ -225,7 +225,9 @@ func (h *host) Events(events []raft.Event) {
 	for _, e := range events {
 		h.w.trace(h.id, "%v", e)
 		h.w.checker.rules.Emitted(h.id, e)
-		if c, ok := e.(raft.CommittedConflict); ok {
+		// A deposed leader may lack entries that were committed after its term (departure 27 in raft/divergence.md).
+		c, conflicts := e.(raft.CommittedConflict)
+		if conflicts && h.w.checker.rules.Committed().Term <= h.replica.BasicStatus().Term {
 			h.w.fail("member %d holds committed entries that its leader does not have: %v", h.id, c)
 		}
 		if _, ok := e.(replica.MessageRejected); ok {

@@ -20,6 +20,8 @@ type FaultPlan struct {
 	// TargetedFault is the rate, per million, at which an election, a joint membership or a transfer is hit by a fault
 	// as it begins.
 	TargetedFault int
+	// Batching is the rate, per million inputs, at which a member waits for further inputs before it acts.
+	Batching int
 	// CorruptChunk is the rate, per million, at which a chunk of a snapshot is corrupted on the wire.
 	CorruptChunk int
 
@@ -52,6 +54,7 @@ func recurringFaults() []recurringFault {
 		{"partition", 60, 2000, 20_000, func(w *World) { w.net.partition() }},
 		{"heal", 100, 500, 8500, func(w *World) { w.net.healPartitions() }},
 		{"follower left behind", 40, 3000, 10_000, onRunningHost(func(h *host) { h.w.net.leaveBehind(h) })},
+		{"forked log", 25, 4000, 15_000, func(w *World) { w.net.forkLog() }},
 		{"clog", 40, 500, 10_000, onLink((*network).clog)},
 		{"throttle", 30, 1000, 15_000, onLink((*network).throttle)},
 		{"misdirect", 30, 500, 10_000, onLink((*network).misdirect)},
@@ -133,6 +136,7 @@ func RandomFaultPlan(rng *rand.Rand) FaultPlan {
 		CrashAnywhere: rate(40, 20, 1000),
 		TargetedFault: rate(60, 20_000, 300_000),
 		CorruptChunk:  rate(40, 5000, 100_000),
+		Batching:      rate(50, 100_000, 900_000),
 		Members:       []int{1, 3, 3, 3, 5}[rng.IntN(5)],
 		KeepEntries:   []uint64{8, 30, 10_000}[rng.IntN(3)],
 		TailBytes:     []int{256, 4 << 10, 32 << 20}[rng.IntN(3)],

@@ -254,8 +254,19 @@ func (h *host) later(delay int64, do func()) {
 func (h *host) stepLater(delay int64, do func()) {
 	h.later(delay, func() {
 		do()
-		h.pump()
+		h.endStep()
 	})
+}
+
+// endStep runs the replica after an input: at once, or a little later, so that further inputs may come first. Package
+// runner also delivers all that has arrived before it runs the replica.
+func (h *host) endStep() {
+	if h.stopped || h.w.noFaults || !h.w.chance(h.w.plan.Batching) {
+		h.pump()
+		return
+	}
+	h.w.checker.check(h)
+	h.later(h.w.between(0, millisecond), h.pump)
 }
 
 // strike schedules a fault of this run of the process, like World.strike, and counts it under a name.

@@ -16,6 +16,17 @@ func (h *host) doHousekeeping() {
 	_, _ = h.propose(h.housekeepingCommand())
 }
 
+// writeBurst proposes many commands at the leader within a few milliseconds, so that batches queue up at the disks.
+func (w *World) writeBurst() {
+	leader := w.leader()
+	if leader == nil {
+		return
+	}
+	for range w.rng.IntN(100) {
+		leader.later(w.between(0, 10*millisecond), leader.doHousekeeping)
+	}
+}
+
 // propose proposes a command at a host's replica. After an error the command is certainly not executed.
 func (h *host) propose(c command.Command) (*replica.Proposal, error) {
 	p, err := h.replica.Register(c, h.replica.Now())

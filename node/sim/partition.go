@@ -36,6 +36,22 @@ func (n *network) leaveBehind(h *host) {
 	n.w.after(n.w.between(second, 5*second), func() { x.cut = false })
 }
 
+// forkLog cuts the leader off, and lets it and its successor append many entries. The old leader may then need a
+// snapshot that conflicts with its log.
+func (n *network) forkLog() {
+	leader := n.w.leader()
+	if leader == nil {
+		return
+	}
+
+	for l, x := range n.all() {
+		x.cut = l.from == leader.id || l.to == leader.id
+	}
+	n.w.countFault("log forked")
+	n.w.writeBurst()
+	n.w.injectAfter(n.w.between(second, 2*second), n.w.writeBurst)
+}
+
 func (n *network) shapes() []shape {
 	one := pick(n.w, n.w.hosts).id
 	half := map[raft.MemberID]bool{}

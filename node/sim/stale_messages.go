@@ -34,7 +34,7 @@ func (h *host) receive(m raft.Message, newBoot bool) {
 			h.id, h.boot, m.Body, m.From, m.ToBoot, before)
 	}
 
-	h.pump()
+	h.endStep()
 }
 
 // isSameState compares what a message can change immediately.

@@ -20,6 +20,15 @@ func New(first raft.Membership, fail func(error)) *Checker {
 	}
 }
 
+// Assume adds the terms of a log that a test has made up, as if leaders had been elected in them.
+func (c *Checker) Assume(log []raft.Entry) {
+	for i := 1; i < len(log); i++ {
+		if c.terms[log[i].Term] == nil {
+			c.terms[log[i].Term] = &term{base: raft.Position{Index: log[i-1].Index, Term: log[i-1].Term}}
+		}
+	}
+}
+
 // report is where the results of a Checker go.
 type report struct {
 	fail    func(error)
@@ -63,6 +72,7 @@ func newInbox(boot raft.Boot) inbox {
 		votes:      map[origin]bool{},
 		acks:       map[origin]raft.Index{},
 		rounds:     map[origin]uint64{},
+		asked:      map[origin]uint64{},
 	}
 }
 

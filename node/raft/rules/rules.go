@@ -38,7 +38,7 @@ import (
 type Checker struct {
 	members     map[raft.MemberID]*member
 	terms       map[raft.Term]*term      // each term that has a leader
-	contents    map[raft.Position]uint32 // the checksum of each entry that has reached a disk
+	contents    map[raft.Position]uint32 // the checksum of each entry that was written or sent
 	memberships []membership             // each membership entry, in the order of their creation
 	committed   raft.Position            // the newest entry that any leader has committed
 
@@ -96,6 +96,7 @@ type inbox struct {
 	votes      map[origin]bool
 	acks       map[origin]raft.Index // the highest index that a follower has acknowledged
 	rounds     map[origin]uint64     // the newest read round that a follower has answered
+	asked      map[origin]uint64     // the newest read round that a leader has sent while this member was not in a later term
 	timeoutNow raft.Term             // the last term whose leader has told it to campaign
 }
 
@@ -158,6 +159,10 @@ func (c *Checker) Received(msg raft.Message) {
 	case raft.AppendReply:
 		if !b.Rejected {
 			in.acks[from] = max(in.acks[from], b.Match)
+		}
+	case raft.Heartbeat:
+		if msg.Term >= m.memory.term {
+			in.asked[from] = max(in.asked[from], b.Read)
 		}
 	case raft.HeartbeatReply:
 		in.rounds[from] = max(in.rounds[from], b.Read)
@@ -245,6 +250,7 @@ func (c *Checker) Sent(msg raft.Message) {
 		}
 	case raft.Append:
 		c.checkLeads(m, msg.Term)
+		c.checkEntries(m, b.Prev, b.Entries)
 	case raft.Heartbeat:
 		c.checkHeartbeat(m, msg, b)
 	case raft.AppendReply:
@@ -253,9 +259,12 @@ func (c *Checker) Sent(msg raft.Message) {
 		}
 	case raft.HeartbeatReply:
 		if b.Read != 0 {
-			c.require(m, "a member answers a read round only while it is in the term of that round (§3.3, §6.4)",
-				msg.Term == m.memory.term && c.terms[msg.Term] != nil && c.terms[msg.Term].leader == msg.To)
+			c.require(m, "a member answers a read round only if it had not left the term of that round (§3.3, §6.4)",
+				b.Read <= m.inbox.asked[origin{msg.To, msg.Term}])
 		}
+	case raft.SnapshotRequest:
+		c.require(m, "a request for a snapshot names an entry that its sender knows to be committed (departure 27)",
+			b.Committed.Index <= m.memory.commit && (b.Committed.Index == 0 || c.isCommitted(b.Committed)))
 	}
 }
 
@@ -350,8 +359,10 @@ func (c *Checker) checkHeartbeat(m *member, msg raft.Message, b raft.Heartbeat) 
 	if !c.checkLeads(m, msg.Term) {
 		return
 	}
-	c.require(m, "a heartbeat commits only entries that its receiver has acknowledged (departure 17)",
-		b.Commit <= m.inbox.acks[origin{msg.To, msg.Term}])
+	if msg.ToBoot >= m.inbox.peerBoots[msg.To] { // otherwise its receiver drops it
+		c.require(m, "a heartbeat commits only entries that its receiver has acknowledged (departure 17)",
+			b.Commit <= m.inbox.acks[origin{msg.To, msg.Term}])
+	}
 
 	t := c.terms[msg.Term]
 	if _, sentBefore := t.rounds[b.Read]; b.Read != 0 && !sentBefore {
@@ -414,7 +425,11 @@ func (c *Checker) checkAck(m *member, t raft.Term, index raft.Index) {
 
 // Wrote reports that a member has entries on its disk, after the entry at prev.
 func (c *Checker) Wrote(id raft.MemberID, prev raft.Position, entries []raft.Entry) {
-	m := c.member(id)
+	c.checkEntries(c.member(id), prev, entries)
+}
+
+// checkEntries checks entries that a member has written or sent.
+func (c *Checker) checkEntries(m *member, prev raft.Position, entries []raft.Entry) {
 	for _, e := range entries {
 		at := raft.Position{Index: e.Index, Term: e.Term}
 		if _, known := c.contents[at]; !known {
