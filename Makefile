@@ -141,8 +141,7 @@ test-integration: build bin/devcluster ## run the tests of large volumes, and wi
 	@$(BIN)/devcluster tool etcd etcdctl etcdutl kube-apiserver kube-controller-manager kubectl helm versitygw > /dev/null
 	hack/scripts/test-tagged.sh integration -timeout 30m -skip '^($(SIGNER_TESTS))$$'
 	cd hack/devcluster && $(GO_TEST) ./...
-	cd hack/stress && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
-	cd hack/e2e && $(GO_TEST) -count=1 ./...
+	cd hack/e2e && RAFTSMAN_DIFF=$(BIN)/raftsman $(GO_TEST) -count=1 ./...
 	$(MAKE) suite RUN=clients
 	$(MAKE) suite RUN=storage
 
@@ -229,22 +228,22 @@ fuzz-planner: ## test the operator's planner with a million random clusters and 
 ## OPS=100000  FLAGS=--help;  OPS=0: only who gets access
 .PHONY: diff
 diff: build bin/devcluster ## send the same random requests to etcd and Raftsman, and compare responses
-	cd hack/stress && go build -o $(BIN)/diff ./diff
+	cd hack/e2e && go build -o $(BIN)/diff ./diff
 	etcd=$$($(BIN)/devcluster tool etcd) && \
-		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/stress/diff/testdata \
+		$(search) $(BIN)/diff --raftsman $(BIN)/raftsman --etcd $$etcd --out hack/e2e/diff/testdata \
 		--seed $(SEED) $(if $(OPS),--ops $(OPS)) $(FLAGS)
 
 ## RUN=PATTERN  ALL=yes  CYCLES=200  SOAK=10m
 .PHONY: torture
 torture: build ## kill real members, damage their files, hang and fill their disks (root)
-	cd hack/stress && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 60m \
+	cd hack/e2e && RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 60m \
 		-run 'TestTorture/$(quoted_run)' -torture.cycles $(or $(CYCLES),10) $(if $(ALL)$(RUN),-torture.all) \
 		-torture.seed $(SEED) $(if $(SOAK),-torture.soak $(SOAK))
 
 ## RUN=PATTERN  FOR=1m
 .PHONY: hostile
 hostile: build ## attack small members with generated requests for 20 minutes (root)
-	cd hack/stress && go build -o $(BIN)/hostile ./hostile
+	cd hack/e2e && go build -o $(BIN)/hostile ./hostile
 	$(search) $(BIN)/hostile --raftsman $(BIN)/raftsman --for $(or $(FOR),20m) --seed $(SEED) \
 		$(if $(RUN),--verbose --only '$(quoted_run)')
 
@@ -262,7 +261,7 @@ bench: ## compare throughput, latency and CPU time with etcd
 partial-failures: build bin/devcluster ## compare with etcd what clients notice of faults and restarts (root)
 	{ command -v ip && command -v haproxy; } > /dev/null || \
 		{ apt-get update -qq && apt-get install -y -qq --no-install-recommends iproute2 haproxy; }
-	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/stress && \
+	etcd=$(if $(filter raftsman,$(SYSTEM)),,$$($(BIN)/devcluster tool etcd)) && cd hack/e2e && \
 		RAFTSMAN_TORTURE=$(BIN)/raftsman $(search) $(GO_TEST) ./torture -count=1 -v -timeout 0 -run TestPartialFailures \
 		-partial -partial.etcd "$$etcd" -partial.rows '$(quoted_run)' -partial.system '$(SYSTEM)' \
 		$(if $(PARALLEL),-partial.parallel $(PARALLEL)) $(if $(SEED),-torture.seed $(SEED)) \

@@ -1,6 +1,6 @@
 version: 2
 updates:
-  # These modules change together: four below hack import the main module, and the programs use the versions of
+  # These modules change together: three below hack import the main module, and the programs use the versions of
   # its dependencies, so that these are compiled only once.
   - package-ecosystem: gomod
     directories:
@@ -11,7 +11,6 @@ updates:
       - /hack/devcluster/programs/kube
       - /hack/e2e
       - /hack/kubestorage
-      - /hack/stress
     schedule:
       interval: weekly
     groups:

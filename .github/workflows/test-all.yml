@@ -38,5 +38,5 @@ jobs:
           name: reports
           path: |
             dist/searches
-            hack/stress/out
+            hack/e2e/out
           if-no-files-found: ignore

@@ -12,7 +12,7 @@ import (
 
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/history"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/node/backup/format"
 )
 

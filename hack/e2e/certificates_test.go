@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // certManager follows docs/guides/certificates.md with the real controllers of cert-manager: the cluster gets their

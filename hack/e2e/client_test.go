@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // clientPod returns the Pod in which the clients of most scenarios run.

@@ -25,7 +25,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // platformRules are what a platform team puts into a namespace before its users install anything. The quota has room

@@ -11,7 +11,7 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // install follows docs/get-started/kubernetes.md: it installs the operator, creates a cluster and writes a key.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // badImage sets an image that does not exist. This stops one member and no more, and the cluster recovers once the

@@ -15,8 +15,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/history"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/history"
+	"raftsman.dev/hack/e2e/load"
 )
 
 const (

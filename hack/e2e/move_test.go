@@ -8,7 +8,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // egressToSource lets the members of a new cluster reach the cluster that they copy.

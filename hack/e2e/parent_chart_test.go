@@ -12,7 +12,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // installShop installs or upgrades testdata/shop with one of its files of values, and waits for its cluster and its

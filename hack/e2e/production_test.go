@@ -17,7 +17,7 @@ import (
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/controllers/resource"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/node/backup/etcdclient"
 )
 

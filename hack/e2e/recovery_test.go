@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/history"
+	"raftsman.dev/hack/e2e/history"
 )
 
 // recovered destroys two of three disks at a random moment under load, and follows docs/guides/recovery.md. It does so

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 	"raftsman.dev/node/backup/format"
 )
 

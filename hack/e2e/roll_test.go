@@ -7,7 +7,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // roll changes the Pod template under load. Every Pod is replaced, one after the other and the leader last, with little

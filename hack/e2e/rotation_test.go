@@ -12,7 +12,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // rotation takes a cluster with certificates of one minute from plain-text clients to TLS, rotates its CAs, and goes

@@ -21,7 +21,7 @@ import (
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/e2e/internal/scan"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // The ports of members and operator besides clientPort.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/admin"
-	"raftsman.dev/hack/stress/history"
+	"raftsman.dev/hack/e2e/history"
 )
 
 const fresh = `apiVersion: v1

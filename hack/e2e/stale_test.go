@@ -9,7 +9,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // unmanagedNamespace holds three members without an operator. They use their Pods' IPs as addresses in the membership.

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // kind classifies an operation on a cluster by its permitted effect on clients.

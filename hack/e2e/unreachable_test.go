@@ -13,7 +13,7 @@ import (
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // directClient is a connection to a member through its own node. It still works when the Pod is isolated from all other

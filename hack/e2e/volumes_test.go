@@ -14,7 +14,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	api "raftsman.dev/api/v1beta1"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 // reportedWithin is the maximum time until the status reports a lost quorum.

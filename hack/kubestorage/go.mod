@@ -5,7 +5,7 @@ go 1.26.8
 
 replace (
 	raftsman.dev => ../..
-	raftsman.dev/hack/stress => ../stress
+	raftsman.dev/hack/e2e => ../e2e
 )
 
 require (
@@ -14,7 +14,7 @@ require (
 	google.golang.org/grpc v1.85.0
 	k8s.io/apiserver v0.37.2
 	raftsman.dev v0.0.0-00010101000000-000000000000
-	raftsman.dev/hack/stress v0.0.0-00010101000000-000000000000
+	raftsman.dev/hack/e2e v0.0.0-00010101000000-000000000000
 )
 
 require (

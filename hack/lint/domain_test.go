@@ -33,7 +33,7 @@ func TestDomainIsOnlyAName(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if entry.IsDir() && within(path, ".git", "bin", "dist", "hack/e2e/out", "hack/stress/out") {
+		if entry.IsDir() && within(path, ".git", "bin", "dist", "hack/e2e/out") {
 			return fs.SkipDir
 		}
 		if !entry.Type().IsRegular() || path == "hack/lint/domain_test.go" {

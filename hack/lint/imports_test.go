@@ -265,7 +265,7 @@ func TestLayersAreListed(t *testing.T) {
 // TestPlainTestsNeedOnlyGo: in the main module, only tests with the build tag integration use other programs.
 func TestPlainTestsNeedOnlyGo(t *testing.T) {
 	for _, file := range sources(t) {
-		if within(file.path, "hack/e2e", "hack/devcluster", "hack/stress") {
+		if within(file.path, "hack/e2e", "hack/devcluster") {
 			continue
 		}
 

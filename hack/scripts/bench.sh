@@ -23,16 +23,16 @@ usage: make bench [RUN=NAME] [OPTION=VALUE ...] [FLAGS='...']
               CLUSTERS=20    number of RaftClusters (default 100)
               IDLE=1m        duration of the idle phase (default 10m)
 
-FLAGS=--help lists the flags of the first six. See also doc.go in hack/stress/bench and hack/stress/hostile.
+FLAGS=--help lists the flags of the first six. See also doc.go in hack/e2e/bench and hack/e2e/hostile.
 END
 }
 
 bin=$PWD/bin
 
-# build PROGRAM builds raftsman and a program of hack/stress.
+# build PROGRAM builds raftsman and a program of hack/e2e.
 build() {
   make --no-print-directory build
-  go build -C hack/stress -o "$bin/$1" "./$1"
+  go build -C hack/e2e -o "$bin/$1" "./$1"
 }
 
 # tool NAME prints the path of another project's program, and builds it if necessary.

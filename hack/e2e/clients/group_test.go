@@ -16,7 +16,7 @@ import (
 
 	"raftsman.dev/api/pki"
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/node/server/etcdapi"
 )
 

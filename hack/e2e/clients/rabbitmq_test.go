@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"raftsman.dev/api/pki"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/node/server/certs"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // A quantity has levelled off if its mean in the last third of the run exceeds its mean in the middle third by at most

@@ -23,7 +23,7 @@ import (
 
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"raftsman.dev/hack/stress/members"
-	"raftsman.dev/hack/stress/plots"
+	"raftsman.dev/hack/e2e/members"
+	"raftsman.dev/hack/e2e/plots"
 )
 
 var systems = []string{"raftsman", "etcd"}

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // checkRestore restores the newest state into a new member, and compares its keys, values, revisions and lease IDs with

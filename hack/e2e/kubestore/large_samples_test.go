@@ -14,7 +14,7 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // largeResult is all that a run on one system has recorded.

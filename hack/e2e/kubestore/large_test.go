@@ -12,8 +12,8 @@ import (
 
 	"raftsman.dev/cmd/raftsman/launch"
 	"raftsman.dev/hack/e2e/internal/kube"
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/hack/programs"
-	"raftsman.dev/hack/stress/members"
 )
 
 const (

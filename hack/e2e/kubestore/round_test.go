@@ -16,7 +16,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"raftsman.dev/hack/e2e/internal/kube"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 const (

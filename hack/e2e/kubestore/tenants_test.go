@@ -32,8 +32,8 @@ import (
 	"raftsman.dev/api/pki"
 	"raftsman.dev/controllers/cluster/authority"
 	"raftsman.dev/hack/docpage"
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/hack/recipes"
-	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/server/certs"
 )
 

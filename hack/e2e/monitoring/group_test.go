@@ -22,7 +22,7 @@ import (
 	"raftsman.dev/controllers/resource"
 	"raftsman.dev/hack/e2e/internal/kube"
 	"raftsman.dev/hack/e2e/internal/prometheus"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/node/nodetest"
 	"raftsman.dev/node/server/certs"
 )

@@ -17,7 +17,7 @@ import (
 
 	"raftsman.dev/api/admin"
 	"raftsman.dev/cmd/raftsman/launch"
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // Environment variables that hack/scripts/page.sh sets.

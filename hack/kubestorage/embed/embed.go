@@ -11,7 +11,7 @@ import (
 	"os"
 	"time"
 
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // Config has the settings that the tests use.

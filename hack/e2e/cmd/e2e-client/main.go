@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"raftsman.dev/hack/e2e/internal/scan"
-	"raftsman.dev/hack/stress/load"
+	"raftsman.dev/hack/e2e/load"
 )
 
 func run(ctx context.Context, address string) error {

@@ -15,7 +15,7 @@ import (
 	"syscall"
 	"time"
 
-	"raftsman.dev/hack/stress/members"
+	"raftsman.dev/hack/e2e/members"
 )
 
 // Dev is a development cluster.

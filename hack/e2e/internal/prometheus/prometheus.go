@@ -15,8 +15,8 @@ import (
 
 	"sigs.k8s.io/yaml"
 
+	"raftsman.dev/hack/e2e/members"
 	"raftsman.dev/hack/programs"
-	"raftsman.dev/hack/stress/members"
 	"raftsman.dev/node/nodetest"
 )
 

@@ -1,0 +1,46 @@
+// Package torture tests real processes of the production binary under faults: it kills all of them repeatedly, damages
+// their files, and makes their disks hang, fail and fill up. Meanwhile, clients put a recorded load on the three
+// members. The history must be linearizable and contain every acknowledged write. The package has only tests. Run them
+// with `make torture`, as root on Linux. They run in their own mount and process namespaces, so that no process or
+// mount remains. The faults of disks run twice, the second time on ext4 with a journal (RUN=journal).
+//
+// `make partial-failures` runs TestPartialFailures. It measures what clients notice of a restart, or of one slow or
+// broken link, disk or CPU, and prints a table. partial_trial_test.go runs one row. The table has two halves:
+//
+//   - Severe faults last, so clients must move to healthy members. partial_rows_test.go lists them, and
+//     partial_table_test.go defines the figures and their bounds.
+//   - Mild faults are short or slow all members alike, so clients must notice only a delay. partial_generate_test.go
+//     draws them from seeds, and partial_mild_test.go has the checks. They are the faults that a test in virtual time
+//     cannot cause: a paused process, a frozen file system, and a shortage of CPU time.
+//
+// The severe rows are also judged by etcd: no kind of client (partial_kinds_test.go) may lose more requests, streams or
+// leases than in three stored runs of etcd. partial_counts_test.go defines the noise, and lists the exceptions. A row
+// that loses more runs once more, and fails if the same loss is too high again. Record etcd again, on a quiet machine,
+// after a change to a row, to the clients or to etcd's version.
+//
+// A seed repeats the settings, the fault and the work, but not the scheduling. If a mild row fails while the machine
+// is busy, it runs once more, alone, and the table says so. The machine counts as busy if the test's own timers were
+// late, or if puts were slow before the fault.
+//
+// The table and the logs are written below hack/e2e/out.
+//
+// # Options of make torture
+//
+//	ALL=yes     all scenarios, not only the short ones
+//	RUN=log     the scenarios whose names match this regular expression
+//	CYCLES=200  number of cycles in which all members are killed, or a leader is stopped (default 10)
+//	SOAK=10m    run greedy clients for this long
+//	SEED=N      repeat the run with this seed
+//
+// # Options of make partial-failures
+//
+//	RUN=severe       only the severe half; RUN=mild for the other
+//	RUN=fsync        the rows whose names match this regular expression
+//	SEED=N           only the mild row with this seed
+//	TRIALS=200       number of mild rows (default 40); with SEED, their seeds begin at N
+//	SYSTEM=raftsman  only raftsman, or only etcd; by default etcd runs only the mild rows
+//	RECORD=all       run the severe rows that RUN selects three times on etcd, and store the counts in testdata;
+//	                 RECORD=missing makes only the runs that are not stored yet
+//	PARALLEL=4       number of clusters that run at the same time (default 12), each with up to 600 MB of memory;
+//	                 rows with a heavy load run alone
+package torture
