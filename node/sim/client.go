@@ -169,7 +169,7 @@ func put(key, value string) []command.Op {
 func (c *client) propose(txn command.Txn) {
 	p, err := c.member.propose(command.Command{Txn: txn})
 	if err != nil {
-		c.scheduleNext() // certainly not done
+		c.rejected()
 		return
 	}
 	awaitAnswer(c, p.Done(), func(o replica.Outcome) {
@@ -186,7 +186,7 @@ func (c *client) propose(txn command.Txn) {
 		case errors.Is(o.Err, outcome.ErrUnknown) || errors.Is(o.Err, outcome.ErrStopped):
 			c.unknown()
 		default:
-			c.scheduleNext() // certainly not done
+			c.rejected()
 		}
 	})
 }
@@ -249,6 +249,14 @@ func (c *client) answered() {
 	c.readSerializable(op.Key)
 }
 
+// rejected records a write that certainly has no effect, and continues with the next request.
+func (c *client) rejected() {
+	if key := c.pending.Key; strings.HasPrefix(key, "own-") && !c.w.checker.repeated[key] {
+		c.w.checker.rejected = append(c.w.checker.rejected, key)
+	}
+	c.scheduleNext()
+}
+
 // unknown records a request of unknown outcome and continues with the next one.
 func (c *client) unknown() {
 	c.recordUnknown()
@@ -261,6 +269,9 @@ func (c *client) recordUnknown() {
 	if op := c.pending; op.Kind != Get {
 		op.Unknown = true
 		c.history = append(c.history, *op)
+		if strings.HasPrefix(op.Key, "own-") {
+			c.w.checker.unanswered = append(c.w.checker.unanswered, op.Key)
+		}
 		if c.w.rng.IntN(3) == 0 {
 			c.retry = op
 		}

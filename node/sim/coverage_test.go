@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -145,5 +146,21 @@ func (s *summary) checkCoverage(t *testing.T) {
 		if elapsed >= time.Hour && n < minPerHour && !*pebble {
 			t.Errorf("in %v fault %q occurred %d times, want at least %d", elapsed, l.name, n, minPerHour)
 		}
+	}
+}
+
+// TestEveryRecoveryOccurs: a search in which members never needed one of their ways to recover would pass without
+// testing it. The seeds are fixed, so that the result does not depend on chance.
+func TestEveryRecoveryOccurs(t *testing.T) {
+	t.Parallel()
+	const maxSeeds = 100
+	missing := []string{"snapshot installed", "lost entries repaired", "damaged store quarantined"}
+
+	for seed := uint64(1); len(missing) > 0 && !t.Failed(); seed++ {
+		if seed > maxSeeds {
+			t.Fatalf("%q did not occur in %d seeds", missing, maxSeeds)
+		}
+		faults := run(t, seed, false, nil).Faults
+		missing = slices.DeleteFunc(missing, func(name string) bool { return faults[name] > 0 })
 	}
 }

@@ -222,6 +222,9 @@ func (h *host) Removed() {}
 
 // Events writes the events to the trace and passes them to the checks and the targeted faults.
 func (h *host) Events(events []raft.Event) {
+	if len(events) == 0 {
+		h.w.fail("member %d reports an empty list of events", h.id)
+	}
 	for _, e := range events {
 		h.w.trace(h.id, "%v", e)
 		h.w.checker.rules.Emitted(h.id, e)

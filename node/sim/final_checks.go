@@ -5,17 +5,13 @@ import (
 	"fmt"
 )
 
-// checkFinalStates checks the group after all faults have ended: every member has all acknowledged writes, and all
-// states are equal.
+// checkFinalStates checks the group after all faults have ended: every member has the right writes, and all states
+// are equal.
 func (c *stateChecker) checkFinalStates(members []*host) error {
 	var hash uint64
 	for i, h := range members {
-		for key, want := range c.acked {
-			got, _, err := h.readKey(key)
-			if err != nil || got != want {
-				return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged",
-					h.id, got, key, err, want)
-			}
+		if err := c.checkWrites(h); err != nil {
+			return err
 		}
 
 		h.checkStore()
@@ -29,6 +25,27 @@ func (c *stateChecker) checkFinalStates(members []*host) error {
 		} else if sum != hash {
 			return fmt.Errorf("at index %d member %d has state %x, member %d has %x",
 				at, h.id, sum, members[0].id, hash)
+		}
+	}
+	return nil
+}
+
+// checkWrites checks the keys that are written once: a member has every acknowledged write, no rejected write, and no
+// write twice. readKey reports the last.
+func (c *stateChecker) checkWrites(h *host) error {
+	for key, want := range c.acked {
+		if got, _, err := h.readKey(key); err != nil || got != want {
+			return fmt.Errorf("member %d has %q for %s (error: %v), but %q was acknowledged", h.id, got, key, err, want)
+		}
+	}
+	for _, key := range c.rejected {
+		if got, _, err := h.readKey(key); err != nil || got != "" {
+			return fmt.Errorf("member %d has %q for %s (error: %v), but the write was rejected", h.id, got, key, err)
+		}
+	}
+	for _, key := range c.unanswered {
+		if _, _, err := h.readKey(key); err != nil {
+			return fmt.Errorf("member %d: %w", h.id, err)
 		}
 	}
 	return nil

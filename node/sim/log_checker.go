@@ -140,6 +140,7 @@ func (c *stateChecker) readBack(h *host) {
 	from := max(log.start+1, before-min(before, appended)+1)
 	if stats.Repaired != log.repaired {
 		// The repaired entry may be anywhere, and entries of the same run may have truncated the end.
+		h.w.countFault("lost entries repaired")
 		log.repaired = stats.Repaired
 		from = log.start + 1
 	} else if appended == 0 {

@@ -14,6 +14,9 @@ type stateChecker struct {
 	stateHashes map[uint64]observedHash
 	// acked are the acknowledged writes: keys that are written once, with their values.
 	acked map[string]string
+	// rejected and unanswered are the other keys that are written once: those whose write has certainly failed, and
+	// those whose write has an unknown outcome.
+	rejected, unanswered []string
 	// repeated are the keys whose write a client has sent twice.
 	repeated map[string]bool
 }

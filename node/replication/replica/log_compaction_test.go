@@ -38,7 +38,7 @@ func (w *world) putWithoutTicks(h *host, key string) {
 		default:
 		}
 		for len(w.inflight) > 0 {
-			w.deliver(0)
+			w.deliver()
 		}
 		for _, id := range w.ids {
 			w.hosts[id].step()

@@ -13,21 +13,6 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// damageCount counts entries and stores that disks have lost, and those that were restored from peers.
-type damageCount struct{ lost, repaired, stores, rebuilt int }
-
-func (a *damageCount) add(b damageCount) {
-	a.lost = a.lost + b.lost
-	a.repaired = a.repaired + b.repaired
-	a.stores = a.stores + b.stores
-	a.rebuilt = a.rebuilt + b.rebuilt
-}
-
-// intact reports whether a member is up, has lost no entries and has a store.
-func (h *host) intact() bool {
-	return h.up() && h.replica.BasicStatus().Lost == 0 && !h.replica.BasicStatus().Rebuilding && !h.loseEntries
-}
-
 // fixedSalt keeps the bytes of the logs the same in every run.
 func fixedSalt() uint64 { return 0x5a17 }
 
@@ -60,13 +45,6 @@ func (h *host) corruptEntries() {
 	got, err := h.read(h.log.Crash(h.w.rng))
 	if err != nil || got.Hard != want.Hard || got.LogStart.Position.Index+raft.Index(len(got.Entries)) != last {
 		h.log = sound
-		return
-	}
-
-	for i := range got.Entries {
-		if got.Entries[i].Lost() {
-			h.w.damages.lost++
-		}
 	}
 }
 
@@ -100,24 +78,8 @@ func (h *host) flip(e raft.Entry) {
 	}
 }
 
-// damage makes a member that is down lose entries or its store, if all others are undamaged.
-func (w *world) damage(h *host) {
-	for _, id := range w.ids {
-		if x := w.hosts[id]; x != h && !x.intact() {
-			return
-		}
-	}
-	switch w.rng.IntN(4) {
-	case 0, 1:
-		h.loseEntries = true
-	case 2:
-		h.loseStore()
-	}
-}
-
 func (h *host) loseStore() {
 	h.disk = pebblefs.NewCrashableMem()
-	h.w.damages.stores++
 }
 
 // load writes values until logs have been compacted.

@@ -2,12 +2,10 @@ package replica
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 
-	"raftsman.dev/hack/seeds"
 	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/outcome"
@@ -257,123 +255,5 @@ func TestStoreBehindLog(t *testing.T) {
 	})
 	if !errors.Is(err, kv.ErrCorrupt) {
 		t.Fatalf("accepted: %v", err)
-	}
-}
-
-var chaosSeeds = flag.Int("replica.seeds", seeds.Count(40), "seeds of TestChaos")
-
-// write is one client's operation and its outcome.
-type write struct {
-	key, value string
-	p          *Proposal
-	outcome    *Outcome
-}
-
-// Message loss, duplication, reordering, partitions and power failures. At the end all acknowledged writes are there,
-// each command was applied at most once, and all members have the same state. The logs are short, so that snapshots are
-// needed.
-func TestChaos(t *testing.T) {
-	snapshots := 0
-	var total damageCount
-	for seed := range uint64(*chaosSeeds) {
-		snapshots += chaos(t, seed, &total)
-	}
-
-	if snapshots == 0 && *chaosSeeds >= 40 {
-		t.Error("no seed installed a snapshot: too few faults")
-	}
-
-	t.Logf("%+v", total)
-	if *chaosSeeds >= 40 && (total.repaired < 40 || total.rebuilt < 10) {
-		t.Errorf("%+v: too little damage", total)
-	}
-}
-
-func chaos(t *testing.T, seed uint64, total *damageCount) (snapshots int) {
-	w := newCluster(t, seed, 3, Tuning{KeepEntries: 8})
-	defer func() { total.add(w.damages) }()
-
-	var writes []*write
-	for i := range 1500 {
-		w.iterate(10)
-		w.injectFault()
-		if i%4 == 0 {
-			if h := w.hosts[w.ids[w.rng.IntN(3)]]; h.up() {
-				x := &write{key: fmt.Sprint("k", len(writes)), value: fmt.Sprint("v", len(writes))}
-				if p, err := h.put(x.key, x.value); err == nil {
-					x.p = p
-					writes = append(writes, x)
-				}
-			}
-		}
-
-		for _, x := range writes {
-			x.poll()
-		}
-	}
-
-	clear(w.partitioned)
-	for _, id := range w.ids {
-		if h := w.hosts[id]; !h.up() {
-			h.start()
-		}
-	}
-
-	w.checkEqual()
-	acked := 0
-	for _, x := range writes {
-		x.poll()
-		for _, id := range w.ids {
-			value, version := w.hosts[id].value(x.key)
-			if x.outcome != nil && x.outcome.Err == nil && value != x.value {
-				t.Fatalf("seed %d: member %d has %q at %s, %q was acknowledged", seed, id, value, x.key, x.value)
-			}
-			if version > 1 {
-				t.Fatalf("seed %d: the one write to %s was applied %d times", seed, x.key, version)
-			}
-			if version > 0 && x.outcome != nil &&
-				(errors.Is(x.outcome.Err, outcome.ErrNoLeader) || errors.Is(x.outcome.Err, outcome.ErrBusy)) {
-				t.Fatalf("seed %d: %s was refused (%v) and applied all the same", seed, x.key, x.outcome.Err)
-			}
-		}
-		if x.outcome != nil && x.outcome.Err == nil {
-			acked++
-		}
-	}
-
-	if acked == 0 {
-		t.Fatalf("seed %d: not one of %d writes was acknowledged", seed, len(writes))
-	}
-
-	for _, id := range w.ids {
-		snapshots += w.hosts[id].installed
-		w.damages.repaired += int(w.hosts[id].replica.BasicStatus().Repaired)
-	}
-
-	return snapshots
-}
-
-func (x *write) poll() {
-	select {
-	case o := <-x.p.Done():
-		x.outcome = &o
-	default:
-	}
-}
-
-// injectFault stops, damages, partitions and restores members, never all of them for long.
-func (w *world) injectFault() {
-	h := w.hosts[w.ids[w.rng.IntN(len(w.ids))]]
-	n := w.rng.IntN(1000)
-	switch {
-	case n < 8 && h.up():
-		h.crash()
-		w.damage(h)
-	case n < 60 && !h.up():
-		h.start()
-	case n < 70:
-		w.partitioned[h.id] = true
-	case n < 110:
-		delete(w.partitioned, h.id)
 	}
 }

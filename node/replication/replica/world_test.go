@@ -17,7 +17,7 @@ import (
 )
 
 // world is a group of replicas with real logs and real stores on in-memory disks. The seed decides which member runs
-// next, which messages arrive, and when power fails.
+// next, and the order of messages. Each test injects its own faults; the search with random faults is package sim.
 type world struct {
 	t           *testing.T
 	rng         *rand.Rand
@@ -27,7 +27,6 @@ type world struct {
 	inflight    []raft.Message
 	partitioned map[raft.MemberID]bool // these members receive and send nothing
 	tuning      Tuning
-	damages     damageCount
 }
 
 // host is one member: its disks, which survive a power failure, and its running parts, which do not.
@@ -127,7 +126,6 @@ func (h *host) start() {
 
 // crash simulates a power failure: unsynced data is kept or lost at random.
 func (h *host) crash() {
-	h.w.damages.repaired += int(h.replica.BasicStatus().Repaired)
 	h.replica.Stop()
 	h.log = h.log.Crash(h.w.rng)
 	old := h.disk
@@ -202,9 +200,6 @@ func (h *host) apply() {
 	if result.Installed {
 		h.installed++
 	}
-	if result.Installed && h.replica.BasicStatus().Rebuilding {
-		h.w.damages.rebuilt++
-	}
 
 	h.replica.HandleApplied(result)
 	h.replica.Pump()
@@ -278,21 +273,18 @@ func (h *host) transferSnapshot(to *host) (raft.Position, bool) {
 	return at, false
 }
 
-// deliver takes one message: it is delivered, duplicated or lost.
-func (w *world) deliver(loss int) {
+// deliver delivers one of the oldest messages. It is lost if its receiver is down or either end is partitioned.
+func (w *world) deliver() {
 	if len(w.inflight) == 0 {
 		return
 	}
 
 	i := w.rng.IntN(min(len(w.inflight), 8))
 	m := w.inflight[i]
-	fate := w.rng.IntN(100)
-	if fate >= loss/2 {
-		w.inflight = slices.Delete(w.inflight, i, i+1) // otherwise it stays in flight and is delivered again
-	}
+	w.inflight = slices.Delete(w.inflight, i, i+1)
 
 	h := w.hosts[m.To]
-	if fate >= 100-loss/2 || h == nil || !h.up() || w.partitioned[m.To] || w.partitioned[m.From] {
+	if h == nil || !h.up() || w.partitioned[m.To] || w.partitioned[m.From] {
 		return
 	}
 
@@ -301,9 +293,9 @@ func (w *world) deliver(loss int) {
 }
 
 // iterate delivers some messages, lets every member take a step, and may tick one of them.
-func (w *world) iterate(loss int) {
+func (w *world) iterate() {
 	for range 4 + len(w.inflight)/2 {
-		w.deliver(loss)
+		w.deliver()
 	}
 	for _, id := range w.ids {
 		w.hosts[id].step()
@@ -322,7 +314,7 @@ func (w *world) until(what string, holds func() bool) {
 		if holds() {
 			return
 		}
-		w.iterate(0)
+		w.iterate()
 	}
 
 	for _, id := range w.ids {
