@@ -137,10 +137,14 @@ func testLostEntriesAreRepaired(t *testing.T) {
 		nodetest.NoError(t, os.RemoveAll(filepath.Join(cluster.Config(name).DataDir, "store")))
 	}
 
-	for _, name := range []string{"a", "b", "c"} {
-		cluster.Restart(name)
-	}
+	cluster.Restart("a")
+	lost := cluster.Status("a").Lost // no peer can have repaired one yet
+	cluster.Restart("b")
+	cluster.Restart("c")
 	awaitRebuilt(t, cluster, "a", "b", "c")
+	if repaired := cluster.Status("a").Repaired; repaired != uint64(lost) {
+		t.Errorf("a has lost %d entries and repaired %d", lost, repaired)
+	}
 
 	for name, wantRepaired := range map[string]bool{"a": true, "b": true, "c": false} {
 		s := cluster.Status(name)

@@ -47,10 +47,8 @@ type host struct {
 	compactions []raft.LogStart
 
 	applierHangs bool
-	removed      bool
 	installed    int
 	events       []raft.Event
-	loseEntries  bool // lose entries at the next start
 }
 
 func newWorld(t *testing.T, seed uint64, tuning Tuning) *world {
@@ -87,9 +85,6 @@ func (h *host) start() {
 	})
 	if err != nil {
 		h.w.t.Fatalf("seed %d: member %d: %v", h.w.seed, h.id, err)
-	}
-	if h.loseEntries {
-		h.corruptEntries()
 	}
 
 	if h.wal, restored, err = wal.Open(h.log, "log", h.walOptions()); err != nil {
@@ -149,7 +144,7 @@ func (h *host) Fetch(f raft.Fetch)                  { h.fetches = append(h.fetch
 func (h *host) SendSnapshot(to raft.MemberID)       { h.snapshots = append(h.snapshots, to) }
 func (h *host) CompactLog(start raft.LogStart)      { h.compactions = append(h.compactions, start) }
 func (h *host) MembershipChanged(m raft.Membership) {}
-func (h *host) Removed()                            { h.removed = true }
+func (h *host) Removed()                            {}
 
 func (h *host) Events(events []raft.Event) {
 	if len(events) == 0 {

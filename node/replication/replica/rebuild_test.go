@@ -1,16 +1,12 @@
 package replica
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"testing"
 
 	pebblefs "github.com/cockroachdb/pebble/v2/vfs"
 
-	"raftsman.dev/node/disk/vfs/vfstest"
 	"raftsman.dev/node/disk/wal"
-	"raftsman.dev/node/raft"
 )
 
 // fixedSalt keeps the bytes of the logs the same in every run.
@@ -25,57 +21,6 @@ func (h *host) walOptions() wal.Options {
 		o.Covered = start
 	}
 	return o
-}
-
-// corruptEntries flips a bit in some entries of the log that the store has not applied. If this would cost more than
-// their content, as in a write that is not known to be durable, the disk stays unchanged.
-func (h *host) corruptEntries() {
-	h.loseEntries = false
-	sound := h.log.Crash(h.w.rng) // a copy of the disk, on which everything is durable
-	want, err := h.read(sound)
-	h.must(err)
-	last := want.LogStart.Position.Index + raft.Index(len(want.Entries))
-
-	for _, e := range want.Entries {
-		if uint64(e.Index) > h.store.Applied().Index && e.Index+8 <= last && h.w.rng.IntN(2) == 0 {
-			h.flip(e)
-		}
-	}
-
-	got, err := h.read(h.log.Crash(h.w.rng))
-	if err != nil || got.Hard != want.Hard || got.LogStart.Position.Index+raft.Index(len(got.Entries)) != last {
-		h.log = sound
-	}
-}
-
-// read opens a log to return its contents.
-func (h *host) read(disk *vfstest.Mem) (raft.Restored, error) {
-	log, restored, err := wal.Open(disk, "log", h.walOptions())
-	if err == nil {
-		h.must(log.Close())
-	}
-	return restored, err
-}
-
-// flip damages all copies of an entry on the disk.
-func (h *host) flip(e raft.Entry) {
-	names, err := h.log.List("log")
-	h.must(err)
-	for _, name := range names {
-		f, err := h.log.Open("log/" + name)
-		h.must(err)
-		size, err := f.Size()
-		h.must(err)
-		b := make([]byte, size)
-		_, err = f.ReadAt(b, 0)
-		h.must(err)
-		if at := bytes.Index(b, e.AppendTo(nil)); at >= 0 {
-			_, err = f.WriteAt([]byte{b[at+24] ^ 0x40}, int64(at+24))
-			h.must(errors.Join(err, f.Sync()))
-		}
-
-		h.must(f.Close())
-	}
 }
 
 func (h *host) loseStore() {
@@ -104,27 +49,6 @@ func (w *world) followers() []*host {
 		}
 	}
 	return all
-}
-
-// TestLostEntriesAreRepaired: a member whose disk has lost entries gets them from its peers and applies them. It needs
-// no snapshot.
-func TestLostEntriesAreRepaired(t *testing.T) {
-	w := newCluster(t, 11, 3, Tuning{})
-	w.load(40)
-	h := w.followers()[0]
-	h.crash()
-	h.loseEntries = true
-	h.start()
-	lost := h.replica.BasicStatus().Lost
-	if lost == 0 {
-		t.Fatal("no entry was lost: the test proves nothing")
-	}
-
-	w.until("repair", func() bool { return h.replica.BasicStatus().Repaired == uint64(lost) })
-	w.checkEqual()
-	if h.installed > 0 {
-		t.Errorf("%d snapshots were installed, want none", h.installed)
-	}
 }
 
 // TestStoresAreRebuilt: one lost store, or two of three at once, are rebuilt from a peer's snapshot. The logs are kept
