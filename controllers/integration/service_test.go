@@ -10,11 +10,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/prometheus/procfs"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -196,60 +196,23 @@ func (v *service) measure(ctx context.Context) (m measure, err error) {
 		}
 	}
 
-	pid := v.process.cmd.Process.Pid
-	if m.used, err = processorTime(pid); err != nil {
+	process, err := procfs.NewProc(v.process.cmd.Process.Pid)
+	if err != nil {
 		return m, err
 	}
-	if m.memory, err = memoryMiB(pid, "VmRSS"); err != nil {
+	stat, err := process.Stat()
+	if err != nil {
+		return m, err
+	}
+	status, err := process.NewStatus()
+	if err != nil {
 		return m, err
 	}
 
-	m.most, err = memoryMiB(pid, "VmHWM")
-	return m, err
-}
-
-// processorTime returns the CPU time of a process. The kernel counts it in ticks of 10 ms.
-func processorTime(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
-	}
-
-	// The second field is the program's name in brackets, which may contain any character. User and system time are the
-	// twelfth and thirteenth field after it.
-	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(fields) < 13 {
-		return 0, fmt.Errorf("/proc/%d/stat has %d fields after the name: %s", pid, len(fields), text)
-	}
-
-	ticks := 0
-	for _, f := range fields[11:13] {
-		n, err := strconv.Atoi(f)
-		if err != nil {
-			return 0, fmt.Errorf("/proc/%d/stat: %w", pid, err)
-		}
-		ticks += n
-	}
-
-	return time.Duration(ticks) * 10 * time.Millisecond, nil
-}
-
-// memoryMiB returns a memory value of a process from /proc, in MiB.
-func memoryMiB(pid int, name string) (float64, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0, err
-	}
-
-	for line := range strings.Lines(string(text)) {
-		fields := strings.Fields(line)
-		if len(fields) == 3 && fields[0] == name+":" {
-			kib, err := strconv.ParseFloat(fields[1], 64)
-			return kib / 1024, err
-		}
-	}
-
-	return 0, fmt.Errorf("/proc/%d/status has no %s", pid, name)
+	m.used = time.Duration(stat.CPUTime() * float64(time.Second))
+	m.memory = float64(status.VmRSS) / (1 << 20)
+	m.most = float64(status.VmHWM) / (1 << 20)
+	return m, nil
 }
 
 // cost is the difference between two measures.

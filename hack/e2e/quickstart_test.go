@@ -10,10 +10,11 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"raftsman.dev/hack/e2e/internal/kube"
 )
@@ -165,7 +166,7 @@ type machine struct {
 
 type process struct {
 	parent  int
-	started string
+	started uint64
 	command string
 }
 
@@ -182,7 +183,7 @@ func machineNow(t *testing.T, known map[int]process) machine {
 
 	namespaces, mounts := map[string]bool{}, map[string]int{} // one process of each mount namespace
 	for pid, p := range counted {
-		m.things["processes"] = append(m.things["processes"], fmt.Sprintf("%d since %s: %s", pid, p.started, p.command))
+		m.things["processes"] = append(m.things["processes"], fmt.Sprintf("%d since %d: %s", pid, p.started, p.command))
 		links, _ := filepath.Glob(fmt.Sprintf("/proc/%d/ns/*", pid)) // empty if the process has just exited
 		for _, link := range links {
 			if target, err := os.Readlink(link); err == nil {
@@ -228,30 +229,23 @@ func hasOlderAncestor(now, known map[int]process, pid int) bool {
 
 func processes(t *testing.T) map[int]process {
 	t.Helper()
+	running, err := procfs.AllProcs()
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	all := map[int]process{}
-	for _, entry := range children(t, "/proc") {
-		pid, err := strconv.Atoi(entry)
-		if err != nil {
+	for _, p := range running {
+		stat, err := p.Stat()
+		if err != nil || stat.PPID == 2 || p.PID == 2 { // it has exited, or is a kernel thread
 			continue
 		}
 
-		stat, err := os.ReadFile("/proc/" + entry + "/stat")
-		if err != nil {
-			continue // it has exited
-		}
-
-		name, rest, _ := strings.Cut(string(stat[strings.IndexByte(string(stat), '(')+1:]), ") ")
-		fields := strings.Fields(rest)
-		parent, err := strconv.Atoi(fields[1])
-		if err != nil || parent == 2 || pid == 2 { // kernel threads
-			continue
-		}
-
-		command, _ := os.ReadFile("/proc/" + entry + "/cmdline") // empty if it has exited
-		all[pid] = process{
-			parent:  parent,
-			started: fields[19],
-			command: name + " " + strings.ReplaceAll(string(command), "\x00", " "),
+		command, _ := p.CmdLine() // empty if it has exited
+		all[p.PID] = process{
+			parent:  stat.PPID,
+			started: stat.Starttime,
+			command: stat.Comm + " " + strings.Join(command, " "),
 		}
 	}
 
