@@ -178,7 +178,6 @@ type operator struct {
 	plan   *crashPlan
 	cancel context.CancelFunc
 	done   chan error
-	log    *logTail
 }
 
 // logTail keeps the latest log lines.
@@ -241,7 +240,7 @@ func (s *suite) startOperator(
 	f.mu.Lock()
 	f.stop = cancel
 	f.mu.Unlock()
-	op := &operator{plan: f, cancel: cancel, done: make(chan error, 1), log: j}
+	op := &operator{plan: f, cancel: cancel, done: make(chan error, 1)}
 	s.world.mu.Lock()
 	s.world.fuses[namespace] = f
 	s.world.mu.Unlock()

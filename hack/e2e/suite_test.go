@@ -204,7 +204,7 @@ func (s *suite) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.k, err = kube.Open(kubeconfig, s.out); err != nil {
+	if s.k, err = kube.Open(kubeconfig); err != nil {
 		return err
 	}
 	s.k.AdminTLS = s.adminTLS

@@ -64,7 +64,6 @@ func TestCatchUp(t *testing.T) {
 
 // peerProxy forwards connections to a member's peer port. It can interrupt connections that carry snapshots.
 type peerProxy struct {
-	t        *testing.T
 	listener net.Listener
 	wg       sync.WaitGroup
 	mu       struct {
@@ -83,7 +82,7 @@ func newPeerProxy(t *testing.T, cutAfter ...int) *peerProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	nodetest.NoError(t, err)
-	p := &peerProxy{t: t, listener: l}
+	p := &peerProxy{listener: l}
 	p.mu.cutAfter = cutAfter
 	p.wg.Go(p.accept)
 	t.Cleanup(p.close)

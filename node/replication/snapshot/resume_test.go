@@ -17,7 +17,6 @@ import (
 // state is a list of chunks, with the key of the first row of each.
 type state struct {
 	keys, chunks []string
-	read         int // number of exported chunks
 }
 
 func newState(n int, rng *rand.Rand) *state {
@@ -36,7 +35,6 @@ func newState(n int, rng *rand.Rand) *state {
 func (s *state) export(from []byte, f func(first, chunk []byte) error) error {
 	i, _ := slices.BinarySearch(s.keys, string(from))
 	for ; i < len(s.keys); i++ {
-		s.read++
 		if err := f([]byte(s.keys[i]), []byte(s.chunks[i])); err != nil {
 			return err
 		}

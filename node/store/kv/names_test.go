@@ -5,26 +5,25 @@ import "raftsman.dev/node/store/command"
 // The tests write many commands, and use these short names for them.
 
 type (
-	Command        = command.Command
-	Limits         = command.Limits
-	Compaction     = command.Compaction
-	Revocation     = command.Revocation
-	Checkpoint     = command.Checkpoint
-	Txn            = command.Txn
-	Op             = command.Op
-	CompareTarget  = command.CompareTarget
-	CompareResult  = command.CompareResult
-	Compare        = command.Compare
-	SortOrder      = command.SortOrder
-	SortTarget     = command.SortTarget
-	RangeRequest   = command.RangeRequest
-	PutRequest     = command.PutRequest
-	DeleteRequest  = command.DeleteRequest
-	AlarmType      = command.AlarmType
-	Alarm          = command.Alarm
-	AlarmChange    = command.AlarmChange
-	CommandID      = command.ID
-	CommandChecker = command.Checker
+	Command       = command.Command
+	Limits        = command.Limits
+	Compaction    = command.Compaction
+	Revocation    = command.Revocation
+	Checkpoint    = command.Checkpoint
+	Txn           = command.Txn
+	Op            = command.Op
+	CompareTarget = command.CompareTarget
+	CompareResult = command.CompareResult
+	Compare       = command.Compare
+	SortOrder     = command.SortOrder
+	SortTarget    = command.SortTarget
+	RangeRequest  = command.RangeRequest
+	PutRequest    = command.PutRequest
+	DeleteRequest = command.DeleteRequest
+	AlarmType     = command.AlarmType
+	Alarm         = command.Alarm
+	AlarmChange   = command.AlarmChange
+	CommandID     = command.ID
 )
 
 const (

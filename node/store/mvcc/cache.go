@@ -111,14 +111,6 @@ func (c *metaCache) update(key []byte, hash uint64, p Meta) {
 	}
 }
 
-// clear removes all keys.
-func (c *metaCache) clear() {
-	for i := range c.shards {
-		clear(c.shards[i].hashes)
-		c.shards[i].at, c.shards[i].used = 0, 0
-	}
-}
-
 func (c *cacheShard) size() int { return len(c.slots) - cacheWays }
 
 // first returns the index of a key's first slot.

@@ -42,11 +42,6 @@ func TestCacheIsExactAndBounded(t *testing.T) {
 					t.Fatalf("seed %d, step %d: key of %d bytes: %+v, want %+v", seed, step, len(key), got, want)
 				}
 			}
-
-			if rng.IntN(5000) == 0 {
-				c.clear()
-				clear(newest)
-			}
 		}
 
 		if s := &c.shards[0]; hits == 0 || s.size() > limit || len(s.ring) != cacheKeyBytes*s.size() {

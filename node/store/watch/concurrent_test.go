@@ -16,7 +16,6 @@ import (
 // stressTest is a running hub and its store. The store is written to while clients connect, read, cancel and
 // disconnect.
 type stressTest struct {
-	t       *testing.T
 	hub     *Hub
 	store   *store
 	written chan struct{} // closed when the writer is done
@@ -128,7 +127,7 @@ func TestConcurrentWatchers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 
-	c := &stressTest{t: t, store: newStore(), written: make(chan struct{})}
+	c := &stressTest{store: newStore(), written: make(chan struct{})}
 	c.hub = NewStepped(Options{
 		History:          c.store.view,
 		Revision:         1,

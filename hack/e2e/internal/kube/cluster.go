@@ -35,7 +35,6 @@ type Cluster struct {
 	Kubeconfig string
 	Kubectl    string // paths of the programs
 	Helm       string
-	Out        io.Writer
 	API        client.WithWatch
 	Core       kubernetes.Interface
 	// AdminTLS returns the configuration for the admin port of a member.
@@ -45,7 +44,7 @@ type Cluster struct {
 }
 
 // Open connects to the cluster of a kubeconfig.
-func Open(kubeconfig string, out io.Writer) (*Cluster, error) {
+func Open(kubeconfig string) (*Cluster, error) {
 	config, err := clientcmd.BuildConfigFromFlags("", kubeconfig)
 	if err != nil {
 		return nil, fmt.Errorf("read kubeconfig %s: %w", kubeconfig, err)
@@ -54,7 +53,7 @@ func Open(kubeconfig string, out io.Writer) (*Cluster, error) {
 	config.QPS, config.Burst = 200, 400
 	log.SetLogger(logr.Discard())  // otherwise the client library prints a warning
 	klog.SetLogger(logr.Discard()) // and an error for every forwarded connection that ends
-	c := &Cluster{Kubeconfig: kubeconfig, Out: out, config: config}
+	c := &Cluster{Kubeconfig: kubeconfig, config: config}
 	scheme := runtime.NewScheme()
 	if err := errors.Join(clientscheme.AddToScheme(scheme), api.AddToScheme(scheme)); err != nil {
 		return nil, err
