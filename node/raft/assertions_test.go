@@ -71,6 +71,12 @@ func TestCommittedConflict(t *testing.T) {
 		}
 	}
 
+	// If both entries have the same term, only the checksum lets another member confirm the conflict.
+	other := sealed(3, 2, EntryCommand, []byte("another"))
+	if got := l.conflictAt(2, Append{Prev: Position{2, 1}, Entries: []Entry{other}}, 3); got.Sum != other.Sum {
+		t.Errorf("the conflict has checksum %d, want %d of the leader's entry", got.Sum, other.Sum)
+	}
+
 	l = inRole(t, RoleLeader)
 	before := l.Status()
 	l.handleAppendReply(2, AppendReply{Match: l.log.last.Index + 1})

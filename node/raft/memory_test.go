@@ -119,3 +119,17 @@ func TestMemoryOfALeaderWithASlowFollower(t *testing.T) {
 
 	runtime.KeepAlive(c)
 }
+
+// TestRecordedBootsAreBounded: a sender may be a new member that is not known here yet, so its boot is recorded. But
+// senders choose their IDs: a flood of them must neither fill the memory nor push out the boot of a member.
+func TestRecordedBootsAreBounded(t *testing.T) {
+	l := newHarness(t, 1, voters(3))
+	most := 0
+	for id := MemberID(2); id < 10*maxRecordedBoots; id++ {
+		l.RecordBoot(id, 7)
+		most = max(most, len(l.boots))
+	}
+	if most != maxRecordedBoots+1 || l.boots[2] != 7 {
+		t.Errorf("up to %d boots, and member 2 has boot %d; want %d and 7", most, l.boots[2], maxRecordedBoots+1)
+	}
+}

@@ -478,6 +478,34 @@ func TestTransferAvoidsFailedTarget(t *testing.T) {
 	}
 }
 
+// A voter whose state differs from the majority's may not serve clients, so another voter is preferred.
+func TestTransferAvoidsDivergedTarget(t *testing.T) {
+	l := newHarness(t, 1, voters(3))
+	l.lead()
+	l.ack(2, 3)
+	l.peer(2).divergence = Divergence{Index: 1}
+
+	l.input(func(core *Core) { core.Transfer(1, 0) })
+	onlySent[TimeoutNow](l, 3)
+}
+
+// Entries that are read from the log are applied up to the commit index, and no further.
+func TestRereadEndsAtTheCommitIndex(t *testing.T) {
+	l := harnessOf(t, Config{ID: 1}, Restored{
+		LogStart: LogStart{Position: Position{10, 1}, Config: 1, Membership: voters(3)},
+		Hard:     HardState{Term: 1, Commit: 12},
+		Entries:  commands(10, 1, 1, 1),
+		OnDisk:   12,
+		Applied:  10,
+	})
+
+	read := Span{Prev: Position{10, 1}, Entries: commands(10, 1, 1, 1)}
+	l.input(func(core *Core) { core.Fetched(Fetch{To: 1}, read) })
+	if len(l.applied) != 2 {
+		t.Errorf("%d entries are applied, want 11 and 12", len(l.applied))
+	}
+}
+
 // TestStartReadsChunks: entries that are committed at the start need not be in memory. The member reads them from the
 // log in chunks, and at most two chunks wait to be applied.
 func TestStartReadsChunks(t *testing.T) {

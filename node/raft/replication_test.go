@@ -128,6 +128,19 @@ func TestFetchedEntriesAreSent(t *testing.T) {
 	}
 }
 
+// TestFullFollowerAcknowledgesWhatItHas: it takes no new command, but answers a repeated append, whose first ack may
+// have been lost.
+func TestFullFollowerAcknowledgesWhatItHas(t *testing.T) {
+	l := newHarness(t, 1, voters(3), 1)
+	l.ReportSpace(Space{Out: true})
+
+	l.step(2, 1, Append{Prev: Position{1, 1}, Entries: commands(1, 1)})
+	l.step(2, 1, Append{Prev: Position{2, 1}, Entries: commands(2, 1)})
+	if got := onlySent[AppendReply](l, 2); got.Match != 2 {
+		t.Errorf("acknowledges up to %d, want 2", got.Match)
+	}
+}
+
 // TestFetchThatFindsNothing: a peer that needs compacted entries gets a snapshot.
 func TestFetchThatFindsNothing(t *testing.T) {
 	l := leaderWithTrimmedLog(t)
