@@ -74,7 +74,8 @@ func TestNoSpaceIsReported(t *testing.T) {
 	w.checkEqual()
 }
 
-// While the disk is low on space, the log keeps only two segments, however few entries they hold.
+// While the disk is low on space, the log keeps only two segments, however few entries they hold. While it is
+// out of space, the log keeps one.
 func TestLowSpaceCompactsLog(t *testing.T) {
 	w, h := singleMember(t, 6, Tuning{KeepEntries: 1000})
 	for i := range 300 {
@@ -89,15 +90,20 @@ func TestLowSpaceCompactsLog(t *testing.T) {
 
 	h.replica.ReportSpace(raft.Space{Low: true})
 	h.replica.Pump()
-	short := func() bool { return h.replica.log.Stats().Segments <= 2 }
-	w.until("a cut", short)
+	w.until("a cut to two segments", func() bool { return h.replica.log.Stats().Segments == 2 })
 
+	h.replica.ReportSpace(raft.Space{Out: true})
+	h.replica.Pump()
+	w.until("a cut to one segment", func() bool { return h.replica.log.Stats().Segments == 1 })
+
+	h.replica.ReportSpace(raft.Space{Low: true})
+	h.replica.Pump()
 	for range 10 {
 		p, err := h.remove(slices.Repeat([]string{strings.Repeat("k", 8<<10)}, 8)...)
 		h.must(err)
 		w.outcome(p)
 	}
-	w.until("a cut after large entries", short)
+	w.until("a cut after large entries", func() bool { return h.replica.log.Stats().Segments <= 2 })
 }
 
 // If the log has no space, the writer keeps the batches in order and writes them once there is space.

@@ -332,9 +332,13 @@ func TestNewTermRepeatsRequests(t *testing.T) {
 			t.Fatal("not proposed again in another term of the leader")
 		}
 
+		h.replica.reads.refused = []*Barrier{NewBarrier()}
 		h.replica.lastStatus.Leader++
 		if pumpTwice() != before+2 {
 			t.Fatal("not proposed again to another leader")
+		}
+		if len(h.replica.reads.rounds) != 1 {
+			t.Fatal("a refused read is not sent to another leader")
 		}
 	}
 }

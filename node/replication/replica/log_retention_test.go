@@ -27,6 +27,20 @@ func TestLogIsKeptForASnapshot(t *testing.T) {
 	first := func() raft.Index { return l.replica.BasicStatus().First }
 	write(50)
 	from := l.replica.Applied()
+	follower := l.replica.Status().Progress[0].ID
+	l.replica.trackSnapshot(follower)
+	write(150)
+	if first() > from+1 {
+		t.Fatalf("on its way to a follower: the log begins at %d, the snapshot goes to %d", first(), from)
+	}
+
+	l.replica.SnapshotSent(follower, raft.Position{Index: from, Term: 1}, true)
+	write(50)
+	if first() <= from+1 {
+		t.Fatalf("acknowledged: the log still begins at %d", first())
+	}
+
+	from = l.replica.Applied()
 	l.replica.trackSnapshot(7)
 	write(150)
 	if first() > from+1 {
