@@ -146,6 +146,19 @@ func TestEvenRate(t *testing.T) {
 	}
 }
 
+// TestWaitingCheckpointsDoNotSpin: while checkpoints wait for those in flight, Work does not ask to be called at once.
+func TestWaitingCheckpointsDoNotSpin(t *testing.T) {
+	k := leadingLessor(3, 3600)
+	k.opt.InFlight = 2
+	for now := time.Duration(0); now < 2*k.opt.CheckpointInterval; {
+		w, next := k.Work(now)
+		if w.Empty() && next <= now {
+			t.Fatalf("at %v: no work, but the next call is due at %v", now, next)
+		}
+		now = next
+	}
+}
+
 // TestRenewAfterPause: a lease that would have expired during a pause of the process can still be renewed
 // afterwards. Without a renewal it expires after its extension.
 func TestRenewAfterPause(t *testing.T) {

@@ -138,7 +138,16 @@ func TestRenewalAfterFailedExpiry(t *testing.T) {
 			t.Fatalf("decided %v, want the expiry of lease 1", decided)
 		}
 
+		_, changed, _ := m.RenewConfirmed(1)
 		m.Proposed(decided[0], failure)
+		select {
+		case <-changed:
+		default:
+			if want == nil {
+				t.Errorf("after %q: a waiting renewal is not woken", failure)
+			}
+		}
+
 		if _, _, err := m.RenewConfirmed(1); !errors.Is(err, want) {
 			t.Errorf("after %q: %v, want %v", failure, err, want)
 		}
