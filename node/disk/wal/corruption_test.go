@@ -195,6 +195,28 @@ func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
 	return all
 }
 
+// TestDamageNamesItsSegment: the error names the damaged segment, not its intact neighbor.
+func TestDamageNamesItsSegment(t *testing.T) {
+	disk := vfstest.NewMem()
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	must(t, err)
+	for i := range 3 { // the third entry begins segment 2
+		must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(i+1, 1, string(make([]byte, 1500)))}}}))
+	}
+
+	for want, corrupt := range map[string]func(image){
+		segmentName(1): func(files image) { delete(files, segmentName(1)) },
+		segmentName(2): func(files image) { clear(files[segmentName(2)][:512]) },
+	} {
+		files := imageOf(t, disk)
+		corrupt(files)
+		_, _, err := Open(files.disk(t), "log", Options{})
+		if damage, ok := errors.AsType[*CorruptionError](err); !ok || damage.File != want {
+			t.Errorf("Open: got %v, want damage in %s", err, want)
+		}
+	}
+}
+
 // TestPowerLossInRepair interrupts Open at each operation with which it changes a damaged disk. The next Open must
 // return the same as an uninterrupted one.
 func TestPowerLossInRepair(t *testing.T) {

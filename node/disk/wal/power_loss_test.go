@@ -182,17 +182,30 @@ func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, aft
 	}
 }
 
+// TestInterruptedCreation: a first segment without a header is replaced, and the new log is durable.
+func TestInterruptedCreation(t *testing.T) {
+	disk := image{segmentName(1): make([]byte, 4096)}.disk(t)
+	l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	must(t, err)
+	appendAndCrash(t, disk, l, got)
+}
+
 // TestFailedSyncNamesTheFile: the error of a failed sync or write contains the file name and the error of the operating
 // system.
 func TestFailedSyncNamesTheFile(t *testing.T) {
-	for _, op := range []vfstest.Op{vfstest.OpSync, vfstest.OpWrite} {
+	for name, rule := range map[string]vfstest.Rule{
+		"sync":           {Ops: vfstest.OpSync, Err: syscall.EIO},
+		"write":          {Ops: vfstest.OpWrite, Err: syscall.EIO},
+		"write of zeros": {Ops: vfstest.OpWrite, After: 1, Err: syscall.EIO},
+	} {
 		faulty := vfstest.NewFaulty(vfstest.NewMem())
-		l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+		l, _, err := Open(faulty, "log", Options{SegmentBytes: 2 * zerosAheadBytes, Create: true, Random: fixedSalt})
 		must(t, err)
-		faulty.Set(vfstest.Rule{Ops: op, Err: syscall.EIO})
-		err = l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, "x")}}})
+		faulty.Set(rule)
+		beyondZeros := entry(1, 1, string(make([]byte, zerosAheadBytes+pageBytes)))
+		err = l.Append([]raft.Batch{{Entries: []raft.Entry{beyondZeros}}})
 		if !errors.Is(err, syscall.EIO) || !contains(err, "log/"+segmentName(1)) {
-			t.Errorf("Append on a failing disk: got %v, want EIO with the name of the segment", err)
+			t.Errorf("Append with a failing %s: got %v, want EIO with the name of the segment", name, err)
 		}
 
 		faulty.Set()

@@ -148,6 +148,20 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	appendAndCrash(t, disk, again, got)
 }
 
+// TestFailedRenameOfSpare: Open does not read the spare segment, so a write to it must not be acknowledged.
+func TestFailedRenameOfSpare(t *testing.T) {
+	faulty := vfstest.NewFaulty(vfstest.NewMem())
+	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	must(t, err)
+	large := string(make([]byte, 2500))
+	must(t, l.Reserve(), l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, large)}}}))
+
+	faulty.Set(vfstest.Rule{Ops: vfstest.OpRename, Err: syscall.EIO})
+	if err := l.Append([]raft.Batch{{Entries: []raft.Entry{entry(2, 1, large)}}}); !errors.Is(err, syscall.EIO) {
+		t.Errorf("Append that needs the spare segment: got %v, want EIO", err)
+	}
+}
+
 // appendAndCrash appends to an opened log, and checks that the entry is there after another power loss.
 func appendAndCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) {
 	t.Helper()
