@@ -294,7 +294,6 @@ func (m *Member) openDisk() (restored raft.Restored, err error) {
 		KeepBytes:    sizes.RecentBytes,
 		SegmentBytes: m.cfg.SegmentBytes,
 		Clock:        time.Now,
-		Random:       datadir.Random64,
 		OpenStore:    store.Open,
 		Logger:       m.cfg.Log,
 		Quarantined: func(reason error) {

@@ -45,14 +45,17 @@ indexes. Sections without a valid record are shown too.`,
 }
 
 func inspectLog(out io.Writer, dir string) error {
-	log, err := partOf(dir, "log")
+	log, salt, err := partOf(dir, "log")
 	if err != nil {
 		return err
+	}
+	if salt == 0 {
+		salt = wal.RecoverSalt(vfs.OS(), log)
 	}
 
 	encoder := json.NewEncoder(out)
 	records := 0
-	err = wal.Inspect(vfs.OS(), log, func(record wal.RecordInfo) error {
+	err = wal.Inspect(vfs.OS(), log, salt, func(record wal.RecordInfo) error {
 		records++
 		return encoder.Encode(record)
 	})
@@ -67,7 +70,7 @@ func inspectLog(out io.Writer, dir string) error {
 }
 
 func inspectStore(out io.Writer, dir string) error {
-	store, err := partOf(dir, "store")
+	store, _, err := partOf(dir, "store")
 	if err != nil {
 		return err
 	}
@@ -89,14 +92,16 @@ func inspectStore(out io.Writer, dir string) error {
 	})
 }
 
-// partOf returns the directory of the log or the store. dir is a data directory, or that part itself. The error matches
-// datadir.ErrVersion: this program cannot read the data directory.
-func partOf(dir, part string) (string, error) {
+// partOf returns the directory of the log or the store, and the salt in the identity beside it, 0 if there is none. dir
+// is a data directory, or that part itself. The error matches datadir.ErrVersion: this program cannot read the data
+// directory.
+func partOf(dir, part string) (path string, salt uint64, err error) {
 	inside := filepath.Join(dir, part)
 	if info, err := os.Stat(inside); err == nil && info.IsDir() {
 		dir = inside
 	}
-	return dir, datadir.CheckVersion(vfs.OS(), filepath.Join(dir, ".."))
+	salt, err = datadir.PeekLogSalt(vfs.OS(), filepath.Join(dir, ".."))
+	return dir, salt, err
 }
 
 func oneDirectory(cmd *cobra.Command, args []string) error {

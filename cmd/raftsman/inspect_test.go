@@ -19,7 +19,7 @@ import (
 // not changed.
 func TestInspect(t *testing.T) {
 	dir := t.TempDir()
-	options := wal.Options{Create: true, Random: datadir.Random64, SegmentBytes: 1 << 20}
+	options := wal.Options{Create: true, Salt: datadir.RandomID(), SegmentBytes: 1 << 20}
 	log, _, err := wal.Open(vfs.OS(), filepath.Join(dir, "log"), options)
 	if err != nil {
 		t.Fatal(err)

@@ -250,6 +250,12 @@ func TestSalvageOfTheLog(t *testing.T) {
 	}
 
 	whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no log", "lost: the log") })
+	whileMissing(t, filepath.Join(m.dir, "identity"), func() { // it holds the salt of the log
+		if losses, missing := m.salvage("no identity"); len(losses) > 0 || missing > 0 {
+			t.Errorf("no identity: %d keys are missing, want none and no losses: %v", missing, losses)
+		}
+		whileMissing(t, filepath.Join(m.dir, "log"), func() { wantReport("no identity and no log", "lost: the log") })
+	})
 	nodetest.FlipText(t, m.dir, nodetest.LogFiles, "unflushed")
 	wantReport("a lost entry", "lost: entries")
 }

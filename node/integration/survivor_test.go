@@ -12,6 +12,7 @@ import (
 
 	"raftsman.dev/node"
 	"raftsman.dev/node/backup/newcluster"
+	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/disk/vfs"
 	"raftsman.dev/node/disk/wal"
 	"raftsman.dev/node/nodetest"
@@ -24,7 +25,9 @@ import (
 // appendUncommitted appends a put of each key to the log of a stopped member. It returns the position of the first one.
 func appendUncommitted(t *testing.T, dataDir string, keys ...string) raft.Position {
 	t.Helper()
-	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{})
+	salt, err := datadir.PeekLogSalt(vfs.OS(), dataDir)
+	nodetest.NoError(t, err)
+	log, restored, err := wal.Open(vfs.OS(), filepath.Join(dataDir, "log"), wal.Options{Salt: salt})
 	nodetest.NoError(t, err)
 	var entries []raft.Entry
 

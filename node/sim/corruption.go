@@ -17,8 +17,9 @@ const (
 )
 
 // openLog opens an existing log with the options of a member, on any disk.
-func openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
+func (h *host) openLog(fsys vfs.FS, covered raft.LogStart) (*wal.Log, raft.Restored, error) {
 	return wal.Open(fsys, logDir, wal.Options{
+		Salt:         uint64(h.id), // all that a host's data directory ever draws
 		SegmentBytes: segmentBytes,
 		Covered:      covered,
 		KeepBytes:    keepBytes,
@@ -110,7 +111,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 
 	start, err := h.coveredByStore()
 	h.failOnError("open the store while the process is down", err)
-	log, found, err := openLog(disk.Clone(), start)
+	log, found, err := h.openLog(disk.Clone(), start)
 	if err != nil {
 		if !errors.Is(err, wal.ErrCorrupt) && !errors.Is(err, wal.ErrMissing) {
 			h.w.countFault("damage taken for another format version")
@@ -139,7 +140,7 @@ func (h *host) classifyDamage(disk *vfstest.Mem, single bool) (verdict, []raft.P
 // The log checker does not see a write in which the process ended: its entries may have been acknowledged, and be
 // committed only later.
 func (h *host) differsFromIntact(start raft.LogStart, found raft.Restored) bool {
-	log, whole, err := openLog(h.disk.Clone(), start)
+	log, whole, err := h.openLog(h.disk.Clone(), start)
 	if err != nil {
 		return false // the log does not open without the damage either
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 
 	"raftsman.dev/node/disk/datadir"
 	"raftsman.dev/node/raft"
@@ -23,7 +22,6 @@ func (h *host) openStorage() (raft.Restored, error) {
 		Bounds:       storage.Bounds{Low: lowBytes, Out: outBytes},
 		SegmentBytes: segmentBytes,
 		KeepBytes:    keepBytes,
-		Random:       rand.New(rand.NewPCG(h.w.seed, uint64(h.id))).Uint64,
 		OpenStore:    h.openStore,
 		Quarantined:  h.quarantined,
 	})
@@ -192,7 +190,7 @@ func (h *host) corruptStore() {
 // isLogComplete reports whether a host's log is complete without its store. If the store covers damage in the log,
 // damage to the store would make it matter.
 func (h *host) isLogComplete() bool {
-	log, found, err := openLog(h.disk.Clone(), raft.LogStart{})
+	log, found, err := h.openLog(h.disk.Clone(), raft.LogStart{})
 	if err != nil {
 		return false
 	}

@@ -50,7 +50,7 @@ func UndoUnused(t Target) error {
 		return nil
 	}
 
-	log, found, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{})
+	log, found, err := wal.Open(vfs.OS(), dir.Log(), wal.Options{Salt: dir.LogSalt()})
 	if err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func createLog(dir *datadir.Dir, start raft.LogStart) error {
 		return err
 	}
 
-	options := wal.Options{Create: true, Random: datadir.Random64, SegmentBytes: storage.SegmentBytes(volumeBytes)}
+	options := wal.Options{Create: true, Salt: dir.LogSalt(), SegmentBytes: storage.SegmentBytes(volumeBytes)}
 	log, _, err := wal.Open(vfs.OS(), dir.Log(), options)
 	if err != nil {
 		return err

@@ -48,12 +48,20 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	logDir := filepath.Join(s.copyDir, "log")
 
 	logErr := copyTree(dir.Log(), logDir, s.copyLogFile)
-	if logErr == nil && isWholeLog(logDir) {
+	salt := dir.LogSalt()
+	if salt == 0 { // the identity is lost
+		salt = wal.RecoverSalt(vfs.OS(), logDir)
+	}
+	if logErr == nil && salt == 0 {
+		logErr = wal.ErrCorrupt
+	}
+
+	if logErr == nil && isWholeLog(logDir, salt) {
 		s.Store, err = kv.Open(storeDir, smallStore())
 		if err != nil {
 			return err
 		}
-		return s.catchUp(logDir)
+		return s.catchUp(logDir, salt)
 	}
 
 	from, err := s.chooseStore(dir)
@@ -66,7 +74,7 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 	}
 
 	if logErr == nil {
-		logErr = s.salvageLog(salvager, logDir)
+		logErr = s.salvageLog(salvager, logDir, salt)
 	}
 	if errors.Is(logErr, wal.ErrCorrupt) || errors.Is(logErr, wal.ErrMissing) || errors.Is(logErr, syscall.EIO) {
 		report(kv.Loss{Kind: kv.LostOther, Text: withoutLog(dir.Log())})
@@ -84,8 +92,8 @@ func (s *Stopped) salvage(dir *datadir.Dir, scratch string, report func(kv.Loss)
 }
 
 // isWholeLog reports whether a log makes the store unnecessary.
-func isWholeLog(logDir string) bool {
-	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{})
+func isWholeLog(logDir string, salt uint64) bool {
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Salt: salt})
 	return err == nil && log.Close() == nil && storage.IsWhole(restored)
 }
 
@@ -112,7 +120,7 @@ func (s *Stopped) chooseStore(dir *datadir.Dir) (path string, err error) {
 }
 
 // salvageLog applies the readable entries that the store lacks.
-func (s *Stopped) salvageLog(to *kv.Salvager, logDir string) (err error) {
+func (s *Stopped) salvageLog(to *kv.Salvager, logDir string, salt uint64) (err error) {
 	applied, known := to.Position()
 	var covered raft.LogStart
 	if applied.Index > 0 {
@@ -121,7 +129,7 @@ func (s *Stopped) salvageLog(to *kv.Salvager, logDir string) (err error) {
 		}
 	}
 
-	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered})
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered, Salt: salt})
 	if err != nil {
 		return err
 	}

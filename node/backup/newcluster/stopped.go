@@ -137,7 +137,7 @@ func (s *Stopped) open(dir *datadir.Dir, scratch string) (err error) {
 		return err
 	}
 
-	err = s.catchUp(logDir)
+	err = s.catchUp(logDir, dir.LogSalt())
 	if errors.Is(err, wal.ErrMissing) && s.Store.Applied().Index > 0 {
 		s.Warnings = append(s.Warnings, "missing: "+withoutLog(dir.Log()))
 		return s.noteTimeOfStore(dir.Store())
@@ -168,12 +168,12 @@ func (s *Stopped) noteTime(path string) error {
 }
 
 // catchUp applies the entries of the log that the store lacks.
-func (s *Stopped) catchUp(logDir string) (err error) {
+func (s *Stopped) catchUp(logDir string, salt uint64) (err error) {
 	covered, err := storage.CoveredBy(s.Store)
 	if err != nil {
 		return err
 	}
-	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered})
+	log, restored, err := wal.Open(vfs.OS(), logDir, wal.Options{Covered: covered, Salt: salt})
 	if err != nil {
 		return err
 	}

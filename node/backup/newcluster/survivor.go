@@ -141,7 +141,7 @@ func leaveCluster(dir *datadir.Dir, s Survivor, unfinished bool) (err error) {
 
 	// A missing log is created only once the old identity is gone. With an empty log the old member could start, and
 	// would have forgotten its votes.
-	options := wal.Options{Covered: covered, Create: unfinished, Random: datadir.Random64}
+	options := wal.Options{Covered: covered, Create: unfinished, Salt: dir.LogSalt()}
 	log, restored, err := wal.Open(vfs.OS(), dir.Log(), options)
 	switch {
 	case err == nil:

@@ -1,19 +1,20 @@
 // Package datadir manages the data directory of one member: its lock, its identity, and the paths of its parts.
 //
-// The file "identity" holds the identity (version 3, frozen; integers are little-endian). It is replaced atomically: a
+// The file "identity" holds the identity (version 4, frozen; integers are little-endian). It is replaced atomically: a
 // new file is written and synced, then renamed, then the directory is synced.
 //
 //	offset size
-//	0      8    magic "RAFTIDN\x03": the last byte is the version
+//	0      8    magic "RAFTIDN\x04": the last byte is the version
 //	8      8    member ID
 //	16     8    cluster ID, 0 until the member joins a cluster
 //	24     8    boot: a number that grows with every start, and is at least the time of the start in milliseconds
 //	            since 1970. A directory that was restored from an older copy therefore does not reuse a boot
 //	            that peers may remember
-//	32     1    1 if the cluster has removed this member, else 0
-//	33     2    n, the length of the name
-//	35     n    name
-//	35+n   4    CRC-32C of all bytes before
+//	32     8    salt of the log, not 0. See Dir.LogSalt
+//	40     1    1 if the cluster has removed this member, else 0
+//	41     2    n, the length of the name
+//	43     n    name
+//	43+n   4    CRC-32C of all bytes before
 //
 // The version of the identity is checked before anything else is read, and a directory of another version is rejected
 // unchanged (ErrVersion). The formats of commands and rows follow the cluster version instead, which the store checks.
@@ -89,13 +90,14 @@ type Dir struct {
 	fs       vfs.FS
 	path     string
 	id       Identity
+	salt     uint64    // not part of Identity, which is logged and shown to clients
 	lastBoot raft.Boot // boot of the previous start, 0 for none
 	lock     io.Closer
 }
 
 // Open locks the directory and reads its identity. For an empty directory it creates a new identity, with a member ID
-// from draw. The boot is larger than the previous one and at least minBoot; PersistBoot makes it durable. If Open
-// rejects the directory, the disk is unchanged.
+// and a salt from draw. The boot is larger than the previous one and at least minBoot; PersistBoot makes it durable. If
+// Open rejects the directory, the disk is unchanged.
 //
 // If the cluster has removed this member, Open first moves all its data aside and then creates a new identity.
 //
@@ -250,7 +252,7 @@ func (d *Dir) readIdentity() error {
 		return fmt.Errorf("identity %s: %w", file, explainAccess(readError(err)))
 	}
 
-	d.id, err = decode(b)
+	d.id, d.salt, err = decode(b)
 	if errors.Is(err, ErrVersion) {
 		return fmt.Errorf("data directory %s: %w", d.path, err)
 	}
@@ -281,6 +283,8 @@ func (d *Dir) createIdentity(name string, minBoot raft.Boot, draw func() uint64)
 	for d.id.Member == 0 {
 		d.id.Member = raft.MemberID(draw())
 	}
+	d.salt = max(1, draw())
+
 	if err := d.saveIdentity(); err != nil {
 		return err
 	}
@@ -365,6 +369,10 @@ func (d *Dir) MarkRemoved() error {
 // Log returns the path of the Raft log.
 func (d *Dir) Log() string { return filepath.Join(d.path, logDir) }
 
+// LogSalt returns the secret that opens the log (wal.Options.Salt). It is durable before a log exists, and is drawn
+// only for a directory without a log. So it stays when BeginNewCluster changes the IDs.
+func (d *Dir) LogSalt() uint64 { return d.salt }
+
 // Store returns the path of the key-value store.
 func (d *Dir) Store() string { return filepath.Join(d.path, storeDir) }
 
@@ -372,7 +380,7 @@ func (d *Dir) Store() string { return filepath.Join(d.path, storeDir) }
 func (d *Dir) Close() error { return d.lock.Close() }
 
 func (d *Dir) saveIdentity() error {
-	if err := vfs.WriteFile(d.fs, d.path, identityFile, encode(d.id)); err != nil {
+	if err := vfs.WriteFile(d.fs, d.path, identityFile, encode(d.id, d.salt)); err != nil {
 		return fmt.Errorf("write the identity of data directory %s: %w", d.path, err)
 	}
 	return nil

@@ -143,41 +143,45 @@ func TestRemovedMemberIsQuarantined(t *testing.T) {
 	if got := again.Identity(); got.Member == first.Member || got.Cluster != 0 || got.Boot != 1 {
 		t.Fatalf("identity after the removal: got %+v, want a new member ID, no cluster and boot 1", got)
 	}
+	if salt := again.LogSalt(); salt == d.LogSalt() || salt == uint64(again.Identity().Member) {
+		t.Fatalf("salt after the removal: got %x, want neither the old salt nor the member ID", salt)
+	}
 	if _, err := disk.Open("data/aside-" + first.Member.String() + "/log/1"); err != nil {
 		t.Fatalf("the old log is not kept: %v", err)
 	}
 }
 
 func TestGolden(t *testing.T) {
-	const want = "5241465449444e03070000000000000009000000000000000300000000000000000100611f50dfc8"
-	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"})); got != want {
-		t.Fatalf("the format has changed (version 3 is frozen): %s", got)
+	const want = "5241465449444e04070000000000000009000000000000000300000000000000050000000000000000010061374b2993"
+	if got := hex.EncodeToString(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}, 5)); got != want {
+		t.Fatalf("the format has changed (version 4 is frozen): %s", got)
 	}
 }
 
 func TestNewerVersionIsNotCorruption(t *testing.T) {
 	id := Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}
-	flipped := encode(id)
+	flipped := encode(id, 5)
 	flipped[7] ^= 4
-	if _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
+	if _, _, err := decode(flipped); !errors.Is(err, ErrCorrupt) {
 		t.Fatalf("a flipped bit in the version: %v", err)
 	}
 
-	next := encode(id)
+	next := encode(id, 5)
 	next[7]++
 	binary.LittleEndian.PutUint32(next[len(next)-4:],
 		crc32.Checksum(next[:len(next)-4], crc32.MakeTable(crc32.Castagnoli)))
-	if _, err := decode(next); !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
+	_, _, err := decode(next)
+	if !errors.Is(err, ErrVersion) || !strings.Contains(err.Error(), "run the newer version") {
 		t.Fatalf("identity of the next version: got %v, want ErrVersion that says to run the newer version", err)
 	}
 }
 
 func FuzzDecode(f *testing.F) {
-	f.Add(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}))
-	f.Add(encode(Identity{Member: 1 << 63, Boot: 1, Name: strings.Repeat("n", maxNameBytes), Removed: true}))
+	f.Add(encode(Identity{Member: 7, Cluster: 9, Boot: 3, Name: "a"}, 5))
+	f.Add(encode(Identity{Member: 1 << 63, Boot: 1, Name: strings.Repeat("n", maxNameBytes), Removed: true}, 5))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		id, err := decode(b)
-		if err == nil && !bytes.Equal(encode(id), b) {
+		id, salt, err := decode(b)
+		if err == nil && !bytes.Equal(encode(id, salt), b) {
 			t.Fatalf("%x was read as %+v, which has another encoding", b, id)
 		}
 		if err != nil && !errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrForeign) {
@@ -195,7 +199,7 @@ func TestEveryFlippedBitIsFound(t *testing.T) {
 		Boot:    3,
 		Name:    "member-0",
 		Removed: true,
-	})
+	}, 5)
 
 	damaged := [][]byte{append(bytes.Clone(whole), 0)}
 	for i := range whole {

@@ -80,7 +80,11 @@ func TestNewClusterIsFinishedFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	salt := d.LogSalt()
 	d = open(t, disk, "a")
+	if d.LogSalt() != salt {
+		t.Errorf("got salt %x, want %x, with which the log was written", d.LogSalt(), salt)
+	}
 	if id, home := d.Identity(), must(d.Home()); id.Member != 51 || id.Cluster != 9 || home != (Home{}) {
 		t.Errorf("got identity %+v and home %+v, want member 51 of cluster 9 and no home", id, home)
 	}

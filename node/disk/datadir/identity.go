@@ -11,17 +11,18 @@ import (
 
 // The format of the identity; see the package doc.
 const (
-	magic            = "RAFTIDN\x03"
-	fixedSize        = 35 // bytes before the name, of which the last two are its length
+	magic            = "RAFTIDN\x04"
+	fixedSize        = 43 // bytes before the name, of which the last two are its length
 	checksumSize     = 4
 	maxIdentityBytes = 1 << 10
 )
 
-func encode(id Identity) []byte {
+func encode(id Identity, salt uint64) []byte {
 	b := []byte(magic)
 	b = binary.LittleEndian.AppendUint64(b, uint64(id.Member))
 	b = binary.LittleEndian.AppendUint64(b, uint64(id.Cluster))
 	b = binary.LittleEndian.AppendUint64(b, uint64(id.Boot))
+	b = binary.LittleEndian.AppendUint64(b, salt)
 	b = codec.AppendBool(b, id.Removed)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(id.Name)))
 	b = append(b, id.Name...)
@@ -29,26 +30,26 @@ func encode(id Identity) []byte {
 }
 
 // decode decodes the output of encode. The error matches ErrVersion or ErrCorrupt.
-func decode(b []byte) (Identity, error) {
+func decode(b []byte) (id Identity, salt uint64, err error) {
 	if err := checkVersion(b); err != nil {
-		return Identity{}, err
+		return Identity{}, 0, err
 	}
 	if !isValid(b) {
-		return Identity{}, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
+		return Identity{}, 0, fmt.Errorf("checksum or length is wrong (%d bytes): %w", len(b), ErrCorrupt)
 	}
 
 	d := codec.NewDecoder(b[len(magic):])
-	id := Identity{
-		Member:  raft.MemberID(d.Uint64()),
-		Cluster: raft.ClusterID(d.Uint64()),
-		Boot:    raft.Boot(d.Uint64()),
-		Removed: d.Flags(1) != 0,
-		Name:    string(b[fixedSize : len(b)-checksumSize]),
+	id.Member = raft.MemberID(d.Uint64())
+	id.Cluster = raft.ClusterID(d.Uint64())
+	id.Boot = raft.Boot(d.Uint64())
+	salt = d.Uint64()
+	id.Removed = d.Flags(1) != 0
+	id.Name = string(b[fixedSize : len(b)-checksumSize])
+
+	if d.Failed() || id.Member == 0 || salt == 0 {
+		return Identity{}, 0, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
 	}
-	if d.Failed() || id.Member == 0 {
-		return Identity{}, fmt.Errorf("the checksum is correct, but the content is invalid: %w", ErrCorrupt)
-	}
-	return id, nil
+	return id, salt, nil
 }
 
 // isValid reports whether b is a complete identity of this version with a correct checksum.

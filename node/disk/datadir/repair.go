@@ -17,7 +17,7 @@ const (
 )
 
 // OpenDamaged is OpenStopped for a tool that reads what is left of a member. If the identity is damaged or missing, it
-// is the zero value.
+// is the zero value, and so is the salt.
 func OpenDamaged(fsys vfs.FS, path string) (*Dir, error) {
 	d, err := OpenStopped(fsys, path)
 	if errors.Is(err, ErrCorrupt) {

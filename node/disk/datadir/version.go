@@ -11,14 +11,15 @@ import (
 // versionOffset is the position of the format version in the identity: the last byte of the magic.
 const versionOffset = len(magic) - 1
 
-// CheckVersion returns an error that matches ErrVersion if path is a data directory of another format version, and nil
-// in all other cases. It is for tools that read the parts of a directory which may be damaged or incomplete.
-func CheckVersion(fsys vfs.FS, path string) error {
+// PeekLogSalt returns the LogSalt of a data directory without locking it, or 0 if path has no readable identity. It is
+// for tools that read the parts of a directory which may be damaged or incomplete. So it fails only for a directory of
+// another format version, with an error that matches ErrVersion.
+func PeekLogSalt(fsys vfs.FS, path string) (uint64, error) {
 	d := Dir{fs: fsys, path: path}
 	if err := d.readIdentity(); errors.Is(err, ErrVersion) {
-		return err
+		return 0, err
 	}
-	return nil
+	return d.salt, nil
 }
 
 // checkVersion rejects an identity of another format version, and names the remedy.

@@ -263,11 +263,6 @@ func (s *segment) creationInterrupted() bool {
 		return false
 	}
 
-	// Without the salt no head verifies, so any byte after the header may be part of one.
-	if s.salt == noSalt {
-		return s.endFrom(segmentHeaderSize) == segmentHeaderSize
-	}
-
 	for range s.heads(segmentHeaderSize) {
 		return false
 	}

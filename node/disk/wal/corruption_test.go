@@ -118,7 +118,7 @@ func (x *corruptedLog) check(t *testing.T, covered raft.LogStart, what string) s
 	t.Helper()
 	want := x.expected(covered)
 	disk := x.disk(t)
-	opts := Options{SegmentBytes: 4096, Covered: covered}
+	opts := Options{SegmentBytes: 4096, Covered: covered, Salt: testSalt}
 	l, got, err := Open(disk, "log", opts)
 	if want.damaged || err != nil {
 		if !want.damaged || (!errors.Is(err, ErrCorrupt) && !errors.Is(err, ErrMissing)) {
@@ -198,7 +198,7 @@ func (x *corruptedLog) allEntries() map[raft.Position]raft.Entry {
 // TestDamageNamesItsSegment: the error names the damaged segment, not its intact neighbor.
 func TestDamageNamesItsSegment(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 	for i := range 3 { // the third entry begins segment 2
 		must(t, l.Append([]raft.Batch{{Entries: []raft.Entry{entry(i+1, 1, string(make([]byte, 1500)))}}}))
@@ -210,7 +210,7 @@ func TestDamageNamesItsSegment(t *testing.T) {
 	} {
 		files := imageOf(t, disk)
 		corrupt(files)
-		_, _, err := Open(files.disk(t), "log", Options{})
+		_, _, err := Open(files.disk(t), "log", Options{Salt: testSalt})
 		if damage, ok := errors.AsType[*CorruptionError](err); !ok || damage.File != want {
 			t.Errorf("Open: got %v, want damage in %s", err, want)
 		}
@@ -231,7 +231,7 @@ func TestPowerLossInRepair(t *testing.T) {
 
 			x := &corruptedLog{recording: r, files: r.files.clone()}
 			corrupt(x, part, rng)
-			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng)}
+			opts := Options{SegmentBytes: 4096, Covered: r.randomCovered(rng), Salt: testSalt}
 			want := x.expected(opts.Covered)
 			if len(x.holes) > 0 || want.damaged {
 				continue

@@ -13,7 +13,7 @@
 //   - Proven write: a write of which later data on the disk shows that it was durable.
 //   - Torn write: a write that a crash interrupted before its sync, so that only parts of it are on the disk.
 //   - Seal: a write that only proves the write before it. It is not synced.
-//   - Salt: 56 random bits, not all zero, that are drawn when a log is created. They never leave its files.
+//   - Salt: 56 secret random bits, not all zero, that every record of a log repeats (from Options.Salt).
 //
 // # Format (version 3, frozen; integers are little-endian)
 //
@@ -105,8 +105,8 @@
 //	the store, segments that hold nothing else
 //	entries after that position, without a summary         damage
 //	a restart after it, without a later log start          damage
-//	a segment header and the first head, unless the        the write counts as damaged. Damage if no other segment
-//	segment was being created when power was lost          has the salt, or no later head verifies
+//	a segment header and the first head, unless the        the write counts as damaged. Damage if no later head
+//	segment was being created when power was lost          verifies
 //	the last segment, missing or too short                 damage
 //	an unreadable range at the end                         damage: it may have held acknowledged writes
 //	the first write of a log, if nothing verifies after    damage, unless the log was being created
@@ -134,9 +134,8 @@
 // imitation has the right one with a chance of 2^-56. The salt is compared as a whole, so that this bound does not
 // depend on the CRC, which is linear and has only 32 bits.
 //
-// Open takes the salt from a segment header or from the record right after one, where no value can be. All segments of
-// a log have the same salt, so one of them is enough. If the last segment has lost it, Open starts a new segment before
-// any older one can be removed. A copy of a log keeps the salt.
+// The caller keeps the salt outside the log, so that no damage to the log loses it, and so that the log of another
+// member is rejected as a whole. The copy in a segment header identifies such a segment, and serves RecoverSalt.
 //
 // # An example of a repair
 //

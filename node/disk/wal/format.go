@@ -46,9 +46,6 @@ const (
 	maxIndex    = 1<<itemShift - 1
 )
 
-// noSalt stands for a salt that is not known. No log has it, and no record verifies with it.
-const noSalt = 0
-
 // Errors that callers match.
 var (
 	// ErrCorrupt matches every CorruptionError.
@@ -103,8 +100,8 @@ func openRecord(b []byte, kind byte, salt uint64) []byte {
 	return appendNumbers(b, 0, salt<<8|uint64(kind))
 }
 
-// saltOf returns the salt in the record header at the start of b, without verifying it.
-func saltOf(b []byte) uint64 { return binary.LittleEndian.Uint64(b[kindOffset:]) >> 8 }
+// fitSalt returns the 56 bits that stand for a salt on disk. They are not all zero, so they are a valid Options.Salt.
+func fitSalt(salt uint64) uint64 { return max(1, salt&maxSalt) }
 
 // closeRecord completes the record that begins at b[start:] and will be written at p: it fills in length and checksum,
 // and pads.
@@ -130,7 +127,7 @@ func readRecord(b []byte, p location, salt uint64) (kind byte, body []byte, size
 	}
 
 	// A client can compute a checksum for the place of its value. Only the salt tells a record from such an imitation.
-	if salt == noSalt || saltOf(b) != salt {
+	if binary.LittleEndian.Uint64(b[kindOffset:])>>8 != salt {
 		return 0, nil, 0, false
 	}
 
@@ -304,8 +301,7 @@ func readSegmentHeader(b []byte, number uint64) (h header, ok bool, other byte) 
 		salt:       binary.LittleEndian.Uint64(b[32:]),
 	}
 
-	isSalt := h.salt != noSalt && h.salt <= maxSalt
-	return h, h.number == number && h.firstWrite >= firstWriteNumber && isSalt, 0
+	return h, h.number == number && h.firstWrite >= firstWriteNumber && h.salt == fitSalt(h.salt), 0
 }
 
 func segmentName(number uint64) string { return fmt.Sprintf("%016x.log", number) }

@@ -42,7 +42,7 @@ func corpus(f *testing.F) [][]byte {
 	for seed := range uint64(3) {
 		t := &testing.T{}
 		o, disk := newWorkload(t, seed)
-		if err := o.session(t, disk, Options{SegmentBytes: 2048, Create: true, Random: fixedSalt}, 30); err != nil {
+		if err := o.session(t, disk, Options{SegmentBytes: 2048, Create: true, Salt: testSalt}, 30); err != nil {
 			f.Fatal(err)
 		}
 		for _, b := range imageOf(t, disk) {
@@ -73,7 +73,7 @@ func FuzzOpen(f *testing.F) {
 		var disk *vfstest.Mem
 		var l *Log
 		var err error
-		opts := Options{SegmentBytes: 1024, Create: number%2 == 0, Random: fixedSalt}
+		opts := Options{SegmentBytes: 1024, Create: number%2 == 0, Salt: testSalt}
 		checkAllocation(t, len(b), func() func() {
 			disk = before.disk(t)
 			return func() { l, _, err = Open(disk, "log", opts) }

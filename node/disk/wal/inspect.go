@@ -2,7 +2,6 @@ package wal
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -31,29 +30,21 @@ type RecordInfo struct {
 
 // Inspect calls show for every record of all segments, in order. It changes nothing and does not decide whether the log
 // is usable: Open does that. The log must not be open. It returns the first error of show or of the file system.
-func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
+// salt is Options.Salt. With another one, all records show as damaged.
+func Inspect(fsys vfs.FS, dir string, salt uint64, show func(RecordInfo) error) error {
 	numbers, err := listSegments(fsys, dir)
 	if err != nil {
 		return fmt.Errorf("log %s: %w", dir, err)
 	}
 
-	// A segment that has lost its salt is read with the salt of the log, as in Open.
-	salt := uint64(noSalt)
-	for i := 0; i < len(numbers) && salt == noSalt; i++ {
-		s, err := loadSegment(fsys, dir, numbers[i])
-		if err != nil {
-			return err
-		}
-		salt = s.salt
-	}
-
 	for _, number := range numbers {
-		s, err := loadSegment(fsys, dir, number)
+		name := segmentName(number)
+		b, err := vfs.ReadFile(fsys, filepath.Join(dir, name), math.MaxInt64)
 		if err != nil {
-			return err
+			return fmt.Errorf("read segment %s: %w", name, err)
 		}
-		for _, info := range inspectSegment(number, s.window.data, cmp.Or(s.salt, salt)) {
-			info.Segment = segmentName(number)
+		for _, info := range inspectSegment(number, b, fitSalt(salt)) {
+			info.Segment = name
 			if err := show(info); err != nil {
 				return err
 			}
@@ -63,13 +54,17 @@ func Inspect(fsys vfs.FS, dir string, show func(RecordInfo) error) error {
 	return nil
 }
 
-// loadSegment reads a whole segment into memory.
-func loadSegment(fsys vfs.FS, dir string, number uint64) (*segment, error) {
-	b, err := vfs.ReadFile(fsys, filepath.Join(dir, segmentName(number)), math.MaxInt64)
-	if err != nil {
-		return nil, fmt.Errorf("read segment %s: %w", segmentName(number), err)
+// RecoverSalt returns the salt in the first segment header that verifies, or 0 if there is none. It is for tools that
+// read a log whose Options.Salt is lost. A member must not use it: it would accept the log of any other member.
+func RecoverSalt(fsys vfs.FS, dir string) uint64 {
+	numbers, _ := listSegments(fsys, dir) // Open and Inspect report what is unreadable
+	for _, number := range numbers {
+		b, _ := vfs.ReadFile(fsys, filepath.Join(dir, segmentName(number)), math.MaxInt64)
+		if h, ok, _ := readSegmentHeader(b, number); ok {
+			return h.salt
+		}
 	}
-	return inMemory(number, b), nil
+	return 0
 }
 
 // inspectSegment checks every aligned offset of one segment for a record.

@@ -11,7 +11,7 @@ import (
 // damaged.
 func TestInspect(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{Create: true, Random: fixedSalt, SegmentBytes: 1 << 20})
+	l, _, err := Open(disk, "log", Options{Create: true, Salt: testSalt, SegmentBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestInspect(t *testing.T) {
 
 	look := func() (entries, damaged []RecordInfo, durable uint64) {
 		t.Helper()
-		if err := Inspect(disk, "log", func(s RecordInfo) error {
+		if err := Inspect(disk, "log", testSalt, func(s RecordInfo) error {
 			switch s.Kind {
 			case "entries":
 				entries = append(entries, s)

@@ -15,7 +15,7 @@ import (
 func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, raft.Restored) {
 	t.Helper()
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 	for _, entries := range [][]raft.Entry{
 		{entry(1, 1, "one"), entry(2, 1, "two")},
@@ -30,7 +30,7 @@ func openDocumented(t *testing.T, damaged string, covered raft.LogStart) (*Log, 
 	content := files[segmentName(1)]
 	content[bytes.Index(content, []byte(damaged))] ^= 1
 
-	l, restored, err := Open(files.disk(t), "log", Options{SegmentBytes: 4096, Covered: covered})
+	l, restored, err := Open(files.disk(t), "log", Options{SegmentBytes: 4096, Covered: covered, Salt: testSalt})
 	must(t, err)
 	t.Cleanup(func() { must(t, l.Close()) })
 	return l, restored
@@ -86,7 +86,7 @@ func TestViolatedInvariants(t *testing.T) {
 
 // TestReplaceRestOfCompactedRecord: the log starts in the middle of a record, and a new leader replaces the rest of it.
 func TestReplaceRestOfCompactedRecord(t *testing.T) {
-	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 	defer l.Close()
 

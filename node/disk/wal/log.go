@@ -27,8 +27,9 @@ type Options struct {
 	// Create makes a new log where none exists, or where its creation was interrupted. Without it, Open returns
 	// ErrMissing or damage.
 	Create bool
-	// Random draws the salt of a new log, and is required with Create. Clients must not be able to predict it.
-	Random func() uint64
+	// Salt tells the records of this log from all other bytes; see the package doc. It is required, and must be the
+	// same in every Open of a log. It must not appear in errors or other output.
+	Salt uint64
 	// Covered is the position that the store holds durably, the zero value if it is empty. Entries at or before it are
 	// not needed: if some of them are damaged, Open cuts the log there.
 	Covered raft.LogStart
@@ -92,7 +93,6 @@ type directory struct {
 
 // state is the state of a log after its last write, as the head of the next write describes it.
 type state struct {
-	salt      uint64 // in every record; it must not appear in errors or other output
 	write     uint64 // number of the next write
 	hard      raft.HardState
 	start     raft.LogStart

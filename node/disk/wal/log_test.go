@@ -25,7 +25,7 @@ func TestModel(t *testing.T) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 1))}
 		for restart := range 8 {
-			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 			if err != nil {
 				t.Fatalf("seed %d, restart %d: Open fails: %v", seed, restart, err)
 			}
@@ -61,7 +61,7 @@ func TestModelWithCorruption(t *testing.T) {
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 4)), lostContent: map[raft.Index]raft.Entry{}}
 		ever := map[raft.Position]uint32{}
 		for range 10 {
-			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+			l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 			must(t, err)
 			for range 8 {
 				must(t, o.step(l))
@@ -75,7 +75,7 @@ func TestModelWithCorruption(t *testing.T) {
 			must(t, l.Seal(), l.Close())
 			intact := imageOf(t, disk)
 			disk = o.corruptWrite(intact).disk(t)
-			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096})
+			l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 			if err != nil {
 				if !errors.Is(err, ErrCorrupt) {
 					t.Fatalf("seed %d: Open of a damaged log: got %v, want no error or ErrCorrupt", seed, err)
@@ -93,6 +93,18 @@ func TestModelWithCorruption(t *testing.T) {
 
 	if lost < 50 || damaged > 200 || filled < 50 {
 		t.Errorf("%d entries lost, %d filled, %d times damaged", lost, filled, damaged)
+	}
+}
+
+// inMemory returns a segment that is completely in memory.
+func inMemory(number uint64, data []byte) *segment {
+	all := view{data: data}
+	return &segment{
+		number:  number,
+		salt:    testSalt,
+		size:    int64(len(data)),
+		window:  all,
+		scanned: all,
 	}
 }
 
@@ -182,7 +194,7 @@ func (noSync) Sync() error { return errors.New("simulated power loss") }
 
 // TestFailedSyncIsFinal: after a failed fsync every later append fails.
 func TestFailedSyncIsFinal(t *testing.T) {
-	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(vfstest.NewMem(), "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +219,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 // unreadable.
 func TestGapIsRefused(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{Create: true, Salt: testSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +235,7 @@ func TestGapIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	l, got, err := Open(disk, "log", Options{})
+	l, got, err := Open(disk, "log", Options{Salt: testSalt})
 	if err != nil || len(got.Entries) != 2 {
 		t.Fatalf("after the rejected append: %d entries, want 2: %v", len(got.Entries), err)
 	}
@@ -235,7 +247,7 @@ func TestGapIsRefused(t *testing.T) {
 }
 
 func TestMissing(t *testing.T) {
-	if _, _, err := Open(vfstest.NewMem(), "log", Options{}); !errors.Is(err, ErrMissing) {
+	if _, _, err := Open(vfstest.NewMem(), "log", Options{Salt: testSalt}); !errors.Is(err, ErrMissing) {
 		t.Fatalf("open a missing log: %v, want ErrMissing", err)
 	}
 }
@@ -243,7 +255,7 @@ func TestMissing(t *testing.T) {
 // TestGolden pins the bytes of two segments that contain records of every kind.
 func TestGolden(t *testing.T) {
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 1024, Create: true, Salt: testSalt})
 	must(t, err)
 	one, two := entry(1, 1, "put"), entry(2, 1, "another")
 	must(t, l.Append([]raft.Batch{
@@ -254,7 +266,7 @@ func TestGolden(t *testing.T) {
 	files := imageOf(t, disk)
 	files[segmentName(1)][at-8] ^= 1 // the second entry
 	disk = files.disk(t)
-	l, got, err := Open(disk, "log", Options{SegmentBytes: 1024})
+	l, got, err := Open(disk, "log", Options{SegmentBytes: 1024, Salt: testSalt})
 	must(t, err)
 	if len(got.Entries) != 2 || !got.Entries[1].Lost() {
 		t.Fatalf("entries after the damage: got %v, want two, the second of them lost", list(got.Entries))
@@ -284,7 +296,7 @@ func TestOtherVersion(t *testing.T) {
 		copy(b, appendNumbers(append([]byte("RAFTWAL"), version), 1, 1))
 		binary.LittleEndian.PutUint32(b[checksumAt:], crc32.Checksum(b[:checksumAt], castagnoli()))
 
-		_, _, err := Open(image{segmentName(1): b}.disk(t), "log", Options{})
+		_, _, err := Open(image{segmentName(1): b}.disk(t), "log", Options{Salt: testSalt})
 		if errors.Is(err, ErrCorrupt) || !contains(err, fmt.Sprint("format version ", version)) {
 			t.Errorf("Open of a log of version %d: got %v, want an error that names the version and is no damage",
 				version, err)
@@ -327,7 +339,7 @@ func TestFillIsRefused(t *testing.T) {
 	} {
 		o := &workload{rng: rand.New(rand.NewPCG(1, 1)), lostContent: map[raft.Index]raft.Entry{}}
 		disk := o.loseWrite(t).disk(t)
-		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096})
+		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 		must(t, err)
 		before := imageOf(t, disk)
 		fills := []raft.Batch{{Repairs: []raft.Entry{o.lostContent[3], o.lostContent[4]}}}
@@ -345,7 +357,7 @@ func TestFillIsRefused(t *testing.T) {
 func BenchmarkAppend(b *testing.B) {
 	for _, group := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint("entries=", group), func(b *testing.B) {
-			l, _, err := Open(vfs.OS(), b.TempDir(), Options{Create: true, Random: fixedSalt})
+			l, _, err := Open(vfs.OS(), b.TempDir(), Options{Create: true, Salt: testSalt})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -15,10 +15,7 @@ import (
 	"raftsman.dev/node/raft"
 )
 
-// testSalt is the salt of the logs that are created with fixedSalt.
 const testSalt = 0xa7a6a5a4a3a2a1
-
-func fixedSalt() uint64 { return testSalt }
 
 func entry(i, t int, payload string) raft.Entry {
 	e := raft.Entry{Index: raft.Index(i), Term: raft.Term(t), Kind: raft.EntryCommand, Payload: []byte(payload)}

@@ -19,10 +19,11 @@ import (
 // of kind raft.EntryLost. Damage beyond that is returned as *CorruptionError, which matches ErrCorrupt. The disk is
 // unchanged in this case.
 func Open(fsys vfs.FS, dir string, opts Options) (*Log, raft.Restored, error) {
-	if opts.Create && opts.Random == nil {
-		return nil, raft.Restored{}, fmt.Errorf("open log %s: Options.Create requires Options.Random", dir)
+	if opts.Salt == 0 {
+		return nil, raft.Restored{}, fmt.Errorf("open log %s: Options.Salt is required", dir)
 	}
 
+	opts.Salt = fitSalt(opts.Salt)
 	opts.SegmentBytes = cmp.Or(opts.SegmentBytes, 64<<20)
 	opts.KeepBytes = cmp.Or(opts.KeepBytes, 32<<20)
 	l := &Log{
@@ -94,8 +95,6 @@ func (l *Log) create() error {
 	if err := errors.Join(l.fs.MkdirAll(l.dir), l.fs.SyncDir(filepath.Dir(l.dir))); err != nil {
 		return err
 	}
-
-	l.salt = max(l.opts.Random()&maxSalt, noSalt+1)
 	return l.writeHead(true)
 }
 
@@ -234,12 +233,6 @@ func (r *replay) writeFirst(repair startRepair) error {
 		l.file = nil // makes beginWrite create a segment
 	}
 
-	// If the last segment has lost its salt, a compaction would remove the only segments that still have it.
-	saltLost := r.seg.ownSalt() == noSalt
-	if saltLost {
-		l.size = l.offset // the segment counts as full
-	}
-
 	// Each of these writes begins with a head that holds the summary.
 	var err error
 	switch {
@@ -248,7 +241,7 @@ func (r *replay) writeFirst(repair startRepair) error {
 	case repair == restartAtStore:
 		r.replace(0, nil)
 		err = l.restartAt(l.opts.Covered)
-	case saltLost || r.tornHead != nil || r.write == firstWriteNumber: // the last one completes an interrupted create
+	case r.tornHead != nil || r.write == firstWriteNumber: // the latter completes an interrupted create
 		err = l.writeHead(true)
 	}
 

@@ -41,7 +41,7 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 		committed = 180
 	)
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 1 << 20, Create: true, Salt: testSalt})
 	must(t, err)
 	for i := range raft.Index(entries) {
 		e := raft.Entry{Index: i + 1, Term: 1, Kind: raft.EntryCommand, Payload: bytes.Repeat([]byte{byte(i)}, payload)}
@@ -53,7 +53,7 @@ func TestOpenNeedsLittleMemory(t *testing.T) {
 	must(t, l.Seal(), l.Close())
 
 	fs := &readRecorder{FS: disk}
-	l, got, err := Open(fs, "log", Options{KeepBytes: keep})
+	l, got, err := Open(fs, "log", Options{KeepBytes: keep, Salt: testSalt})
 	must(t, err)
 	defer l.Close()
 	if most := int64(windowBytes + pageBytes); fs.largest.Load() > most {

@@ -66,7 +66,7 @@ func newWorkload(t *testing.T, seed uint64) (*workload, *vfstest.Mem) {
 func (o *workload) loseWrite(t *testing.T) image {
 	t.Helper()
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 
 	write := func(batch raft.Batch) int64 {
@@ -117,7 +117,7 @@ func TestPowerLoss(t *testing.T) {
 			o, disk := newWorkload(t, seed)
 			powerLoss := vfstest.Rule{Ops: vfstest.OpChange, After: after, Err: errPower, Torn: after%2 == 0}
 			faulty := vfstest.NewFaulty(disk, powerLoss)
-			opts := Options{SegmentBytes: 4096, Create: true, Random: fixedSalt}
+			opts := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
 			err := o.session(t, faulty, opts, steps)
 			if err != nil && !errors.Is(err, errPower) {
 				t.Fatalf("seed %d, power lost after %d operations: %v", seed, after, err)
@@ -142,7 +142,7 @@ func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after i
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, uint64(after)))
 	isNew := o.model.last().Index == 0 && o.model.hard == raft.HardState{}
-	opts := Options{SegmentBytes: 4096, Create: isNew, Random: rng.Uint64}
+	opts := Options{SegmentBytes: 4096, Create: isNew, Salt: testSalt}
 	if n := rng.IntN(8); n < 6 {
 		l, got, err := Open(vfstest.NewFaulty(disk, vfstest.Rule{
 			Ops:   vfstest.OpChange,
@@ -169,7 +169,7 @@ func (o *workload) recover(t *testing.T, disk *vfstest.Mem, seed uint64, after i
 	b := raft.Batch{Entries: []raft.Entry{entry(int(w.last().Index)+1, int(w.last().Term)+1, "after")}}
 	w.apply(b)
 	must(t, l.Append([]raft.Batch{b}))
-	_, again, err := Open(disk.Crash(rng), "log", Options{SegmentBytes: 4096})
+	_, again, err := Open(disk.Crash(rng), "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	must(t, err)
 	w.check(t, again, "seed %d, power lost after %d operations: after recovery and one append", seed, after)
 }
@@ -185,7 +185,7 @@ func (o *workload) checkEither(t *testing.T, got raft.Restored, seed uint64, aft
 // TestInterruptedCreation: a first segment without a header is replaced, and the new log is durable.
 func TestInterruptedCreation(t *testing.T) {
 	disk := image{segmentName(1): make([]byte, 4096)}.disk(t)
-	l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 	appendAndCrash(t, disk, l, got)
 }
@@ -199,7 +199,7 @@ func TestFailedSyncNamesTheFile(t *testing.T) {
 		"write of zeros": {Ops: vfstest.OpWrite, After: 1, Err: syscall.EIO},
 	} {
 		faulty := vfstest.NewFaulty(vfstest.NewMem())
-		l, _, err := Open(faulty, "log", Options{SegmentBytes: 2 * zerosAheadBytes, Create: true, Random: fixedSalt})
+		l, _, err := Open(faulty, "log", Options{SegmentBytes: 2 * zerosAheadBytes, Create: true, Salt: testSalt})
 		must(t, err)
 		faulty.Set(rule)
 		beyondZeros := entry(1, 1, string(make([]byte, zerosAheadBytes+pageBytes)))

@@ -38,7 +38,7 @@ func recordLog(t *testing.T, seed uint64, steps int) *recording {
 	o := &workload{rng: rand.New(rand.NewPCG(seed, 3))}
 	disk := vfstest.NewMem()
 	r := &recording{states: map[uint64]model{}, segs: map[uint64]header{}}
-	opts := Options{SegmentBytes: 4096, Create: true, Random: fixedSalt}
+	opts := Options{SegmentBytes: 4096, Create: true, Salt: testSalt}
 	var l *Log
 
 	note := func() {
@@ -216,11 +216,6 @@ func (m knownEntries) cutFrom(first raft.Index) {
 // expected returns the expected result of Open. It implements the rules of the package documentation in the simplest
 // way.
 func (x *corruptedLog) expected(covered raft.LogStart) expectation {
-	saltKnown := slices.ContainsFunc(slices.Collect(maps.Keys(x.recording.segs)), x.headerKnown)
-	if !saltKnown {
-		return expectation{damaged: true}
-	}
-
 	proven, last := x.proven(), uint64(0)
 	known, start := knownEntries{}, raft.LogStart{}
 	membershipUnknown := false

@@ -16,7 +16,7 @@ func TestRelease(t *testing.T) {
 	for _, atOnce := range []bool{false, true} {
 		disk := vfstest.NewMem()
 		truncated := &truncateRecorder{FS: disk, least: map[string]int64{}}
-		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true, Random: fixedSalt})
+		l, _, err := Open(truncated, "log", Options{SegmentBytes: size, Create: true, Salt: testSalt})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,7 +37,8 @@ func TestRelease(t *testing.T) {
 			t.Fatalf("Compact has truncated %v, want that left to Release", truncated.least)
 		}
 
-		again, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 2))), "log", Options{SegmentBytes: size})
+		crashed := disk.Crash(rand.New(rand.NewPCG(1, 2)))
+		again, got, err := Open(crashed, "log", Options{SegmentBytes: size, Salt: testSalt})
 		if err != nil || got.LogStart.Position != last.Position() {
 			t.Fatalf("after a power loss the log starts after %v, want %v: %v",
 				got.LogStart.Position, last.Position(), err)

@@ -89,10 +89,6 @@ func (r *replay) enterNext(hasNextRecord bool) error {
 
 // run reads the log, write by write, to its end. It continues after a damaged write if a later head describes it.
 func (r *replay) run() error {
-	if err := r.findSalt(); err != nil {
-		return err
-	}
-
 	first, err := r.readSegment(r.numbers[0])
 	if err != nil {
 		return err
@@ -116,18 +112,6 @@ func (r *replay) run() error {
 			return err
 		}
 	}
-}
-
-// findSalt takes the salt of the log from the first segment that still has it. If none has, no record will verify.
-func (r *replay) findSalt() error {
-	for i := 0; i < len(r.numbers) && r.salt == noSalt; i++ {
-		s, err := r.readSegment(r.numbers[i])
-		if err != nil {
-			return err
-		}
-		r.salt = s.ownSalt()
-	}
-	return nil
 }
 
 // advance continues with the next segment if the current one ends here, and with the next write otherwise.

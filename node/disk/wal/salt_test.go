@@ -11,12 +11,14 @@ import (
 	"raftsman.dev/node/raft"
 )
 
+const sectorBytes = 512
+
 // logWithValue returns a log of term 1 with two entries, each in its own write. The second entry holds the value, and
 // its write begins at offset headAt. A value of 8 KiB or more goes to a second segment.
-func logWithValue(t *testing.T, random func() uint64, value []byte, sealed bool) (files image, headAt int64) {
+func logWithValue(t *testing.T, salt uint64, value []byte, sealed bool) (files image, headAt int64) {
 	t.Helper()
 	disk := vfstest.NewMem()
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 8192, Create: true, Random: random})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 8192, Create: true, Salt: salt})
 	must(t, err)
 
 	must(t, l.Append([]raft.Batch{{Hard: &raft.HardState{Term: 1}, Entries: []raft.Entry{entry(1, 1, "first")}}}))
@@ -34,12 +36,12 @@ func logWithValue(t *testing.T, random func() uint64, value []byte, sealed bool)
 func logWithImitation(t *testing.T, record []byte, sealed bool) (files image, headAt, valueAt int64) {
 	t.Helper()
 	value := bytes.Repeat([]byte("x"), 2000)
-	files, _ = logWithValue(t, fixedSalt, value, sealed)
+	files, _ = logWithValue(t, testSalt, value, sealed)
 	valueAt = int64(bytes.Index(files[segmentName(1)], value))
 
-	recordAt := padded(valueAt)
+	recordAt := padded(valueAt + sectorBytes)
 	copy(value[recordAt-valueAt:], closeRecord(record, 0, location{1, recordAt}))
-	files, headAt = logWithValue(t, fixedSalt, value, sealed)
+	files, headAt = logWithValue(t, testSalt, value, sealed)
 	return files, headAt, valueAt
 }
 
@@ -52,9 +54,9 @@ func imitations(salt uint64) map[string][]byte {
 }
 
 // openAndDescribe returns the term and the entries of a log, or the error of Open.
-func openAndDescribe(t *testing.T, files image) string {
+func openAndDescribe(t *testing.T, files image, covered raft.LogStart) string {
 	t.Helper()
-	l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192})
+	l, got, err := Open(files.disk(t), "log", Options{SegmentBytes: 8192, Covered: covered, Salt: testSalt})
 	if err != nil {
 		return err.Error()
 	}
@@ -67,7 +69,7 @@ func openAndDescribe(t *testing.T, files image) string {
 func TestValueIsNotTakenForARecord(t *testing.T) {
 	// Without a seal the write is torn and dropped. With a seal it is damaged, and its entry is lost.
 	for sealed, want := range map[bool]string{false: "term 1: 1@1", true: "term 1: 1@1 [2@1]"} {
-		for _, guess := range []uint64{noSalt, testSalt ^ 1, testSalt ^ 1<<55} {
+		for _, guess := range []uint64{0, testSalt ^ 1, testSalt ^ 1<<55} {
 			for name, record := range imitations(guess) {
 				files, headAt, valueAt := logWithImitation(t, record, sealed)
 				for part, lost := range map[string]byteRange{
@@ -76,7 +78,7 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 				} {
 					damaged := files.clone()
 					clear(damaged[segmentName(1)][lost.from:lost.to])
-					if got := openAndDescribe(t, damaged); got != want {
+					if got := openAndDescribe(t, damaged, raft.LogStart{}); got != want {
 						t.Errorf("%s with salt %x in a write that lost its %s, sealed %v: got %q, want %q",
 							name, guess, part, sealed, got, want)
 					}
@@ -89,22 +91,27 @@ func TestValueIsNotTakenForARecord(t *testing.T) {
 	for name, record := range imitations(testSalt) {
 		files, headAt, valueAt := logWithImitation(t, record, false)
 		clear(files[segmentName(1)][headAt:valueAt])
-		if got := openAndDescribe(t, files); got == "term 1: 1@1" {
+		if got := openAndDescribe(t, files, raft.LogStart{}); got == "term 1: 1@1" {
 			t.Errorf("%s with the salt of the log: got %q, want it to mislead Open", name, got)
 		}
 	}
 }
 
-// TestLostSalt: the only segment has lost its header and its first head. That is damage, also with Create. Open must
-// not take the salt from a value, believe a record without a salt, or create a new log over the writes that remain.
-func TestLostSalt(t *testing.T) {
-	for _, guess := range []uint64{noSalt, 1} {
-		files, _, valueAt := logWithImitation(t, imitations(guess)["head"], true)
-		clear(files[segmentName(1)][:valueAt])
+// TestLostFirstSector: the only segment has lost its header and its first writes. Open continues after them if the
+// store covers them. Otherwise that is damage, also with Create: no new log may replace the writes that remain.
+func TestLostFirstSector(t *testing.T) {
+	for _, guess := range []uint64{0, 1} {
+		files, _, _ := logWithImitation(t, imitations(guess)["head"], true)
+		clear(files[segmentName(1)][:sectorBytes])
+
+		covered := startAt(raft.Position{Index: 1, Term: 1})
+		if got, want := openAndDescribe(t, files, covered), "term 1: [2@1]"; got != want {
+			t.Errorf("head with salt %x in a value, store at entry 1: got %q, want %q", guess, got, want)
+		}
 
 		for _, create := range []bool{false, true} {
 			disk := files.disk(t)
-			_, _, err := Open(disk, "log", Options{Create: create, Random: fixedSalt})
+			_, _, err := Open(disk, "log", Options{Create: create, Salt: testSalt})
 			if !errors.Is(err, ErrCorrupt) || !imageOf(t, disk).equal(files) {
 				t.Errorf("head with salt %x, Create %v: got %v, want damage and an unchanged disk", guess, create, err)
 			}
@@ -112,47 +119,37 @@ func TestLostSalt(t *testing.T) {
 	}
 }
 
-// TestSaltOfOtherPlaces: Open and Inspect find the salt in the first head, and in a later segment.
-func TestSaltOfOtherPlaces(t *testing.T) {
-	for name, c := range map[string]struct{ valueBytes, lostBytes int }{
-		"first head":     {valueBytes: 10, lostBytes: segmentHeaderSize},
-		"second segment": {valueBytes: 8192, lostBytes: segmentHeaderSize + recordHeaderSize},
-	} {
-		files, _ := logWithValue(t, fixedSalt, make([]byte, c.valueBytes), true)
-		clear(files[segmentName(1)][:c.lostBytes])
-		if got, want := openAndDescribe(t, files), "term 1: 1@1 2@1"; got != want {
-			t.Errorf("salt in the %s: got %q, want %q", name, got, want)
-		}
-
-		entries := 0
-		must(t, Inspect(files.disk(t), "log", func(r RecordInfo) error {
-			if r.Kind == "entries" {
-				entries++
-			}
-			return nil
-		}))
-		if entries != 2 {
-			t.Errorf("salt in the %s: Inspect shows %d records of entries, want 2", name, entries)
+// TestRecoverSalt: any segment header tells the salt, and nothing else does.
+func TestRecoverSalt(t *testing.T) {
+	files, _ := logWithValue(t, testSalt, make([]byte, 8192), true)
+	for i, want := range []uint64{testSalt, 0} {
+		clear(files[segmentName(uint64(i+1))][:segmentHeaderSize])
+		if got := RecoverSalt(files.disk(t), "log"); got != want {
+			t.Errorf("%d of 2 headers lost: got salt %x, want %x", i+1, got, want)
 		}
 	}
 }
 
 // TestSegmentOfAnotherLog: the last segment comes from a log that differs only in its salt. It must not pass for a
-// segment with a torn write.
+// segment with a torn write. If it is the only segment, the member must not take over the vote in it.
 func TestSegmentOfAnotherLog(t *testing.T) {
-	value := make([]byte, 8192)
-	files, _ := logWithValue(t, fixedSalt, value, true)
-	other, _ := logWithValue(t, func() uint64 { return testSalt + 1 }, value, true)
-	files[segmentName(2)] = other[segmentName(2)]
+	for last, value := range map[uint64][]byte{1: make([]byte, 10), 2: make([]byte, 8192)} {
+		files, _ := logWithValue(t, testSalt, value, true)
+		other, _ := logWithValue(t, testSalt+1, value, true)
+		files[segmentName(last)] = other[segmentName(last)]
 
-	if _, _, err := Open(files.disk(t), "log", Options{}); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("Open: got %v, want damage", err)
+		for _, create := range []bool{false, true} {
+			_, _, err := Open(files.disk(t), "log", Options{Create: create, Salt: testSalt})
+			if !errors.Is(err, ErrCorrupt) || !contains(err, "another member") {
+				t.Errorf("segment %d, Create %v: got %v, want damage that names another member", last, create, err)
+			}
+		}
 	}
 }
 
-// TestCreateRequiresRandom: a caller that forgets the random source gets an error, not a log with a known salt.
-func TestCreateRequiresRandom(t *testing.T) {
-	if _, _, err := Open(vfstest.NewMem(), "log", Options{Create: true}); !contains(err, "Options.Random") {
-		t.Errorf("Open: got %v, want an error that names Options.Random", err)
+// TestSaltIsRequired: a caller that forgets the salt gets an error, not a log with a known salt.
+func TestSaltIsRequired(t *testing.T) {
+	if _, _, err := Open(vfstest.NewMem(), "log", Options{Create: true}); !contains(err, "Options.Salt") {
+		t.Errorf("Open: got %v, want an error that names Options.Salt", err)
 	}
 }

@@ -36,14 +36,6 @@ type view struct {
 	data []byte
 }
 
-// inMemory returns a segment that is completely in memory. It has its own salt, if that verifies.
-func inMemory(number uint64, data []byte) *segment {
-	all := view{data: data}
-	s := &segment{number: number, size: int64(len(data)), window: all, scanned: all}
-	s.salt = s.ownSalt()
-	return s
-}
-
 // windowBytes is the size of one read from a segment. A larger record is read at once.
 const windowBytes = 256 << 10
 
@@ -59,7 +51,7 @@ func isDataLoss(err error) bool {
 
 // readSegment opens a segment and verifies its header.
 func (r *replay) readSegment(number uint64) (*segment, error) {
-	s := &segment{replay: r, number: number, salt: r.salt}
+	s := &segment{replay: r, number: number, salt: r.l.opts.Salt}
 	err := s.open()
 	if isDataLoss(err) {
 		s.lostReason = err.Error()
@@ -67,11 +59,6 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	}
 	if err != nil {
 		return nil, err
-	}
-
-	// No record of another log verifies, so such a segment would pass for an empty one at the end of the log.
-	if own := s.ownSalt(); own != noSalt && r.salt != noSalt && own != r.salt {
-		return nil, s.corruption(0, "the segment belongs to another log than the segments before it")
 	}
 
 	h, ok, other := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), number)
@@ -82,6 +69,8 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	case !ok: // every head repeats the number of its write, so a damaged header alone loses nothing
 		first, _, _ := s.headAt(segmentHeaderSize)
 		s.firstWrite = first.number
+	case h.salt != s.salt: // none of its records verifies, so it would pass for an empty segment at the end of the log
+		return nil, s.corruption(0, "the segment was written in the data directory of another member")
 	default:
 		s.headerOK = true
 		s.firstWrite = h.firstWrite
@@ -92,26 +81,6 @@ func (r *replay) readSegment(number uint64) (*segment, error) {
 	}
 
 	return s, r.readErr
-}
-
-// ownSalt returns the salt in the header of the segment, else in its first record, or noSalt if neither verifies. No
-// other record can tell the salt: only at this offset is it certain that the bytes are not a client's value.
-func (s *segment) ownSalt() uint64 {
-	if h, ok, _ := readSegmentHeader(s.bytesAt(0, segmentHeaderSize), s.number); ok {
-		return h.salt
-	}
-
-	b := s.bytesAt(segmentHeaderSize, recordHeaderSize)
-	if b == nil {
-		return noSalt
-	}
-
-	salt := saltOf(b)
-	b = s.bytesAt(segmentHeaderSize, recordHeaderSize+int64(binary.LittleEndian.Uint32(b)))
-	if _, _, _, ok := readRecord(b, location{s.number, segmentHeaderSize}, salt); !ok {
-		return noSalt
-	}
-	return salt
 }
 
 // open opens the file of a segment, unless it is open. A segment that cannot be opened stays in the log without a file.

@@ -17,7 +17,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 	for seed := range uint64(seeds.Count(8)) {
 		disk := vfstest.NewMem()
 		o := &workload{rng: rand.New(rand.NewPCG(seed, 9)), lostContent: map[raft.Index]raft.Entry{}}
-		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+		l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 			}
 			for coin := range uint64(4) {
 				after := disk.Crash(rand.New(rand.NewPCG(seed, coin)))
-				again, got, err := Open(after, "log", Options{SegmentBytes: 4096})
+				again, got, err := Open(after, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 				if err != nil {
 					t.Fatalf("seed %d, step %d, coin %d: Open after a power loss fails: %v", seed, step, coin, err)
 				}
@@ -56,7 +56,7 @@ func TestSpareAndPowerLoss(t *testing.T) {
 func TestNoSpace(t *testing.T) {
 	disk := vfstest.NewMem()
 	o := &workload{rng: rand.New(rand.NewPCG(1, 9)), lostContent: map[raft.Index]raft.Entry{}}
-	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(disk, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestNoSpace(t *testing.T) {
 	}
 
 	checkRead(t, l, o)
-	_, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096})
+	_, got, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	if err != nil || !o.model.equal(got) {
 		t.Fatalf("a restart on the full disk finds %d entries, want %d: %v",
 			len(got.Entries), len(o.model.entries), err)
@@ -120,7 +120,7 @@ func TestNoSpace(t *testing.T) {
 func TestNoSpaceAndNoRemoval(t *testing.T) {
 	disk := vfstest.NewMem()
 	faulty := vfstest.NewFaulty(disk)
-	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +140,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 	}
 
 	disk.SetSize(0)
-	again, got, err := Open(disk, "log", Options{SegmentBytes: 4096})
+	again, got, err := Open(disk, "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	if err != nil || !o.model.equal(got) {
 		t.Fatalf("a restart finds %d entries, want %d: %v", len(got.Entries), len(o.model.entries), err)
 	}
@@ -151,7 +151,7 @@ func TestNoSpaceAndNoRemoval(t *testing.T) {
 // TestFailedRenameOfSpare: Open does not read the spare segment, so a write to it must not be acknowledged.
 func TestFailedRenameOfSpare(t *testing.T) {
 	faulty := vfstest.NewFaulty(vfstest.NewMem())
-	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Random: fixedSalt})
+	l, _, err := Open(faulty, "log", Options{SegmentBytes: 4096, Create: true, Salt: testSalt})
 	must(t, err)
 	large := string(make([]byte, 2500))
 	must(t, l.Reserve(), l.Append([]raft.Batch{{Entries: []raft.Entry{entry(1, 1, large)}}}))
@@ -172,7 +172,7 @@ func appendAndCrash(t *testing.T, disk *vfstest.Mem, l *Log, got raft.Restored) 
 		t.Fatal(err)
 	}
 
-	_, again, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096})
+	_, again, err := Open(disk.Crash(rand.New(rand.NewPCG(1, 1))), "log", Options{SegmentBytes: 4096, Salt: testSalt})
 	if err != nil || !w.equal(again) {
 		t.Fatalf("after recovery and one append: found %d entries, want %d: %v",
 			len(again.Entries), len(w.entries), err)

@@ -119,7 +119,7 @@ func (l *Log) beginWrite(bytes int64) (*pendingWrite, error) {
 		}
 	}
 
-	w := &pendingWrite{b: l.buf[:0], at: location{l.number, l.offset}, salt: l.salt}
+	w := &pendingWrite{b: l.buf[:0], at: location{l.number, l.offset}, salt: l.opts.Salt}
 	h := head{
 		number:    l.write,
 		durable:   l.durable,
@@ -168,7 +168,7 @@ func (l *Log) createSegment(need int64) error {
 	l.mu.segments[number] = file
 	l.mu.Unlock()
 
-	h := appendSegmentHeader(nil, header{number: number, firstWrite: l.write, size: uint64(size), salt: l.salt})
+	h := appendSegmentHeader(nil, header{number: number, firstWrite: l.write, size: uint64(size), salt: l.opts.Salt})
 	if _, err := file.WriteAt(h, 0); err != nil {
 		return err
 	}
@@ -200,7 +200,7 @@ func (l *Log) createSegment(need int64) error {
 // writeNextRecord ends a segment with a next record. The record is not synced: it only serves to detect later that the
 // next segment is missing.
 func (l *Log) writeNextRecord(file io.WriterAt, at location) error {
-	b := openRecord(nil, kindNext, l.salt)
+	b := openRecord(nil, kindNext, l.opts.Salt)
 	b = closeRecord(binary.LittleEndian.AppendUint64(b, at.segment+1), 0, at)
 	if _, err := file.WriteAt(b, at.offset); err != nil {
 		return fmt.Errorf("name the next segment in %s: %w", l.path(at.segment), err)

@@ -31,7 +31,7 @@ func TestZerosAhead(t *testing.T) {
 
 			for range 2 {
 				journal.FS = disk
-				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true, Random: fixedSalt})
+				l, got, err := Open(journal, "log", Options{SegmentBytes: 1500 << 10, Create: true, Salt: testSalt})
 				must(t, err)
 				want.check(t, got, "after a restart")
 
@@ -45,7 +45,7 @@ func TestZerosAhead(t *testing.T) {
 				disk = disk.Crash(rand.New(rand.NewPCG(1, 2)))
 			}
 
-			_, got, err := Open(disk, "log", Options{})
+			_, got, err := Open(disk, "log", Options{Salt: testSalt})
 			must(t, err)
 			want.check(t, got, "at the end")
 

@@ -158,7 +158,6 @@ func (s *testService) newRunner(dir *datadir.Dir, path string) *storage.Disk {
 		Path:         path,
 		Home:         datadir.Home{Address: s.Self.PeerAddress},
 		SegmentBytes: 1 << 20,
-		Random:       datadir.Random64,
 		OpenStore:    store.Open,
 	})
 	must(s.t, err)

@@ -226,7 +226,7 @@ func TestStoreAheadOfLog(t *testing.T) {
 // If a log begins after the end of a store that is not empty, the store is damaged, and New fails.
 func TestStoreBehindLog(t *testing.T) {
 	disk := vfstest.NewMem()
-	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Random: fixedSalt, SegmentBytes: 16 << 10})
+	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Salt: logSalt, SegmentBytes: 16 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

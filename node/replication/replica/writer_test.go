@@ -69,7 +69,7 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 	entries := seeds.Count(20_000)
 
 	disk := vfstest.NewMem()
-	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Random: fixedSalt, SegmentBytes: 256 << 10})
+	log, _, err := wal.Open(disk, "log", wal.Options{Create: true, Salt: logSalt, SegmentBytes: 256 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +99,7 @@ func TestWriterKeepsWhatIsQueuedMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, restored, err := wal.Open(disk, "log", wal.Options{})
+	_, restored, err := wal.Open(disk, "log", wal.Options{Salt: logSalt})
 	if err != nil {
 		t.Fatal(err)
 	}

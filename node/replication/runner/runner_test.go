@@ -75,7 +75,6 @@ func newRunnerIn(t *testing.T, env Env, options kv.Options) *Runner {
 		FS:        vfs.OS(),
 		Path:      path,
 		Home:      datadir.Home{Address: "a:1"},
-		Random:    datadir.Random64,
 		OpenStore: store.Open,
 		Logger:    log,
 	})

@@ -51,7 +51,6 @@ func openOn(fsys vfs.FS, cfg storage.Config) (_ *storage.Disk, _ raft.Restored, 
 	if cfg.Dir, err = datadir.Open(fsys, cfg.Path, "a", 1, datadir.Random64); err != nil {
 		return nil, raft.Restored{}, err
 	}
-	cfg.Random = datadir.Random64
 	return storage.Open(cfg)
 }
 

@@ -105,8 +105,6 @@ type Config struct {
 	KeepBytes int
 	// Clock times the syncs of the log for the metrics. It may be nil.
 	Clock metrics.Clock
-	// Random draws the salt of a new log, see wal.Options.
-	Random func() uint64
 	// OpenStore opens the store in a directory. In an empty directory it creates a new one.
 	OpenStore func(dir string, s *Space) (*kv.Store, error)
 	// Quarantined is called after a damaged store was quarantined, before a new one opens in its place.
@@ -197,7 +195,7 @@ func (d *Disk) openStoreAndLog() (raft.Restored, error) {
 
 	log, restored, err := wal.Open(d.cfg.FS, d.cfg.Dir.Log(), wal.Options{
 		Create:       d.cfg.Dir.Identity().Cluster == 0,
-		Random:       d.cfg.Random,
+		Salt:         d.cfg.Dir.LogSalt(),
 		Covered:      covered,
 		SegmentBytes: cmp.Or(d.cfg.SegmentBytes, SegmentBytes(d.Space.Size())),
 		LeaveBytes:   d.Space.OutBound() * 3 / 4,
