@@ -49,6 +49,8 @@ func (n *network) forkLog() {
 	}
 	n.w.countFault("log forked")
 	n.w.writeBurst()
+	n.w.writeBurst()
+	n.w.injectAfter(100*millisecond, leader.crash) // or it would propose the same commands again at its successor
 	n.w.injectAfter(n.w.between(second, 2*second), n.w.writeBurst)
 }
 
