@@ -96,7 +96,7 @@ type inbox struct {
 	votes      map[origin]bool
 	acks       map[origin]raft.Index // the highest index that a follower has acknowledged
 	rounds     map[origin]uint64     // the newest read round that a follower has answered
-	asked      map[origin]uint64     // the newest read round that a leader has sent while this member was not in a later term
+	asked      map[origin]uint64     // the newest read round that has arrived before it left that term
 	timeoutNow raft.Term             // the last term whose leader has told it to campaign
 }
 
@@ -516,8 +516,8 @@ func (c *Checker) checkMembershipChange(m *member, before state, next membership
 	c.require(m, "a leader appends a membership only when it has committed the previous one (§4.1, §4.3)",
 		previous.at.Index <= m.memory.commit)
 
-	// This settles any change that an earlier leader has begun. Ongaro added the rule in 2015, since changes of a single
-	// server are unsafe without it. With joint consensus it is a precaution.
+	// This settles any change that an earlier leader has begun. Ongaro added the rule in 2015, since changes of a
+	// single server are unsafe without it. With joint consensus it is a precaution.
 	c.require(m, "a leader appends a membership only when it has committed an entry of its term (departure 5)",
 		c.terms[m.memory.term].committed.Index != 0)
 
