@@ -96,7 +96,7 @@ type inbox struct {
 	votes      map[origin]bool
 	acks       map[origin]raft.Index // the highest index that a follower has acknowledged
 	rounds     map[origin]uint64     // the newest read round that a follower has answered
-	asked      map[origin]uint64     // the newest read round that has arrived before it left that term
+	asked      map[origin]uint64     // a leader's newest read round, unless the member had left its term
 	timeoutNow raft.Term             // the last term whose leader has told it to campaign
 }
 
