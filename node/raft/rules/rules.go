@@ -78,7 +78,7 @@ type member struct {
 	inbox   inbox
 }
 
-// state is the state of figure 3.1 of the thesis (figure 2 of the paper). A disk has no role and no commit index.
+// state is the state of figure 3.1 of the thesis (figure 2 of the paper). A disk has no role.
 type state struct {
 	term   raft.Term
 	vote   raft.MemberID
@@ -222,11 +222,18 @@ func (c *Checker) Stepped(s raft.Status) {
 func (c *Checker) Synced(id raft.MemberID, hard raft.HardState, last raft.Position, lost []raft.Index) {
 	m := c.member(id)
 	before := m.disk
-	m.disk = state{term: hard.Term, vote: hard.Vote, log: last}
+	m.disk = state{term: hard.Term, vote: hard.Vote, log: last, commit: hard.Commit}
 	m.lost = lost
 
 	c.checkTermAndVote(m, before, m.disk)
 	c.checkTruncation(m, before, m.disk)
+
+	// A crash may keep the commit index of a write and lose its entries. Older entries at their indexes would then
+	// count as committed. The root and a snapshot are durable by themselves.
+	if hard.Commit > max(before.commit, 1, m.applied) {
+		c.require(m, "a commit index is stored only for committed entries that are durable already (departure 3)",
+			hard.Commit <= c.committed.Index && c.holds(before.log, c.entryAt(c.committed, hard.Commit)))
+	}
 }
 
 // Sent reports that a message leaves its sender.
