@@ -121,10 +121,10 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 	store := cluster.Member("a").Disk.Store
 
 	value := string(nodetest.Incompressible(1 << 20))
-	for i := range 150 {
+	for i := range 400 {
 		nodetest.Put(t, kv, fmt.Sprint(i), value)
 	}
-	if used := store.UsedBytes(); used < 150<<20 {
+	if used := store.UsedBytes(); used < 400<<20 {
 		t.Fatalf("%d bytes are in use", used)
 	}
 
@@ -133,8 +133,9 @@ func TestUnusedSpaceIsFreed(t *testing.T) {
 	nodetest.NoError(t, err)
 	nodetest.Expect(t, nil)(kv.Compact(ctx, &pb.CompactionRequest{Revision: deleted.Header.Revision}))
 
+	// If Pebble's own compactions free most of the space first, up to 128 MiB are not worth a rewrite, and stay.
 	nodetest.Eventually(t, "the store has shrunk", func() error {
-		if size := store.Size(); size > 1<<20 {
+		if size := store.Size(); size > 129<<20 {
 			return fmt.Errorf("it takes %d bytes", size)
 		}
 		return nil
