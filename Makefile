@@ -169,10 +169,12 @@ test-all: ## run all tests in full length, with all seeds; needs root and about 
 	$(MAKE) hostile FOR=30s SEED=1
 	$(MAKE) test-e2e ALL=yes
 
+# Each package gets one processor. With more, two timers of a synctest bubble can fire at once, which crashes the race
+# detector of Go 1.26 (see package nodetest). It finds races by the order of events, and needs no parallel execution.
 ## ALL=yes: all of node and controllers, with their integration tests
 .PHONY: race
 race: ## run the race detector on members and the packages that start goroutines
-	CGO_ENABLED=1 $(GO_TEST) -race -timeout 45m \
+	CGO_ENABLED=1 $(GO_TEST) -race -cpu 1 -parallel 2 -timeout 45m \
 		$(if $(ALL),-tags integration ./node/... ./controllers/...,./node/integration $(concurrent))
 
 ## RUN=PATTERN  ALL=yes  KUBERNETES=1.37;  more in hack/e2e/doc.go

@@ -35,8 +35,8 @@
 //
 // `make race ALL=yes` runs every test that does not call SkipUnderRace.
 //
-// In virtual time, avoid timers of 0. A timer that is already due fires on the goroutine that creates or reads it, and
-// all timers of a bubble share one context of the race detector (Go 1.26). If two fire at once, the process ends with
-// SIGSEGV or "ThreadSanitizer: CHECK failed". A ticker that is read late can do the same, but that is rare.
-// GOMAXPROCS=1 rules out both.
+// Run the race detector with -cpu 1, as `make race` does. In virtual time, a timer that is already due fires on the
+// goroutine that creates or reads it, and all timers of a bubble share one context of the race detector (Go 1.26). If
+// two fire at once, the process ends with SIGSEGV or "ThreadSanitizer: CHECK failed". Timers of 0 make that likely, and
+// timers that end at the same instant make it possible.
 package nodetest
