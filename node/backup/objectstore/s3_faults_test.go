@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -75,6 +76,29 @@ func reject(w http.ResponseWriter, status int, code string) {
 	w.WriteHeader(status)
 	if code != "" {
 		fmt.Fprintf(w, "<Error><Code>%s</Code><Message>rejected</Message></Error>", code)
+	}
+}
+
+// TestUploadToVanishedBucket: the server closes the connection of a part, as it may do when it has rejected the part
+// without reading it. The error still names the missing bucket, and names the connection only if the bucket exists.
+func TestUploadToVanishedBucket(t *testing.T) {
+	for status, want := range map[int]string{http.StatusNotFound: "create the bucket", http.StatusOK: "is reachable"} {
+		store := openFake(t, func(w http.ResponseWriter, r *http.Request) {
+			switch r.Method {
+			case http.MethodPost:
+				fmt.Fprint(w, "<InitiateMultipartUploadResult><UploadId>1</UploadId></InitiateMultipartUploadResult>")
+			case http.MethodPut:
+				panic(http.ErrAbortHandler)
+			default:
+				w.WriteHeader(status)
+			}
+		})
+
+		const size = 20 << 20
+		err := store.Put(t.Context(), "large", bytes.NewReader(make([]byte, size)), size)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("the bucket answers with %d: got %v, want an error with %q", status, err, want)
+		}
 	}
 }
 

@@ -6,8 +6,10 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -43,9 +45,27 @@ func (b *bucket) Put(ctx context.Context, name string, content io.Reader, maxByt
 	u := &upload{bucket: b, name: name, id: id}
 	if err := u.send(ctx, first, source); err != nil {
 		u.abort(ctx)
-		return err
+		return u.findCause(ctx, err)
 	}
 	return nil
+}
+
+// findCause returns the error of a failed upload. A server that rejects a part without reading it closes the
+// connection, and its answer may be lost. A bucket that was deleted would then look like a server that cannot be
+// reached.
+func (u *upload) findCause(ctx context.Context, failure error) error {
+	if _, broken := errors.AsType[*url.Error](failure); !broken {
+		return failure
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, abortTimeout)
+	defer cancel()
+
+	b := u.bucket
+	if exists, err := b.client.BucketExists(ctx, b.name); exists || err != nil {
+		return failure
+	}
+	return b.explain("write", u.name, minio.ErrorResponse{Code: "NoSuchBucket", Message: "The bucket no longer exists"})
 }
 
 // upload is a multipart upload that has begun.
