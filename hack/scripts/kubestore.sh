@@ -32,7 +32,8 @@ case ${1:-} in
   "")
     duration=20m
     [ -z "${OBJECTS:-}" ] || duration=0s
-    RAFTSMAN_KUBESTORE=1 run_tests -timeout 0 -run TestKubeStore \
+    # The test requires streamed ranges, which the default version of the development cluster does not use.
+    KUBERNETES=${KUBERNETES:-1.37} RAFTSMAN_KUBESTORE=1 run_tests -timeout 0 -run TestKubeStore \
       -kubestore.for "${FOR:-$duration}" ${OBJECTS:+-kubestore.objects "$OBJECTS"}
     ;;
 
