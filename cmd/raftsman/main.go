@@ -65,6 +65,7 @@ func newRootCommand() *cobra.Command {
 		newCertsCommand(),
 		newFinalizeCommand(),
 	)
+	help.AddCommands(root, "Key", newPutCommand(), newGetCommand(), newDelCommand(), newWatchCommand())
 	help.AddCommands(root, "Diagnostic", newStatusCommand(), newUsageCommand(), newInspectCommand())
 	help.AddCommands(root, "Data",
 		newBackupCommand(),
@@ -76,7 +77,7 @@ func newRootCommand() *cobra.Command {
 	)
 	root.AddCommand(newVersionCommand(), newGuardCommand())
 
-	for _, name := range []string{"get", "put", "del", "watch", "member", "endpoint"} {
+	for _, name := range []string{"txn", "lease", "member", "endpoint"} {
 		help.Instead(root, name, "use `etcdctl "+name+"`")
 	}
 	help.Instead(root, "operator", "run `raftsman-operator`, which is in the same image; `make image` builds it")

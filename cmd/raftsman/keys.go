@@ -1,0 +1,177 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"raftsman.dev/cmd/internal/process"
+	"raftsman.dev/node/backup/etcdclient"
+)
+
+// The commands put, get, del and watch are for the first steps with the store. They print what etcdctl prints, and
+// leave everything else to it.
+
+// keyRequest is one run of such a command.
+type keyRequest struct {
+	cmd     *cobra.Command
+	client  *clientv3.Client
+	key     string
+	value   string
+	options []clientv3.OpOption
+}
+
+// newPutCommand is `raftsman put`.
+func newPutCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "put KEY [VALUE]",
+		Short: "Write a key; without VALUE, the value is read from standard input",
+		Args:  keyArguments(2),
+	}
+	return asKeyCommand(cmd, keyRequest.put)
+}
+
+// newGetCommand is `raftsman get`.
+func newGetCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "get KEY", Short: "Print a key and its value", Args: keyArguments(1)}
+	cmd.Flags().Bool("prefix", false, "print all keys that begin with KEY")
+	return asKeyCommand(cmd, keyRequest.get)
+}
+
+// newDelCommand is `raftsman del`.
+func newDelCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "del KEY", Short: "Delete a key, and print the count", Args: keyArguments(1)}
+	cmd.Flags().Bool("prefix", false, "delete all keys that begin with KEY")
+	return asKeyCommand(cmd, keyRequest.del)
+}
+
+// newWatchCommand is `raftsman watch`.
+func newWatchCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "watch KEY", Short: "Print the changes of a key until Ctrl-C", Args: keyArguments(1)}
+	cmd.Flags().Bool("prefix", false, "watch all keys that begin with KEY")
+	return asKeyCommand(cmd, keyRequest.watch)
+}
+
+// keyArguments accepts a key, and at most this many arguments in all.
+func keyArguments(most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 || len(args) > most {
+			return fmt.Errorf("write `raftsman %s`, with quotes around an argument that has spaces", cmd.Use)
+		}
+		return nil
+	}
+}
+
+// asKeyCommand adds the flags of the connection to a command, and makes run its action. run's context ends after the
+// time limit of one request.
+func asKeyCommand(cmd *cobra.Command, run func(keyRequest, context.Context) error) *cobra.Command {
+	var flags clientFlags
+	flags.register(cmd, defaultEndpoint)
+	cmd.Flags().Lookup("user").Usage = "user name; its password is read from " + passwordVariable
+
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		r, err := newKeyRequest(cmd, args)
+		if err != nil {
+			return err
+		}
+
+		r.client, err = flags.dial()
+		if err != nil {
+			return err
+		}
+		defer r.client.Close()
+
+		ctx, cancel := context.WithTimeout(cmd.Context(), etcdclient.RequestTimeout)
+		defer cancel()
+
+		err = run(r, ctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("no answer from %s within %v, so the outcome is unknown: check --endpoints, --cacert, "+
+				"and that the cluster runs (%w)", strings.Join(flags.endpoints, ","), etcdclient.RequestTimeout, err)
+		}
+		if err != nil {
+			return fmt.Errorf("%s %q: %w", cmd.Name(), r.key, err)
+		}
+		return nil
+	}
+	return cmd
+}
+
+// newKeyRequest reads the arguments of a command and, for a put without a value, standard input.
+func newKeyRequest(cmd *cobra.Command, args []string) (keyRequest, error) {
+	r := keyRequest{cmd: cmd, key: args[0]}
+	if prefix, _ := cmd.Flags().GetBool("prefix"); prefix { // put has no such flag
+		r.options = append(r.options, clientv3.WithPrefix())
+	}
+
+	switch {
+	case len(args) == 2:
+		r.value = args[1]
+	case cmd.Name() == "put":
+		value, err := io.ReadAll(cmd.InOrStdin())
+		if err != nil {
+			return r, fmt.Errorf("read the value from standard input: %w", err)
+		}
+		if len(value) == 0 {
+			return r, errors.New("standard input is empty: to write an empty value, pass '' as VALUE")
+		}
+		r.value = string(value)
+	}
+	return r, nil
+}
+
+func (r keyRequest) put(ctx context.Context) error {
+	if _, err := r.client.Put(ctx, r.key, r.value); err != nil {
+		return err
+	}
+	fmt.Fprintln(r.cmd.OutOrStdout(), "OK")
+	return nil
+}
+
+func (r keyRequest) get(ctx context.Context) error {
+	response, err := r.client.Get(ctx, r.key, r.options...)
+	if err != nil {
+		return err
+	}
+
+	for _, kv := range response.Kvs {
+		fmt.Fprintf(r.cmd.OutOrStdout(), "%s\n%s\n", kv.Key, kv.Value)
+	}
+	return nil
+}
+
+func (r keyRequest) del(ctx context.Context) error {
+	response, err := r.client.Delete(ctx, r.key, r.options...)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintln(r.cmd.OutOrStdout(), response.Deleted)
+	return nil
+}
+
+func (r keyRequest) watch(ctx context.Context) error {
+	// A watch waits for a connection without a word. So a read comes first, which fails within the time limit.
+	now, err := r.client.Get(ctx, r.key, append(r.options, clientv3.WithCountOnly())...)
+	if err != nil {
+		return err
+	}
+
+	untilSignal, stop := process.UntilSignal(r.cmd.Context())
+	defer stop()
+
+	afterRead := clientv3.WithRev(now.Header.Revision + 1)
+	for response := range r.client.Watch(untilSignal, r.key, append(r.options, afterRead)...) {
+		if err := response.Err(); err != nil {
+			return err
+		}
+		for _, e := range response.Events {
+			fmt.Fprintf(r.cmd.OutOrStdout(), "%s\n%s\n%s\n", e.Type, e.Kv.Key, e.Kv.Value)
+		}
+	}
+	return nil
+}
