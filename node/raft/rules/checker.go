@@ -46,8 +46,8 @@ func (r *report) require(m *member, rule string, holds bool) bool {
 	return holds
 }
 
-// Reached returns how often each rule has applied, by its text, and how often each departure has, by the name in
-// Departures.
+// Reached returns how often each rule has applied, by its text, and how often each departure has, by the name that
+// Departure returns.
 func (c *Checker) Reached() map[string]int { return c.reached }
 
 // Committed returns the newest entry that any leader has committed.

@@ -508,7 +508,7 @@ func (c *Checker) Installed(id raft.MemberID, snapshot raft.LogStart) {
 	at := snapshot.Position
 	c.noteInstalled(m, at)
 
-	c.require(m, "a snapshot holds a committed state and its membership, whoever sends it (§5.1, departure 27)",
+	c.require(m, "a snapshot from any member holds a committed state and its membership (§5.1, departure 27)",
 		c.isCommitted(at) && membershipOf(at, snapshot.Membership).sameVoters(c.membershipIn(at)))
 	c.require(m, "a snapshot never takes a store back (§5.1)", at.Index >= m.applied)
 	m.applied = at.Index

@@ -145,7 +145,7 @@ func (t *Transport) acceptHandshake(c net.Conn) (hello, error) {
 //	dialer   answers there
 //	boot 6   boot 6          a restart: accepted
 //	boot 6   boot 5          a copy, and the original still runs: refusedDuplicate
-//	boot 6   nobody          the member has moved: accepted, unless the boot is too far ahead (ErrFrame)
+//	boot 6   no member       the member has moved: accepted, unless the boot is too far ahead (ErrFrame)
 //
 // Accepting the copy would lock out the original, because the core drops messages of an earlier boot.
 func (t *Transport) checkBoot(dialer Identity) (refusal, error) {

@@ -152,7 +152,7 @@ func (t *Transport) dialPeer(ctx context.Context, kind uint8, id raft.MemberID) 
 }
 
 // addresses returns the known addresses of a member: where it answered last, and the hints from the membership. claimed
-// is the address in a dialer's hello. It is not a known address: whoever dials can choose it, and answer there.
+// is the address in a dialer's hello. It is not a known address: any dialer can choose it, and answer there.
 func (t *Transport) addresses(id raft.MemberID) (last string, hints []string, claimed string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

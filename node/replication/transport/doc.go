@@ -9,8 +9,8 @@
 //
 //	transport.go, peer.go, receiver.go        a message's way from Send to Handler.Receive
 //	codec.go, measure.go, frame.go            its bytes
-//	ping.go, contact.go                       how a dead connection is told from a slow connection
-//	dial.go, accept.go, handshaker.go         who is at the other end
+//	ping.go, contact.go                       the detection of dead and of slow connections
+//	dial.go, accept.go, handshaker.go         the identity of the peer
 //	peer_record.go, poll.go                   restored volumes, and how a report about this member is verified
 //
 // # Terms

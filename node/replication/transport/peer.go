@@ -269,7 +269,7 @@ func (p *peer) dial() (conns [lanes]net.Conn, answer hello, err error) {
 	if err != nil {
 		return conns, hello{}, errors.Join(err, control.Close())
 	}
-	// Each dial searches for the peer anew. The peer may have restarted in between, and only one boot is reported.
+	// Each dial looks up the peer again. The peer may have restarted in between, and only one boot is reported.
 	if second.Identity != answer.Identity {
 		return conns, hello{}, errors.Join(errors.New("the peer has changed meanwhile"), control.Close(), data.Close())
 	}
