@@ -68,11 +68,18 @@ func (k *Keeper) accept(c *conn) (net.Conn, error) {
 		return nil, errNoTLS
 	}
 
+	var offered []uint16
 	server := tls.Server(c, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		c.protocols = hello.SupportedProtos
+		offered = hello.SupportedVersions
 		return p.server, nil
 	}})
-	return k.completeTLS(context.Background(), c, server, p)
+
+	accepted, err := k.completeTLS(context.Background(), c, server, p)
+	if err != nil {
+		return nil, explainVersion(err, c.port, p.server.MinVersion, offered)
+	}
+	return accepted, nil
 }
 
 // Dial opens a connection, as net.Dialer.DialContext does.

@@ -102,6 +102,27 @@ func (f *fixture) connectFrom(host byte, port Port, config *tls.Config) (net.Con
 
 func isOpen(c net.Conn) bool { return c.SetDeadline(time.Time{}) == nil }
 
+// TestOldVersionIsExplained: the log names the flag only if it would admit the client.
+func TestOldVersionIsExplained(t *testing.T) {
+	for _, c := range []struct {
+		port    Port
+		highest uint16
+		hints   int
+	}{
+		{Client, tls.VersionTLS12, 1},
+		{Client, tls.VersionTLS13, 0}, // it fails for its missing certificate
+		{Peer, tls.VersionTLS12, 0},
+	} {
+		f := newFixture(t)
+		client := anonymous()
+		client.MaxVersion = c.highest
+
+		_, _ = f.connect(c.port, client)
+		f.wantLogged("handshake failed", 1)
+		f.wantLogged("--tls-min-version=TLS1.2", c.hints)
+	}
+}
+
 // TestModes: the client mode applies to the client and metrics ports, and never opens the peer and admin ports.
 func TestModes(t *testing.T) {
 	f := newFixture(t)

@@ -36,6 +36,19 @@ func (o Options) allowsTLS12(port Port) bool {
 	return port.role() == "" && (byDefault || o.MinVersion == TLS12)
 }
 
+// explainVersion adds the remedy to the error of a handshake, if allowing TLS 1.2 would admit the client. nginx before
+// 1.23.4 is such a client by default.
+func explainVersion(err error, port Port, lowest uint16, offered []uint16) error {
+	needsTLS12 := slices.Contains(offered, tls.VersionTLS12) && !slices.Contains(offered, tls.VersionTLS13)
+	couldAllowTLS12 := port.role() == "" && lowest > tls.VersionTLS12
+	if !needsTLS12 || !couldAllowTLS12 {
+		return err
+	}
+
+	return fmt.Errorf("this port requires TLS 1.3: enable it in the client or proxy, or set --tls-min-version=%s "+
+		"(in a RaftCluster, spec.tls.minVersion): %w", TLS12, err)
+}
+
 // cipherSuites returns the IDs of Options.CipherSuites. It fails for a suite that is weak or unknown: leaving it out
 // would silently lock out the clients that need it.
 func (o Options) cipherSuites() ([]uint16, error) {
