@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"time"
 
 	"raftsman.dev/node/raft"
 	"raftsman.dev/node/replication/membership"
@@ -38,7 +39,15 @@ func (m *Member) peerVersions() version.Range {
 
 // dialPeer is transport.Config.Dial.
 func (m *Member) dialPeer(ctx context.Context, address string) (net.Conn, error) {
-	return m.servers.certs.DialPeer(ctx, m.cfg.Dial, address)
+	return m.servers.certs.DialPeer(ctx, m.connectTCP, address)
+}
+
+// connectTCP gives TCP little time, because the address may be outdated. Once a machine has answered, TLS may take what
+// ctx allows. The limit grows with the election timeout, so that a link which is quick enough for Raft also connects.
+func (m *Member) connectTCP(ctx context.Context, network, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*max(time.Second, m.cfg.ElectionTimeout))
+	defer cancel()
+	return m.cfg.Dial(ctx, network, address)
 }
 
 // handler is the transport.Handler. The runner receives messages and snapshots, and Local joins a cluster.

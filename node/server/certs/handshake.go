@@ -88,11 +88,7 @@ type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 // DialPeer connects to the peer port of another member, with TLS if the port has a certificate. It never falls back to
 // plain text. The error comes from the TCP connection or the TLS handshake.
 func (k *Keeper) DialPeer(ctx context.Context, dial Dial, address string) (net.Conn, error) {
-	// An address may be outdated, so TCP gets little time. Once a machine has answered, TLS may take what ctx allows.
-	connecting, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-
-	raw, err := dial(connecting, "tcp", address)
+	raw, err := dial(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
