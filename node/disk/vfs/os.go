@@ -74,7 +74,7 @@ func (osFS) Free(dir string) (free, size int64, err error) {
 	if err := call("statfs", dir, func() error { return unix.Statfs(dir, &s) }); err != nil {
 		return 0, 0, err
 	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
+	return int64(s.Bavail) * blockBytes(&s), int64(s.Blocks) * blockBytes(&s), nil
 }
 
 // DirID returns an identity of a directory that differs from the identity of every other one, also on other machines.

@@ -15,6 +15,9 @@ func fileID(path string) (string, error) {
 	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btim.Sec, s.Btim.Nsec), nil
 }
 
+// blockBytes returns the unit in which statfs counts blocks.
+func blockBytes(s *unix.Statfs_t) int64 { return int64(s.Bsize) }
+
 // Sync uses F_FULLFSYNC, because fsync on macOS leaves the data in the cache of the drive. Unlike os.File.Sync, it
 // fails on a file system without F_FULLFSYNC, which cannot make the log durable.
 func (f osFile) Sync() error {

@@ -18,6 +18,10 @@ func fileID(path string) (string, error) {
 	return fmt.Sprintf("%x-%x-%x", s.Ino, s.Btime.Sec, s.Btime.Nsec), nil
 }
 
+// blockBytes returns the unit in which statfs counts blocks. Bsize is only the preferred size of a write: in a
+// directory that a Mac shares with a container it is 1 MiB, and the unit is 4 KiB.
+func blockBytes(s *unix.Statfs_t) int64 { return s.Frsize }
+
 func (f osFile) Sync() error {
 	return call("fdatasync", f.Name(), func() error { return unix.Fdatasync(int(f.Fd())) })
 }
