@@ -6,11 +6,14 @@ import (
 
 	"github.com/go-logr/logr"
 	grpcprom "github.com/grpc-ecosystem/go-grpc-middleware/providers/prometheus"
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
 	"raftsman.dev/node/logging"
 	"raftsman.dev/node/metrics"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 )
 
 // Observer counts and times the calls of a gRPC server, and logs the slow ones. Its interceptors must precede the
@@ -21,9 +24,26 @@ type Observer struct {
 	slowLogs *logging.Limit
 	writes   *metrics.Histogram
 
-	calls       *grpcprom.ServerMetrics
-	countUnary  grpc.UnaryServerInterceptor
-	countStream grpc.StreamServerInterceptor
+	calls        callMetrics
+	countUnary   grpc.UnaryServerInterceptor
+	countWaiting grpc.UnaryServerInterceptor
+	countStream  grpc.StreamServerInterceptor
+}
+
+// callMetrics are the metrics of all calls. Lock and Campaign are counted, but not timed: they wait until another
+// client gives way, which etcd's alert etcdGRPCRequestsSlow would take for a slow member.
+type callMetrics struct {
+	timed   *grpcprom.ServerMetrics
+	waiting *grpcprom.ServerMetrics
+}
+
+// Describe implements prometheus.Collector. The waiting calls only add series to the metrics of the timed calls.
+func (c callMetrics) Describe(to chan<- *prometheus.Desc) { c.timed.Describe(to) }
+
+// Collect implements prometheus.Collector.
+func (c callMetrics) Collect(to chan<- prometheus.Metric) {
+	c.timed.Collect(to)
+	c.waiting.Collect(to)
 }
 
 // NewObserver returns an observer. work is called for every unary call, and must be cheap.
@@ -32,16 +52,21 @@ func NewObserver(log logr.Logger, work func() Work) *Observer {
 	for _, bound := range requestBounds {
 		buckets = append(buckets, bound.Seconds())
 	}
-	calls := grpcprom.NewServerMetrics(grpcprom.WithServerHandlingTimeHistogram(grpcprom.WithHistogramBuckets(buckets)))
+	durations := grpcprom.WithServerHandlingTimeHistogram(grpcprom.WithHistogramBuckets(buckets))
+	calls := callMetrics{
+		timed:   grpcprom.NewServerMetrics(durations),
+		waiting: grpcprom.NewServerMetrics(),
+	}
 
 	return &Observer{
-		log:         log,
-		work:        work,
-		slowLogs:    logging.NewLimit(),
-		writes:      metrics.NewHistogram(requestBounds),
-		calls:       calls,
-		countUnary:  calls.UnaryServerInterceptor(),
-		countStream: calls.StreamServerInterceptor(),
+		log:          log,
+		work:         work,
+		slowLogs:     logging.NewLimit(),
+		writes:       metrics.NewHistogram(requestBounds),
+		calls:        calls,
+		countUnary:   calls.timed.UnaryServerInterceptor(),
+		countWaiting: calls.waiting.UnaryServerInterceptor(),
+		countStream:  calls.timed.StreamServerInterceptor(),
 	}
 }
 
@@ -57,7 +82,7 @@ var requestBounds = []time.Duration{
 // administrative methods would triple the size of a scrape, and appear with their first call.
 func (o *Observer) AddMethods(services map[string]grpc.ServiceInfo) {
 	for _, name := range []string{"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease"} {
-		o.calls.InitializeMetrics(serviceInfo{name: services[name]})
+		o.calls.timed.InitializeMetrics(serviceInfo{name: services[name]})
 	}
 }
 
@@ -76,8 +101,14 @@ func (o *Observer) Unary(
 	info *grpc.UnaryServerInfo,
 	handle grpc.UnaryHandler,
 ) (any, error) {
+	count := o.countUnary
+	switch info.FullMethod {
+	case v3lockpb.Lock_Lock_FullMethodName, v3electionpb.Election_Campaign_FullMethodName:
+		count = o.countWaiting
+	}
+
 	t := &timeline{Context: ctx, began: time.Now(), workBefore: o.work()}
-	response, err := o.countUnary(t, request, info, handle)
+	response, err := count(t, request, info, handle)
 
 	took := time.Since(t.began)
 	switch info.FullMethod {
@@ -114,6 +145,6 @@ func (o *Observer) RegisterMetrics(r *metrics.Registry) {
 		byMethod("grpc_server_msg_received_total", metrics.TypeCounter, "Messages received from clients."),
 		byMethod("grpc_server_msg_sent_total", metrics.TypeCounter, "Messages sent to clients."),
 		byMethod("grpc_server_handling_seconds", metrics.TypeHistogram,
-			"Duration of a call: from its request to its response, or the lifetime of a stream."),
+			"Duration of a call, or the lifetime of a stream. Lock and Campaign, which wait for others, are left out."),
 	)
 }

@@ -19,6 +19,8 @@ import (
 	"raftsman.dev/node/outcome"
 	"raftsman.dev/node/server/admission"
 	"raftsman.dev/node/server/admission/fair"
+	"raftsman.dev/node/server/etcdapi/v3electionpb"
+	"raftsman.dev/node/server/etcdapi/v3lockpb"
 	"raftsman.dev/node/server/login"
 	"raftsman.dev/node/store/auth"
 	"raftsman.dev/node/store/kv"
@@ -69,6 +71,31 @@ func TestWaitInQueueIsLoggedAsAdmission(t *testing.T) {
 			t.Errorf("%v; the log has %q", err, lines)
 		}
 	})
+}
+
+// TestWaitingCallsAreNotTimed: etcd's alert for slow requests reads the durations of all unary methods.
+func TestWaitingCallsAreNotTimed(t *testing.T) {
+	for method, wantTimed := range map[string]float64{
+		v3lockpb.Lock_Lock_FullMethodName:             0,
+		v3lockpb.Lock_Unlock_FullMethodName:           1,
+		v3electionpb.Election_Campaign_FullMethodName: 0,
+	} {
+		o, _ := newPutObserver(logr.Discard())
+		r := metrics.NewRegistry()
+		o.RegisterMetrics(r)
+
+		succeed := func(context.Context, any) (any, error) { return nil, nil }
+		_, _ = o.Unary(t.Context(), nil, &grpc.UnaryServerInfo{FullMethod: method}, succeed)
+
+		sums := map[string]float64{}
+		for series, value := range metricstest.Scrape(t, r) {
+			name, _, _ := strings.Cut(series, "{")
+			sums[name] += value
+		}
+		if sums["grpc_server_handled_total"] != 1 || sums["grpc_server_handling_seconds_count"] != wantTimed {
+			t.Errorf("%s: want one call counted and %g timed, got %v", method, wantTimed, sums)
+		}
+	}
 }
 
 // TestDenialsAreAuditedAtBoundedRate: a flood of denied reads hides neither a failed login, nor a call that succeeds,
