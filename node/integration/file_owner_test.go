@@ -3,6 +3,7 @@
 package integration
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -35,6 +36,27 @@ func TestRootLeavesTheDataOfAnotherUser(t *testing.T) {
 	nodetest.NoError(t, os.Chown(filepath.Join(cfg.DataDir, "store"), 65532, 65532))
 	_, err = newcluster.FromSurvivor(survivor)
 	nodetest.NoError(t, err)
+}
+
+// TestRootImportsNothingForAnotherUser covers restores, snapshots and migrations, which all use Import.
+func TestRootImportsNothingForAnotherUser(t *testing.T) {
+	t.Parallel()
+	target := newcluster.Target{DataDir: t.TempDir(), Name: "a", PeerAddress: "localhost:2380"}
+	nodetest.NoError(t, os.Chown(target.DataDir, 65532, 65532))
+	before := nodetest.DescribeDir(t, target.DataDir)
+
+	errBegun := errors.New("the import has begun")
+	fill := func(*newcluster.Importer) error { return errBegun }
+
+	_, err := newcluster.Import(target, fill)
+	if !strings.Contains(fmt.Sprint(err), "sudo -u '#65532'") || nodetest.DescribeDir(t, target.DataDir) != before {
+		t.Fatalf("the error is %v, or the directory has changed", err)
+	}
+
+	target.Closed = true
+	if _, err := newcluster.Import(target, fill); !errors.Is(err, errBegun) {
+		t.Errorf("the operator's import is refused: %v", err)
+	}
 }
 
 // TestDataOfAnEarlierUser: runAsUser and fsGroup have changed, and the kubelet has given the new group access to the

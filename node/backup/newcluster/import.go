@@ -85,10 +85,15 @@ type Importer struct {
 // error or a crash no member starts on the directory, and Import can be repeated.
 //
 // The error matches datadir.ErrImported if an earlier call for the same cluster has succeeded. Other errors come
-// from fill and of the disk, or say that the peer address is invalid or that the directory has data.
+// from fill or the disk, or say that the peer address is invalid, or that the directory has data or is another user's.
 func Import(t Target, fill func(*Importer) error) (datadir.Identity, error) {
 	if err := checkPeerAddress(t.PeerAddress); err != nil {
 		return datadir.Identity{}, err
+	}
+	if !t.Closed { // the operator runs an import as the member's user, whoever owns the volume
+		if err := checkOwner(t.DataDir); err != nil {
+			return datadir.Identity{}, err
+		}
 	}
 	t.Cluster = cmp.Or(t.Cluster, raft.ClusterID(datadir.RandomID()))
 

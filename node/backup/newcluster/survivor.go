@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"raftsman.dev/node/disk/datadir"
@@ -67,22 +64,6 @@ func FromSurvivor(s Survivor) (datadir.Identity, error) {
 		return datadir.Identity{}, fmt.Errorf("create a new cluster from data directory %s: %w", s.DataDir, err)
 	}
 	return dir.Identity(), nil
-}
-
-// checkOwner refuses to run as root on Linux with the data of another user, who could not read the files that root
-// creates there. The directories may belong to an earlier user, but every start writes the identity, so it tells who
-// runs the member.
-func checkOwner(dataDir string) error {
-	info, err := os.Stat(filepath.Join(dataDir, "identity"))
-	if err != nil || os.Geteuid() != 0 {
-		return nil // opening the directory reports what is wrong with it
-	}
-
-	if stat, ok := info.Sys().(*syscall.Stat_t); ok && stat.Uid != 0 {
-		return fmt.Errorf("data directory %s belongs to user %d, whose member could not read files that root writes: "+
-			"run this command as that user, for example with sudo -u '#%[2]d'", dataDir, stat.Uid)
-	}
-	return nil
 }
 
 // convertSurvivor checks the identity of the directory, and rewrites it unless an earlier call has.
