@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"github.com/go-logr/logr"
@@ -255,6 +257,7 @@ func (o *nodeOptions) registerDataSafety(cmd *cobra.Command) {
 // run parses the flags and runs the member until it fails or the process receives a signal to stop.
 func (o *nodeOptions) run(cmd *cobra.Command) error {
 	keepPrivate()
+	ignoreHangupWithoutTerminal()
 
 	cfg, err := o.parse(cmd)
 	if err != nil {
@@ -262,6 +265,11 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	}
 
 	o.env.warn(cfg.Log)
+	if len(*o.listen[certs.Client]) == 0 && runsInContainer() {
+		logging.Warn(cfg.Log, "listening only on the container's own loopback, which a published port does not reach: "+
+			"add `node --listen-client-urls http://0.0.0.0:2379 --advertise-client-urls http://127.0.0.1:2379 "+
+			"--insecure` after the image's name, or use TLS (docs/guides/containers.md)")
+	}
 	cfg.Started = func() { notifySystemd(cfg.Log) }
 
 	memory, err := process.LimitMemory(cfg.Log)
@@ -280,6 +288,23 @@ func (o *nodeOptions) run(cmd *cobra.Command) error {
 	ctx, stop := process.UntilSignal(cmd.Context())
 	defer stop()
 	return node.Run(ctx, cfg)
+}
+
+// ignoreHangupWithoutTerminal keeps a service running after SIGHUP. Hooks that renew certificates or rotate logs send
+// it to request a reload, which a member does by itself. With a terminal, SIGHUP means that the user has closed it.
+func ignoreHangupWithoutTerminal() {
+	terminal, err := os.Open("/dev/tty")
+	if err != nil {
+		signal.Ignore(syscall.SIGHUP)
+		return
+	}
+	_ = terminal.Close() // nothing was written
+}
+
+// runsInContainer reports whether this process is the first of a container, or runs under Docker's --init.
+func runsInContainer() bool {
+	_, err := os.Stat("/sbin/docker-init")
+	return os.Getpid() == 1 || err == nil
 }
 
 // notifySystemd reports the start to systemd, if NOTIFY_SOCKET is set. Unlike etcd, a member does not wait for a quorum
