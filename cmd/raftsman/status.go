@@ -29,19 +29,19 @@ func newStatusCommand() *cobra.Command {
 		Short: "Show whether a cluster serves, how many failures it survives, and each member",
 		Long: `Show whether a cluster serves, how many failures it survives, and each member.
 
-The command asks the metrics ports of all members at the same time. One endpoint is enough if the metrics port of
-every member is at the same distance from its peer port. The default endpoints match raftsman local and raftsman node.
-Without the operator, client ports answer too, unless authentication is enabled and you have no certificate.
+The command asks all members at the same time. An endpoint is a member's client port or its metrics port. Use the
+metrics port under the operator, and if authentication is enabled and you have no certificate. One endpoint is enough
+if this machine reaches the other members by the hosts of their peer URLs. The default endpoints match raftsman node,
+raftsman local and the sample for Compose.
 
 ` + status.ExitHelp,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 
-	local := []string{"127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401"}
-	cmd.Flags().StringSliceVar(&o.client.endpoints, "metrics-endpoints", local,
-		"comma-separated URLs of the members' metrics ports")
-	cmd.Flags().Lookup("metrics-endpoints").DefValue = "[]" // too long for a line of the help, which describes it
+	cmd.Flags().StringSliceVar(&o.client.endpoints, "endpoints", []string{defaultEndpoint},
+		"comma-separated URLs of the members' client ports or metrics ports")
+	cmd.Flags().Lookup("endpoints").DefValue = "[]" // the command tries more, as its help describes
 	cmd.Flags().DurationVar(&o.timeout, "request-timeout", status.Timeout, "how long the members have to answer")
 	o.client.registerTLS(cmd)
 	o.format.Register(cmd)
@@ -58,18 +58,15 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 		return err
 	}
 
-	for i, endpoint := range cfg.Endpoints {
-		cfg.Endpoints[i] = withScheme(endpoint, tlsConfig)
-	}
-
 	ctx, cancel := context.WithTimeout(cmd.Context(), o.timeout)
 	defer cancel()
 
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{TLSClientConfig: tlsConfig}}}
-	cluster, err := status.Discover(ctx, client, cfg.Endpoints)
-	if err != nil && !cmd.Flags().Changed("metrics-endpoints") {
-		// A member with default settings has no metrics port.
-		cluster, err = status.Discover(ctx, client, []string{withScheme(defaultEndpoint, tlsConfig)})
+	var cluster *status.Cluster
+	if cmd.Flags().Changed("endpoints") {
+		cluster, err = status.Discover(ctx, client, status.Endpoints{URLs: withScheme(tlsConfig, cfg.Endpoints...)})
+	} else {
+		cluster, err = discoverOnLoopback(ctx, client, tlsConfig)
 	}
 	if err != nil {
 		return err
@@ -82,13 +79,30 @@ func (o *statusOptions) run(cmd *cobra.Command) error {
 	return status.Exit(cluster)
 }
 
-// withScheme returns the URL of an endpoint that may lack its scheme.
-func withScheme(endpoint string, tlsConfig *tls.Config) string {
-	switch {
-	case strings.Contains(endpoint, "://"):
-		return endpoint
-	case tlsConfig != nil:
-		return "https://" + endpoint
+// discoverOnLoopback looks for a cluster at the usual ports of this machine. It tries the metrics ports first, because
+// they need no certificate. A member with default settings has none.
+func discoverOnLoopback(ctx context.Context, client admin.Client, tlsConfig *tls.Config) (*status.Cluster, error) {
+	metricsPorts := withScheme(tlsConfig, "127.0.0.1:2381", "127.0.0.1:2391", "127.0.0.1:2401")
+	if cluster, err := status.Discover(ctx, client, status.Endpoints{URLs: metricsPorts, Default: true}); err == nil {
+		return cluster, nil
 	}
-	return "http://" + endpoint
+
+	clientPorts := withScheme(tlsConfig, defaultEndpoint, "127.0.0.1:2389", "127.0.0.1:2399")
+	return status.Discover(ctx, client, status.Endpoints{URLs: clientPorts, Default: true})
+}
+
+// withScheme returns the URLs of endpoints that may lack their scheme.
+func withScheme(tlsConfig *tls.Config, endpoints ...string) (urls []string) {
+	scheme := "http://"
+	if tlsConfig != nil {
+		scheme = "https://"
+	}
+
+	for _, endpoint := range endpoints {
+		if !strings.Contains(endpoint, "://") {
+			endpoint = scheme + endpoint
+		}
+		urls = append(urls, endpoint)
+	}
+	return urls
 }

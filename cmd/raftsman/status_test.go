@@ -17,7 +17,7 @@ func statusScreen(t *testing.T, endpoints ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), status.Timeout)
 	defer cancel()
 
-	c, err := status.Discover(ctx, admin.Client{}, endpoints)
+	c, err := status.Discover(ctx, admin.Client{}, status.Endpoints{URLs: endpoints})
 	if err != nil {
 		return "", err
 	}

@@ -163,7 +163,7 @@ func (g *group) describe(pageURL string) {
 	for _, m := range members {
 		metrics = append(metrics, m.Metrics)
 	}
-	fmt.Fprintf(g.cfg.Out, "status: raftsman status --metrics-endpoints %s\n", strings.Join(metrics, ","))
+	fmt.Fprintf(g.cfg.Out, "status: raftsman status --endpoints %s\n", strings.Join(metrics, ","))
 
 	if !g.cfg.Plain {
 		f := operatorFiles(g.cfg.DataDir)

@@ -156,7 +156,7 @@ func (a *audit) checkStandalone() {
 	}
 
 	client := admin.Client{HTTP: &http.Client{Transport: &http.Transport{DialContext: a.dial}}}
-	s, err := status.Discover(a.t.Context(), client, endpoints)
+	s, err := status.Discover(a.t.Context(), client, status.Endpoints{URLs: endpoints})
 	if err != nil {
 		return // it states only that no member answers
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/url"
 	"slices"
@@ -48,7 +49,7 @@ func explain(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no answer in time; if it or the connection may only be slow, raise --request-timeout"
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return "connection refused: its process does not run, or its --listen-metrics-urls lack this address"
+		return "connection refused: its process does not run, or does not listen at this address"
 	case strings.Contains(err.Error(), "403 Forbidden"):
 		return "it requires a client certificate"
 	}
@@ -59,18 +60,26 @@ func explain(err error) string {
 	return err.Error()
 }
 
-// Discover asks the members of the cluster that some metrics ports belong to. It also asks the other members of the
+// Endpoints say where Discover looks for members.
+type Endpoints struct {
+	// URLs are client ports or metrics ports.
+	URLs []string
+	// Default says that the user has not named them, so there need not be a member for each.
+	Default bool
+}
+
+// Discover asks the members of the cluster that some endpoints belong to. It also asks the other members of the
 // membership, assuming that the ports of all members are at the same distance from each other. It returns an error if
 // no member answers.
-func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cluster, error) {
-	first, err := firstAnswer(ctx, client, endpoints)
+func Discover(ctx context.Context, client admin.Client, endpoints Endpoints) (*Cluster, error) {
+	first, err := firstAnswer(ctx, client, endpoints.URLs)
 	if err != nil {
 		return nil, err
 	}
 
 	// At first there is one row for each URL, named after it.
 	guessed := guessURLs(first)
-	urls := slices.Clone(endpoints)
+	urls := slices.Clone(endpoints.URLs)
 	for _, base := range guessed {
 		urls = append(urls, base)
 	}
@@ -82,6 +91,12 @@ func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cl
 	}
 	asked.Ask(ctx, client, func(m Member) string { return m.Name })
 
+	if endpoints.Default {
+		expected := slices.Collect(maps.Values(guessed))
+		isUnused := func(m Member) bool { return m.Report == nil && !slices.Contains(expected, m.Name) }
+		asked.Members = slices.DeleteFunc(asked.Members, isUnused)
+	}
+
 	c := &Cluster{ClusterID: first.report.ClusterID}
 	for _, e := range first.members() {
 		c.Members = append(c.Members, asked.rowOf(e, guessed[e.ID]))
@@ -89,7 +104,13 @@ func Discover(ctx context.Context, client admin.Client, endpoints []string) (*Cl
 	if len(c.Members) == 0 {
 		c.Members = asked.namedRows()
 	}
-	c.markStopped(asked, endpoints, guessed)
+
+	// A running member also refuses connections, at a port that it has not opened or published. So with a quorum, only
+	// the leader's report says who has failed.
+	if c.observation().Verdict().Quorum != admin.QuorumPresent {
+		c.markStopped(asked, endpoints.URLs, guessed)
+	}
+
 	slices.SortFunc(c.Members, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return c, nil
 }
@@ -119,7 +140,7 @@ func (c *Cluster) markStopped(asked *Cluster, endpoints []string, guessed map[st
 
 // rowOf returns the row of a member from rows by URL. base is where it was expected.
 func (c *Cluster) rowOf(e admin.Member, base string) Member {
-	m := Member{Name: e.Name, ID: e.ID, Silence: "its metrics port is not known: add it to the endpoints"}
+	m := Member{Name: e.Name, ID: e.ID, Silence: "its address is not known: add it to --endpoints"}
 	for _, asked := range c.Members {
 		switch {
 		case asked.Report != nil && asked.Report.MemberID == e.ID:
@@ -198,13 +219,13 @@ func firstAnswer(ctx context.Context, client admin.Client, endpoints []string) (
 		return *outsider, nil
 	}
 	slices.Sort(reasons)
-	return answer{}, fmt.Errorf("no member answers: check that the endpoints are the URLs of metrics ports "+
-		"(--listen-metrics-urls), "+
-		"and with TLS set --cacert, --cert and --key to a client's files%s",
+	return answer{}, fmt.Errorf("no member answers: check --endpoints, "+
+		"and with TLS set --cacert, --cert and --key to a client's files. "+
+		"Under the operator, or with passwords, name the metrics ports (--listen-metrics-urls)%s",
 		strings.Join(reasons, ""))
 }
 
-// guessURLs returns the likely URLs of the other members' metrics ports, by member ID.
+// guessURLs returns the likely URLs of the same port of the other members, by member ID.
 func guessURLs(a answer) map[string]string {
 	members := a.members()
 	self := slices.IndexFunc(members, func(e admin.Member) bool { return e.ID == a.report.MemberID })
@@ -213,16 +234,16 @@ func guessURLs(a answer) map[string]string {
 		return nil
 	}
 
-	_, metricsPort := splitAddress(base.Host)
+	_, askedPort := splitAddress(base.Host)
 	_, peerPort := splitAddress(members[self].PeerAddress)
-	if metricsPort == 0 || peerPort == 0 {
+	if askedPort == 0 || peerPort == 0 {
 		return nil
 	}
 
 	guessed := map[string]string{}
 	for _, e := range members {
 		host, port := splitAddress(e.PeerAddress)
-		guessed[e.ID] = base.Scheme + "://" + net.JoinHostPort(host, strconv.Itoa(port+metricsPort-peerPort))
+		guessed[e.ID] = base.Scheme + "://" + net.JoinHostPort(host, strconv.Itoa(port+askedPort-peerPort))
 	}
 	guessed[a.report.MemberID] = a.base
 	return guessed

@@ -10,19 +10,16 @@ import (
 	"raftsman.dev/api/admin"
 )
 
-// While a cluster forms, there is no membership that names the members. The missing member is the one that matters.
-func TestDiscoverWhileClusterForms(t *testing.T) {
-	serve := func(name string) *httptest.Server {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_ = json.NewEncoder(w).Encode(admin.Status{MemberID: name, Name: name, State: admin.StateUnjoined})
-		}))
-		t.Cleanup(server.Close)
-		return server
-	}
-	stopped := serve("c")
-	endpoints := []string{serve("a").URL, serve("b").URL, stopped.URL}
-	stopped.Close()
+func serveReport(t *testing.T, report *admin.Status) *httptest.Server {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_ = json.NewEncoder(w).Encode(report)
+	}))
+	t.Cleanup(server.Close)
+	return server
+}
 
+func screenOf(t *testing.T, endpoints Endpoints) string {
+	t.Helper()
 	c, err := Discover(t.Context(), admin.Client{}, endpoints)
 	if err != nil {
 		t.Fatal(err)
@@ -31,13 +28,58 @@ func TestDiscoverWhileClusterForms(t *testing.T) {
 
 	var text strings.Builder
 	c.Write(&text)
+	return text.String()
+}
+
+// One member answers, and two endpoints refuse the connection. That alone does not show that two members have failed.
+func TestDiscoverWithRefusedConnections(t *testing.T) {
+	loseQuorum := func(r *admin.Status) { r.Quorate = false }
+	tests := []struct {
+		want      string
+		isDefault bool
+		change    func(*admin.Status)
+	}{
+		{"Available\n", false, func(*admin.Status) {}},
+		{"b       voter  unknown", false, func(r *admin.Status) { r.Role = admin.RoleFollower }},
+		{"another failure would stop it", false, func(r *admin.Status) { r.Progress[0].Active = false }},
+		{"Unavailable", false, loseQuorum},
+		{"Unknown", true, loseQuorum},
+	}
+
+	for _, test := range tests {
+		_, report := healthy()
+		test.change(report)
+
+		a := serveReport(t, report)
+		b := serveReport(t, nil)
+		c := serveReport(t, nil)
+		b.Close()
+		c.Close()
+
+		text := screenOf(t, Endpoints{URLs: []string{a.URL, b.URL, c.URL}, Default: test.isDefault})
+		if !strings.Contains(text, test.want) {
+			t.Errorf("the status lacks %q:\n%s", test.want, text)
+		}
+	}
+}
+
+// While a cluster forms, there is no membership that names the members. The missing member is the one that matters.
+func TestDiscoverWhileClusterForms(t *testing.T) {
+	serve := func(name string) *httptest.Server {
+		return serveReport(t, &admin.Status{MemberID: name, Name: name, State: admin.StateUnjoined})
+	}
+	stopped := serve("c")
+	endpoints := []string{serve("a").URL, serve("b").URL, stopped.URL}
+	stopped.Close()
+
+	text := screenOf(t, Endpoints{URLs: endpoints})
 	for _, want := range []string{
 		"a: it has not joined",
 		"b: it has not joined",
 		stopped.URL + ": connection refused",
 	} {
-		if !strings.Contains(text.String(), want) {
-			t.Errorf("the status lacks %q:\n%s", want, &text)
+		if !strings.Contains(text, want) {
+			t.Errorf("the status lacks %q:\n%s", want, text)
 		}
 	}
 }

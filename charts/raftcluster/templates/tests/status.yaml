@@ -31,7 +31,7 @@ spec:
       imagePullPolicy: IfNotPresent
       args:
         - status
-        - --metrics-endpoints=https://{{ $name }}-0.{{ $name }}-peer.{{ .Release.Namespace }}.svc:2381
+        - --endpoints=https://{{ $name }}-0.{{ $name }}-peer.{{ .Release.Namespace }}.svc:2381
         - --cacert=/certs/ca.crt
         - --cert=/certs/tls.crt
         - --key=/certs/tls.key
