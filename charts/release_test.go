@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -86,14 +87,16 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 	}
 
 	version := chartVersion(t)
+	image := releaseImage + "@" + indexDigest(t, filepath.Join(dir, "raftsman-"+version+".oci.tar"))
 	operator := filepath.Join(dir, "raftsman-"+version+".tgz")
 	cluster := filepath.Join(dir, "raftcluster-"+version+".tgz")
 	for _, c := range []struct {
 		args []string
 		want string
 	}{
-		{[]string{"template", operator}, `image: "` + releaseImage + `"`},
-		{[]string{"template", cluster}, `image: "` + releaseImage + `"`},
+		{[]string{"template", operator}, `image: "` + image + `"`},
+		{[]string{"template", cluster}, `image: "` + image + `"`},
+		{[]string{"template", operator, "--set=image.tag=v10,image.digest="}, `/raftsman:v10"`},
 		{[]string{"show", "chart", operator}, "home: " + releaseURL + "\n"},
 		{[]string{"show", "chart", cluster}, "home: " + releaseURL + "\n"},
 		{
@@ -106,11 +109,17 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 		}
 	}
 
+	if out, err := helm(t, "template", operator, "--set=image.tag=v10"); !strings.Contains(out, "still pins") {
+		t.Errorf("the chart accepts another tag with the digest of the release (%v):\n%.500s", err, out)
+	}
+
 	for file, want := range map[string]string{
-		"install.yaml":                     "image: " + releaseImage + "\n",
+		"install.yaml":                     "image: " + image + "\n",
 		"raft.yaml":                        "uri: " + releaseURL + "/releases/download/v" + version + "/",
 		"SHA256SUMS":                       "etcdctl-linux-arm64.cdx.json",
 		"raftsman-" + version + ".oci.tar": releaseImage,
+
+		"raftsman-" + version + "-darwin-arm64-development": "./cmd/raftsman",
 	} {
 		if text, err := os.ReadFile(filepath.Join(dir, file)); err != nil || !strings.Contains(string(text), want) {
 			t.Errorf("%s: err %v, want %q in it", file, err, want)
@@ -127,22 +136,60 @@ func TestReleaseFillsInRegistryAndURL(t *testing.T) {
 	checkChartsArePushed(t, dir)
 }
 
-// checkChartsArePushed runs the workflow's step for the charts on the files of a release, with a stand-in for Helm.
-func checkChartsArePushed(t *testing.T, dir string) {
+// indexDigest returns the digest of the image index in an OCI archive, under which a registry serves it.
+func indexDigest(t *testing.T, archive string) string {
+	t.Helper()
+	text, err := exec.Command("tar", "-xOf", archive, "index.json").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var top struct{ Manifests []struct{ Digest string } }
+	if err := yaml.Unmarshal(text, &top); err != nil || len(top.Manifests) != 1 {
+		t.Fatalf("want one image index in %s: %v", text, err)
+	}
+	return top.Manifests[0].Digest
+}
+
+// job is a job of a workflow.
+type job struct {
+	Needs []string
+	Steps []struct{ Name, Run string }
+}
+
+func publishJob(t *testing.T) job {
 	t.Helper()
 	text, err := os.ReadFile("../.github/workflows/release.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var workflow struct {
-		Jobs map[string]struct{ Steps []struct{ Name, Run string } }
-	}
+
+	var workflow struct{ Jobs map[string]job }
 	if err := yaml.Unmarshal(text, &workflow); err != nil {
 		t.Fatal(err)
 	}
+	return workflow.Jobs["publish"]
+}
 
+func TestWorkflowPublishesNothingUnchecked(t *testing.T) {
+	publish := publishJob(t)
+	if !slices.Contains(publish.Needs, "govulncheck") {
+		t.Errorf("publishing waits only for %v, and not for govulncheck", publish.Needs)
+	}
+
+	first := publish.Steps[1] // after the download
+	cmd := exec.CommandContext(t.Context(), "bash", "-ec", first.Run)
+	cmd.Env = []string{"SIGNING_KEY="}
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "RELEASE_SIGNING_KEY") {
+		t.Errorf("the step %q does not stop a release without a key (%v):\n%s", first.Name, err, out)
+	}
+}
+
+// checkChartsArePushed runs the workflow's step for the charts on the files of a release, with a stand-in for Helm.
+func checkChartsArePushed(t *testing.T, dir string) {
+	t.Helper()
 	script := `helm() { if [ "$1" = push ]; then test -s "$2"; echo "$2 $3"; else cat > /dev/null; fi; }; `
-	for _, step := range workflow.Jobs["publish"].Steps {
+	for _, step := range publishJob(t).Steps {
 		if step.Name == "Push the charts" {
 			script += step.Run
 		}

@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
   # Vulnerabilities are also published while the source does not change.
   schedule:
     - cron: "17 5 * * 1"

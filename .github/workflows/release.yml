@@ -19,6 +19,9 @@ jobs:
   kind:
     uses: ./.github/workflows/kind.yml
 
+  govulncheck:
+    uses: ./.github/workflows/govulncheck.yml
+
   # This job runs the compiler and the tools, so it has no right to publish and no secret.
   build:
     runs-on: ubuntu-24.04
@@ -44,7 +47,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [test, kind, build]
+    needs: [test, kind, govulncheck, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:
@@ -59,8 +62,8 @@ jobs:
           SIGNING_KEY: ${{ secrets.RELEASE_SIGNING_KEY }}
         run: |
           if [ -z "$SIGNING_KEY" ]; then
-            echo "::warning::The release is not signed: set the secret RELEASE_SIGNING_KEY to a private SSH key."
-            exit 0
+            echo "::error::Nothing is published without a signature: set the secret RELEASE_SIGNING_KEY to a private SSH key."
+            exit 1
           fi
           (umask 077 && printf '%s\n' "$SIGNING_KEY" > "$RUNNER_TEMP/key")
           ssh-keygen -Y sign -n file -f "$RUNNER_TEMP/key" "${GITHUB_REF_NAME#v}/SHA256SUMS"

@@ -3,7 +3,10 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"runtime"
+	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -23,9 +26,7 @@ func (s *suite) released(t *testing.T) {
 	s.say("  make release")
 	s.run(t, "make", "-C", s.repo, "release", "IMG="+image, "REPOSITORY_URL=https://git.example/raftsman",
 		"DIST="+dir, "PLATFORMS=linux/"+runtime.GOARCH)
-	if _, err := s.dev.Run(t.Context(), "load", file("raftsman-%s.oci.tar")); err != nil {
-		t.Fatal(err)
-	}
+	pinned := image + "@" + s.loadWithDigest(t, file("raftsman-%s.oci.tar"), image)
 
 	// The sample cluster keeps its Pods, and gets its operator back.
 	s.demo().patch(t, fmt.Sprintf(`{"spec":{"image":%q}}`, s.image))
@@ -37,12 +38,12 @@ func (s *suite) released(t *testing.T) {
 	}()
 
 	s.run(t, s.k.Helm, "install", release, file("raftsman-%s.tgz"), "-n", system, "--wait", "--timeout=3m")
-	s.operators(t, 1, image)
+	s.operators(t, 1, pinned)
 
 	c := s.inNamespace(t, "released", "store-raftcluster")
 	s.run(t, s.k.Helm, "install", "store", file("raftcluster-%s.tgz"), "-n", c.namespace)
-	if got := c.awaitReady(t, 3).Status.Image; got != image {
-		t.Errorf("the members run %s, want %s", got, image)
+	if got := c.awaitReady(t, 3).Status.Image; got != pinned {
+		t.Errorf("the members run %s, want %s", got, pinned)
 	}
 	s.run(t, s.k.Helm, "test", "store", "-n", c.namespace, "--timeout=2m")
 
@@ -55,4 +56,31 @@ func (s *suite) released(t *testing.T) {
 	s.run(t, "tar", "-C", dir, "-xzf", file("kubectl-raft-%s-"+platform+".tar.gz"))
 	p := plugin{c, dir}
 	p.expect(t, p.command(t.Context(), "status"), 0, c.pod(2).Name)
+}
+
+// loadWithDigest loads an image on all nodes, and returns the digest that containerd computes for it. A pull would
+// also store the image under that digest, but an import does not.
+func (s *suite) loadWithDigest(t *testing.T, archive, image string) string {
+	t.Helper()
+	devcluster := func(args ...string) string {
+		out, err := s.dev.Run(t.Context(), args...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return strings.TrimSpace(out)
+	}
+
+	ctr := devcluster("tool", "ctr")
+	images := func(node int, args ...string) string {
+		command := []string{"exec", "--node", strconv.Itoa(node), "--", ctr, "--namespace", "k8s.io", "images"}
+		return devcluster(append(command, args...)...)
+	}
+
+	devcluster("load", archive)
+	digest := regexp.MustCompile(`sha256:[0-9a-f]{64}`).FindString(images(0, "list", "name=="+image))
+	repository, _, _ := strings.Cut(image, ":")
+	for node := range nodes {
+		images(node, "tag", image, repository+"@"+digest)
+	}
+	return digest
 }

@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# Lints and packages the Helm charts: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG URL]. Without the last two
+# Lints and packages the Helm charts: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG@DIGEST URL]. Without the last two
 # arguments the packaged charts ask for an image, like those in the tree. With them they install that image, and their
 # links lead to the repository at URL.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "hack/scripts/chart.sh: $*" >&2; exit 2; }
-[ $# -eq 1 ] || [ $# -eq 3 ] || fail "usage: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG URL]"
+[ $# -eq 1 ] || [ $# -eq 3 ] || fail "usage: hack/scripts/chart.sh DIRECTORY [REPOSITORY:TAG@DIGEST URL]"
 image=${2:-} url=${3:-}
 helm=$(command -v helm) || helm=$(go run -C hack/devcluster . tool helm)
 
@@ -22,8 +22,11 @@ fill() {
 
 if [ -n "$image" ]; then
   version=$(sed -n 's/^version: //p' charts/raftsman/Chart.yaml)
-  fill raftsman repository "${image%:*}"
-  fill raftsman tag "${image##*:}"
+  tagged=${image%@*}
+  fill raftsman repository "${tagged%:*}"
+  fill raftsman tag "${tagged##*:}"
+  fill raftsman digest "${image#*@}"
+  sed -i "/^annotations:/a\\  raftsman.dev/image: $image" "$top/raftsman/Chart.yaml" # see templates/_names.tpl
   fill raftsman runbookURL "$url/blob/v$version/docs/guides/runbooks.md"
   fill raftcluster image "$image"
   for chart in raftsman raftcluster; do

@@ -26,8 +26,8 @@ stop_member() {
 trap 'stop_member; rm -rf "$dir"' EXIT
 
 step "build for linux/arm64"
-hack/scripts/binary.sh raftsman arm64 "$dir/raftsman"
-hack/scripts/binary.sh raftsman-operator arm64 "$dir/raftsman-operator"
+hack/scripts/binary.sh raftsman linux/arm64 "$dir/raftsman"
+hack/scripts/binary.sh raftsman-operator linux/arm64 "$dir/raftsman-operator"
 
 step "the operator's version under $qemu"
 "$qemu" "$dir/raftsman-operator" --version

@@ -1,15 +1,16 @@
 #!/usr/bin/env bash
-# Writes the files of a release for linux/amd64 and linux/arm64: hack/scripts/release.sh VERSION IMAGE URL DIRECTORY.
+# Writes the files of a release for amd64 and arm64: hack/scripts/release.sh VERSION IMAGE URL DIRECTORY.
 # IMAGE is where the image will be published. URL is the repository that will have the tag vVERSION and its release.
-# SIGNING_KEY is the file of an SSH key that signs the checksums.
+# SIGNING_KEY is the file of an SSH key that signs the checksums. PLATFORMS limits the builds for macOS and of the plugin.
 #
 # The project does not own the domain in its module path and API group. So the tree names no registry and no site, and
-# this script fills them in: IMAGE in the charts and the manifest, and URL in the charts' home, the alerts' links to
-# their runbooks, and krew's downloads. The paths below URL are those of GitHub.
+# this script fills them in: IMAGE with its digest in the charts and the manifest, and URL in the charts' home, the
+# alerts' links to their runbooks, and krew's downloads. The paths below URL are those of GitHub.
 #
 # It uploads nothing. It writes:
 #
 #   raftsman-VERSION-linux-ARCH                     the binaries
+#   raftsman-VERSION-darwin-ARCH-development        the store for macOS: for development, and only compiled
 #   *.cdx.json                                      a CycloneDX SBOM for each program in the images
 #   raftsman-VERSION.oci.tar                        one OCI image index with the images for both architectures
 #   raftcluster-VERSION.tgz                         the Helm chart of a cluster
@@ -55,8 +56,8 @@ for arch in amd64 arm64; do
   store=$prefix-linux-$arch
   operator=$operator_prefix-linux-$arch
   etcdctl=$out/etcdctl-linux-$arch
-  hack/scripts/binary.sh raftsman "$arch" "$store"
-  hack/scripts/binary.sh raftsman-operator "$arch" "$operator"
+  hack/scripts/binary.sh raftsman "linux/$arch" "$store"
+  hack/scripts/binary.sh raftsman-operator "linux/$arch" "$operator"
   GOOS=linux GOARCH=$arch go build -C hack/devcluster/programs -trimpath -ldflags "-s -w" -o "$etcdctl" \
     go.etcd.io/etcd/etcdctl/v3
 
@@ -72,9 +73,17 @@ go run -C hack/devcluster . image --dockerfile "$PWD/Dockerfile" --arch amd64,ar
 # The operator runs only from the image, and etcd publishes etcdctl.
 rm "$operator_prefix"-linux-{amd64,arm64} "$out"/etcdctl-linux-{amd64,arm64}
 
+for platform in ${PLATFORMS:-darwin/amd64 darwin/arm64}; do
+  if [[ $platform == darwin/* ]]; then
+    hack/scripts/binary.sh raftsman "$platform" "$prefix-darwin-${platform#*/}-development"
+  fi
+done
 hack/scripts/plugin.sh "$version" "$url" "$out"
-hack/scripts/chart.sh "$out" "$image" "$url"
-hack/scripts/manifest.sh "$image" "$out/install.yaml"
+
+# A tag can be moved. With the digest, the signature of the checksums also covers the image that a cluster pulls.
+digest=$(tar -xOf "$prefix.oci.tar" index.json | grep -o 'sha256:[0-9a-f]\{64\}')
+hack/scripts/chart.sh "$out" "$image@$digest" "$url"
+hack/scripts/manifest.sh "$image@$digest" "$out/install.yaml"
 
 sums=$(cd "$out" && sha256sum -- *)
 echo "$sums" > "$out/SHA256SUMS"

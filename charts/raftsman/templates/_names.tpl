@@ -28,8 +28,16 @@ default
 {{- define "raftsman.image" -}}
 {{- $ask := "this chart names no image: add --set image.repository=REGISTRY/REPOSITORY (docs/guides/install.md shows how to build the image)" -}}
 {{- $repository := include "raftsman.inRegistry" (list . (required $ask .Values.image.repository)) -}}
-{{- printf "%s:%s" $repository (default .Chart.AppVersion .Values.image.tag) -}}
-{{- with .Values.image.digest }}@{{ . }}{{ end -}}
+{{- $tag := default .Chart.AppVersion .Values.image.tag -}}
+{{- printf "%s:%s" $repository $tag -}}
+{{- with .Values.image.digest -}}
+{{- /* A digest overrides the tag. With the digest of a release, another tag would still run that release. */ -}}
+{{- $released := index $.Chart.Annotations "raftsman.dev/image" -}}
+{{- if and (hasSuffix . $released) (not (hasSuffix (printf ":%s@%s" $tag .) $released)) -}}
+{{- fail (printf "image.tag is %s, but image.digest still pins %s: set image.digest to the digest of your image, or to an empty string" $tag $released) -}}
+{{- end -}}
+@{{ . }}
+{{- end -}}
 {{- end -}}
 
 {{/*
