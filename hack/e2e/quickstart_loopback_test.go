@@ -23,12 +23,12 @@ func TestQuickstartWithoutRoot(t *testing.T) {
 	t.Cleanup(func() { _ = user(context.Background(), "make", "quickstart-down").Run() }) // for a test that fails early
 
 	// An error means that another process uses the port, which serves the test equally well.
-	if l, err := net.Listen("tcp", "127.0.0.1:2379"); err == nil {
+	if l, err := net.Listen("tcp", "127.0.0.1:12379"); err == nil {
 		defer l.Close()
 	}
 
 	text := mustRun(t, user, "make", "quickstart")
-	if !strings.Contains(text, "ports 2379 to 2402 is in use") || !strings.Contains(text, "To try the operator") {
+	if !strings.Contains(text, "ports 12379 to 12402 is in use") || !strings.Contains(text, "To try the operator") {
 		t.Fatalf("make quickstart does not report the port in use, or how to get the operator:\n%s", text)
 	}
 	checkLastLine(t, user, text, "etcdctl put kept yes")

@@ -68,7 +68,8 @@ start_on_loopback() {
   say "starting three members on loopback"
   stop_loopback
   local port
-  for port in $(cat "$dir/port" 2> /dev/null) 2379 $(seq 12379 1000 31379); do
+  # Port 2379 stays free for what users try next: raftsman local, Docker or Compose.
+  for port in $(cat "$dir/port" 2> /dev/null) $(seq 12379 1000 31379); do
     if run_members "$port"; then
       echo "$port" > "$dir/port"
       endpoints=127.0.0.1:$port,127.0.0.1:$((port + 10)),127.0.0.1:$((port + 20))
